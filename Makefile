@@ -128,7 +128,7 @@ bench-diff: ## compare bin/bench.old with bin/bench.new
 
 .PHONY: bench-kafka
 bench-kafka: ## run Kafka's own metadata code and ours side by side for ten minutes (ROUNDS=3; needs a JDK and mvn)
-	cmd/bench/metadata-vs-kafka.sh $(ROUNDS)
+	cmd/skiff/bench/metadata-vs-kafka.sh $(ROUNDS)
 
 .PHONY: check
 check: lint breaking race clean-tree ## what CI asks, but for fuzzing

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/skiff/up"
-	"github.com/skiffmq/skiff/cmd/verify"
 )
 
 // lossMax is what the loss of a broker may take on a machine that does other things besides. The log has what it took.
@@ -44,14 +44,14 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 }
 
 // viewsOfBrokers are the brokers' own metadata, by broker id.
-func viewsOfBrokers(t *testing.T, cluster *proctest.Cluster) map[int32]*verify.View {
+func viewsOfBrokers(t *testing.T, cluster *proctest.Cluster) map[int32]*bench.View {
 	t.Helper()
-	views := map[int32]*verify.View{}
+	views := map[int32]*bench.View{}
 	for _, n := range cluster.Nodes() {
 		if n.Role != up.Broker {
 			continue
 		}
-		view, err := verify.NewView(n.Addresses[0])
+		view, err := bench.NewView(n.Addresses[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +62,7 @@ func viewsOfBrokers(t *testing.T, cluster *proctest.Cluster) map[int32]*verify.V
 }
 
 // awaitLeaderships waits until every broker knows the topic, and returns how many partitions a broker leads.
-func awaitLeaderships(t *testing.T, views map[int32]*verify.View, topic string, broker int32) (led int) {
+func awaitLeaderships(t *testing.T, views map[int32]*bench.View, topic string, broker int32) (led int) {
 	t.Helper()
 	proctest.Eventually(t, patience, "every broker knows all leaders of "+topic, func() error {
 		for id, view := range views {
@@ -82,7 +82,7 @@ func awaitLeaderships(t *testing.T, views map[int32]*verify.View, topic string, 
 	return led
 }
 
-func notLedBy(t *testing.T, view *verify.View, topic string, broker int32) error {
+func notLedBy(t *testing.T, view *bench.View, topic string, broker int32) error {
 	t.Helper()
 	leaders, err := leadersOf(t, view, topic)
 	if err != nil {
@@ -97,7 +97,7 @@ func notLedBy(t *testing.T, view *verify.View, topic string, broker int32) error
 }
 
 // leadersOf are the leaders of a topic by partition; a partition without one is an error.
-func leadersOf(t *testing.T, view *verify.View, topic string) (map[int32]int32, error) {
+func leadersOf(t *testing.T, view *bench.View, topic string) (map[int32]int32, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()

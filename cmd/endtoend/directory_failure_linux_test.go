@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
 
@@ -229,7 +230,7 @@ func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string)
 }
 
 // partitionsOf are the partitions of a topic by id, as one broker tells them.
-func partitionsOf(t *testing.T, view *verify.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
+func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
@@ -245,7 +246,7 @@ func partitionsOf(t *testing.T, view *verify.View, topic string) map[int32]kmsg.
 }
 
 // awaitISRWithout waits until a broker is in the ISR of none of these partitions, and each has a leader.
-func awaitISRWithout(t *testing.T, view *verify.View, topic string, partitions []int32, broker int32) {
+func awaitISRWithout(t *testing.T, view *bench.View, topic string, partitions []int32, broker int32) {
 	t.Helper()
 	proctest.Eventually(t, patience, "the directory that failed is left", func() error {
 		all := partitionsOf(t, view, topic)

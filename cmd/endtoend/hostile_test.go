@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/bench"
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/cmd/verify"
 )

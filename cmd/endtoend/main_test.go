@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
-	"github.com/skiffmq/skiff/cmd/verify"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 )
 
 func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
@@ -57,9 +57,9 @@ func createTopic(t *testing.T, c *proctest.Cluster, name string, partitions int3
 }
 
 // viewOf asks one broker for its own metadata.
-func viewOf(t *testing.T, address string) *verify.View {
+func viewOf(t *testing.T, address string) *bench.View {
 	t.Helper()
-	view, err := verify.NewView(address)
+	view, err := bench.NewView(address)
 	if err != nil {
 		t.Fatal(err)
 	}

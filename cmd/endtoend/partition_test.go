@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
@@ -39,7 +40,7 @@ type epochWatch struct {
 func watchEpochs(ctx context.Context, t *testing.T, cluster *proctest.Cluster, topic string) *epochWatch {
 	w := &epochWatch{watch: verify.NewWatch()}
 	for _, n := range cluster.Nodes() {
-		var view *verify.View
+		var view *bench.View
 		if n.Role == up.Broker {
 			view = viewOf(t, n.Addresses[0])
 		}
@@ -58,7 +59,7 @@ func watchEpochs(ctx context.Context, t *testing.T, cluster *proctest.Cluster, t
 	return w
 }
 
-func (w *epochWatch) look(ctx context.Context, cluster *proctest.Cluster, n up.Node, view *verify.View, topic string) {
+func (w *epochWatch) look(ctx context.Context, cluster *proctest.Cluster, n up.Node, view *bench.View, topic string) {
 	status, err := cluster.Status(n.Name)
 	if err != nil {
 		return // the next look comes soon

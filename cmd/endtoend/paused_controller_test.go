@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/verify"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -89,7 +90,7 @@ func TestAControllerThatWasPausedTellsItsCallersTheTruth(t *testing.T) {
 }
 
 // find ends the history of a name. It is called after everything else was answered.
-func find(t *testing.T, view *verify.View, name string) verify.TopicOp {
+func find(t *testing.T, view *bench.View, name string) verify.TopicOp {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/skiff/up"
-	"github.com/skiffmq/skiff/cmd/verify"
 )
 
 // exitRefused is the exit code of an identity or a configuration that is refused: do not restart.
@@ -102,7 +102,7 @@ func TestMoreReplicasThanRegisteredBrokersAreRefused(t *testing.T) {
 	cluster := proctest.Start(t, proctest.Options{Controllers: 1, Brokers: 2})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	view, err := verify.NewView(cluster.BootstrapServers()[0])
+	view, err := bench.NewView(cluster.BootstrapServers()[0])
 	if err != nil {
 		t.Fatal(err)
 	}

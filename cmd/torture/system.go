@@ -12,8 +12,8 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/netns"
 	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 	"github.com/skiffmq/skiff/cmd/skiff/up"
-	"github.com/skiffmq/skiff/cmd/verify"
 )
 
 // How long anything may take before it counts as a promise of progress that was broken. A loaded machine is slow.
@@ -30,14 +30,14 @@ type system struct {
 	cluster *proctest.Cluster
 	control *up.Client
 	nodes   []up.Node // by name, with addresses; what runs is asked for with node
-	views   map[string]*verify.View
+	views   map[string]*bench.View
 	topic   string
 	wires   netns.Network // if wired
 	wired   bool          // nodes have namespaces of their own
 }
 
 func newSystem(ctx context.Context, cluster *proctest.Cluster, topic string) (*system, error) {
-	s := &system{cluster: cluster, topic: topic, views: map[string]*verify.View{}}
+	s := &system{cluster: cluster, topic: topic, views: map[string]*bench.View{}}
 	var err error
 	if s.control, err = up.NewClient(cluster.Dir()); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func newSystem(ctx context.Context, cluster *proctest.Cluster, topic string) (*s
 	}
 	s.wires, s.wired = state.Wires()
 	for _, n := range s.ofRole(up.Broker) {
-		if s.views[n.Name], err = verify.NewView(n.Addresses[0]); err != nil {
+		if s.views[n.Name], err = bench.NewView(n.Addresses[0]); err != nil {
 			return nil, err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/bench"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 )
 
 const (

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/skiff/up"
-	"github.com/skiffmq/skiff/cmd/verify"
 )
 
 // lossPartitions are the partitions of the topic that a lost broker led a share of.
@@ -71,12 +70,12 @@ func adminOf(brokers []up.Node) (*kadm.Client, error) {
 }
 
 // watchers hold one view for each broker, so that each is asked for what it knows itself.
-type watchers map[int32]*verify.View
+type watchers map[int32]*View
 
 func watchAll(brokers []up.Node) (watchers, error) {
 	w := watchers{}
 	for _, b := range brokers {
-		view, err := verify.NewView(b.Addresses[0])
+		view, err := NewView(b.Addresses[0])
 		if err != nil {
 			w.close()
 			return nil, err

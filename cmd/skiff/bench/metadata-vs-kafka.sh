@@ -4,7 +4,7 @@
 # mvn and a JDK of 17 or later, 6 GB of free memory and, with two free cores, about ten minutes. KAFKA_JVM_OPTS has other settings for
 # the JVM.
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 rounds=${1:-3}
 # What the documentation of Kafka 4.1 gives as typical, with a heap that is touched beforehand: the first touch of a page costs more than
 # many an operation.
@@ -18,7 +18,7 @@ version=$(javac -version 2>&1 | grep -oE '[0-9]+' | head -n 1)
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mvn -q -B -f cmd/bench/kafka/pom.xml compile dependency:copy-dependencies -Dout="$work/kafka" -DincludeScope=runtime \
+mvn -q -B -f cmd/skiff/bench/kafka/pom.xml compile dependency:copy-dependencies -Dout="$work/kafka" -DincludeScope=runtime \
 	-DoutputDirectory="$work/libs" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
 go test -c -o "$work/fsm" ./fsm
 go test -c -o "$work/controller" ./quorum/controller

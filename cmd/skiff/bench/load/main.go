@@ -29,7 +29,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/bench"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
 )
 
 func main() {
