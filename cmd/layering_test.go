@@ -73,7 +73,7 @@ var floors = []string{
 	"cmd/skiff/bench",
 	"cmd/skiff/bench/load",
 	"cmd/skiff/explain",
-	"cmd/skiff/tool",
+	"cmd/skiff/command",
 	"cmd/skiff",
 	"cmd/proctest",
 	"cmd/powercut",

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/powercut"
-	"github.com/skiffmq/skiff/cmd/skiff/tool"
+	"github.com/skiffmq/skiff/cmd/skiff/command"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -21,7 +21,7 @@ func saved(dir string) string { return filepath.Join(dir, "x.snapshot") }
 
 // saveFrom saves the metadata of the broker's directory dir to a file in it.
 func saveFrom(dir string, said io.Writer) error {
-	if code := tool.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
+	if code := command.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
 		return fmt.Errorf("exit code %d", code)
 	}
 	return nil

@@ -4,9 +4,9 @@ package main
 import (
 	"os"
 
-	"github.com/skiffmq/skiff/cmd/skiff/tool"
+	"github.com/skiffmq/skiff/cmd/skiff/command"
 )
 
 func main() {
-	os.Exit(tool.Main(os.Args[1:], os.Stdout, os.Stderr))
+	os.Exit(command.Main(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/proctest"
-	command "github.com/skiffmq/skiff/cmd/skiff/tool"
+	command "github.com/skiffmq/skiff/cmd/skiff/command"
 )
 
 func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }

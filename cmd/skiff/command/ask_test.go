@@ -1,0 +1,34 @@
+package command
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// TestDeadNodeHasItsID: the others know who it is; one that nobody knows has no id.
+func TestDeadNodeHasItsID(t *testing.T) {
+	s := quorumStatus{ActiveID: -1}
+	s.add(answered{address: "a:9093", status: &quorumv1.StatusResponse{NodeId: 101, Active: true, Ready: true, RaftState: "Leader"}})
+	s.add(answered{address: "b:9093", err: errors.New("dial tcp 10.0.0.2:9093: connect: connection refused")})
+	s.add(answered{address: "c:9093", err: errors.New("context deadline exceeded")})
+	s.add(answered{address: "d:9093", err: errors.New("no such host")})
+	s.identify(map[string]int32{"a:9093": 101, "b:9093": 102, "c:9093": 103})
+	var ids, states []string
+	for _, n := range s.Nodes {
+		ids, states = append(ids, n.idText()), append(states, n.State)
+	}
+	if got := strings.Join(ids, " "); got != "101 102 103 ?" {
+		t.Errorf("ids %s", got)
+	}
+	if got := strings.Join(states, " "); got != "Leader dead unreachable unreachable" {
+		t.Errorf("states %s", got)
+	}
+	var out strings.Builder
+	if err := output.Print(&out, output.Table, s, s.table()); err != nil || strings.Contains(out.String(), "-1") {
+		t.Errorf("%v\n%s", err, out.String())
+	}
+}

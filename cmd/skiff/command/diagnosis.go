@@ -1,0 +1,295 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// quorumVoter is a voter as the members of the quorum know it.
+type quorumVoter struct {
+	ID        int32
+	Directory string
+	Address   string
+}
+
+// diagnosis is why a quorum is not healthy, and the next step. Both are empty for a healthy one.
+type diagnosis struct{ cause, fix string }
+
+// restorePage is the page for an operator whose quorum has lost a majority of its disks.
+const restorePage = "docs/restore.md"
+
+// diagnose finds out from the answers of all nodes what is wrong. The trouble of each single node is in the table already.
+func (s quorumStatus) diagnose() diagnosis {
+	if !slices.ContainsFunc(s.Nodes, nodeStatus.answers) {
+		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses"}
+	}
+	known := s.reference()
+	if known == nil {
+		return s.beforeInit()
+	}
+	return s.survey(known).judge()
+}
+
+func (n nodeStatus) answers() bool { return !n.silent() }
+
+func addressesOf(nodes []nodeStatus) string {
+	list := make([]string, len(nodes))
+	for i, n := range nodes {
+		list[i] = n.Address
+	}
+	return strings.Join(list, ", ")
+}
+
+// reference is the node whose configuration counts, nil if no initialised node answers: the active controller, or else a node of the
+// cluster and lineage that most nodes have.
+func (s quorumStatus) reference() *nodeStatus {
+	var best *nodeStatus
+	fellows := func(n *nodeStatus) (count int) {
+		for _, other := range s.Nodes {
+			if other.Lineage != "" && other.Cluster == n.Cluster {
+				count++
+			}
+		}
+		return count
+	}
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if n.Lineage == "" {
+			continue
+		}
+		if best == nil || cmp.Or(compareBool(n.Active, best.Active), fellows(n)-fellows(best),
+			cmp.Compare(n.lineage.Number, best.lineage.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
+			best = n
+		}
+	}
+	return best
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// beforeInit explains a quorum of which only empty nodes answer.
+func (s quorumStatus) beforeInit() diagnosis {
+	var silent, voters []string
+	prepared := false
+	for _, n := range s.Nodes {
+		if n.silent() {
+			silent = append(silent, n.Address)
+			continue
+		}
+		voters = append(voters, fmt.Sprintf("%d@%s", n.ID, n.Address))
+		prepared = prepared || n.State == preparedState
+	}
+	switch {
+	case prepared:
+		return diagnosis{"an init or a restore was interrupted", "repeat the same `skiff quorum init` or `skiff snapshot restore`: it goes on where it stopped"}
+	case len(silent) > 0:
+		return diagnosis{
+			fmt.Sprintf("the nodes that answer are not initialised, and %s may have the metadata", strings.Join(silent, ", ")),
+			fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), restorePage),
+		}
+	}
+	return diagnosis{
+		"the quorum is not initialised",
+		fmt.Sprintf("for a new cluster: `skiff quorum init --voters %s`; if these nodes had a cluster before, their disks are lost: follow %s", strings.Join(voters, ","), restorePage),
+	}
+}
+
+// survey is what is known of each voter of a quorum.
+type survey struct {
+	voters int
+	// serving voters answer with the disk that the quorum knows.
+	serving []nodeStatus
+	// lost are the voters whose disks are gone: the node answers, and is empty.
+	lost []int32
+	// remarks are what is wrong with single nodes, the most urgent first.
+	remarks []diagnosis
+	active  bool
+}
+
+func (s quorumStatus) survey(known *nodeStatus) survey {
+	out := survey{voters: len(known.Voters), active: s.ActiveID >= 0}
+	seen := map[string]bool{}
+	var later []diagnosis
+	for _, v := range known.Voters {
+		n := s.standsFor(v)
+		seen[n.Address] = true
+		switch {
+		case n.silent():
+			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d does not answer", v.ID),
+				fmt.Sprintf("start node %d (%s); if it ends again, its log says why", v.ID, orUnknownAddress(n.Address))})
+		case n.Lineage == "" && n.Directory == v.Directory:
+			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not carried out the init or the restore", v.ID),
+				"repeat the same `skiff quorum init` or `skiff snapshot restore`: it goes on where it stopped"})
+		case n.Lineage == "":
+			out.lost = append(out.lost, v.ID)
+			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
+				fmt.Sprintf("replace the disk of node %d: %s, \"Replace a quorum node\"", v.ID, restorePage)})
+		case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
+			out.remarks = append(out.remarks, n.misplaced(known))
+		default:
+			out.serving = append(out.serving, n)
+		}
+	}
+	for _, n := range s.Nodes {
+		if !seen[n.Address] && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID }) {
+			later = append(later, n.stranger(known))
+		}
+	}
+	out.remarks = append(out.remarks, later...)
+	return out
+}
+
+// standsFor returns the node that answers with the id of a voter, or one that does not answer.
+func (s quorumStatus) standsFor(v quorumVoter) nodeStatus {
+	best := nodeStatus{ID: v.ID, Address: v.Address, State: unreachable}
+	for _, n := range s.Nodes {
+		if n.ID == v.ID && n.answers() && (best.silent() || n.Directory == v.Directory) {
+			best = n
+		}
+	}
+	return best
+}
+
+func orUnknownAddress(address string) string {
+	if address == "" {
+		return "its address is not known"
+	}
+	return address
+}
+
+// misplaced explains a node that has the id of a voter and a disk of something else.
+func (n nodeStatus) misplaced(known *nodeStatus) diagnosis {
+	switch {
+	case n.Cluster != known.Cluster:
+		return diagnosis{fmt.Sprintf("node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster),
+			fmt.Sprintf("mount the volume of cluster %s on node %d, or correct the address", known.Cluster, n.ID)}
+	case n.Lineage != known.Lineage:
+		return diagnosis{fmt.Sprintf("node %d has the metadata of before a restore", n.ID),
+			fmt.Sprintf("start node %d with the directory that it has had since the restore", n.ID)}
+	}
+	return diagnosis{fmt.Sprintf("node %d runs with another disk than the one that the quorum knows", n.ID),
+		fmt.Sprintf("start node %d with its own directory", n.ID)}
+}
+
+// stranger explains a node that is no voter.
+func (n nodeStatus) stranger(known *nodeStatus) diagnosis {
+	switch {
+	case n.silent():
+		return diagnosis{"nothing answers at " + n.Address, "start the node at " + n.Address + ", or correct the address"}
+	case n.Lineage != "" && n.Cluster != known.Cluster:
+		return n.misplaced(known)
+	}
+	return diagnosis{fmt.Sprintf("node %d at %s is no voter", n.ID, n.Address), fmt.Sprintf("stop node %d: a voter cannot be added while the quorum runs", n.ID)}
+}
+
+// judge names the most important cause.
+func (v survey) judge() diagnosis {
+	need := v.voters/2 + 1
+	switch {
+	case v.voters-len(v.lost) < need:
+		return diagnosis{
+			fmt.Sprintf("%d of %d voters have lost their disks (%s): %d are needed, so the quorum cannot come back by itself", len(v.lost), v.voters, ids(v.lost), need),
+			fmt.Sprintf("restore the metadata: follow %s, and keep the disks that are left", restorePage),
+		}
+	case len(v.serving) < need:
+		d := joined(v.remarks)
+		d.cause = fmt.Sprintf("%d of %d voters can vote and %d are needed, so no change is possible: %s", len(v.serving), v.voters, need, d.cause)
+		d.fix += "; if a majority of the disks is lost, follow " + restorePage
+		return d
+	case !v.active:
+		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if no node is elected, the column trouble says why"}}, v.remarks...))
+	}
+	d := joined(append(v.remarks, v.unwell()...))
+	if len(v.serving) == need && len(v.serving) < v.voters {
+		d.cause += "; the quorum goes on, and tolerates no further failure"
+	}
+	return d
+}
+
+// unwell explains the voters that have their disk and do not serve as they should.
+func (v survey) unwell() []diagnosis {
+	var list []diagnosis
+	for _, n := range v.serving {
+		switch {
+		case n.Frozen:
+			list = append(list, diagnosis{fmt.Sprintf("node %d cannot apply the metadata", n.ID),
+				fmt.Sprintf("start the newest version on node %d; `skiff log dump DIRECTORY` shows the entry", n.ID)})
+		case !n.Ready:
+			list = append(list, diagnosis{fmt.Sprintf("node %d does not serve yet", n.ID), "repeat the command in a few seconds; the column trouble says what it waits for"})
+		case n.DiskLow:
+			list = append(list, diagnosis{fmt.Sprintf("the disk of node %d is nearly full", n.ID), fmt.Sprintf("free space on the disk of node %d, or delete topics", n.ID)})
+		}
+	}
+	return list
+}
+
+// joined puts several into one; a step that several have is said once.
+func joined(list []diagnosis) diagnosis {
+	var causes, fixes []string
+	for _, d := range list {
+		causes = append(causes, d.cause)
+		if !slices.Contains(fixes, d.fix) {
+			fixes = append(fixes, d.fix)
+		}
+	}
+	return diagnosis{strings.Join(causes, "; "), strings.Join(fixes, "; ")}
+}
+
+// unconfirmed reports whether the metadata was restored and users' changes are refused. The active controller knows; the others may be
+// a moment behind it.
+func (s quorumStatus) unconfirmed() bool {
+	if i := slices.IndexFunc(s.Nodes, func(n nodeStatus) bool { return n.Active }); i >= 0 {
+		return s.Nodes[i].Unconfirmed
+	}
+	return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Unconfirmed })
+}
+
+// shortTrouble is the trouble of a node for the table. That a peer cannot be reached is left out if the peer has a line of its own
+// that says so.
+func (s quorumStatus) shortTrouble(n nodeStatus) string {
+	if n.answers() && n.Lineage == "" {
+		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
+			return "empty: its disk was lost or replaced"
+		}
+		return "empty: not initialised"
+	}
+	parts := strings.Split(n.Trouble, "; peer ")
+	short := parts[0]
+	for _, part := range parts[1:] {
+		id, _, _ := strings.Cut(part, " ")
+		if !slices.ContainsFunc(s.Nodes, func(o nodeStatus) bool { return o.idText() == id && (o.silent() || o.Lineage == "") }) {
+			short += "; peer " + part
+		}
+	}
+	return short
+}
+
+// votersOf returns the voters that a node knows.
+func votersOf(list []*quorumv1.Voter) []quorumVoter {
+	voters := make([]quorumVoter, 0, len(list))
+	for _, v := range list {
+		voters = append(voters, quorumVoter{ID: v.GetNodeId(), Directory: directoryText(v.GetDirectoryId()), Address: v.GetAddress()})
+	}
+	return voters
+}
+
+func directoryText(raw []byte) string {
+	id, err := fsm.UUIDFromBytes(raw)
+	if err != nil {
+		return ""
+	}
+	return id.String()
+}

@@ -1,0 +1,199 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// quorumOf makes the status of a quorum of n healthy nodes, the first of which is the active controller.
+func quorumOf(n int) quorumStatus {
+	s := quorumStatus{ActiveID: 101}
+	var voters []quorumVoter
+	for i := range n {
+		voters = append(voters, quorumVoter{ID: int32(101 + i), Directory: fmt.Sprintf("disk%d", i), Address: fmt.Sprintf("c%d:9093", i+1)})
+	}
+	for i, v := range voters {
+		s.Nodes = append(s.Nodes, nodeStatus{
+			ID: v.ID, Address: v.Address, Directory: v.Directory, State: "Follower", Cluster: "X", Lineage: "1/x", lineage: fsm.LineageID{Number: 1},
+			Voters: voters, Ready: true, Active: i == 0,
+		})
+	}
+	return s
+}
+
+// silence makes a node answer nothing.
+func (s *quorumStatus) silence(i int) {
+	s.Nodes[i] = nodeStatus{ID: s.Nodes[i].ID, Address: s.Nodes[i].Address, State: dead, Trouble: "connection refused"}
+	s.elect()
+}
+
+// wipe gives a node an empty disk.
+func (s *quorumStatus) wipe(i int) {
+	s.Nodes[i] = nodeStatus{ID: s.Nodes[i].ID, Address: s.Nodes[i].Address, Directory: fmt.Sprintf("new%d", i), State: "unformatted", Trouble: "this directory is empty"}
+	s.elect()
+}
+
+// elect lets the first healthy node lead if a majority is healthy.
+func (s *quorumStatus) elect() {
+	healthy := 0
+	for _, n := range s.Nodes {
+		if n.Lineage != "" {
+			healthy++
+		}
+	}
+	s.ActiveID = -1
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		n.Active = s.ActiveID < 0 && n.Lineage != "" && healthy > len(s.Nodes)/2
+		n.Ready = n.Lineage != "" && healthy > len(s.Nodes)/2
+		if n.Active {
+			s.ActiveID = n.ID
+		}
+	}
+}
+
+// TestDiagnosisOfEveryCombination of healthy, silent and emptied nodes in quorums of 1 to 5: the advice to restore is given if and only if
+// a majority of the disks is certainly lost, and every other step is possible.
+func TestDiagnosisOfEveryCombination(t *testing.T) {
+	for n := 1; n <= 5; n++ {
+		combinations := 1
+		for range n {
+			combinations *= 3
+		}
+		for c := range combinations {
+			s, name, healthy, silent, empty := quorumOf(n), "", 0, 0, 0
+			for i, rest := 0, c; i < n; i, rest = i+1, rest/3 {
+				switch rest % 3 {
+				case 0:
+					name, healthy = name+"healthy ", healthy+1
+				case 1:
+					s.silence(i)
+					name, silent = name+"silent ", silent+1
+				case 2:
+					s.wipe(i)
+					name, empty = name+"empty ", empty+1
+				}
+			}
+			checkAdvice(t, name, s, healthy, silent, empty)
+		}
+	}
+}
+
+func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, empty int) {
+	t.Helper()
+	d, n := s.diagnose(), len(s.Nodes)
+	need := n/2 + 1
+	if (d == diagnosis{}) != (healthy == n) || (d.cause == "") != (d.fix == "") {
+		t.Errorf("%s: %+v", name, d)
+	}
+	for want, said := range map[string]bool{
+		"restore the metadata":     healthy > 0 && n-empty < need,
+		"Replace a quorum node":    healthy > 0 && n-empty >= need && empty > 0,
+		"the quorum goes on":       healthy == need && healthy < n,
+		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
+		"may have the metadata":    healthy == 0 && silent > 0 && empty > 0,
+		"skiff quorum init":        healthy == 0 && silent == 0,
+		"no quorum node answers":   silent == n,
+	} {
+		if strings.Contains(d.cause+"\n"+d.fix, want) != said {
+			t.Errorf("%s: %q is said: %t, want %t: %+v", name, want, !said, said, d)
+		}
+	}
+	for _, node := range s.Nodes {
+		if node.silent() && (healthy == 0 || n-empty >= need) && silent < n && !strings.Contains(d.fix, node.Address) {
+			t.Errorf("%s: nothing says to start %s: %+v", name, node.Address, d)
+		}
+	}
+}
+
+// TestDiagnosisNamesTheCause in all other states of a node.
+func TestDiagnosisNamesTheCause(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(s *quorumStatus)
+		cause  string
+		fix    string
+	}{
+		"two of three disks are gone": {func(s *quorumStatus) { s.wipe(1); s.wipe(2) }, "2 of 3 voters have lost their disks (102,103)", "follow docs/restore.md"},
+		"another cluster": {func(s *quorumStatus) { s.Nodes[1].Cluster, s.Nodes[1].Directory = "Y", "other" },
+			"node 102 at c2:9093 belongs to cluster Y, the others to cluster X", "mount the volume of cluster X on node 102"},
+		"before a restore": {func(s *quorumStatus) { s.Nodes[1].Lineage = "0/w" }, "node 102 has the metadata of before a restore", "start node 102 with the directory"},
+		"another disk":     {func(s *quorumStatus) { s.Nodes[1].Directory = "copy" }, "node 102 runs with another disk", "start node 102 with its own directory"},
+		"an interrupted init": {func(s *quorumStatus) {
+			s.wipe(1)
+			s.Nodes[1].State, s.Nodes[1].Directory = preparedState, "disk1"
+		}, "node 102 has not carried out the init", "repeat the same `skiff quorum init`"},
+		"an init that has not begun to commit": {func(s *quorumStatus) {
+			for i := range s.Nodes {
+				s.wipe(i)
+				s.Nodes[i].State = preparedState
+			}
+		}, "was interrupted", "repeat the same"},
+		"a new cluster": {func(s *quorumStatus) { s.wipe(0); s.wipe(1); s.wipe(2) },
+			"the quorum is not initialised", "skiff quorum init --voters 101@c1:9093,102@c2:9093,103@c3:9093"},
+		"no leader": {func(s *quorumStatus) { s.ActiveID, s.Nodes[0].Active = -1, false }, "no controller is active", "repeat the command"},
+		"frozen":    {func(s *quorumStatus) { s.Nodes[2].Frozen, s.Nodes[2].Ready = true, false }, "node 103 cannot apply the metadata", "newest version"},
+		"behind":    {func(s *quorumStatus) { s.Nodes[2].Ready = false }, "node 103 does not serve yet", "repeat the command"},
+		"full disk": {func(s *quorumStatus) { s.Nodes[2].DiskLow = true }, "the disk of node 103 is nearly full", "free space"},
+		"no voter": {func(s *quorumStatus) {
+			extra := s.Nodes[2]
+			extra.ID, extra.Address, extra.Directory = 104, "c4:9093", "disk4"
+			s.Nodes = append(s.Nodes, extra)
+		}, "node 104 at c4:9093 is no voter", "stop node 104"},
+		"a wrong address": {func(s *quorumStatus) {
+			s.Nodes = append(s.Nodes, nodeStatus{ID: -1, Address: "typo:1", State: unreachable})
+		}, "nothing answers at typo:1", "correct the address"},
+	} {
+		s := quorumOf(3)
+		c.change(&s)
+		if d := s.diagnose(); !strings.Contains(d.cause, c.cause) || !strings.Contains(d.fix, c.fix) {
+			t.Errorf("%s: %+v", name, d)
+		}
+		var exit *config.ExitError
+		if err := s.verdict(); !errors.As(err, &exit) || exit.Code != config.ExitUnhealthy {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestUnconfirmedIsWhatTheActiveControllerSays: a follower may not have heard of the confirmation yet.
+func TestUnconfirmedIsWhatTheActiveControllerSays(t *testing.T) {
+	s := quorumOf(3)
+	s.Nodes[1].Unconfirmed = true
+	if s.unconfirmed() {
+		t.Error("a follower that is behind counts")
+	}
+	s.Nodes[0].Unconfirmed = true
+	if !s.unconfirmed() {
+		t.Error("the active controller does not count")
+	}
+	s.ActiveID, s.Nodes[0].Active, s.Nodes[0].Unconfirmed = -1, false, false
+	if !s.unconfirmed() {
+		t.Error("without a controller nobody counts")
+	}
+}
+
+// TestTroubleIsSaidOnce: what a line of the table says is not repeated in another one or in the error.
+func TestTroubleIsSaidOnce(t *testing.T) {
+	s := quorumOf(3)
+	s.silence(1)
+	s.silence(2)
+	s.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: connection refused; peer 103 unreachable since noon: connection refused"
+	said := s.table().Lines[0]
+	if !slices.Contains(said, "quorum: no leader") {
+		t.Errorf("line %q", said)
+	}
+	if d := s.diagnose(); strings.Contains(d.cause+d.fix, "refused") {
+		t.Errorf("%+v", d)
+	}
+	apart := quorumOf(3)
+	apart.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: timeout"
+	if said := apart.table().Lines[0]; !slices.Contains(said, apart.Nodes[0].Trouble) {
+		t.Errorf("nothing else says that 102 cannot be reached from 101: %q", said)
+	}
+}

@@ -1,0 +1,224 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+)
+
+// consumersCommand is about consumer groups. Like that of topics it speaks Kafka's own protocol.
+func consumersCommand() *cobra.Command {
+	cmd := group("group", "Look at consumer groups and how far they are, reset their offsets, and delete them")
+	f := addFinder(cmd)
+	cmd.AddCommand(f.groupList(), f.groupDescribe(), f.groupReset(), f.groupDelete())
+	return cmd
+}
+
+// emptyGroup is the state of a group without members.
+const emptyGroup = "Empty"
+
+// listedGroup is one group in the output of list.
+type listedGroup struct {
+	Group        string `json:"group"`
+	State        string `json:"state"`
+	ProtocolType string `json:"protocol_type"`
+	Coordinator  int32  `json:"coordinator"`
+}
+
+func (f *finder) groupList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List groups", Args: none,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
+				groups, err := admin.ListGroups(ctx)
+				if err != nil {
+					return err
+				}
+				list := []listedGroup{}
+				table := output.Rows{Head: []string{"group", "state", "protocol type", "coordinator"}}
+				for _, g := range groups.Sorted() {
+					list = append(list, listedGroup{g.Group, g.State, g.ProtocolType, g.Coordinator})
+					table.Add(g.Group, g.State, cmp.Or(g.ProtocolType, "-"), g.Coordinator)
+				}
+				return output.Print(cmd.OutOrStdout(), f.format, list, table)
+			})
+		},
+	}
+}
+
+// describedGroup is one group in the output of describe.
+type describedGroup struct {
+	Group       string            `json:"group"`
+	State       string            `json:"state"`
+	Protocol    string            `json:"protocol"`
+	Coordinator int32             `json:"coordinator"`
+	Members     []describedMember `json:"members"`
+	Offsets     []describedOffset `json:"offsets"`
+}
+
+// describedMember is a member, with or without partitions.
+type describedMember struct {
+	ID       string  `json:"id"`
+	Instance *string `json:"instance_id"`
+	ClientID string  `json:"client_id"`
+	Host     string  `json:"host"`
+}
+
+// describedOffset is how far the group is in a partition: Committed is null before the first commit, Member while nobody has it, and End
+// and Lag where nobody can tell, because the partition has no leader or does not exist.
+type describedOffset struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Committed *int64  `json:"committed"`
+	End       *int64  `json:"end"`
+	Lag       *int64  `json:"lag"`
+	Member    *string `json:"member"`
+}
+
+func (f *finder) groupDescribe() *cobra.Command {
+	return &cobra.Command{
+		Use: "describe GROUP...", Short: "Show members, what they have, committed offsets and how much is left to read", Args: some,
+		Example: "  skiff group describe readers",
+		RunE: func(cmd *cobra.Command, names []string) error {
+			return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+				lags, err := admin.lags(ctx, names)
+				if err != nil {
+					return err
+				}
+				var failed failures
+				list := []describedGroup{}
+				table := output.Rows{Head: []string{"group", "state", "topic", "partition", "committed", "end", "lag", "member", "host"}}
+				for _, name := range names {
+					lag := lags[name]
+					if err := lag.Error(); err != nil {
+						failed.add(name, err, "")
+						continue
+					}
+					g := describeGroup(lag)
+					list = append(list, g)
+					g.tabulate(&table)
+				}
+				return failed.after(cmd.OutOrStdout(), f.format, list, table)
+			})
+		},
+	}
+}
+
+// firstError is the first error that there is.
+func firstError(errs ...error) error {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		return errs[i]
+	}
+	return nil
+}
+
+func describeGroup(lag kadm.DescribedGroupLag) describedGroup {
+	g := describedGroup{
+		Group: lag.Group, State: lag.State, Protocol: lag.Protocol, Coordinator: lag.Coordinator.NodeID,
+		Members: []describedMember{}, Offsets: []describedOffset{},
+	}
+	for _, m := range lag.Members {
+		g.Members = append(g.Members, describedMember{ID: m.MemberID, Instance: m.InstanceID, ClientID: m.ClientID, Host: strings.TrimPrefix(m.ClientHost, "/")})
+	}
+	for _, l := range lag.Lag.Sorted() {
+		o := describedOffset{Topic: l.Topic, Partition: l.Partition}
+		if l.End.Err == nil {
+			o.End = &l.End.Offset
+		}
+		if l.Err == nil {
+			o.Lag = &l.Lag
+		}
+		if l.Commit.At >= 0 {
+			o.Committed = &l.Commit.At
+		}
+		if l.Member != nil {
+			o.Member = &l.Member.MemberID
+		}
+		g.Offsets = append(g.Offsets, o)
+	}
+	return g
+}
+
+// known is an offset, or a dash where there is none.
+func known(offset *int64) string {
+	if offset == nil {
+		return "-"
+	}
+	return fmt.Sprint(*offset)
+}
+
+// tabulate adds a row for each partition, and one for each member without any.
+func (g describedGroup) tabulate(table *output.Rows) {
+	hosts, busy := map[string]string{}, map[string]bool{}
+	for _, m := range g.Members {
+		hosts[m.ID] = m.Host
+	}
+	for _, o := range g.Offsets {
+		member, host := "-", "-"
+		if o.Member != nil {
+			member, host = *o.Member, hosts[*o.Member]
+			busy[member] = true
+		}
+		table.Add(g.Group, g.State, o.Topic, o.Partition, known(o.Committed), known(o.End), known(o.Lag), member, host)
+	}
+	for _, m := range g.Members {
+		if !busy[m.ID] {
+			table.Add(g.Group, g.State, "-", "-", "-", "-", "-", m.ID, m.Host)
+		}
+	}
+	if len(g.Members)+len(g.Offsets) == 0 {
+		table.Add(g.Group, g.State, "-", "-", "-", "-", "-", "-", "-")
+	}
+}
+
+func (f *finder) groupDelete() *cobra.Command {
+	var yes, dryRun bool
+	cmd := &cobra.Command{
+		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: some,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if !yes && !dryRun {
+				if err := confirm(cmd, fmt.Sprintf("delete %s with all committed offsets?", strings.Join(names, ", "))); err != nil {
+					return err
+				}
+			}
+			return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+				deleted := []string{}
+				var failed failures
+				table := output.Rows{Head: []string{"deleted"}}
+				if dryRun {
+					table.Head = []string{"would be deleted"}
+				}
+				for _, name := range names {
+					if err := deleteGroup(ctx, admin, name, dryRun); err != nil {
+						failed.add(name, err, "")
+						continue
+					}
+					deleted = append(deleted, name)
+					table.Add(name)
+				}
+				if dryRun {
+					fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
+				}
+				return failed.after(cmd.OutOrStdout(), f.format, deleted, table)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask; without a terminal nobody is asked")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+// deleteGroup deletes a group, or only says whether it could be.
+func deleteGroup(ctx context.Context, admin *groupAdmin, name string, dryRun bool) error {
+	if err := admin.withoutMembers(ctx, name); err != nil || dryRun {
+		return err
+	}
+	answer, err := admin.DeleteGroup(ctx, name)
+	return firstError(err, answer.Err)
+}

@@ -1,0 +1,272 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+)
+
+// resetTarget says where a group is to go on: exactly one of its fields is set.
+type resetTarget struct {
+	earliest, latest bool
+	offset           int64 // -1 for not given
+	time             string
+}
+
+// check refuses none and several.
+func (r resetTarget) check() error {
+	given := 0
+	for _, is := range []bool{r.earliest, r.latest, r.offset >= 0, r.time != ""} {
+		if is {
+			given++
+		}
+	}
+	const ways = "--to-earliest, --to-latest, --to-offset N and --to-time TIME"
+	switch {
+	case given == 0:
+		return config.Usage("write one of "+ways, "where to?")
+	case given > 1:
+		return config.Usage("choose one of "+ways, "a group can go to one place only, and %d are given", given)
+	}
+	if r.time != "" {
+		_, err := pastTime(r.time, time.Now())
+		return err
+	}
+	return nil
+}
+
+// pastTime reads a time, or a duration before now.
+func pastTime(text string, now time.Time) (time.Time, error) {
+	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
+		return now.Add(-d), nil
+	}
+	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
+		return t, nil
+	}
+	return time.Time{}, config.Usage("write a time (2026-01-31T15:04:05Z) or a duration before now (15m)", "%q is no time", text)
+}
+
+// movedOffset is one partition in the output of reset. Before is null where nothing was committed.
+type movedOffset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Before    *int64 `json:"before"`
+	After     int64  `json:"after"`
+}
+
+func (f *finder) groupReset() *cobra.Command {
+	to := resetTarget{offset: -1}
+	dryRun, create := false, false
+	cmd := &cobra.Command{
+		Use: "reset GROUP [TOPIC[-PARTITION]...]", Short: "Reset the committed offsets of an inactive group",
+		Long: `Commits other offsets for a group: in the topics or partitions that are named, otherwise in all partitions that the group has
+committed. The group must have no members, because they would continue from their own position. A group that does not exist is
+refused unless --create is given.`,
+		Example: "  skiff group reset readers --to-earliest --dry-run\n  skiff group reset readers orders --to-time 15m\n  skiff group reset readers orders-0 --to-offset 1200",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := some(cmd, args); err != nil {
+				return err
+			}
+			_, err := parseReach(args[1:], func(string) bool { return true })
+			return err
+		},
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("to-offset") && to.offset < 0 {
+			return config.Usage("write 0 or more, or --to-earliest", "--to-offset %d: no offset is negative", to.offset)
+		}
+		if err := to.check(); err != nil {
+			return err
+		}
+		return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+			topics, err := admin.ListTopics(ctx)
+			if err != nil {
+				return err
+			}
+			named, err := parseReach(args[1:], func(topic string) bool { _, ok := topics[topic]; return ok })
+			if err != nil {
+				return err
+			}
+			moved, err := resetGroup(ctx, admin, reset{group: args[0], named: named, to: to, create: create, dryRun: dryRun})
+			if err != nil {
+				return err
+			}
+			table := output.Rows{Head: []string{"topic", "partition", "before", "after"}}
+			for _, m := range moved {
+				table.Add(m.Topic, m.Partition, known(m.Before), m.After)
+			}
+			if dryRun {
+				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, moved, table)
+		})
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&create, "create", false, "commit offsets for a group that does not exist yet; name its topics")
+	flags.BoolVar(&to.earliest, "to-earliest", false, "to the first record that there is")
+	flags.BoolVar(&to.latest, "to-latest", false, "to the end")
+	flags.Int64Var(&to.offset, "to-offset", -1, "to `OFFSET`, or the nearest that there is")
+	flags.StringVar(&to.time, "to-time", "", "to the first record at or after `TIME`, or so long ago (15m)")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+// reach is a choice of partitions by topic: nil is all of a topic.
+type reach map[string]map[int32]bool
+
+// parseReach reads the names of topics and partitions. Those that exists reports are topics.
+func parseReach(words []string, exists func(topic string) bool) (reach, error) {
+	named := reach{}
+	for _, word := range words {
+		topic, partition, err := parseSubject(word)
+		if err != nil {
+			return nil, err
+		}
+		if partition == nil {
+			topic, partition = partitionOf(topic, exists)
+		}
+		if partition == nil {
+			named[topic] = nil
+			continue
+		}
+		named.add(topic, *partition)
+	}
+	return named, nil
+}
+
+func (n reach) add(topic string, partition int32) {
+	set, known := n[topic]
+	if !known {
+		set = map[int32]bool{}
+		n[topic] = set
+	}
+	if set != nil {
+		set[partition] = true
+	}
+}
+
+// covers tells whether a partition is meant.
+func (n reach) covers(topic string, partition int32) bool {
+	set, ok := n[topic]
+	return ok && (set == nil || set[partition])
+}
+
+// reset is one request to move a group.
+type reset struct {
+	group  string
+	named  reach
+	all    bool // nothing was named, so that named is what the group has committed
+	to     resetTarget
+	create bool // accept a group that does not exist
+	dryRun bool
+}
+
+// resetGroup commits other offsets for a group that has no members. It returns the offsets before and after.
+func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset, error) {
+	var committed kadm.OffsetResponses
+	err := admin.withoutMembers(ctx, r.group)
+	if err == nil {
+		committed, err = admin.FetchOffsets(ctx, r.group)
+	}
+	if err != nil && (!r.create || len(r.named) == 0 || !errors.Is(err, kerr.GroupIDNotFound)) {
+		return nil, err
+	}
+	if r.all = len(r.named) == 0; r.all {
+		committed.Each(func(o kadm.OffsetResponse) { r.named.add(o.Topic, o.Partition) })
+	}
+	targets, err := r.targets(ctx, admin.Client)
+	if err != nil {
+		return nil, err
+	}
+	moved := []movedOffset{}
+	for _, o := range targets.Sorted() {
+		m := movedOffset{Topic: o.Topic, Partition: o.Partition, After: o.At}
+		if before, ok := committed.Lookup(o.Topic, o.Partition); ok && before.At >= 0 {
+			m.Before = &before.At
+		}
+		moved = append(moved, m)
+	}
+	if r.dryRun || len(moved) == 0 {
+		return moved, nil
+	}
+	err = admin.reach(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
+	if errors.Is(err, kerr.UnknownMemberID) {
+		err = kerr.NonEmptyGroup // somebody has just joined
+	}
+	return moved, err
+}
+
+// targets are the offsets to commit.
+func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, error) {
+	if len(r.named) == 0 {
+		return nil, nil
+	}
+	topics := slices.Sorted(maps.Keys(r.named))
+	start, err := admin.ListStartOffsets(ctx, topics...)
+	end, endErr := admin.ListEndOffsets(ctx, topics...)
+	if err := firstError(err, endErr, r.refused(start), r.refused(end)); err != nil {
+		return nil, err
+	}
+	chosen := end
+	switch {
+	case r.to.earliest:
+		chosen = start
+	case r.to.time != "":
+		at, err := pastTime(r.to.time, time.Now())
+		if err != nil {
+			return nil, err
+		}
+		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); firstError(err, r.refused(chosen)) != nil {
+			return nil, firstError(err, r.refused(chosen))
+		}
+	}
+	targets := kadm.Offsets{}
+	chosen.Each(func(o kadm.ListedOffset) {
+		if o.Err != nil || !r.named.covers(o.Topic, o.Partition) {
+			return
+		}
+		if r.to.offset >= 0 {
+			first, _ := start.Lookup(o.Topic, o.Partition)
+			o.Offset, o.LeaderEpoch = min(max(r.to.offset, first.Offset), o.Offset), -1
+		}
+		targets.AddOffset(o.Topic, o.Partition, o.Offset, o.LeaderEpoch)
+	})
+	return targets, nil
+}
+
+// refused names the first partition that a group cannot be moved in. One that is gone since the group has committed it is left out.
+func (r reset) refused(listed kadm.ListedOffsets) error {
+	for _, topic := range slices.Sorted(maps.Keys(r.named)) {
+		partitions := r.named[topic]
+		if partitions == nil {
+			partitions = map[int32]bool{}
+			for p := range listed[topic] {
+				partitions[p] = true
+			}
+		}
+		for _, p := range slices.Sorted(maps.Keys(partitions)) {
+			o, ok := listed.Lookup(topic, p)
+			if !ok {
+				o.Err = kerr.UnknownTopicOrPartition
+			}
+			if o.Err == nil || r.all && errors.Is(o.Err, kerr.UnknownTopicOrPartition) {
+				continue
+			}
+			name := topic
+			if p >= 0 {
+				name = partitionText(topic, p)
+			}
+			return config.Failed(fixFor(o.Err), "%s: %s", name, kafkaError(o.Err, ""))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,374 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// historyLine is one change in the output of history.
+type historyLine struct {
+	Time            string `json:"time"`
+	MetadataOffset  int64  `json:"metadata_offset"`
+	ControllerEpoch int64  `json:"controller_epoch"`
+	Kind            string `json:"kind"`
+	Subject         string `json:"subject"`
+	Change          string `json:"change"`
+	Before          string `json:"before"`
+	After           string `json:"after"`
+	ReasonCode      string `json:"reason_code"`
+	Reason          string `json:"reason"`
+	Principal       string `json:"principal"`
+	ClientAddress   string `json:"client_address"`
+	Request         string `json:"request"`
+}
+
+func historyCommand() *cobra.Command {
+	var since, until moment
+	newest := int32(100)
+	cmd := &cobra.Command{
+		Use:   "history [TOPIC[-PARTITION] | broker ID]",
+		Short: "Tell what changed, when, by whose decision and why",
+		Long: `Tells the changes of the metadata, oldest first, out of the history that a quorum node keeps: of all of it, of a topic, of a
+partition, or of a broker and the partitions that it leads or replicates. Many partitions of a topic that one decision changed are one
+line, unless that topic is asked for; -o json has all of them.
+
+--since and --until take a metadata offset, a time (RFC 3339), or a duration before now (15m).`,
+		Example: "  skiff history\n  skiff history orders/3 --since 1h\n  skiff history broker 2 -o json",
+		Args: func(_ *cobra.Command, args []string) error {
+			_, err := historyRequest(args, "", "")
+			return err
+		},
+	}
+	f := addFinder(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		req, err := historyRequest(args, since, until)
+		if err != nil {
+			return err
+		}
+		req.Newest = newest
+		ctx, cancel := f.within(cmd)
+		defer cancel()
+		if err := f.findPartition(ctx, req); err != nil {
+			return err
+		}
+		told, err := f.history(ctx, req)
+		if err != nil {
+			return err
+		}
+		for _, g := range told.gaps {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", told.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
+		}
+		if first := told.end.GetFirstMetadataOffset(); told.beginsLate(req) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "node %d keeps nothing of what was before metadata offset %d\n", told.end.GetNodeId(), first)
+		}
+		if n := told.end.GetLeftOut(); n > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are left out; see them with --newest or --until\n", n)
+		}
+		note, err := silence(req, told)
+		if err != nil {
+			return err
+		}
+		if note != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), note)
+		}
+		lines, table := historyLines(told.events, req.GetTopic())
+		return output.Print(cmd.OutOrStdout(), f.format, lines, table)
+	}
+	cmd.Flags().Var(&since, "since", "first `MOMENT`: an offset, a time, or a duration before now")
+	cmd.Flags().Var(&until, "until", "last `MOMENT`")
+	cmd.Flags().Int32Var(&newest, "newest", newest, "most events that are told, the newest ones")
+	return cmd
+}
+
+// historyRequest reads the subject and the span.
+func historyRequest(args []string, since, until moment) (*quorumv1.HistoryRequest, error) {
+	req := &quorumv1.HistoryRequest{}
+	if err := span(req, since, until, time.Now()); err != nil {
+		return nil, err
+	}
+	switch {
+	case len(args) > 2:
+		return nil, config.Usage("one subject at a time", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+	case len(args) == 2 && args[0] == "broker":
+		id, err := parseBroker(args[1])
+		if err != nil {
+			return nil, err
+		}
+		req.BrokerId = &id
+	case len(args) == 2:
+		return nil, config.Usage("for a topic write its name alone: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+	case len(args) == 1:
+		topic, partition, err := parseSubject(args[0])
+		if err != nil {
+			return nil, err
+		}
+		req.Topic, req.PartitionId = topic, partition
+	}
+	return req, nil
+}
+
+// findPartition makes the request about a partition where the topic that it names is one, such as orders-0.
+func (f *finder) findPartition(ctx context.Context, req *quorumv1.HistoryRequest) error {
+	if _, _, may := cutPartition(req.GetTopic()); !may || req.PartitionId != nil {
+		return nil
+	}
+	img, err := f.imageIn(ctx)
+	if err == nil {
+		req.Topic, req.PartitionId = partitionOf(req.GetTopic(), topicIn(img))
+	}
+	return err
+}
+
+// span reads the first and the last moment.
+func span(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err error) {
+	if since != "" {
+		if req.From, err = parseMoment(string(since), now); err != nil {
+			return err
+		}
+	}
+	if until != "" {
+		if req.Until, err = parseMoment(string(until), now); err != nil {
+			return err
+		}
+	}
+	from, last := req.GetFrom(), req.GetUntil()
+	if from == nil || last == nil || isOffset(from) != isOffset(last) {
+		return nil
+	}
+	if from.GetMetadataOffset() > last.GetMetadataOffset() || from.GetTimeMs() > last.GetTimeMs() {
+		return config.Usage("give the earlier moment to --since", "--since %s is behind --until %s", since, until)
+	}
+	return nil
+}
+
+func parseBroker(text string) (int32, error) {
+	id, err := strconv.ParseInt(text, 10, 32)
+	if err != nil || id < 0 {
+		return 0, config.Usage("skiff broker list", "%q is no broker id", text)
+	}
+	return int32(id), nil
+}
+
+// foldedFrom is how many partitions of a topic, changed by one decision, are one line in the table.
+const foldedFrom = 4
+
+// historyLines lists every change. In the table the partitions of a topic are folded unless that topic was asked for: a broker's own
+// events would be buried under them.
+func historyLines(events []*quorumv1.HistoryEvent, topic string) ([]historyLine, output.Rows) {
+	lines := []historyLine{}
+	table := output.Rows{Head: []string{"time", "offset", "epoch", "change", "because", "request"}}
+	for _, e := range events {
+		told := len(lines)
+		for _, c := range e.GetChanges() {
+			lines = append(lines, historyLine{
+				Time: wordTime(e.GetTimeMs()), MetadataOffset: e.GetMetadataOffset(),
+				ControllerEpoch: e.GetControllerEpoch(), Kind: c.GetKind(), Subject: c.GetSubject(), Change: c.GetText(), Before: c.GetBefore(), After: c.GetAfter(),
+				ReasonCode: e.GetReason().GetCode(), Reason: e.GetReason().GetText(),
+				Principal: e.GetCause().GetPrincipal(), ClientAddress: e.GetCause().GetClientAddress(), Request: e.GetCause().GetRequestKind(),
+			})
+		}
+		for rest := lines[told:]; len(rest) > 0; {
+			l, n := fold(rest, topic)
+			table.Add(l.Time, l.MetadataOffset, l.ControllerEpoch, l.Change, l.Reason, strings.TrimSpace(l.Request+" "+l.ClientAddress))
+			rest = rest[n:]
+		}
+		if n := e.GetChangesLeftOut(); n > 0 {
+			table.Add("", e.GetMetadataOffset(), e.GetControllerEpoch(), fmt.Sprintf("and %d more changes of this decision", n), "", "")
+		}
+	}
+	return lines, table
+}
+
+// fold makes one line of the first ones that are about partitions of the same topic, and tells how many those are.
+func fold(lines []historyLine, topic string) (historyLine, int) {
+	first := lines[0]
+	of, _, _ := cutPartition(first.Subject)
+	if first.Kind != "partition" || of == topic {
+		return first, 1
+	}
+	n := slices.IndexFunc(lines, func(l historyLine) bool {
+		its, _, _ := cutPartition(l.Subject)
+		return l.Kind != "partition" || its != of
+	})
+	if n < 0 {
+		n = len(lines)
+	}
+	if n < foldedFrom {
+		return first, 1
+	}
+	first.Change = fmt.Sprintf("%d partitions of %s, the first: %s", n, of, first.Change)
+	return first, n
+}
+
+// told is what a quorum node told of its history.
+type told struct {
+	events []*quorumv1.HistoryEvent
+	gaps   []*quorumv1.HistoryGap
+	end    *quorumv1.HistoryEnd
+}
+
+// missing is how many metadata offsets the node knows nothing of.
+func (t told) missing() int64 {
+	n := int64(0)
+	for _, g := range t.gaps {
+		n += g.GetNext() - g.GetFrom()
+	}
+	return n
+}
+
+// beginsLate tells that the node's history begins behind what is asked for.
+func (t told) beginsLate(req *quorumv1.HistoryRequest) bool {
+	first, from := t.end.GetFirstMetadataOffset(), req.GetFrom()
+	if first <= 1 || t.end.GetFromMetadataOffset() > first || t.end.GetLeftOut() > 0 {
+		return false
+	}
+	return from == nil || !isOffset(from) || from.GetMetadataOffset() < first
+}
+
+// errHoles is given by a node that knows a part only; another one may know more.
+var errHoles = errors.New("the history has holes there")
+
+// history asks the quorum's nodes in turn, the active controller first, until one can tell all of it. If none can, the one that
+// misses least is heard.
+func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (told, error) {
+	var best *told
+	err := f.oneThatCan(ctx, "history", func(c *client.Client, address string) error {
+		t := told{}
+		var err error
+		t.end, err = c.History(ctx, address, req, func(part *quorumv1.HistoryResponse) error {
+			if e := part.GetEvent(); e != nil {
+				t.events = append(t.events, e)
+			} else if g := part.GetGap(); g != nil {
+				t.gaps = append(t.gaps, g)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		if best == nil || t.missing() < best.missing() {
+			best = &t
+		}
+		if len(t.gaps) > 0 {
+			return errHoles
+		}
+		return nil
+	})
+	if best != nil {
+		return *best, nil
+	}
+	return told{}, err
+}
+
+// silence says what is known where there is no event. It is an error if what is asked for was never there.
+func silence(req *quorumv1.HistoryRequest, t told) (string, error) {
+	end := t.end
+	if from := req.GetFrom(); isOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.events) == 0 {
+		return "", config.Failed(fmt.Sprintf("--since at most %d", end.GetNextMetadataOffset()-1),
+			"metadata offset %d is not there yet: the newest is %d, of %s", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+	}
+	looked := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
+		wordTime(end.GetFromTimeMs()), wordTime(end.GetNextTimeMs()))
+	if end.GetFromMetadataOffset() >= end.GetNextMetadataOffset() {
+		looked = fmt.Sprintf("in that span; the newest metadata offset of all is %d (%s)", end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+	}
+	switch {
+	case !end.GetKnown() && len(t.events) == 0:
+		return "", config.Failed("`skiff history` without a name tells of everything; `skiff topic list` and `skiff broker list` show what there is",
+			"no %s was ever seen %s", subjectOf(req), looked)
+	case len(t.events) == 0:
+		return fmt.Sprintf("no change of %s %s", subjectOf(req), looked), nil
+	}
+	return "", nil
+}
+
+// subjectOf names what a request asks for.
+func subjectOf(req *quorumv1.HistoryRequest) string {
+	switch {
+	case req.BrokerId != nil:
+		return fmt.Sprintf("broker %d", req.GetBrokerId())
+	case req.PartitionId != nil:
+		return "partition " + partitionText(req.GetTopic(), req.GetPartitionId())
+	case req.GetTopic() != "":
+		return "topic " + req.GetTopic()
+	}
+	return "anything"
+}
+
+// oneThatCan asks the quorum's nodes in turn, the active controller first, until one answers without an error.
+func (f *finder) oneThatCan(ctx context.Context, what string, ask func(c *client.Client, address string) error) error {
+	c, controllers, err := f.quorum()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	status := askAll(ctx, c, controllers)
+	var faults error
+	for _, wantActive := range []bool{true, false} {
+		for _, n := range status.Nodes {
+			if n.Active != wantActive || n.silent() {
+				continue
+			}
+			err := ask(c, n.Address)
+			if err == nil {
+				return nil
+			}
+			faults = errors.Join(faults, err)
+		}
+	}
+	if faults == nil {
+		return config.Failed("are they up? `skiff quorum status` asks each", "no answer from the quorum at %s", strings.Join(controllers, ", "))
+	}
+	return refusedBy(what, faults)
+}
+
+// asOfFlag adds --as-of to a command that reads the metadata.
+func (f *finder) asOfFlag(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Var((*moment)(&f.asOf), "as-of", "look at an earlier `MOMENT`: a metadata offset, a time, or a duration before now")
+	return cmd
+}
+
+// clocksDiffer is how far the clock of this machine may be behind that of the controller, whose times `skiff history` shows.
+const clocksDiffer = time.Minute
+
+// imageAsOf is the metadata of a moment.
+func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, error) {
+	now := time.Now()
+	at, err := parseMoment(moment, now)
+	if err != nil {
+		return nil, err
+	}
+	if ms := at.GetTimeMs(); ms > now.Add(clocksDiffer).UnixMilli() {
+		return nil, config.Usage("leave --as-of out for the present", "--as-of %s is in the future: it is %s", moment, wordTime(now.UnixMilli()))
+	}
+	var img *fsm.Image
+	err = f.oneThatCan(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
+		img, err = c.ImageAsOf(ctx, address, at)
+		return err
+	})
+	return img, withFix(err, "`skiff history` tells what there was, and when")
+}
+
+// withFix adds the next step to an error that names none.
+func withFix(err error, fix string) error {
+	var exit *config.ExitError
+	if !errors.As(err, &exit) || exit.Fix != "" {
+		return err
+	}
+	with := *exit
+	with.Fix = fix
+	return &with
+}

@@ -1,0 +1,116 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// TestMomentThatIsNoneIsAUsageError: an empty --as-of is a script's mistake, and never the present.
+func TestMomentThatIsNoneIsAUsageError(t *testing.T) {
+	for _, args := range [][]string{
+		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
+		{"history", "--since", ""}, {"history", "--until", "-5m"}, {"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
+		{"history", "x/y"}, {"history", ""}, {"history", "broker", "one"},
+	} {
+		code, stdout, stderr := skiff(t, append(args, "--controllers", "127.0.0.1:1")...)
+		if code != config.ExitUsage || stdout != "" || !strings.Contains(stderr, "\nfix: ") {
+			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
+		}
+	}
+}
+
+// TestSilenceOfTheHistoryIsExplained: without an event the tool says what was looked at, and fails for what was never there.
+func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
+	partition, broker := int32(3), int32(9)
+	end := &quorumv1.HistoryEnd{NodeId: 101, FirstMetadataOffset: 1, FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000}
+	known := &quorumv1.HistoryEnd{FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000, Known: true}
+	nothing := &quorumv1.HistoryEnd{FromMetadataOffset: 90, NextMetadataOffset: 90, NextTimeMs: 61_000, Known: true}
+	from := func(offset int64) *quorumv1.AsOf {
+		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}
+	}
+	const span = "between metadata offsets 5 and 89 (1970-01-01T00:00:01.000Z to 1970-01-01T00:01:01.000Z)"
+	for _, c := range []struct {
+		req        *quorumv1.HistoryRequest
+		t          told
+		note, fail string
+	}{
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: end}, fail: "no topic x was ever seen " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x", PartitionId: &partition}, t: told{end: end}, fail: "no partition x-3 was ever seen " + span},
+		{req: &quorumv1.HistoryRequest{BrokerId: &broker}, t: told{end: end}, fail: "no broker 9 was ever seen " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known}, note: "no change of topic x " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known, events: make([]*quorumv1.HistoryEvent, 1)}},
+		{req: &quorumv1.HistoryRequest{}, t: told{end: nothing}, note: "no change of anything in that span; the newest metadata offset of all is 89 (1970-01-01T00:01:01.000Z)"},
+		{req: &quorumv1.HistoryRequest{From: from(90)}, t: told{end: nothing}, fail: "metadata offset 90 is not there yet: the newest is 89, of 1970-01-01T00:01:01.000Z"},
+		{req: &quorumv1.HistoryRequest{From: from(89)}, t: told{end: known}, note: "no change of anything " + span},
+	} {
+		note, err := silence(c.req, c.t)
+		if note != c.note || (err != nil) != (c.fail != "") {
+			t.Errorf("%v: %q, %v; want %q", c.req, note, err, c.note)
+		}
+		if err != nil {
+			if exit := (*config.ExitError)(nil); !errors.As(err, &exit) || exit.Code != config.ExitFailed || exit.Cause != c.fail || exit.Fix == "" {
+				t.Errorf("%v: %+v, want %q", c.req, exit, c.fail)
+			}
+		}
+	}
+}
+
+// TestTheNodeThatMissesLeastIsHeard.
+func TestTheNodeThatMissesLeastIsHeard(t *testing.T) {
+	a := told{gaps: []*quorumv1.HistoryGap{{From: 3, Next: 9}, {From: 20, Next: 21}}}
+	if got := a.missing(); got != 7 {
+		t.Errorf("%d missing, want 7", got)
+	}
+}
+
+// TestHistoryThatBeginsLateSaysSo: what was before is not there, and silence would look like peace.
+func TestHistoryThatBeginsLateSaysSo(t *testing.T) {
+	from := func(offset int64) *quorumv1.HistoryRequest {
+		return &quorumv1.HistoryRequest{From: &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}}
+	}
+	for _, c := range []struct {
+		req  *quorumv1.HistoryRequest
+		end  *quorumv1.HistoryEnd
+		late bool
+	}{
+		{&quorumv1.HistoryRequest{}, &quorumv1.HistoryEnd{FirstMetadataOffset: 1, FromMetadataOffset: 1}, false},
+		{&quorumv1.HistoryRequest{}, &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 50}, true},
+		{&quorumv1.HistoryRequest{}, &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 50, LeftOut: 7}, false},
+		{from(40), &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 50}, true},
+		{from(50), &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 50}, false},
+		{from(60), &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 60}, false},
+	} {
+		if got := (told{end: c.end}).beginsLate(c.req); got != c.late {
+			t.Errorf("%v, %v: %t, want %t", c.req, c.end, got, c.late)
+		}
+	}
+}
+
+// TestPartitionsOfATopicAreOneLine: a topic of many partitions does not bury what happened to a broker. JSON has all of them.
+func TestPartitionsOfATopicAreOneLine(t *testing.T) {
+	e := &quorumv1.HistoryEvent{Changes: []*quorumv1.HistoryChange{{Kind: "broker", Subject: "1", Text: "broker 1 was fenced"}}}
+	for _, topic := range []string{"many", "few"} {
+		for p := range map[string]int{"many": 50, "few": 2}[topic] {
+			subject := fmt.Sprintf("%s-%d", topic, p)
+			e.Changes = append(e.Changes, &quorumv1.HistoryChange{Kind: "partition", Subject: subject, Text: subject + ": leader 1 -> 2"})
+		}
+	}
+	lines, table := historyLines([]*quorumv1.HistoryEvent{e}, "")
+	var got []string
+	for _, line := range table.Lines {
+		got = append(got, line[3])
+	}
+	want := []string{"broker 1 was fenced", "50 partitions of many, the first: many-0: leader 1 -> 2", "few-0: leader 1 -> 2", "few-1: leader 1 -> 2"}
+	if len(lines) != 53 || !slices.Equal(got, want) {
+		t.Errorf("%d lines, table %q\nwant %q", len(lines), got, want)
+	}
+	if _, table := historyLines([]*quorumv1.HistoryEvent{e}, "many"); len(table.Lines) != 53 {
+		t.Errorf("of the topic itself there are %d lines, want all 53", len(table.Lines))
+	}
+}

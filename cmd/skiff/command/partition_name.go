@@ -1,0 +1,95 @@
+package command
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// Partitions are named as in Kafka's logs and tools: orders-0 is partition 0 of the topic orders. Commands also read orders/0, which
+// is never the name of a topic.
+
+// partitionText names a partition.
+func partitionText(topic string, partition int32) string {
+	return fmt.Sprintf("%s-%d", topic, partition)
+}
+
+// parsePartition reads orders-0 or orders/0.
+func parsePartition(text string) (topic string, partition int32, err error) {
+	if topic, partition, ok := cutPartition(text); ok {
+		return topic, partition, nil
+	}
+	return "", 0, config.Usage("write TOPIC-PARTITION, for example orders-0", "%q is not a partition", text)
+}
+
+// cutPartition splits the name of a partition at its last separator.
+func cutPartition(text string) (topic string, partition int32, ok bool) {
+	at := strings.LastIndexByte(text, '/')
+	if at < 0 {
+		at = strings.LastIndexByte(text, '-')
+	}
+	if at <= 0 {
+		return "", 0, false
+	}
+	n, err := strconv.ParseUint(text[at+1:], 10, 31)
+	if err != nil || fsm.CheckTopicName(text[:at]) != nil {
+		return "", 0, false
+	}
+	return text[:at], int32(n), true
+}
+
+// parseSubject reads the name of a topic or, with a slash, of a partition. It returns orders-0 as a topic, which it may be: see
+// partitionOf.
+func parseSubject(text string) (topic string, partition *int32, err error) {
+	if strings.Contains(text, "/") {
+		topic, n, err := parsePartition(text)
+		return topic, &n, err
+	}
+	if err := fsm.CheckTopicName(text); err != nil {
+		return "", nil, config.Usage("write TOPIC or TOPIC-PARTITION, for example orders or orders-0", "%v", err)
+	}
+	return text, nil, nil
+}
+
+// partitionOf decides what a name such as orders-0 means: the topic of exactly that name if it exists, otherwise partition 0 of the
+// topic orders if that exists.
+func partitionOf(name string, exists func(topic string) bool) (topic string, partition *int32) {
+	topic, n, ok := cutPartition(name)
+	if !ok || exists(name) || !exists(topic) {
+		return name, nil
+	}
+	return topic, &n
+}
+
+// topicIn reports whether an image has a topic, for partitionOf.
+func topicIn(img *fsm.Image) func(string) bool {
+	return func(name string) bool {
+		_, ok := img.TopicByName(name)
+		return ok
+	}
+}
+
+// partitionNames accepts only arguments that name partitions.
+func partitionNames(_ *cobra.Command, args []string) error {
+	_, err := parsePartitions(args)
+	return err
+}
+
+// parsePartitions reads the names of partitions for a request.
+func parsePartitions(names []string) ([]*controllerv1.TopicPartition, error) {
+	list := make([]*controllerv1.TopicPartition, 0, len(names))
+	for _, name := range names {
+		topic, partition, err := parsePartition(name)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
+	}
+	return list, nil
+}

@@ -1,0 +1,38 @@
+package command
+
+import (
+	"slices"
+	"testing"
+)
+
+// TestPartitionsAreNamedAsInKafka: orders-0 is read back as it is printed, also for topics with hyphens, and so is orders/0.
+func TestPartitionsAreNamedAsInKafka(t *testing.T) {
+	for text, want := range map[string]struct {
+		topic     string
+		partition int32
+	}{"orders-0": {"orders", 0}, "orders/0": {"orders", 0}, "a-b-12": {"a-b", 12}, "a-1/2": {"a-1", 2}} {
+		topic, partition, err := parsePartition(text)
+		if err != nil || topic != want.topic || partition != want.partition {
+			t.Errorf("%s: got %s, %d, %v", text, topic, partition, err)
+		}
+	}
+	for _, text := range []string{"orders", "orders-", "-1", "orders-x", "orders--1/x", "orders/4294967296", "a b-1", ""} {
+		if topic, partition, err := parsePartition(text); err == nil {
+			t.Errorf("%q: got %s, %d, want an error", text, topic, partition)
+		}
+	}
+}
+
+// TestATopicGoesBeforeAPartition: a topic may be called orders-0.
+func TestATopicGoesBeforeAPartition(t *testing.T) {
+	for _, c := range []struct {
+		exist     []string
+		topic     string
+		partition int32
+	}{{[]string{"orders"}, "orders", 0}, {[]string{"orders", "orders-0"}, "orders-0", -1}, {nil, "orders-0", -1}} {
+		topic, partition := partitionOf("orders-0", func(name string) bool { return slices.Contains(c.exist, name) })
+		if topic != c.topic || (partition == nil) != (c.partition < 0) {
+			t.Errorf("with the topics %v: got %s, %v", c.exist, topic, partition)
+		}
+	}
+}

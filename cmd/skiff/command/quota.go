@@ -1,0 +1,227 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// enforcedQuota is the one that slows clients down; the others are kept.
+const enforcedQuota = "controller_mutation_rate"
+
+// quotaClients is how a command names the clients that a quota is for.
+const quotaClients = "user NAME|client-id NAME|ip ADDRESS"
+
+func quotaCommand() *cobra.Command {
+	cmd := group("quota", "Look at the quotas of clients, and change them")
+	f := addFinder(cmd)
+	cmd.AddCommand(f.asOfFlag(f.quotaList()), f.quotaChange("set", "KEY=VALUE..."), f.quotaChange("unset", "KEY..."))
+	return cmd
+}
+
+// quotaTarget is a kind of clients, and what is said of it.
+type quotaTarget struct {
+	entity fsm.QuotaEntity
+	// rest of the arguments.
+	rest []string
+}
+
+// parseQuotaTarget reads "user NAME client-id NAME ...": each part of the name once, in any order.
+func parseQuotaTarget(args []string) (quotaTarget, error) {
+	const fix = "write " + quotaClients + ", user NAME client-id NAME, or default-user, default-client-id, default-ip for those without their own"
+	var parts []*metadatav1.QuotaEntity
+	for len(args) > 0 {
+		kind, general := strings.CutPrefix(args[0], "default-")
+		if !slices.Contains([]string{"user", "client-id", "ip"}, kind) {
+			break
+		}
+		part := &metadatav1.QuotaEntity{Type: kind}
+		if args = args[1:]; !general {
+			if len(args) == 0 {
+				return quotaTarget{}, config.Usage(fix, "which %s?", kind)
+			}
+			part.Name, args = proto.String(args[0]), args[1:]
+		}
+		parts = append(parts, part)
+	}
+	if len(parts) == 0 {
+		return quotaTarget{rest: args}, nil
+	}
+	entity, err := fsm.QuotaEntityFromProto(parts)
+	if err != nil {
+		return quotaTarget{}, config.Usage(fix, "%v", err)
+	}
+	return quotaTarget{entity: entity, rest: args}, nil
+}
+
+// listedQuota is one quota in the output of list.
+type listedQuota struct {
+	Entity []quotaPart `json:"entity"`
+	Key    string      `json:"key"`
+	Value  float64     `json:"value"`
+}
+
+// quotaPart is a part of the name of a kind of clients; Name is null for those without a quota of their own.
+type quotaPart struct {
+	Type string  `json:"type"`
+	Name *string `json:"name"`
+}
+
+func (f *finder) quotaList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [" + quotaClients + "]", Short: "List the quotas that are set, of all clients or of some",
+		Example: "  skiff quota list\n  skiff quota list user alice\n  skiff quota list default-client-id --as-of 1h",
+		Args: func(_ *cobra.Command, args []string) error {
+			target, err := parseQuotaTarget(args)
+			if err == nil && len(target.rest) > 0 {
+				err = config.Usage("write "+quotaClients, "there are no quotas of %q", target.rest[0])
+			}
+			return err
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, err := parseQuotaTarget(args)
+			if err != nil {
+				return err
+			}
+			img, err := f.image(cmd)
+			if err != nil {
+				return err
+			}
+			list := []listedQuota{}
+			table := output.Rows{Head: []string{"clients", "key", "value"}}
+			for q := range img.Quotas() {
+				if !target.covers(q.Entity) {
+					continue
+				}
+				l := listedQuota{Key: q.Key, Value: q.Value}
+				for _, p := range q.Entity.Proto() {
+					l.Entity = append(l.Entity, quotaPart{Type: p.GetType(), Name: p.Name})
+				}
+				list = append(list, l)
+				table.Add(q.Entity, q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64))
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+		},
+	}
+}
+
+// covers tells whether the entity has every part that the target names.
+func (t quotaTarget) covers(e fsm.QuotaEntity) bool {
+	for _, p := range []struct{ wanted, is fsm.QuotaPart }{{t.entity.User, e.User}, {t.entity.ClientID, e.ClientID}, {t.entity.IP, e.IP}} {
+		if p.wanted.Given && p.wanted != p.is {
+			return false
+		}
+	}
+	return true
+}
+
+// quotaChange is set or unset.
+func (f *finder) quotaChange(verb, what string) *cobra.Command {
+	dryRun := false
+	cmd := &cobra.Command{
+		Use: verb + " " + quotaClients + " " + what, Short: map[string]string{"set": "Set quotas", "unset": "Take quotas away"}[verb],
+		Long: map[string]string{"set": "Sets quotas", "unset": "Takes quotas away"}[verb] + ` of a user, of a client id, of both together (user NAME client-id NAME), of an address, or, with default-user,
+default-client-id and default-ip, of all that have none of their own.
+
+Users and client ids have producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate, addresses have
+connection_creation_rate. Only controller_mutation_rate slows anybody down yet; the others are stored.`,
+		Example: map[string]string{
+			"set":   "  skiff quota set user alice controller_mutation_rate=10\n  skiff quota set default-user client-id batch producer_byte_rate=1048576 --dry-run",
+			"unset": "  skiff quota unset user alice controller_mutation_rate",
+		}[verb],
+		Args: func(_ *cobra.Command, args []string) error {
+			_, _, err := quotaChanges(verb, args)
+			return err
+		},
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target, changes, err := quotaChanges(verb, args)
+		if err != nil {
+			return err
+		}
+		if verb == "unset" {
+			if err := f.noteUnset(cmd, target); err != nil {
+				return err
+			}
+		} else if slices.ContainsFunc(changes, func(c *controllerv1.QuotaChange) bool { return c.GetKey() != enforcedQuota }) {
+			notEnforced(cmd, "quotas but "+enforcedQuota)
+		}
+		return f.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
+	}
+	return dryRunFlag(cmd, &dryRun)
+}
+
+// quotaChanges reads the arguments of set or unset.
+func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.QuotaChange, error) {
+	target, err := parseQuotaTarget(args)
+	switch {
+	case err != nil:
+		return target, nil, err
+	case target.entity == fsm.QuotaEntity{}:
+		return target, nil, config.Usage("write "+quotaClients, "quotas of whom?")
+	case len(target.rest) == 0:
+		return target, nil, config.Usage("skiff quota "+verb+" --help", "%s what?", verb)
+	}
+	var changes []*controllerv1.QuotaChange
+	for _, word := range target.rest {
+		key, text, given := strings.Cut(word, "=")
+		change := &controllerv1.QuotaChange{Key: key}
+		if verb == "set" {
+			value, err := strconv.ParseFloat(text, 64)
+			if !given || key == "" || err != nil {
+				return target, nil, config.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "%q is no quota", word)
+			}
+			change.Value = proto.Float64(value)
+		}
+		changes = append(changes, change)
+	}
+	return target, changes, nil
+}
+
+// noteUnset says which quotas are not there to be taken away: the name may have a slip in it.
+func (f *finder) noteUnset(cmd *cobra.Command, target quotaTarget) error {
+	img, err := f.image(cmd)
+	if err != nil {
+		return err
+	}
+	for _, key := range target.rest {
+		if _, set := img.Quota(target.entity, key); !set {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s has no quota %s; there is nothing to take away\n", target.entity, key)
+		}
+	}
+	return nil
+}
+
+func alterQuotas(entity fsm.QuotaEntity, changes []*controllerv1.QuotaChange) mutation {
+	return mutation{verb: "change quotas", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		answer, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
+			Context: operator("AlterClientQuotas"), ValidateOnly: dryRun, Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
+		})
+		out := outcome{rehearsal: answer.GetRehearsal()}
+		for _, r := range answer.GetEntries() {
+			out.items = append(out.items, quotaItem(entity, r.GetError()))
+		}
+		return out, err
+	}}
+}
+
+// quotaItem is what became of the quotas of one kind of clients.
+func quotaItem(entity fsm.QuotaEntity, err *controllerv1.Error) itemOutcome {
+	changed := item(entity.String(), err)
+	if err != nil && changed.fix == "" {
+		changed.fix = "`skiff quota set --help` says which quotas there are, `skiff quota list` which are set"
+	}
+	return changed
+}

@@ -1,0 +1,176 @@
+package command
+
+import (
+	"bufio"
+	"context"
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/sha512"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
+)
+
+func scramCommand() *cobra.Command {
+	cmd := group("scram", "Keep SCRAM credentials of users; nobody proves anything by them yet")
+	f := addFinder(cmd)
+	cmd.AddCommand(f.scramSet(), f.scramList(), f.scramDelete())
+	return cmd
+}
+
+const (
+	// scramIterations is Kafka's default.
+	scramIterations = 4096
+	// saltBytes of a new salt.
+	saltBytes = 24
+	// passwordBytesMax bounds what is read as a password.
+	passwordBytesMax = 4096
+)
+
+// mechanismFlag reads the name of a mechanism.
+type mechanismFlag fsm.ScramMechanism
+
+// String implements pflag.Value.
+func (m *mechanismFlag) String() string { return fsm.ScramMechanism(*m).String() }
+
+// Type implements pflag.Value.
+func (*mechanismFlag) Type() string { return "mechanism" }
+
+// Set implements pflag.Value.
+func (m *mechanismFlag) Set(text string) error {
+	for _, known := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {
+		if strings.EqualFold(text, known.String()) {
+			*m = mechanismFlag(known)
+			return nil
+		}
+	}
+	return errors.New("want SCRAM-SHA-256 or SCRAM-SHA-512")
+}
+
+// upsertion salts a password; the password itself does not leave this process.
+func upsertion(user string, m fsm.ScramMechanism, iterations int32, password string) (*controllerv1.ScramUpsertion, error) {
+	salt := make([]byte, saltBytes)
+	_, _ = rand.Read(salt) // never fails: crypto/rand ends the process instead
+	salted, err := pbkdf2.Key(sha256.New, password, salt, int(iterations), sha256.Size)
+	if m == fsm.ScramSHA512 {
+		salted, err = pbkdf2.Key(sha512.New, password, salt, int(iterations), sha512.Size)
+	}
+	if err != nil {
+		return nil, config.Failed("", "salt the password: %v", err)
+	}
+	return &controllerv1.ScramUpsertion{Name: user, Mechanism: int32(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, nil
+}
+
+// readPassword takes the first line: a password on a command line is read by whoever lists processes.
+func readPassword(r io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(r, passwordBytesMax)).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", config.Failed("", "read the password: %v", err)
+	}
+	if line = strings.TrimRight(line, "\r\n"); line == "" {
+		return "", config.Usage("printf %s \"$PASSWORD\" | skiff scram set USER", "there is no password on the standard input")
+	}
+	return line, nil
+}
+
+func (f *finder) scramSet() *cobra.Command {
+	mechanism, iterations, dryRun := mechanismFlag(fsm.ScramSHA256), int32(scramIterations), false
+	cmd := &cobra.Command{
+		Use: "set USER", Short: "Set a user's credential, with the password from the standard input", Args: one,
+		Example: "  skiff scram set alice --mechanism SCRAM-SHA-512 <password-file",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			password, err := readPassword(cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			if iterations < 1 || iterations > 1<<20 { // the controller judges; this process must not be kept busy for hours
+				return config.Usage("Kafka takes 4096 to 16384", "%d iterations", iterations)
+			}
+			u, err := upsertion(args[0], fsm.ScramMechanism(mechanism), iterations, password)
+			if err != nil {
+				return err
+			}
+			return f.alterScram(cmd, dryRun, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{u}})
+		},
+	}
+	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512")
+	cmd.Flags().Int32Var(&iterations, "iterations", scramIterations, "iterations of the salting")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func (f *finder) scramDelete() *cobra.Command {
+	mechanism, dryRun := mechanismFlag(fsm.ScramSHA256), false
+	cmd := &cobra.Command{
+		Use: "delete USER", Short: "Remove a user's credential", Args: one,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.alterScram(cmd, dryRun, &controllerv1.AlterScramCredentialsRequest{
+				Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(mechanism)}},
+			})
+		},
+	}
+	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func (f *finder) alterScram(cmd *cobra.Command, dryRun bool, req *controllerv1.AlterScramCredentialsRequest) error {
+	notEnforced(cmd, "SCRAM credentials")
+	return f.mutate(cmd, dryRun, mutation{verb: "alter SCRAM credentials", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req.Context, req.ValidateOnly = operator("AlterUserScramCredentials"), dryRun
+		answer, err := c.AlterScramCredentials(ctx, req)
+		out := outcome{rehearsal: answer.GetRehearsal()}
+		for _, r := range answer.GetResults() {
+			out.items = append(out.items, item("user "+r.GetName(), r.GetError()))
+		}
+		return out, err
+	}})
+}
+
+// listedScram is one credential in the output of list.
+type listedScram struct {
+	User       string `json:"user"`
+	Mechanism  string `json:"mechanism"`
+	Iterations int32  `json:"iterations"`
+}
+
+var listScram = reading[*controllerv1.ListScramCredentialsRequest, *controllerv1.ListScramCredentialsResponse]{
+	"list SCRAM credentials", (*client.Client).ListScramCredentials, controller.ListScramCredentials,
+}
+
+func (f *finder) scramList() *cobra.Command {
+	return f.asOfFlag(&cobra.Command{
+		Use: "list [USER...]", Short: "List who has which credentials", Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			answer, err := listScram.answer(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: operator("ListScramCredentials"), Names: args})
+			if err != nil {
+				return err
+			}
+			list := []listedScram{}
+			table := output.Rows{Head: []string{"user", "mechanism", "iterations"}}
+			for _, s := range answer.GetCredentials() {
+				l := listedScram{User: s.GetName(), Mechanism: fsm.ScramMechanism(s.GetMechanism()).String(), Iterations: s.GetIterations()}
+				list = append(list, l)
+				table.Add(l.User, l.Mechanism, l.Iterations)
+			}
+			if err := output.Print(cmd.OutOrStdout(), f.format, list, table); err != nil {
+				return err
+			}
+			for _, name := range args {
+				if !slices.ContainsFunc(list, func(l listedScram) bool { return l.User == name }) {
+					return config.Failed("`skiff scram list` without a name shows all", "user %q has no credential", name)
+				}
+			}
+			return nil
+		},
+	})
+}

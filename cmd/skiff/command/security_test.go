@@ -1,0 +1,120 @@
+package command
+
+import (
+	"bytes"
+	"encoding/base64"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// TestAccessIsNamedWhole: what is too little, or no word, is refused before anybody is asked.
+func TestAccessIsNamedWhole(t *testing.T) {
+	t.Setenv("SKIFF_DATA", t.TempDir())
+	for _, args := range [][]string{
+		{"acl", "create"}, {"acl", "create", "--resource", "topic", "--principal", "User:a", "--operation", "read"},
+		{"acl", "create", "--resource", "planet", "--name", "x", "--principal", "User:a", "--operation", "read"},
+		{"acl", "create", "--resource", "topic", "--name", "x", "--principal", "User:a", "--operation", "fly"},
+		{"acl", "delete"}, {"acl", "list", "--permission", "perhaps"}, {"acl", "delete", "--pattern", "none"},
+		{"scram", "set"}, {"scram", "delete", "ann", "--mechanism", "PLAIN"}, {"scram", "delete", ""},
+		{"token", "create"}, {"token", "create", "--owner", "ann"}, {"token", "create", "--owner", "User:ann", "--renewer", "bob"},
+		{"token", "expire", "id", "--in", "-1s"}, {"token", "renew"},
+	} {
+		if code, stdout, stderr := skiff(t, args...); code != config.ExitUsage || stdout != "" || strings.Count(stderr, "\n") != 2 {
+			t.Errorf("%q: exit %d, %q, %q", args, code, stdout, stderr)
+		}
+	}
+}
+
+// TestACLWordsAreAllThereAre: what a refusal and the help list is what is understood, in whole.
+func TestACLWordsAreAllThereAre(t *testing.T) {
+	for enumeration, list := range aclWords {
+		words := strings.Split(list, ", ")
+		known := map[int32]bool{}
+		for _, word := range words {
+			n, ok := fsm.ACLNumber(enumeration, word)
+			if !ok || known[n] {
+				t.Errorf("%q is no %s, or there twice", word, enumeration)
+			}
+			known[n] = true
+		}
+		for n := int32(3); known[n] || n <= int32(len(words)); n++ {
+			if !known[n] {
+				t.Errorf("%s %d is not in the list", enumeration, n)
+			}
+		}
+	}
+}
+
+// TestEntriesAreReadFromFlags: one for each operation; a cluster has one name, and what is not given is any in a filter.
+func TestEntriesAreReadFromFlags(t *testing.T) {
+	a := aclFlags{resource: "cluster", principal: "User:a", operations: []string{"create", "alter"}, permission: "deny"}
+	entries, err := a.entries()
+	if err != nil || len(entries) != 2 || aclText(entries[1]) != "deny User:a from * to alter cluster literal kafka-cluster" {
+		t.Errorf("%v %v", entries, err)
+	}
+	filters, err := (&aclFlags{name: "x", pattern: "match"}).filters()
+	if err != nil || len(filters) != 1 || filters[0].GetResourceType() != 1 || filters[0].GetPatternType() != 2 || filters[0].GetOperation() != 1 || filters[0].Principal != nil {
+		t.Errorf("%v %v", filters, err)
+	}
+}
+
+// TestPasswordsAreSaltedHere: the password is read from the standard input, and only its salted form is in the request.
+func TestPasswordsAreSaltedHere(t *testing.T) {
+	for _, empty := range []string{"", "\n"} {
+		if _, err := readPassword(strings.NewReader(empty)); err == nil {
+			t.Errorf("%q is a password", empty)
+		}
+	}
+	password, err := readPassword(strings.NewReader("correct horse\r\nmore"))
+	if err != nil || password != "correct horse" {
+		t.Fatalf("%q %v", password, err)
+	}
+	for m, size := range map[fsm.ScramMechanism]int{fsm.ScramSHA256: 32, fsm.ScramSHA512: 64} {
+		a, err := upsertion("ann", m, 4096, password)
+		if err != nil || len(a.GetSaltedPassword()) != size || len(a.GetSalt()) != saltBytes {
+			t.Errorf("%v %v", a, err)
+		}
+		b, err := upsertion("ann", m, 4096, password)
+		if err != nil || bytes.Equal(a.GetSalt(), b.GetSalt()) || bytes.Equal(a.GetSaltedPassword(), b.GetSaltedPassword()) {
+			t.Errorf("two credentials have one salt: %v", err)
+		}
+		if raw, err := proto.Marshal(a); err != nil || bytes.Contains(raw, []byte(password)) {
+			t.Errorf("the password leaves: %v", err)
+		}
+	}
+}
+
+// TestLogDumpHidesKeys: neither its table nor its JSON has the keys of a credential.
+func TestLogDumpHidesKeys(t *testing.T) {
+	entry, err := fsm.EncodeEnvelope(&metadatav1.Envelope{
+		Format: fsm.EnvelopeFormat, ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(),
+		Batches: []*metadatav1.Batch{{Records: []*metadatav1.Record{{Kind: &metadatav1.Record_UserScramCredential{UserScramCredential: &metadatav1.UserScramCredential{
+			Name: "ann", Mechanism: 1, Salt: []byte("SALTSALT"), StoredKey: []byte("KEYSKEYS"), ServerKey: []byte("KEYSKEYS"), Iterations: 4096,
+		}}}}}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var o dumped
+	o.decode(entry)
+	shown := string(o.Envelope)
+	for _, b := range o.batches {
+		for _, r := range b.GetRecords() {
+			shown += recordText(r)
+		}
+	}
+	for _, secret := range []string{"SALTSALT", "KEYSKEYS"} {
+		if strings.Contains(shown, secret) || strings.Contains(shown, base64.StdEncoding.EncodeToString([]byte(secret))) {
+			t.Errorf("%s is shown in %s", secret, shown)
+		}
+	}
+	if !strings.Contains(shown, "ann") {
+		t.Errorf("the credential itself is not shown: %s", shown)
+	}
+}

@@ -1,0 +1,156 @@
+package command
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
+)
+
+func tokenCommand() *cobra.Command {
+	cmd := group("token", "Keep delegation tokens; nobody proves anything by them yet")
+	f := addFinder(cmd)
+	cmd.AddCommand(f.tokenCreate(), f.tokenList(), f.tokenRenew(), f.tokenExpire())
+	return cmd
+}
+
+// shownToken is a token in the output. HMAC is there only when it was just made.
+type shownToken struct {
+	ID        string   `json:"id"`
+	Owner     string   `json:"owner"`
+	Requester string   `json:"requester"`
+	Renewers  []string `json:"renewers"`
+	Issued    string   `json:"issued"`
+	Expires   string   `json:"expires"`
+	AtMost    string   `json:"at_most"`
+	HMAC      string   `json:"hmac,omitempty"`
+}
+
+func shown(t *metadatav1.DelegationToken) shownToken {
+	return shownToken{
+		ID: t.GetTokenId(), Owner: t.GetOwner(), Requester: t.GetRequester(), Renewers: append([]string{}, t.GetRenewers()...),
+		Issued: instantText(t.GetIssueTimeMs()), Expires: instantText(t.GetExpiryTimeMs()), AtMost: instantText(t.GetMaxTimeMs()),
+	}
+}
+
+func instantText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+
+func (f *finder) tokenCreate() *cobra.Command {
+	owner, renewers, lifetime, dryRun := "", []string(nil), time.Duration(0), false
+	cmd := &cobra.Command{
+		Use: "create", Short: "Make a token, and show once what proves its possession", Args: none,
+		Example: "  skiff token create --owner User:alice --renewer User:bob --max-lifetime 24h",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := principalsOrUsage(append([]string{owner}, renewers...)...); err != nil {
+				return err
+			}
+			notEnforced(cmd, "delegation tokens")
+			ask := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
+			if dryRun {
+				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", ask: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
+					ask.Context = operator("CreateDelegationToken")
+					answer, err := c.CreateDelegationToken(ctx, ask)
+					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, rehearsal: answer.GetRehearsal()}, err
+				}})
+			}
+			return f.ask(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
+				ask.Context = operator("CreateDelegationToken")
+				answer, err := c.CreateDelegationToken(ctx, ask)
+				if err != nil {
+					return err
+				}
+				made := shown(answer.GetToken())
+				made.HMAC = base64.StdEncoding.EncodeToString(answer.GetHmac())
+				table := output.Rows{Head: []string{"id", "owner", "expires", "at most", "hmac"}}
+				table.Add(made.ID, made.Owner, made.Expires, made.AtMost, made.HMAC)
+				return output.Print(cmd.OutOrStdout(), f.format, made, table)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&owner, "owner", "", "principal that the token stands for, for example User:alice; needed")
+	cmd.Flags().StringSliceVar(&renewers, "renewer", nil, "principals that may renew it besides")
+	cmd.Flags().DurationVar(&lifetime, "max-lifetime", 0, "for how long it can be renewed; 0 for the most that is allowed")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+var listTokens = reading[*controllerv1.ListDelegationTokensRequest, *controllerv1.ListDelegationTokensResponse]{
+	"list delegation tokens", (*client.Client).ListDelegationTokens, controller.ListDelegationTokens,
+}
+
+func (f *finder) tokenList() *cobra.Command {
+	var owners []string
+	cmd := &cobra.Command{
+		Use: "list", Short: "List tokens, without what proves their possession", Args: none,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			answer, err := listTokens.answer(f, cmd, &controllerv1.ListDelegationTokensRequest{Context: operator("ListDelegationTokens"), Owners: owners})
+			if err != nil {
+				return err
+			}
+			list := []shownToken{}
+			table := output.Rows{Head: []string{"id", "owner", "renewers", "issued", "expires", "at most"}}
+			for _, t := range answer.GetTokens() {
+				s := shown(t)
+				list = append(list, s)
+				table.Add(s.ID, s.Owner, strings.Join(s.Renewers, ","), s.Issued, s.Expires, s.AtMost)
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+		},
+	}
+	cmd.Flags().StringSliceVar(&owners, "owner", nil, "principals whose tokens are listed; all without")
+	return f.asOfFlag(cmd)
+}
+
+func (f *finder) tokenRenew() *cobra.Command {
+	period, dryRun := time.Duration(0), false
+	cmd := &cobra.Command{
+		Use: "renew ID", Short: "Make a token valid for longer", Args: one,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return f.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				answer, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
+					Context: operator("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
+				})
+				return endsAt(args[0], answer.GetExpiryTimeMs(), answer.GetRehearsal()), err
+			}})
+		},
+	}
+	cmd.Flags().DurationVar(&period, "for", 0, "from now on; 0 for the default")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func (f *finder) tokenExpire() *cobra.Command {
+	in, dryRun := time.Duration(0), false
+	cmd := &cobra.Command{
+		Use: "expire ID", Short: "End a token, at once or in a while", Args: one,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if in < 0 {
+				return config.Usage("leave --in out to end it at once", "--in %s is negative", in)
+			}
+			period := in.Milliseconds()
+			if period == 0 {
+				period = -1 // at once
+			}
+			return f.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				answer, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
+					Context: operator("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
+				})
+				return endsAt(args[0], answer.GetExpiryTimeMs(), answer.GetRehearsal()), err
+			}})
+		},
+	}
+	cmd.Flags().DurationVar(&in, "in", 0, "from now on; without it the token ends at once")
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func endsAt(id string, ms int64, rehearsal *controllerv1.Rehearsal) outcome {
+	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s ends at %s", id, instantText(ms)), nil)}, rehearsal: rehearsal}
+}
