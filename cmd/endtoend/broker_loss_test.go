@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 )
 
 // lossMax is what the loss of a broker may take on a machine that does other things besides. The log has what it took.
@@ -22,7 +22,7 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 	createTopic(t, cluster, topic, partitions, 3)
 	views := viewsOfBrokers(t, cluster)
 	for _, victim := range cluster.Nodes() {
-		if victim.Role != up.Broker {
+		if victim.Role != localcluster.Broker {
 			continue
 		}
 		led := awaitLeaderships(t, views, topic, victim.ID)
@@ -48,7 +48,7 @@ func viewsOfBrokers(t *testing.T, cluster *proctest.Cluster) map[int32]*bench.Vi
 	t.Helper()
 	views := map[int32]*bench.View{}
 	for _, n := range cluster.Nodes() {
-		if n.Role != up.Broker {
+		if n.Role != localcluster.Broker {
 			continue
 		}
 		view, err := bench.NewView(n.Addresses[0])

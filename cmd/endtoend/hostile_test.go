@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
 
@@ -101,7 +101,7 @@ func TestHostileBytesOnEveryPortDisturbNobody(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	nodes := cluster.Nodes()
-	for kind, addresses := range map[string][]string{"broker": portsOf(nodes, up.Broker), "quorum": portsOf(nodes, up.Quorum), "admin": adminPorts(nodes)} {
+	for kind, addresses := range map[string][]string{"broker": portsOf(nodes, localcluster.Broker), "quorum": portsOf(nodes, localcluster.Quorum), "admin": adminPorts(nodes)} {
 		hostile(t, kind, addresses, hostileConnections, rand.New(rand.NewPCG(seed, 1)))
 		awaitProgress(t, producer)
 	}
@@ -114,7 +114,7 @@ func TestHostileBytesOnEveryPortDisturbNobody(t *testing.T) {
 	checkKept(t, cluster, "undisturbed", producer.Acked())
 }
 
-func portsOf(nodes []up.Node, role string) []string {
+func portsOf(nodes []localcluster.Node, role string) []string {
 	var out []string
 	for _, n := range nodes {
 		if n.Role == role {
@@ -124,7 +124,7 @@ func portsOf(nodes []up.Node, role string) []string {
 	return out
 }
 
-func adminPorts(nodes []up.Node) []string {
+func adminPorts(nodes []localcluster.Node) []string {
 	var out []string
 	for _, n := range nodes {
 		out = append(out, n.Admin)
@@ -137,7 +137,7 @@ func warmUp(t *testing.T, cluster *proctest.Cluster) {
 	t.Helper()
 	nodes := cluster.Nodes()
 	dice := rand.New(rand.NewPCG(1, 2))
-	hostile(t, "warm-up", append(append(portsOf(nodes, up.Broker), portsOf(nodes, up.Quorum)...), adminPorts(nodes)...), 10*len(payloads), dice)
+	hostile(t, "warm-up", append(append(portsOf(nodes, localcluster.Broker), portsOf(nodes, localcluster.Quorum)...), adminPorts(nodes)...), 10*len(payloads), dice)
 }
 
 // hostile makes n connections, spread over the addresses and the payloads, some at a time.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
 
@@ -41,7 +41,7 @@ func watchEpochs(ctx context.Context, t *testing.T, cluster *proctest.Cluster, t
 	w := &epochWatch{watch: verify.NewWatch()}
 	for _, n := range cluster.Nodes() {
 		var view *bench.View
-		if n.Role == up.Broker {
+		if n.Role == localcluster.Broker {
 			view = viewOf(t, n.Addresses[0])
 		}
 		w.running.Go(func() {
@@ -59,7 +59,7 @@ func watchEpochs(ctx context.Context, t *testing.T, cluster *proctest.Cluster, t
 	return w
 }
 
-func (w *epochWatch) look(ctx context.Context, cluster *proctest.Cluster, n up.Node, view *bench.View, topic string) {
+func (w *epochWatch) look(ctx context.Context, cluster *proctest.Cluster, n localcluster.Node, view *bench.View, topic string) {
 	status, err := cluster.Status(n.Name)
 	if err != nil {
 		return // the next look comes soon
@@ -108,7 +108,7 @@ func awaitSuccessor(t *testing.T, cluster *proctest.Cluster, before string, epoc
 		for _, n := range cluster.Nodes() {
 			status, err := cluster.Status(n.Name)
 			switch {
-			case n.Role != up.Quorum || err == nil && !status.Active:
+			case n.Role != localcluster.Quorum || err == nil && !status.Active:
 			case err != nil:
 				return err
 			case n.Name == before:
@@ -130,7 +130,7 @@ func awaitOtherLeaders(t *testing.T, cluster *proctest.Cluster, topic, broker st
 	t.Helper()
 	id := cluster.Node(broker).ID
 	for _, n := range cluster.Nodes() {
-		if n.Role != up.Broker || n.Name == broker {
+		if n.Role != localcluster.Broker || n.Name == broker {
 			continue
 		}
 		view := viewOf(t, n.Addresses[0])
@@ -169,7 +169,7 @@ func awaitProgressEverywhere(t *testing.T, producer *verify.Producer, partitions
 // createThrough creates topics through the first of these nodes that is a broker until one is created, see createNext.
 func createThrough(t *testing.T, cluster *proctest.Cluster, names []string, prefix string) {
 	t.Helper()
-	i := slices.IndexFunc(names, func(name string) bool { return cluster.Node(name).Role == up.Broker })
+	i := slices.IndexFunc(names, func(name string) bool { return cluster.Node(name).Role == localcluster.Broker })
 	view, asked := viewOf(t, cluster.Node(names[i]).Addresses[0]), 0
 	proctest.Eventually(t, patience, names[i]+" creates a topic", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)

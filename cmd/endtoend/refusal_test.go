@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 )
 
 // exitRefused is the exit code of an identity or a configuration that is refused: do not restart.
@@ -169,7 +169,7 @@ func TestATakenPortIsOneLineAndStartsNothing(t *testing.T) {
 		t.Errorf("exit code 0:\n%s", out)
 	}
 	requireSentences(t, out, cluster.BootstrapServers()[0])
-	if got := len(portsOf(cluster.Nodes(), up.Broker)); got != 1 {
+	if got := len(portsOf(cluster.Nodes(), localcluster.Broker)); got != 1 {
 		t.Errorf("%d brokers, want 1", got)
 	}
 	if _, err := cluster.Skiff("broker", "describe", "2"); err == nil {

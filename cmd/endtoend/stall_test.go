@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 )
 
 // What the session of a local cluster grants, and a span that is longer than it, its eighth, and all that follows.
@@ -158,7 +158,7 @@ func TestSlowDiskUnderTheQuorumFencesNobody(t *testing.T) {
 	awaitFullISR(t, c, topic)
 	before := leaderEpochs(t, c, topic)
 	for _, n := range c.Nodes() {
-		if n.Role == up.Quorum {
+		if n.Role == localcluster.Quorum {
 			defer slowDisk(t, n.PID, 200*time.Millisecond)()
 		}
 	}
@@ -203,7 +203,7 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 		t.Errorf("%s is still active", first)
 	}
 	proctest.Eventually(t, patience, first+" has ended", func() error {
-		if n := c.Node(first); n.State == up.Running {
+		if n := c.Node(first); n.State == localcluster.Running {
 			return errors.New("it runs")
 		}
 		return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -128,7 +128,7 @@ func (m *moves) create(t *testing.T, name string, partitions int, replicas int16
 // awaitQuorum waits until no quorum node is behind another: the tool may ask any of them.
 func (m *moves) awaitQuorum(t *testing.T) {
 	t.Helper()
-	nodes := m.ofRole(up.Quorum)
+	nodes := m.ofRole(localcluster.Quorum)
 	proctest.Eventually(t, patience, "the quorum nodes agree", func() error {
 		first := int64(-1)
 		for _, name := range nodes {
@@ -190,7 +190,7 @@ func nameOf(topic string, partition int) string { return topic + "-" + strconv.I
 func brokerID(t *testing.T, m *moves, name string) int32 {
 	t.Helper()
 	n := m.Node(name)
-	if n.Role != up.Broker {
+	if n.Role != localcluster.Broker {
 		t.Fatalf("%s is no broker", name)
 	}
 	return n.ID

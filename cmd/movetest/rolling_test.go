@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -18,7 +18,7 @@ func rollingRestart(t *testing.T, m *moves) {
 		t.Errorf("before anything was restarted: %v", err)
 	}
 	work := startLoad(t, m.BootstrapServers(), topic, m.size.rolled, m.size.perSecond)
-	for _, name := range slices.Concat(m.ofRole(up.Broker), m.ofRole(up.Quorum)) {
+	for _, name := range slices.Concat(m.ofRole(localcluster.Broker), m.ofRole(localcluster.Quorum)) {
 		began := time.Now()
 		m.StopNode(name)
 		stopped := since(began)

@@ -10,13 +10,13 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/child"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // run is what one run of a test binary shares; Main fills it.
 var run struct {
 	dir      string
-	children *child.Starter
+	children *localcluster.Starter
 	build    func() (string, error)
 }
 
@@ -28,7 +28,7 @@ func Main(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	run.dir, run.children, run.build = dir, child.NewStarter(), sync.OnceValues(build)
+	run.dir, run.children, run.build = dir, localcluster.NewStarter(), sync.OnceValues(build)
 	defer run.children.Close()
 	return m.Run()
 }

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // How long the harness waits. A loaded machine is slow; a wait that is met ends at once.
@@ -49,8 +49,8 @@ type Cluster struct {
 	options Options
 	dir     string
 	binary  string
-	ready   up.Ready
-	client  *up.Client
+	ready   localcluster.Ready
+	client  *localcluster.Client
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when cmd has ended
 	output  bytes.Buffer  // of up; read it only after exited
@@ -67,7 +67,7 @@ func Start(t testing.TB, o Options) *Cluster {
 		c.dir = NewDir(t)
 	}
 	var err error
-	if c.client, err = up.NewClient(c.dir); err != nil {
+	if c.client, err = localcluster.NewClient(c.dir); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.close)
@@ -115,7 +115,7 @@ func (c *Cluster) Start() {
 
 func (c *Cluster) arguments(readyFile string) []string {
 	args := []string{"up", "--data", c.dir, "--ready-file", readyFile, "--wait", readyTimeout.String()}
-	if _, err := up.ReadState(c.dir); err != nil {
+	if _, err := localcluster.ReadState(c.dir); err != nil {
 		args = append(args, "--port", "0", "--controllers", count(c.options.Controllers), "--brokers", c.brokers())
 	}
 	if len(c.options.Racks) > 0 {

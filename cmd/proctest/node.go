@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // statusClient opens a connection for every question, so that a node that came back is not asked over its old one.
@@ -38,7 +38,7 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 }
 
 // Nodes are all nodes as `up` sees them now.
-func (c *Cluster) Nodes() []up.Node {
+func (c *Cluster) Nodes() []localcluster.Node {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), verbTimeout)
 	defer cancel()
@@ -50,7 +50,7 @@ func (c *Cluster) Nodes() []up.Node {
 }
 
 // Node is one node as `up` sees it now.
-func (c *Cluster) Node(name string) up.Node {
+func (c *Cluster) Node(name string) localcluster.Node {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
 		if n.Name == name {
@@ -58,23 +58,23 @@ func (c *Cluster) Node(name string) up.Node {
 		}
 	}
 	c.t.Fatalf("no node is called %s", name)
-	return up.Node{}
+	return localcluster.Node{}
 }
 
 // Kill ends a node with SIGKILL, after its own admin server has said that this process is it.
-func (c *Cluster) Kill(name string) { c.t.Helper(); c.verb(name, up.Kill) }
+func (c *Cluster) Kill(name string) { c.t.Helper(); c.verb(name, localcluster.Kill) }
 
 // StopNode stops a node in order.
-func (c *Cluster) StopNode(name string) { c.t.Helper(); c.verb(name, up.Stop) }
+func (c *Cluster) StopNode(name string) { c.t.Helper(); c.verb(name, localcluster.Stop) }
 
 // Pause freezes a node.
-func (c *Cluster) Pause(name string) { c.t.Helper(); c.verb(name, up.Pause) }
+func (c *Cluster) Pause(name string) { c.t.Helper(); c.verb(name, localcluster.Pause) }
 
 // Resume lets a paused node go on.
-func (c *Cluster) Resume(name string) { c.t.Helper(); c.verb(name, up.Resume) }
+func (c *Cluster) Resume(name string) { c.t.Helper(); c.verb(name, localcluster.Resume) }
 
 // StartNode starts a node again and does not wait until it is ready.
-func (c *Cluster) StartNode(name string) { c.t.Helper(); c.verb(name, up.Restart) }
+func (c *Cluster) StartNode(name string) { c.t.Helper(); c.verb(name, localcluster.Restart) }
 
 // Restart starts a node again and waits until it is ready.
 func (c *Cluster) Restart(name string) {
@@ -113,7 +113,7 @@ func (c *Cluster) Status(name string) (admin.Status, error) {
 }
 
 // fromReady finds a node in the ready file: its addresses never change.
-func (c *Cluster) fromReady(name string) up.Node {
+func (c *Cluster) fromReady(name string) localcluster.Node {
 	c.t.Helper()
 	for _, n := range c.ready.Nodes {
 		if n.Name == name {
@@ -121,7 +121,7 @@ func (c *Cluster) fromReady(name string) up.Node {
 		}
 	}
 	c.t.Fatalf("no node is called %s", name)
-	return up.Node{}
+	return localcluster.Node{}
 }
 
 // AwaitReady waits until a node says that it is ready, and that it is the process that `up` started last.
@@ -150,7 +150,7 @@ func (c *Cluster) ActiveController() string {
 		active = ""
 		var found error
 		for _, n := range c.ready.Nodes {
-			if n.Role != up.Quorum {
+			if n.Role != localcluster.Quorum {
 				continue
 			}
 			status, err := c.Status(n.Name)
@@ -174,7 +174,7 @@ func (c *Cluster) ActiveController() string {
 func (c *Cluster) BrokerNode(id int32) string {
 	c.t.Helper()
 	for _, n := range c.ready.Nodes {
-		if n.Role == up.Broker && n.ID == id {
+		if n.Role == localcluster.Broker && n.ID == id {
 			return n.Name
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/netns"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
 // NeedNamespaces skips the test where nodes cannot have network namespaces of their own. With SKIFF_CI=1 that fails the
@@ -23,15 +23,15 @@ func NeedNamespaces(t testing.TB) {
 }
 
 // Isolate unplugs the cable of a node: it reaches nobody, and nobody reaches it, the test included.
-func (c *Cluster) Isolate(name string) { c.t.Helper(); c.verb(name, up.Isolate) }
+func (c *Cluster) Isolate(name string) { c.t.Helper(); c.verb(name, localcluster.Isolate) }
 
 // Heal undoes everything that was done to the wires of a node.
-func (c *Cluster) Heal(name string) { c.t.Helper(); c.verb(name, up.Heal) }
+func (c *Cluster) Heal(name string) { c.t.Helper(); c.verb(name, localcluster.Heal) }
 
 // Wires are those of a cluster with Options.Namespaces.
 func (c *Cluster) Wires() netns.Network {
 	c.t.Helper()
-	state, err := up.ReadState(c.dir)
+	state, err := localcluster.ReadState(c.dir)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func (c *Cluster) Sever(name string, others ...string) {
 
 // unwire removes the wires that `up` could not remove because it was killed.
 func (c *Cluster) unwire() {
-	if state, err := up.ReadState(c.dir); err == nil {
+	if state, err := localcluster.ReadState(c.dir); err == nil {
 		if wires, ok := state.Wires(); ok {
 			if err := wires.Remove(); err != nil {
 				c.t.Log(err)

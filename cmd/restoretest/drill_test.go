@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/quorum"
 )
 
@@ -34,7 +34,7 @@ func small(t *testing.T) *proctest.Cluster {
 }
 
 // brokerAt runs the cluster's broker, which is stopped, against another quorum.
-func brokerAt(t *testing.T, of *proctest.Cluster, broker up.Node, quorum *proctest.Cluster) (output string, code int) {
+func brokerAt(t *testing.T, of *proctest.Cluster, broker localcluster.Node, quorum *proctest.Cluster) (output string, code int) {
 	t.Helper()
 	return run(t, refusal, "brokerd", "--config", filepath.Join(of.Dir(), "conf", broker.Name+".properties"),
 		"--controllers", strings.Join(quorum.Controllers(), ","))

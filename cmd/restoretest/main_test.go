@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/proctest"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -50,10 +50,10 @@ func save(t *testing.T, c *proctest.Cluster, path string) *fsm.Image {
 }
 
 // quorumNodes are the quorum nodes of the cluster.
-func quorumNodes(c *proctest.Cluster) []up.Node {
-	var list []up.Node
+func quorumNodes(c *proctest.Cluster) []localcluster.Node {
+	var list []localcluster.Node
 	for _, n := range c.Nodes() {
-		if n.Role == up.Quorum {
+		if n.Role == localcluster.Quorum {
 			list = append(list, n)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/verify"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -163,7 +163,7 @@ func judged(e *controllerv1.Error) verify.Outcome {
 
 // findAll ends the history: every broker is asked for every name, after all nodes have come to hold the same.
 func (c *churn) findAll(ctx context.Context, s *system) error {
-	for i, node := range s.ofRole(up.Broker) {
+	for i, node := range s.ofRole(localcluster.Broker) {
 		for n := range churnNames {
 			op := verify.TopicOp{Client: churners + i, Name: fmt.Sprintf("churn-%d", n), Verb: verify.Find, Outcome: verify.Done, Call: c.now()}
 			topic, err := s.views[node.Name].Topic(ctx, op.Name)

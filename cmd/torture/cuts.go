@@ -4,21 +4,21 @@ import (
 	"context"
 	"errors"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // cut does one of networkKinds to a node, and undoes it.
 func (n *nemesis) cut(ctx context.Context, name string, f Fault) error {
 	var err error
 	if f.Kind == Isolate {
-		err = n.system.do(ctx, name, up.Isolate)
+		err = n.system.do(ctx, name, localcluster.Isolate)
 	} else {
 		err = n.drop(name, n.ends(name, f), f.Way)
 	}
 	if err == nil {
 		rest(ctx, f.For)
 	}
-	if err := errors.Join(err, n.system.do(context.WithoutCancel(ctx), name, up.Heal)); err != nil {
+	if err := errors.Join(err, n.system.do(context.WithoutCancel(ctx), name, localcluster.Heal)); err != nil {
 		return err
 	}
 	return n.system.awaitReady(ctx, name)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // nemesis carries out a schedule. What it starts it ends: after a step every node runs.
@@ -89,14 +89,14 @@ func (n *nemesis) restore(ctx context.Context) error {
 	var errs []error
 	for _, node := range nodes {
 		switch node.State {
-		case up.Running:
-		case up.Paused:
-			errs = append(errs, n.system.do(ctx, node.Name, up.Resume))
+		case localcluster.Running:
+		case localcluster.Paused:
+			errs = append(errs, n.system.do(ctx, node.Name, localcluster.Resume))
 		default:
-			errs = append(errs, n.system.do(ctx, node.Name, up.Restart))
+			errs = append(errs, n.system.do(ctx, node.Name, localcluster.Restart))
 		}
 		if n.system.wired {
-			errs = append(errs, n.system.do(ctx, node.Name, up.Heal))
+			errs = append(errs, n.system.do(ctx, node.Name, localcluster.Heal))
 		}
 	}
 	return errors.Join(errs...)
@@ -111,9 +111,9 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	began, what := time.Now(), fmt.Sprintf("%s, %s", f.Kind, f.Role)
 	switch f.Kind {
 	case Kill:
-		err = n.downAndUp(ctx, name, up.Kill, f.For)
+		err = n.downAndUp(ctx, name, localcluster.Kill, f.For)
 	case Stop:
-		err = n.downAndUp(ctx, name, up.Stop, f.For)
+		err = n.downAndUp(ctx, name, localcluster.Stop, f.For)
 	case Pause:
 		err = n.pause(ctx, name, f.For)
 	case KillAtSyscall:
@@ -146,7 +146,7 @@ func (n *nemesis) downAndUp(ctx context.Context, name, verb string, down time.Du
 }
 
 func (n *nemesis) restart(ctx context.Context, name string) error {
-	if err := n.system.do(ctx, name, up.Restart); err != nil {
+	if err := n.system.do(ctx, name, localcluster.Restart); err != nil {
 		return err
 	}
 	return n.system.awaitReady(ctx, name)
@@ -154,11 +154,11 @@ func (n *nemesis) restart(ctx context.Context, name string) error {
 
 // pause freezes a node for a while.
 func (n *nemesis) pause(ctx context.Context, name string, frozen time.Duration) error {
-	if err := n.system.do(ctx, name, up.Pause); err != nil {
+	if err := n.system.do(ctx, name, localcluster.Pause); err != nil {
 		return err
 	}
 	rest(ctx, frozen)
-	if err := n.system.do(ctx, name, up.Resume); err != nil {
+	if err := n.system.do(ctx, name, localcluster.Resume); err != nil {
 		return err
 	}
 	return n.system.awaitReady(ctx, name)
@@ -185,14 +185,14 @@ func (n *nemesis) strand(ctx context.Context, leader string, f Fault) error {
 		return err
 	}
 	for _, name := range followers {
-		if err := n.system.do(ctx, name, up.Pause); err != nil {
+		if err := n.system.do(ctx, name, localcluster.Pause); err != nil {
 			return err
 		}
 	}
 	rest(ctx, f.For)
-	err = n.system.do(ctx, leader, up.Kill)
+	err = n.system.do(ctx, leader, localcluster.Kill)
 	for _, name := range followers {
-		err = errors.Join(err, n.system.do(ctx, name, up.Resume))
+		err = errors.Join(err, n.system.do(ctx, name, localcluster.Resume))
 	}
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (n *nemesis) followers(ctx context.Context, leader string, partition int32)
 	}
 	var names []string
 	for _, p := range partitions {
-		for _, node := range n.system.ofRole(up.Broker) {
+		for _, node := range n.system.ofRole(localcluster.Broker) {
 			if p.Partition == partition && node.Name != leader && slices.Contains(p.Replicas, node.ID) {
 				names = append(names, node.Name)
 			}

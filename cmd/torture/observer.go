@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
 
@@ -42,13 +42,13 @@ func (o *observer) violations() ([]verify.Violation, int) {
 }
 
 // look asks one node. What a broker tells of partitions counts only if one process stands behind both of its statuses.
-func (o *observer) look(ctx context.Context, n up.Node) {
+func (o *observer) look(ctx context.Context, n localcluster.Node) {
 	before, err := o.system.cluster.Status(n.Name)
 	if err != nil {
 		return // it is down or frozen
 	}
 	o.see(n.Name, before)
-	if n.Role != up.Broker {
+	if n.Role != localcluster.Broker {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

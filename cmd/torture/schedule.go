@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // Kind is what is done to a node.
@@ -56,7 +56,7 @@ var everyWay = []Way{BothWays, Outbound, Inbound}
 // Fault is one thing that is done to one node.
 type Fault struct {
 	Kind Kind
-	// Role of the node, up.Quorum or up.Broker.
+	// Role of the node, localcluster.Quorum or localcluster.Broker.
 	Role string
 	// Chosen tells that the node is the active controller, or the leader of Partition. Otherwise it is the Pick'th of its role.
 	Chosen    bool
@@ -77,9 +77,9 @@ func (f Fault) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s ", f.Kind)
 	switch {
-	case f.Role == up.Quorum && f.Chosen:
+	case f.Role == localcluster.Quorum && f.Chosen:
 		b.WriteString("the active controller")
-	case f.Role == up.Quorum:
+	case f.Role == localcluster.Quorum:
 		fmt.Fprintf(&b, "quorum node #%d", f.Pick)
 	case f.Chosen:
 		fmt.Fprintf(&b, "the leader of partition %d", f.Partition)
@@ -159,11 +159,11 @@ type Schedule struct {
 
 // allCards are every fault there is.
 var allCards = []card{
-	{up.Quorum, Kill}, {up.Quorum, Pause}, {up.Quorum, Stop}, {up.Quorum, KillAtSyscall}, {up.Quorum, KillAtSyscall}, {up.Quorum, FillDisk},
-	{up.Broker, Kill}, {up.Broker, Pause}, {up.Broker, Stop}, {up.Broker, KillAtSyscall}, {up.Broker, KillAtSyscall}, {up.Broker, FillDisk},
-	{up.Broker, Strand},
-	{up.Quorum, Isolate}, {up.Quorum, Blackhole}, {up.Quorum, CutLink},
-	{up.Broker, Isolate}, {up.Broker, Blackhole}, {up.Broker, CutLink},
+	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
+	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
+	{localcluster.Broker, Strand},
+	{localcluster.Quorum, Isolate}, {localcluster.Quorum, Blackhole}, {localcluster.Quorum, CutLink},
+	{localcluster.Broker, Isolate}, {localcluster.Broker, Blackhole}, {localcluster.Broker, CutLink},
 }
 
 // NewSchedule returns the schedule of a seed for a topic with so many partitions, with the kinds that may be dealt.

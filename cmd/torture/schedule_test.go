@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 func deal(seed uint64, steps int, kinds ...Kind) []Step {
@@ -42,7 +42,7 @@ func TestAStepTakesAtMostOneNodeOfEachRole(t *testing.T) {
 				t.Errorf("%v: a stranded leader, and more", step)
 			}
 		}
-		if roles[up.Quorum] > 1 || roles[up.Broker] > 1 || len(step.Faults) == 0 {
+		if roles[localcluster.Quorum] > 1 || roles[localcluster.Broker] > 1 || len(step.Faults) == 0 {
 			t.Errorf("%v", step)
 		}
 	}

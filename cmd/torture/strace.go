@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // syscallPatience is how long a process may take to come to the call that kills it. It may be one that it makes rarely, or not at
@@ -65,7 +65,7 @@ func (s *system) dead(ctx context.Context, name string, pid int) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		if node.PID != pid || node.State == up.Failed || node.State == up.Stopped {
+		if node.PID != pid || node.State == localcluster.Failed || node.State == localcluster.Stopped {
 			return true, nil
 		}
 		if !alive(pid) {

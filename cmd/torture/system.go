@@ -10,10 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/cmd/netns"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 	"github.com/skiffmq/skiff/cmd/proctest"
 	"github.com/skiffmq/skiff/cmd/skiff/bench"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 )
 
 // How long anything may take before it counts as a promise of progress that was broken. A loaded machine is slow.
@@ -28,8 +28,8 @@ const (
 // system is the cluster under torture, as every part of a run sees it. Its methods may be called from any goroutine.
 type system struct {
 	cluster *proctest.Cluster
-	control *up.Client
-	nodes   []up.Node // by name, with addresses; what runs is asked for with node
+	control *localcluster.Client
+	nodes   []localcluster.Node // by name, with addresses; what runs is asked for with node
 	views   map[string]*bench.View
 	topic   string
 	wires   netns.Network // if wired
@@ -39,18 +39,18 @@ type system struct {
 func newSystem(ctx context.Context, cluster *proctest.Cluster, topic string) (*system, error) {
 	s := &system{cluster: cluster, topic: topic, views: map[string]*bench.View{}}
 	var err error
-	if s.control, err = up.NewClient(cluster.Dir()); err != nil {
+	if s.control, err = localcluster.NewClient(cluster.Dir()); err != nil {
 		return nil, err
 	}
 	if s.nodes, err = s.control.List(ctx); err != nil {
 		return nil, err
 	}
-	state, err := up.ReadState(cluster.Dir())
+	state, err := localcluster.ReadState(cluster.Dir())
 	if err != nil {
 		return nil, err
 	}
 	s.wires, s.wired = state.Wires()
-	for _, n := range s.ofRole(up.Broker) {
+	for _, n := range s.ofRole(localcluster.Broker) {
 		if s.views[n.Name], err = bench.NewView(n.Addresses[0]); err != nil {
 			return nil, err
 		}
@@ -65,8 +65,8 @@ func (s *system) close() {
 }
 
 // ofRole are the nodes of a role, in the order of their names.
-func (s *system) ofRole(role string) []up.Node {
-	var nodes []up.Node
+func (s *system) ofRole(role string) []localcluster.Node {
+	var nodes []localcluster.Node
 	for _, n := range s.nodes {
 		if n.Role == role {
 			nodes = append(nodes, n)
@@ -78,19 +78,19 @@ func (s *system) ofRole(role string) []up.Node {
 // do carries out a verb of `up`. Kills are forced: a process that was paused or hangs cannot say who it is, and `up` kills its
 // own child.
 func (s *system) do(ctx context.Context, name, verb string) error {
-	_, err := s.control.Do(ctx, name, verb, verb == up.Kill)
+	_, err := s.control.Do(ctx, name, verb, verb == localcluster.Kill)
 	return err
 }
 
 // node is a node as `up` sees it now.
-func (s *system) node(ctx context.Context, name string) (up.Node, error) {
+func (s *system) node(ctx context.Context, name string) (localcluster.Node, error) {
 	nodes, err := s.control.List(ctx)
 	if err != nil {
-		return up.Node{}, err
+		return localcluster.Node{}, err
 	}
-	i := slices.IndexFunc(nodes, func(n up.Node) bool { return n.Name == name })
+	i := slices.IndexFunc(nodes, func(n localcluster.Node) bool { return n.Name == name })
 	if i < 0 {
-		return up.Node{}, fmt.Errorf("no node is called %s", name)
+		return localcluster.Node{}, fmt.Errorf("no node is called %s", name)
 	}
 	return nodes[i], nil
 }
@@ -103,7 +103,7 @@ func (s *system) pick(ctx context.Context, f Fault) (string, error) {
 		return name, nil
 	}
 	err := await(ctx, f.String()+": find the node", func(ctx context.Context) (err error) {
-		if f.Role == up.Quorum {
+		if f.Role == localcluster.Quorum {
 			name, err = s.active()
 		} else {
 			name, err = s.leader(ctx, f.Partition)
@@ -115,7 +115,7 @@ func (s *system) pick(ctx context.Context, f Fault) (string, error) {
 
 // active is the quorum node that says that it is the active controller. A paused one may have said so before; it cannot now.
 func (s *system) active() (string, error) {
-	for _, n := range s.ofRole(up.Quorum) {
+	for _, n := range s.ofRole(localcluster.Quorum) {
 		if status, err := s.cluster.Status(n.Name); err == nil && status.QuorumStatus != nil && status.Active {
 			return n.Name, nil
 		}
@@ -133,7 +133,7 @@ func (s *system) leader(ctx context.Context, partition int32) (string, error) {
 		if p.Partition != partition {
 			continue
 		}
-		for _, n := range s.ofRole(up.Broker) {
+		for _, n := range s.ofRole(localcluster.Broker) {
 			if n.ID == p.Leader {
 				return n.Name, nil
 			}
@@ -149,7 +149,7 @@ func (s *system) partitions(ctx context.Context) ([]kmsg.MetadataResponseTopicPa
 	answers := make(chan []kmsg.MetadataResponseTopicPartition, len(s.views))
 	errs := make([]error, len(s.views))
 	var asked sync.WaitGroup
-	for i, n := range s.ofRole(up.Broker) {
+	for i, n := range s.ofRole(localcluster.Broker) {
 		asked.Go(func() {
 			topic, err := s.views[n.Name].Topic(ctx, s.topic)
 			if err != nil {
@@ -199,7 +199,7 @@ func (s *system) awaitFullISR(ctx context.Context) error {
 	return await(ctx, "every ISR is full", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		for _, n := range s.ofRole(up.Broker) {
+		for _, n := range s.ofRole(localcluster.Broker) {
 			topic, err := s.views[n.Name].Topic(ctx, s.topic)
 			if err != nil {
 				return fmt.Errorf("ask %s: %w", n.Name, err)

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // lossPartitions are the partitions of the topic that a lost broker led a share of.
@@ -20,7 +20,7 @@ const lossPartitions = 60
 // BrokerLoss signals a broker and measures until every partition that it led has another live leader in the metadata of
 // every other broker. The n-th run takes the n-th broker in turn, so that each has led since its last loss.
 func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time.Duration, error) {
-	brokers, err := c.nodes(ctx, up.Broker)
+	brokers, err := c.nodes(ctx, localcluster.Broker)
 	if err != nil {
 		return 0, err
 	}
@@ -57,7 +57,7 @@ func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time
 	return took, errors.Join(err, dropErr)
 }
 
-func adminOf(brokers []up.Node) (*kadm.Client, error) {
+func adminOf(brokers []localcluster.Node) (*kadm.Client, error) {
 	var seeds []string
 	for _, b := range brokers {
 		seeds = append(seeds, b.Addresses[0])
@@ -72,7 +72,7 @@ func adminOf(brokers []up.Node) (*kadm.Client, error) {
 // watchers hold one view for each broker, so that each is asked for what it knows itself.
 type watchers map[int32]*View
 
-func watchAll(brokers []up.Node) (watchers, error) {
+func watchAll(brokers []localcluster.Node) (watchers, error) {
 	w := watchers{}
 	for _, b := range brokers {
 		view, err := NewView(b.Addresses[0])
@@ -92,7 +92,7 @@ func (w watchers) close() {
 }
 
 // lead tells which partitions of the topic the victim leads, once every broker knows them all.
-func (w watchers) lead(ctx context.Context, victim up.Node, topic string) (led []int32, err error) {
+func (w watchers) lead(ctx context.Context, victim localcluster.Node, topic string) (led []int32, err error) {
 	err = until(ctx, func() error {
 		for id, view := range w {
 			t, err := view.Topic(ctx, topic)
@@ -115,7 +115,7 @@ func (w watchers) lead(ctx context.Context, victim up.Node, topic string) (led [
 }
 
 // relieved says which broker does not yet tell of another leader for every partition.
-func (w watchers) relieved(ctx context.Context, victim up.Node, topic string, led []int32) error {
+func (w watchers) relieved(ctx context.Context, victim localcluster.Node, topic string, led []int32) error {
 	for id, view := range w {
 		if id == victim.ID {
 			continue

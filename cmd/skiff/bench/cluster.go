@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 // Bounds of asking a process about itself.
@@ -24,13 +24,13 @@ const (
 
 // Cluster is a cluster of `skiff up` on this machine.
 type Cluster struct {
-	up   *up.Client
+	up   *localcluster.Client
 	http http.Client
 }
 
 // Attach returns the cluster that `skiff up` runs on data.
 func Attach(data string) (*Cluster, error) {
-	client, err := up.NewClient(data)
+	client, err := localcluster.NewClient(data)
 	if err != nil {
 		return nil, err
 	}
@@ -39,12 +39,12 @@ func Attach(data string) (*Cluster, error) {
 }
 
 // nodes are the nodes of one role.
-func (c *Cluster) nodes(ctx context.Context, role string) ([]up.Node, error) {
+func (c *Cluster) nodes(ctx context.Context, role string) ([]localcluster.Node, error) {
 	all, err := c.up.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []up.Node
+	var out []localcluster.Node
 	for _, n := range all {
 		if n.Role == role {
 			out = append(out, n)
@@ -71,7 +71,7 @@ func (c *Cluster) Processes(ctx context.Context) ([]Process, error) {
 
 // Brokers are the addresses that clients connect to first.
 func (c *Cluster) Brokers(ctx context.Context) ([]string, error) {
-	brokers, err := c.nodes(ctx, up.Broker)
+	brokers, err := c.nodes(ctx, localcluster.Broker)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (c *Cluster) Brokers(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-func (c *Cluster) status(ctx context.Context, n up.Node) (admin.Status, error) {
+func (c *Cluster) status(ctx context.Context, n localcluster.Node) (admin.Status, error) {
 	var status admin.Status
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/status", nil)
 	if err != nil {
@@ -100,10 +100,10 @@ func (c *Cluster) status(ctx context.Context, n up.Node) (admin.Status, error) {
 }
 
 // active is the quorum node that says that it decides.
-func (c *Cluster) active(ctx context.Context) (up.Node, error) {
-	var found up.Node
+func (c *Cluster) active(ctx context.Context) (localcluster.Node, error) {
+	var found localcluster.Node
 	err := until(ctx, func() error {
-		nodes, err := c.nodes(ctx, up.Quorum)
+		nodes, err := c.nodes(ctx, localcluster.Quorum)
 		if err != nil {
 			return err
 		}
@@ -119,7 +119,7 @@ func (c *Cluster) active(ctx context.Context) (up.Node, error) {
 }
 
 // signal sends a signal to a node after its own status has said that this pid is it, and returns when it was sent.
-func (c *Cluster) signal(ctx context.Context, n up.Node, s syscall.Signal) (time.Time, error) {
+func (c *Cluster) signal(ctx context.Context, n localcluster.Node, s syscall.Signal) (time.Time, error) {
 	status, err := c.status(ctx, n)
 	if err != nil {
 		return time.Time{}, err
@@ -132,12 +132,12 @@ func (c *Cluster) signal(ctx context.Context, n up.Node, s syscall.Signal) (time
 }
 
 // revive brings a node back after a signal, and waits until the whole cluster is ready.
-func (c *Cluster) revive(ctx context.Context, n up.Node, s syscall.Signal) error {
+func (c *Cluster) revive(ctx context.Context, n localcluster.Node, s syscall.Signal) error {
 	if s == syscall.SIGSTOP {
 		if err := syscall.Kill(n.PID, syscall.SIGCONT); err != nil {
 			return fmt.Errorf("resume %s: %w", n.Name, err)
 		}
-	} else if _, err := c.up.Do(ctx, n.Name, up.Restart, false); err != nil {
+	} else if _, err := c.up.Do(ctx, n.Name, localcluster.Restart, false); err != nil {
 		return err
 	}
 	return c.awaitReady(ctx)

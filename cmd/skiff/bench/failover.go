@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -21,7 +21,7 @@ const attemptTimeout = time.Second
 // Failover signals the active controller and measures until the next CreateTopics is committed. With SIGKILL the node
 // is started again afterwards, with SIGSTOP it is resumed. The client is one that knew the old controller, as users' are.
 func (c *Cluster) Failover(ctx context.Context, s syscall.Signal) (time.Duration, error) {
-	nodes, err := c.nodes(ctx, up.Quorum)
+	nodes, err := c.nodes(ctx, localcluster.Quorum)
 	if err != nil {
 		return 0, err
 	}

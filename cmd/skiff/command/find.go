@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -64,9 +64,9 @@ func (f *finder) find() (addresses, error) {
 	if controllers := os.Getenv("SKIFF_CONTROLLERS"); controllers != "" && !f.dataFlag() {
 		return addresses{controllers: strings.Split(strings.ReplaceAll(controllers, " ", ""), ",")}, nil
 	}
-	state, err := up.ReadState(f.data)
+	state, err := localcluster.ReadState(f.data)
 	if err == nil {
-		return addresses{brokers: state.Addresses(up.Broker), controllers: state.Addresses(up.Quorum)}, nil
+		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum)}, nil
 	}
 	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
 		return addresses{}, errNoCluster

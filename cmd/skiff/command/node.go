@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 )
 
 // nodeFlags are the flags of every node verb.
@@ -23,13 +23,13 @@ func nodeCommand() *cobra.Command {
 	cmd.PersistentFlags().VarP(&f.format, "output", "o", "format of the result")
 	cmd.AddCommand(f.list())
 	for _, v := range []struct{ verb, short string }{
-		{up.Kill, "End nodes with SIGKILL, after asking each whether this process is it"},
-		{up.Stop, "Stop nodes with SIGTERM and wait for them"},
-		{up.Pause, "Freeze nodes with SIGSTOP"},
-		{up.Resume, "Let paused nodes go on (SIGCONT)"},
-		{up.Restart, "Start nodes, stopping them first if they run"},
-		{up.Isolate, "Unplug the cables of nodes: they reach nobody, nobody reaches them (skiff up --network-namespaces)"},
-		{up.Heal, "Plug the cables of nodes in again, and undo every other cut of their wires"},
+		{localcluster.Kill, "End nodes with SIGKILL, after asking each whether this process is it"},
+		{localcluster.Stop, "Stop nodes with SIGTERM and wait for them"},
+		{localcluster.Pause, "Freeze nodes with SIGSTOP"},
+		{localcluster.Resume, "Let paused nodes go on (SIGCONT)"},
+		{localcluster.Restart, "Start nodes, stopping them first if they run"},
+		{localcluster.Isolate, "Unplug the cables of nodes: they reach nobody, nobody reaches them (skiff up --network-namespaces)"},
+		{localcluster.Heal, "Plug the cables of nodes in again, and undo every other cut of their wires"},
 	} {
 		cmd.AddCommand(f.verb(v.verb, v.short))
 	}
@@ -40,7 +40,7 @@ func (f *nodeFlags) list() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the nodes and their processes", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := up.NewClient(f.data)
+			client, err := localcluster.NewClient(f.data)
 			if err != nil {
 				return err
 			}
@@ -48,7 +48,7 @@ func (f *nodeFlags) list() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.Print(cmd.OutOrStdout(), f.format, nodes, up.Table(nodes))
+			return output.Print(cmd.OutOrStdout(), f.format, nodes, localcluster.Table(nodes))
 		},
 	}
 }
@@ -57,18 +57,18 @@ func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: verb + " NAME...", Short: short, Args: some,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			client, err := up.NewClient(f.data)
+			client, err := localcluster.NewClient(f.data)
 			if err != nil {
 				return err
 			}
 			nodes, err := client.DoAll(cmd.Context(), args, verb, f.force)
 			if len(nodes) > 0 || err == nil {
-				err = errors.Join(output.Print(cmd.OutOrStdout(), f.format, nodes, up.Table(nodes)), err)
+				err = errors.Join(output.Print(cmd.OutOrStdout(), f.format, nodes, localcluster.Table(nodes)), err)
 			}
 			return err
 		},
 	}
-	if verb == up.Kill {
+	if verb == localcluster.Kill {
 		cmd.Flags().BoolVar(&f.force, "force", false, "kill without asking the node who it is")
 	}
 	return cmd

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -106,7 +106,7 @@ func initQuorum(ctx context.Context, voters []bootstrap.Voter, clusterID string,
 }
 
 // initialise makes a new quorum of the nodes of `up`.
-func initialise(ctx context.Context, nodes []up.Spec) error {
+func initialise(ctx context.Context, nodes []localcluster.Spec) error {
 	voters := make([]bootstrap.Voter, 0, len(nodes))
 	for _, s := range nodes {
 		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})

@@ -7,11 +7,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/skiff/up"
+	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
 func upCommand() *cobra.Command {
-	o := up.Options{}
+	o := localcluster.Options{}
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a cluster of real processes on this machine",
@@ -42,12 +42,12 @@ P+1+100(i-1).`,
 			}{{"controllers", &o.Controllers, 1}, {"brokers", &o.Brokers, 0}, {"port", &o.Port, 0}} {
 				switch {
 				case !cmd.Flags().Changed(n.name):
-					*n.value = up.Unset
+					*n.value = localcluster.Unset
 				case *n.value < n.least:
 					return config.Usage(cmd.CommandPath()+" --help", "--%s is %d, and must be at least %d", n.name, *n.value, n.least)
 				}
 			}
-			return up.Run(ctx, abort, o)
+			return localcluster.Run(ctx, abort, o)
 		},
 	}
 	f := cmd.Flags()

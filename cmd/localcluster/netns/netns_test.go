@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/netns"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
 var nodes = []netns.Node{{Name: "a", ID: 1}, {Name: "b", ID: 2}, {Name: "c", ID: 103}}

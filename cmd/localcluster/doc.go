@@ -1,4 +1,4 @@
-// Package up runs a cluster of real processes on this machine: `skiff up`.
+// Package localcluster runs a cluster of real processes on this machine: `skiff up`.
 //
 // DATA is the directory of one cluster:
 //
@@ -15,4 +15,4 @@
 //
 // A child that exits with code 70 is started again after a pause that grows; one that exits with 78, or in any other way that was
 // not asked for, is reported and stays down until `skiff node restart`.
-package up
+package localcluster

@@ -1,4 +1,4 @@
-package up
+package localcluster
 
 import (
 	"errors"
@@ -6,8 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-
-	"github.com/skiffmq/skiff/cmd/child"
 )
 
 // logBytesMax is the size over which a node's log is set aside when the node is started.
@@ -16,7 +14,7 @@ const logBytesMax = 64 << 20
 // launcher starts the processes of the nodes.
 type launcher struct {
 	executable string
-	children   *child.Starter
+	children   *Starter
 	network    *network // nil without namespaces
 }
 
@@ -27,7 +25,7 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 		return nil, err
 	}
 	defer logFile.Close()
-	line := []string{l.executable, daemon(s.Role), "--config", where.conf(s.Name)}
+	line := []string{l.executable, daemonName(s.Role), "--config", where.conf(s.Name)}
 	if l.network != nil {
 		line = l.network.wires.Command(s.Name, line...)
 	}
@@ -40,8 +38,8 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// daemon is the subcommand of a role.
-func daemon(role string) string {
+// daemonName is the subcommand of a role.
+func daemonName(role string) string {
 	if role == Quorum {
 		return "quorumd"
 	}

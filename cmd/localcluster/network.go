@@ -1,10 +1,10 @@
-package up
+package localcluster
 
 import (
 	"sync"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/netns"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
 // network is the wires of a cluster whose nodes have namespaces of their own. A nil network is that of all others.

@@ -1,4 +1,4 @@
-package up
+package localcluster
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package up
+package localcluster
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/child"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
@@ -166,7 +165,7 @@ type cluster struct {
 func newCluster(abort context.Context, o Options, where layout, state State, wires *network) *cluster {
 	c := &cluster{
 		options: o, where: where, state: state, wires: wires, byName: make(map[string]*node), quit: make(chan struct{}),
-		launch: &launcher{executable: o.Executable, children: child.NewStarter(), network: wires},
+		launch: &launcher{executable: o.Executable, children: NewStarter(), network: wires},
 	}
 	for _, s := range state.Nodes {
 		n := &node{spec: s, where: where, launch: c.launch, report: c.report, probe: probePID, abort: abort, commands: make(chan command), state: Stopped}

@@ -1,4 +1,4 @@
-package up
+package localcluster
 
 import (
 	"context"
@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/netns"
+	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
 // TestIsolatedNodeIsReachedByNobody, until it is healed. The cluster continues on its network, and what is to be cut off must
