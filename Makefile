@@ -60,7 +60,7 @@ help: ## list the targets
 
 .PHONY: build
 build: ## build skiff, quorumd and brokerd into bin/, static
-	CGO_ENABLED=0 go build -trimpath -ldflags '-X github.com/skiffmq/skiff/cmd/version.release=$(RELEASE)' -o bin/ ./cmd/skiff $(wildcard ./cmd/quorumd ./cmd/brokerd)
+	CGO_ENABLED=0 go build -trimpath -ldflags '-X github.com/skiffmq/skiff/cmd/daemon.release=$(RELEASE)' -o bin/ ./cmd/skiff $(wildcard ./cmd/quorumd ./cmd/brokerd)
 
 .PHONY: up
 up: build ## run three quorum nodes and three brokers on this machine until Ctrl-C (ARGS="--brokers 1")

@@ -1,4 +1,3 @@
-// Package daemon holds what the processes quorumd and brokerd have in common.
 package daemon
 
 import (

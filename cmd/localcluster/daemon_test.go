@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
 // TestMain makes this binary a daemon that does as little as `up` can tell apart from a real one.
@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 // "exit" holds the code with which it ends at once, "deaf" makes it ignore SIGTERM, "shy" makes it never ready.
 func fakeDaemon(program, file string) int {
 	in := config.Input{File: file, FileGiven: true, Env: os.Environ()}
-	status := admin.Status{PID: os.Getpid(), Ready: true}
+	status := daemon.Status{PID: os.Getpid(), Ready: true}
 	var adminAddress, address, dir string
 	if program == "quorumd" {
 		c, err := config.LoadQuorum(in)
@@ -62,7 +62,7 @@ func has(dir, name string) bool {
 	return err == nil
 }
 
-func serveUntilSignal(adminAddress, address string, status admin.Status, deaf bool) int {
+func serveUntilSignal(adminAddress, address string, status daemon.Status, deaf bool) int {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, syscall.SIGTERM)
 	own, err := net.Listen("tcp", address)
@@ -70,11 +70,11 @@ func serveUntilSignal(adminAddress, address string, status admin.Status, deaf bo
 		return config.Report(os.Stderr, status.Role, err)
 	}
 	defer own.Close()
-	listeners, err := admin.Listen([]string{adminAddress})
+	listeners, err := daemon.Listen([]string{adminAddress})
 	if err != nil {
 		return config.Report(os.Stderr, status.Role, err)
 	}
-	server := admin.Serve(listeners[0], admin.Admin{Status: func() any { return status }})
+	server := daemon.Serve(listeners[0], daemon.Admin{Status: func() any { return status }})
 	for range signals {
 		if !deaf {
 			break

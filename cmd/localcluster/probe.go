@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
+	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
 // Limits of asking a node's admin server.
@@ -22,7 +22,7 @@ const (
 var probeClient = &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // fetchStatus asks a node who it is and how it does.
-func fetchStatus(ctx context.Context, s Spec) (*admin.Status, error) {
+func fetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.Admin()+"/status", nil)
 	if err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func fetchStatus(ctx context.Context, s Spec) (*admin.Status, error) {
 	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %s", s.Admin(), response.Status)
 	}
-	var status admin.Status
+	var status daemon.Status
 	if err := json.NewDecoder(io.LimitReader(response.Body, statusBytes)).Decode(&status); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Admin(), err)
 	}

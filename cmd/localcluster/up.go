@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -265,7 +265,7 @@ func (c *cluster) down() error {
 // awaitReady waits until every node says that it is ready, and every broker knows of every other.
 func (c *cluster) awaitReady(ctx context.Context) error {
 	newest := int64(0)
-	judge := func(_ *node, s *admin.Status) string {
+	judge := func(_ *node, s *daemon.Status) string {
 		newest = max(newest, s.MetadataOffset)
 		if !s.Ready {
 			return s.NotReadyReason
@@ -277,7 +277,7 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	}
 	// A broker that is ready has learned so itself, and the others perhaps not yet: a client that asks one of them at once
 	// would miss it.
-	return c.await(ctx, c.ofRole(Broker), func(n *node, s *admin.Status) string {
+	return c.await(ctx, c.ofRole(Broker), func(n *node, s *daemon.Status) string {
 		if s.MetadataOffset < newest {
 			return fmt.Sprintf("%s has applied metadata offset %d of %d", n.spec.Name, s.MetadataOffset, newest)
 		}
@@ -286,7 +286,7 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 }
 
 // await waits until no node has a reason not to be ready.
-func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, *admin.Status) string) error {
+func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, *daemon.Status) string) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	reason := ""
@@ -306,7 +306,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, 
 }
 
 // unready keeps the nodes that are not ready yet, with the reason of the first; before is the reason known so far.
-func unready(ctx context.Context, nodes []*node, before string, judge func(*node, *admin.Status) string) (waiting []*node, reason string) {
+func unready(ctx context.Context, nodes []*node, before string, judge func(*node, *daemon.Status) string) (waiting []*node, reason string) {
 	for i, n := range nodes {
 		status, err := fetchStatus(ctx, n.spec)
 		why := ""

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
@@ -93,10 +93,10 @@ func (c *Cluster) verb(name, verb string) {
 }
 
 // Status asks a node for its /status.
-func (c *Cluster) Status(name string) (admin.Status, error) {
+func (c *Cluster) Status(name string) (daemon.Status, error) {
 	c.t.Helper()
 	n := c.fromReady(name)
-	var status admin.Status
+	var status daemon.Status
 	response, err := statusClient.Get("http://" + n.Admin + "/status")
 	if err != nil {
 		return status, err
@@ -183,9 +183,9 @@ func (c *Cluster) BrokerNode(id int32) string {
 }
 
 // AwaitAgreement waits until all nodes report one lineage, metadata offset and digest (I1), and returns that status.
-func (c *Cluster) AwaitAgreement(within time.Duration) admin.Status {
+func (c *Cluster) AwaitAgreement(within time.Duration) daemon.Status {
 	c.t.Helper()
-	var agreed admin.Status
+	var agreed daemon.Status
 	Eventually(c.t, within, "all nodes agree on the metadata", func() (err error) {
 		agreed, err = c.Agreement()
 		return err
@@ -195,8 +195,8 @@ func (c *Cluster) AwaitAgreement(within time.Duration) admin.Status {
 
 // Agreement asks every node once; it errs unless all report one lineage, metadata offset and digest (I1). It may be called from any
 // goroutine.
-func (c *Cluster) Agreement() (admin.Status, error) {
-	var first admin.Status
+func (c *Cluster) Agreement() (daemon.Status, error) {
+	var first daemon.Status
 	for i, n := range c.ready.Nodes {
 		s, err := c.Status(n.Name)
 		if err != nil {

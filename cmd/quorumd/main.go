@@ -5,7 +5,7 @@ import (
 	"os"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/quorumcmd"
+	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
 )
 
 func main() {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/skiffmq/skiff/cmd/admin"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/verify"
 )
@@ -70,7 +70,7 @@ func (o *observer) look(ctx context.Context, n localcluster.Node) {
 	}
 }
 
-func (o *observer) see(name string, s admin.Status) {
+func (o *observer) see(name string, s daemon.Status) {
 	seen := verify.Sighting{
 		Node: name, PID: s.PID, Lineage: s.Lineage.Number, LineageUUID: s.Lineage.UUID, Offset: s.MetadataOffset,
 		ControllerEpoch: s.ControllerEpoch, Digest: s.Digest, BrokerEpoch: -1,

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
@@ -82,8 +82,8 @@ func (c *Cluster) Brokers(ctx context.Context) ([]string, error) {
 	return out, nil
 }
 
-func (c *Cluster) status(ctx context.Context, n localcluster.Node) (admin.Status, error) {
-	var status admin.Status
+func (c *Cluster) status(ctx context.Context, n localcluster.Node) (daemon.Status, error) {
+	var status daemon.Status
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/status", nil)
 	if err != nil {
 		return status, err

@@ -3,8 +3,8 @@ package command
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/brokercmd"
-	"github.com/skiffmq/skiff/cmd/quorumcmd"
+	"github.com/skiffmq/skiff/cmd/daemon/brokercmd"
+	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
 )
 
 // daemons are the two kinds of process, as subcommands.

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/cmd/version"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -61,7 +61,7 @@ func (f *finder) connected(ctx context.Context, do func(*kgo.Client) error) erro
 	if err != nil {
 		return err
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", version.String()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
 		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter))
 	if err != nil {
 		return config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)

@@ -3,8 +3,8 @@ package command
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/cmd/version"
 )
 
 func versionCommand() *cobra.Command {
@@ -12,7 +12,7 @@ func versionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "version", Short: "Say which build this is", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			info := version.Get()
+			info := daemon.ReadBuildInfo()
 			table := output.Rows{}
 			table.Add("version", info.Version)
 			table.Add("revision", info.Revision)

@@ -1,4 +1,4 @@
-package memory
+package daemon
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ func TestLimitIsTheSmallerOfContainerAndMachine(t *testing.T) {
 func TestRuntimeGetsALimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	limit, err := SetLimit()
+	limit, err := SetMemoryLimit()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func TestLimitOfTheEnvironmentGoesFirst(t *testing.T) {
 	before := debug.SetMemoryLimit(1 << 30) // as the runtime does at its start
 	defer debug.SetMemoryLimit(before)
 	t.Setenv("GOMEMLIMIT", "1GiB")
-	if limit, err := SetLimit(); err != nil || limit != 1<<30 {
+	if limit, err := SetMemoryLimit(); err != nil || limit != 1<<30 {
 		t.Fatalf("got %d, %v", limit, err)
 	}
 }

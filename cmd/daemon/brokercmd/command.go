@@ -18,11 +18,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/cmd/admin"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/memory"
-	"github.com/skiffmq/skiff/cmd/version"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/privatefiles"
 )
@@ -33,7 +30,7 @@ func Command() *cobra.Command {
 		Use:           "brokerd",
 		Short:         "Run one broker",
 		Args:          cobra.NoArgs,
-		Version:       version.String(),
+		Version:       daemon.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
@@ -64,11 +61,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	for _, warning := range cfg.Warnings {
 		logger.Warn(warning)
 	}
-	memoryLimit, err := memory.SetLimit()
+	memoryLimit, err := daemon.SetMemoryLimit()
 	if err != nil {
 		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)
 	}
-	admins, err := admin.Listen(cfg.AdminListeners)
+	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		return config.Failed("stop the process that has the port, or set admin.listeners to another", "%v", err)
 	}
@@ -81,7 +78,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	}
 	stopAdmin := serveAdmin(admins, broker, logger)
 	defer stopAdmin()
-	logger.Info("brokerd runs", "version", version.String(), "node_id", cfg.NodeID, "address", broker.Addr(0), "admin", addresses(admins), "data", strings.Join(cfg.LogDirs, ","))
+	logger.Info("brokerd runs", "version", daemon.Version(), "node_id", cfg.NodeID, "address", broker.Addr(0), "admin", addresses(admins), "data", strings.Join(cfg.LogDirs, ","))
 	return broker.Run(ctx)
 }
 

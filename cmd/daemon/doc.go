@@ -1,4 +1,6 @@
-// Package admin is the HTTP server that every process has from its start: is it alive, is it ready, what does it know.
+// Package daemon holds what quorumd and brokerd share: signals, the memory limit, the version and the admin HTTP server.
+//
+// The admin server runs from the start of the process:
 //
 //	/livez    200 as long as the process works, also while it replays its log
 //	/readyz   200 when it serves, 503 with the reason on one line otherwise; ?verbose lists every check
@@ -8,4 +10,4 @@
 //
 // The server knows no authentication, so its default address is a loopback one. It asks the process by the functions of [Admin],
 // from any number of goroutines at a time; they must not wait.
-package admin
+package daemon

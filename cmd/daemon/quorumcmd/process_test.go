@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/admin"
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/quorumcmd"
+	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -163,14 +163,14 @@ func (p *process) await(what string, ok func() bool) {
 	}
 }
 
-func (p *process) status() (s admin.Status) {
+func (p *process) status() (s daemon.Status) {
 	resp, err := http.Get("http://" + p.admin + "/status")
 	if err != nil {
 		return s
 	}
 	defer resp.Body.Close()
 	if json.NewDecoder(resp.Body).Decode(&s) != nil || s.QuorumStatus == nil {
-		return admin.Status{QuorumStatus: &admin.QuorumStatus{}}
+		return daemon.Status{QuorumStatus: &daemon.QuorumStatus{}}
 	}
 	return s
 }
@@ -413,7 +413,7 @@ func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 	ps[at].awaitReady()
 	ps[at].await("agreement", func() bool {
 		a, b, c := ps[0].status(), ps[1].status(), ps[2].status()
-		same := func(x, y admin.Status) bool {
+		same := func(x, y daemon.Status) bool {
 			return x.Lineage == y.Lineage && x.MetadataOffset == y.MetadataOffset && x.Digest == y.Digest && x.Digest != ""
 		}
 		return same(a, b) && same(b, c)

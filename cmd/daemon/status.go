@@ -1,4 +1,4 @@
-package admin
+package daemon
 
 // Status is what /status says. Fields of the other role are left out.
 type Status struct {

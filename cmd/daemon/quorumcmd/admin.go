@@ -10,8 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/version"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/quorum"
 )
 
@@ -27,15 +26,15 @@ func newRegistry() *prometheus.Registry {
 
 // serveAdmin serves every admin listener until the function that it returns is called.
 func serveAdmin(listeners []net.Listener, node *quorum.Node, registry *prometheus.Registry, logger hclog.Logger) (stop func()) {
-	a := admin.Admin{
+	a := daemon.Admin{
 		Ready:    func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
-		Checks:   func() []admin.Check { return checks(node.Status()) },
+		Checks:   func() []daemon.Check { return checks(node.Status()) },
 		Status:   func() any { return adminStatus(node.Status()) },
 		Registry: registry,
 	}
-	servers := make([]*admin.Server, 0, len(listeners))
+	servers := make([]*daemon.Server, 0, len(listeners))
 	for _, l := range listeners {
-		servers = append(servers, admin.Serve(l, a))
+		servers = append(servers, daemon.Serve(l, a))
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), adminGrace)
@@ -49,32 +48,32 @@ func serveAdmin(listeners []net.Listener, node *quorum.Node, registry *prometheu
 }
 
 // checks are the parts of /readyz?verbose. A node that is not registered serves, and is ready.
-func checks(s quorum.Status) []admin.Check {
-	return []admin.Check{
+func checks(s quorum.Status) []daemon.Check {
+	return []daemon.Check{
 		{Name: "quorum", OK: s.Ready, Reason: s.NotReady},
 		{Name: "registration", OK: s.NotRegistered == "", Reason: s.NotRegistered},
 	}
 }
 
 // adminStatus is the node's status as /status tells it.
-func adminStatus(s quorum.Status) admin.Status {
-	out := admin.Status{
+func adminStatus(s quorum.Status) daemon.Status {
+	out := daemon.Status{
 		Role: "quorum", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
-		Ready: s.Ready, NotReadyReason: s.NotReady, Version: version.String(),
-		QuorumStatus: &admin.QuorumStatus{
+		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(),
+		QuorumStatus: &daemon.QuorumStatus{
 			RaftState: s.RaftState, Term: s.Term, LeaderID: s.LeaderID,
 			Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,
 		},
 	}
 	if a := s.Archive; a != nil {
-		out.SnapshotArchive = &admin.SnapshotArchive{
+		out.SnapshotArchive = &daemon.SnapshotArchive{
 			Dir: a.Dir, LastSuccess: timeText(a.LastSuccess), LastWritten: timeText(a.LastWritten), LastFile: a.LastFile,
 			LastError: a.LastError, LastErrorAt: timeText(a.LastErrorAt), Failing: a.Failing,
 		}
 	}
 	if img := s.Image; img != nil {
 		id := img.Lineage().ID
-		out.Lineage = admin.Lineage{Number: id.Number, UUID: id.UUID.String()}
+		out.Lineage = daemon.Lineage{Number: id.Number, UUID: id.UUID.String()}
 		out.Unconfirmed = !img.Confirmed()
 		out.MetadataOffset, out.ControllerEpoch, out.Digest = img.AppliedOffset(), img.ControllerEpoch(), img.Digest().String()
 	}

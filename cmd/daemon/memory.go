@@ -1,6 +1,4 @@
-// Package memory sets the memory limit of the Go runtime from what the process may use, so that the garbage collector works harder
-// before the kernel ends the process. Both daemons call it once, at their start.
-package memory
+package daemon
 
 import (
 	"errors"
@@ -9,22 +7,22 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// share of the memory that the Go runtime may use. The rest is for what it does not count: the program itself, socket buffers of
+// memoryShare of the memory that the Go runtime may use. The rest is for what it does not count: the program itself, socket buffers of
 // the kernel, and pages of files that were written and are not on disk yet.
-const share = 0.85
+const memoryShare = 0.85
 
-// SetLimit sets the soft memory limit of the Go runtime and returns it. The limit is a share of the smaller of two values: the
+// SetMemoryLimit sets the soft memory limit of the Go runtime and returns it. The limit is a share of the smaller of two values: the
 // limit of the control group (a container) and the memory of the machine. GOMEMLIMIT in the environment goes first.
-func SetLimit() (int64, error) {
-	limit, err := memlimit.Set(memlimit.WithProvider(available), memlimit.WithRatio(share))
+func SetMemoryLimit() (int64, error) {
+	limit, err := memlimit.Set(memlimit.WithProvider(availableMemory), memlimit.WithRatio(memoryShare))
 	if err != nil {
 		return limit, fmt.Errorf("set the memory limit of the process: %w", err)
 	}
 	return limit, nil
 }
 
-// available returns how many bytes the process may use.
-func available() (uint64, error) {
+// availableMemory returns how many bytes the process may use.
+func availableMemory() (uint64, error) {
 	return smaller(memlimit.FromCgroup, memlimit.FromSystem)
 }
 

@@ -11,8 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/skiffmq/skiff/brokerd"
-	"github.com/skiffmq/skiff/cmd/admin"
-	"github.com/skiffmq/skiff/cmd/version"
+	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
 // adminGrace is how long requests to the admin server may still take when the process stops.
@@ -22,14 +21,14 @@ const adminGrace = time.Second
 func serveAdmin(listeners []net.Listener, broker *brokerd.Broker, logger hclog.Logger) (stop func()) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), brokerd.NewCollector(broker))
-	a := admin.Admin{
+	a := daemon.Admin{
 		Ready:    func() (bool, string) { s := broker.Status(); return s.Ready, s.NotReady },
 		Status:   func() any { return adminStatus(broker.Status()) },
 		Registry: registry,
 	}
-	servers := make([]*admin.Server, 0, len(listeners))
+	servers := make([]*daemon.Server, 0, len(listeners))
 	for _, l := range listeners {
-		servers = append(servers, admin.Serve(l, a))
+		servers = append(servers, daemon.Serve(l, a))
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.Background(), adminGrace)
@@ -43,18 +42,18 @@ func serveAdmin(listeners []net.Listener, broker *brokerd.Broker, logger hclog.L
 }
 
 // adminStatus is the broker's status as /status tells it.
-func adminStatus(s brokerd.Status) admin.Status {
-	out := admin.Status{
+func adminStatus(s brokerd.Status) daemon.Status {
+	out := daemon.Status{
 		Role: "broker", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
-		Ready: s.Ready, NotReadyReason: s.NotReady, Version: version.String(),
-		BrokerStatus: &admin.BrokerStatus{
+		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(),
+		BrokerStatus: &daemon.BrokerStatus{
 			BrokerEpoch: s.BrokerEpoch, State: s.State.String(), Fenced: s.Fenced,
 			Partitions: s.Replicas.Partitions, Led: s.Replicas.Led,
 		},
 	}
 	if img := s.Image; img != nil {
 		id := img.Lineage().ID
-		out.Lineage = admin.Lineage{Number: id.Number, UUID: id.UUID.String()}
+		out.Lineage = daemon.Lineage{Number: id.Number, UUID: id.UUID.String()}
 		out.MetadataOffset, out.ControllerEpoch, out.Digest = img.AppliedOffset(), img.ControllerEpoch(), img.Digest().String()
 	}
 	return out

@@ -1,5 +1,4 @@
-// Package version says which build a binary is.
-package version
+package daemon
 
 import (
 	"runtime"
@@ -9,8 +8,8 @@ import (
 // release is set by the linker (make build); it is empty in a plain go build.
 var release string
 
-// Info is what `skiff version` prints.
-type Info struct {
+// BuildInfo is what `skiff version` prints.
+type BuildInfo struct {
 	// Version is the release, or "dev".
 	Version string `json:"version" yaml:"version"`
 	// Revision of the source, empty if unknown; "+" at the end means that the work tree was changed.
@@ -21,9 +20,9 @@ type Info struct {
 	Platform string `json:"platform" yaml:"platform"`
 }
 
-// Get reads what the toolchain wrote into the binary.
-func Get() Info {
-	info := Info{Version: String(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+// ReadBuildInfo reads what the toolchain wrote into the binary.
+func ReadBuildInfo() BuildInfo {
+	info := BuildInfo{Version: Version(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	build, ok := debug.ReadBuildInfo()
 	if !ok {
 		return info
@@ -45,8 +44,8 @@ func Get() Info {
 	return info
 }
 
-// String is the release, or "dev" for a build without one.
-func String() string {
+// Version is the release, or "dev" for a build without one.
+func Version() string {
 	if release == "" {
 		return "dev"
 	}

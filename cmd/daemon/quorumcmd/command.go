@@ -14,11 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"github.com/skiffmq/skiff/cmd/admin"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/memory"
-	"github.com/skiffmq/skiff/cmd/version"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/privatefiles"
@@ -32,7 +29,7 @@ func Command() *cobra.Command {
 		Use:           "quorumd",
 		Short:         "Run one quorum node",
 		Args:          cobra.NoArgs,
-		Version:       version.String(),
+		Version:       daemon.Version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
@@ -63,7 +60,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(garbagePercent)
 	}
-	if limit, err := memory.SetLimit(); err != nil {
+	if limit, err := daemon.SetMemoryLimit(); err != nil {
 		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)
 	} else {
 		logger.Info("memory limit", "bytes", limit)
@@ -75,7 +72,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if err != nil {
 		return config.Failed("stop the process that has the port, or set listeners to another", "listen for the quorum: %v", err)
 	}
-	admins, err := admin.Listen(cfg.AdminListeners)
+	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		listener.Close()
 		return config.Failed("stop the process that has the port, or set admin.listeners to another", "%v", err)
@@ -93,7 +90,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	}
 	stopAdmin := serveAdmin(admins, node, registry, logger)
 	defer stopAdmin()
-	logger.Info("quorumd runs", "version", version.String(), "address", node.Addr().String(),
+	logger.Info("quorumd runs", "version", daemon.Version(), "address", node.Addr().String(),
 		"admin", addressesOf(admins), "data", cfg.DataDir)
 	return node.Run(ctx)
 }
