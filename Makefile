@@ -37,7 +37,7 @@ RACE := $(if $(HAVE_CC),-race,)
 # Packages whose tests run clusters of real processes go one after the other, after the rest: two clusters at a time on a small machine
 # measure each other. The simulator runs beside the rest: it has one goroutine, so the race detector could find nothing in it and only
 # let it see fewer seeds. Every part runs even when another one failed.
-PROCESS_TESTS := /cmd/(skiff|skiff/up|proctest|golden|powercut|restoretest|movetest|torture|endtoend)$$
+PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e))$$
 SIMULATOR := /cmd/sim$$
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
 export GORACE := atexit_sleep_ms=100
@@ -87,7 +87,7 @@ sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one
 # Faults on a cluster of real processes: SECONDS of them, and OUT for the report; a SEED repeats schedule and workload.
 SECONDS ?= 900
 OUT ?=
-TORTURE = go test -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+TORTURE = go test -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
 verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42)
@@ -99,15 +99,15 @@ torture: ## the same for SECONDS=900 (SEED=42 OUT=docs/runs/x.md)
 
 .PHONY: mutants
 mutants: ## take one line of defence after another out of the sources, and see that a test notices (ARGS="-suite guard")
-	go run ./cmd/mutants $(ARGS)
+	go run ./cmd/test/mutants $(ARGS)
 
 .PHONY: matrix
 matrix: ## kill processes at every write, sync, rename and removal of a file, and judge what is left (RUN narrows it)
-	SKIFF_TEST_POWERCUT=all go test -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/powercut
+	SKIFF_TEST_POWERCUT=all go test -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
 
 .PHONY: moves
 moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=docs/runs/moves.md)
-	go test -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/movetest -args -full -out '$(abspath $(OUT))'
+	go test -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/proctest"
 	command "github.com/skiffmq/skiff/cmd/skiff/command"
+	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }
+func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
 // tool is one cluster with the tool's answers as JSON.
 type tool struct {
 	t *testing.T
-	c *proctest.Cluster
+	c *harness.Cluster
 }
 
 // ask runs the tool and reads its JSON.
@@ -56,7 +56,7 @@ func (k tool) tells(words string, args ...string) {
 // TestOperatorsWalk goes through every command on one cluster of real processes.
 func TestOperatorsWalk(t *testing.T) {
 	archive := filepath.Join(t.TempDir(), "archive")
-	c := proctest.Start(t, proctest.Options{Set: []string{
+	c := harness.Start(t, harness.Options{Set: []string{
 		"snapshot.archive.dir=" + archive, "snapshot.archive.interval.ms=1000", "snapshot.archive.retention.count=5",
 		"group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3",
 	}})
@@ -205,7 +205,7 @@ func brokers(k tool) {
 		k.t.Errorf("brokers %+v", list)
 	}
 	k.c.Kill("b3")
-	proctest.Eventually(k.t, 30*time.Second, "broker 3 is fenced and out of every ISR", func() error {
+	harness.Eventually(k.t, 30*time.Second, "broker 3 is fenced and out of every ISR", func() error {
 		var b broker
 		k.ask(&b, "broker", "describe", "3")
 		if b.State != "fenced" || b.OutOfISR != 4 || b.Led != 0 {
@@ -215,7 +215,7 @@ func brokers(k tool) {
 	})
 	moves(k)
 	k.c.Restart("b3")
-	proctest.Eventually(k.t, 60*time.Second, "broker 3 is back in every ISR", func() error {
+	harness.Eventually(k.t, 60*time.Second, "broker 3 is back in every ISR", func() error {
 		var b broker
 		k.ask(&b, "broker", "describe", "3")
 		if b.State != "active" || b.OutOfISR != 0 {

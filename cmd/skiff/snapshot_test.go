@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skiffmq/skiff/cmd/proctest"
+	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
 // savedSnapshot is what save says.
@@ -61,7 +61,7 @@ func snapshots(k tool, archive string) {
 func disks(k tool, file func(string) string) {
 	k.t.Helper()
 	var live, stored savedSnapshot
-	proctest.Eventually(k.t, 30*time.Second, "the metadata stays as it is while two disks are read", func() error {
+	harness.Eventually(k.t, 30*time.Second, "the metadata stays as it is while two disks are read", func() error {
 		var after savedSnapshot // a node that was started again registers a moment after it is ready
 		k.c.AwaitAgreement(30 * time.Second)
 		k.ask(&live, "snapshot", "save", file("now"), "--overwrite")
@@ -86,7 +86,7 @@ func disks(k tool, file func(string) string) {
 // archived waits until the archive has what is so now, and verifies all of it.
 func archived(k tool, archive string) {
 	k.t.Helper()
-	proctest.Eventually(k.t, 30*time.Second, "the archive has the last change", func() error {
+	harness.Eventually(k.t, 30*time.Second, "the archive has the last change", func() error {
 		_, err := k.c.Skiff("snapshot", "diff", newestIn(archive), "--live")
 		return err
 	})
@@ -97,7 +97,7 @@ func archived(k tool, archive string) {
 	if out, err := k.c.Skiff(append([]string{"snapshot", "verify"}, files...)...); err != nil {
 		k.t.Errorf("%v\n%s", err, out)
 	}
-	proctest.Eventually(k.t, 30*time.Second, "c1, which was started again, has looked at the archive", func() error {
+	harness.Eventually(k.t, 30*time.Second, "c1, which was started again, has looked at the archive", func() error {
 		status, err := k.c.Status("c1")
 		if err != nil || status.QuorumStatus == nil || status.SnapshotArchive == nil || status.SnapshotArchive.Failing || status.SnapshotArchive.LastSuccess == "" {
 			return fmt.Errorf("status of the archive: %+v, %w", status.QuorumStatus, err)

@@ -1,0 +1,260 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
+	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/cmd/test/records"
+)
+
+// diskBytes is the size of the disk that fills up.
+const diskBytes = 32 << 20
+
+// diskID is the broker that has a disk of its own.
+const diskID int32 = 3
+
+// quickly is how soon a client asks for metadata again: the client's own 5 s would be most of the test.
+const quickly = 50 * time.Millisecond
+
+// needMounts skips the test where a process cannot have mounts of its own. With SKIFF_CI=1 that fails the test if root runs it:
+// then only something is missing that can be installed or permitted.
+func needMounts(t *testing.T) {
+	t.Helper()
+	out, err := exec.Command("unshare", "--mount", "true").CombinedOutput()
+	if err == nil {
+		return
+	}
+	if os.Getenv("SKIFF_CI") == "1" && os.Geteuid() == 0 {
+		t.Fatalf("mount namespaces are not permitted here: %v: %s", err, out)
+	}
+	t.Skipf("a disk of a process's own needs root and unshare: %v: %s", err, out)
+}
+
+// diskBroker is a broker whose second log directory is a small disk that only it sees.
+type diskBroker struct {
+	cmd *exec.Cmd
+	// dirs are its log directories, the second on the disk of its own.
+	dirs []string
+	// admin is host:port of its admin server; log is the file with what it says.
+	admin, log string
+	ended      chan error
+}
+
+// adminAddress is where the broker says that its admin server is.
+var adminAddress = regexp.MustCompile(`brokerd runs: .* admin=(\S+)`)
+
+// startDiskBroker starts it beside a cluster, on free ports.
+func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
+	t.Helper()
+	base := t.TempDir()
+	b := &diskBroker{dirs: []string{filepath.Join(base, "one"), filepath.Join(base, "two")}, log: filepath.Join(base, "log"), ended: make(chan error, 1)}
+	if err := os.Mkdir(b.dirs[1], 0o750); err != nil {
+		t.Fatal(err)
+	}
+	script := fmt.Sprintf("mount -t tmpfs -o size=%d skiff-disk %s && exec \"$@\"", diskBytes, b.dirs[1])
+	args := []string{"--mount", "--propagation", "private", "sh", "-c", script, "sh", harness.Binary(t), "brokerd",
+		"--set", fmt.Sprintf("node.id=%d", diskID), "--set", "log.dirs=" + strings.Join(b.dirs, ","),
+		"--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
+		"--set", "broker.session.timeout.ms=3000",
+		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
+	}
+	b.cmd = exec.Command("unshare", args...) // each of these becomes the next: its pid is the broker's
+	log, err := os.Create(b.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	b.cmd.Stdout, b.cmd.Stderr = log, log
+	if err := b.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() { b.ended <- b.cmd.Wait() }()
+	t.Cleanup(func() {
+		_ = b.cmd.Process.Kill() // it has ended if all is well
+		if said, err := os.ReadFile(b.log); err == nil && t.Failed() {
+			t.Logf("log of the broker with a disk of its own:\n%s", said)
+		}
+	})
+	harness.Eventually(t, patience, "the broker with a disk of its own is ready", func() error {
+		said, err := os.ReadFile(b.log)
+		if err != nil {
+			return err
+		}
+		found := adminAddress.FindSubmatch(said)
+		if found == nil {
+			return errors.New("it does not run yet")
+		}
+		b.admin = string(found[1])
+		_, err = b.get("/readyz")
+		return err
+	})
+	return b
+}
+
+func (b *diskBroker) get(path string) (string, error) {
+	client := http.Client{Timeout: 5 * time.Second}
+	response, err := client.Get("http://" + b.admin + path)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, 1<<20))
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", response.Status, body)
+	}
+	return string(body), err
+}
+
+// fill leaves no byte free on the disk.
+func (b *diskBroker) fill(t *testing.T) {
+	t.Helper()
+	name := fmt.Sprintf("/proc/%d/root%s", b.cmd.Process.Pid, filepath.Join(b.dirs[1], "ballast"))
+	f, err := os.Create(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for block := make([]byte, 64<<10); len(block) > 0; {
+		if _, err := f.Write(block); errors.Is(err, syscall.ENOSPC) {
+			block = block[:len(block)/2]
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// held are the partitions of a topic by log directory, as the broker describes them.
+func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept, lost []int32, failure error) {
+	t.Helper()
+	dirs, err := admin.DescribeBrokerLogDirs(t.Context(), diskID, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	list := func(dir string) []int32 {
+		var partitions []int32
+		for p := range dirs[dir].Topics[topic] {
+			partitions = append(partitions, p)
+		}
+		return partitions
+	}
+	return list(b.dirs[0]), list(b.dirs[1]), dirs[b.dirs[1]].Err
+}
+
+// TestAFullDiskCostsABrokerOnlyWhatIsOnIt: real processes, and a disk without a free byte under a producer with acks=all.
+func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
+	t.Parallel()
+	needMounts(t)
+	const topic, partitions = "disks", 6
+	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
+	b := startDiskBroker(t, cluster)
+	createTopic(t, cluster, topic, partitions, 3)
+	awaitFullISR(t, cluster, topic)
+	admin, view := adminClient(t, cluster.BootstrapServers()...), viewOf(t, cluster.BootstrapServers()[0])
+	var kept, lost []int32
+	harness.Eventually(t, patience, "each directory has half of the replicas", func() (failure error) {
+		if kept, lost, failure = b.held(t, admin, topic); len(kept) != partitions/2 || len(lost) != partitions/2 {
+			return fmt.Errorf("partitions %v and %v", kept, lost)
+		}
+		return failure
+	})
+	producer, err := records.NewProducer(records.ProducerOptions{Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 64, PerSecond: 2000, ValueBytes: 4096, Client: []kgo.Opt{kgo.MetadataMinAge(quickly)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	span, endSpan := context.WithCancel(t.Context())
+	defer endSpan()
+	drain, endDrain := context.WithTimeout(t.Context(), 2*patience)
+	defer endDrain()
+	produced := make(chan error, 1)
+	go func() { produced <- producer.Run(span, drain) }()
+	awaitProgress(t, producer)
+	before := partitionsOf(t, view, topic)
+	b.fill(t)
+	awaitISRWithout(t, view, topic, lost, diskID)
+	awaitProgress(t, producer)
+	endSpan()
+	if err := <-produced; err != nil {
+		t.Errorf("the producer was told of errors: %v", err)
+	}
+	for id, now := range partitionsOf(t, view, topic) {
+		was := before[id]
+		if moved := was.Leader == diskID && slices.Contains(lost, id); (now.Leader != was.Leader) != moved || slices.Contains(kept, id) && len(now.ISR) != 3 {
+			t.Errorf("partition %d, on the disk %t: leader %d, was %d, ISR %v", id, slices.Contains(lost, id), now.Leader, was.Leader, now.ISR)
+		}
+	}
+	checkKept(t, cluster, topic, producer.Acked())
+	b.checkGoesOn(t, admin, topic)
+}
+
+// checkGoesOn looks at a broker without its disk, and stops it in order.
+func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string) {
+	t.Helper()
+	if kept, lost, failure := b.held(t, admin, topic); len(kept) != 3 || len(lost) != 0 || !errors.Is(failure, kerr.KafkaStorageError) {
+		t.Errorf("described as %v and %v, %v", kept, lost, failure)
+	}
+	const metric = "kafka_log_logmanager_offlinelogdirectorycount 1"
+	if text, err := b.get("/metrics"); err != nil || !strings.Contains(text, metric) {
+		t.Errorf("the metrics do not say %s: %v", metric, err)
+	}
+	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case err := <-b.ended:
+		if err != nil {
+			t.Errorf("a broker that lost one of two directories stopped with %v", err)
+		}
+	case <-time.After(patience):
+		t.Error("the broker does not stop")
+	}
+}
+
+// partitionsOf are the partitions of a topic by id, as one broker tells them.
+func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	told, err := view.Topic(ctx, topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	byID := map[int32]kmsg.MetadataResponseTopicPartition{}
+	for _, p := range told.Partitions {
+		byID[p.Partition] = p
+	}
+	return byID
+}
+
+// awaitISRWithout waits until a broker is in the ISR of none of these partitions, and each has a leader.
+func awaitISRWithout(t *testing.T, view *bench.View, topic string, partitions []int32, broker int32) {
+	t.Helper()
+	harness.Eventually(t, patience, "the directory that failed is left", func() error {
+		all := partitionsOf(t, view, topic)
+		for _, id := range partitions {
+			if p := all[id]; p.Leader < 0 || p.Leader == broker || slices.Contains(p.ISR, broker) {
+				return fmt.Errorf("partition %d: leader %d, ISR %v", id, p.Leader, p.ISR)
+			}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,119 @@
+package moves
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/cmd/test/records"
+)
+
+const (
+	producers  = 2
+	inFlight   = 2000
+	valueBytes = 100
+)
+
+// load is idempotent producers with acks=all that send to every partition of a topic in turn, whether it has a leader or not.
+type load struct {
+	topic      string
+	partitions int
+	producers  []*records.Producer
+	done       chan error
+	stop       context.CancelFunc
+}
+
+// startLoad begins to send, and waits until every partition has taken records.
+func startLoad(t *testing.T, seeds []string, topic string, partitions, perSecond int) *load {
+	t.Helper()
+	ctx, stop := context.WithCancel(context.Background())
+	t.Cleanup(stop)
+	l := &load{topic: topic, partitions: partitions, done: make(chan error, producers), stop: stop}
+	for i := range producers {
+		p, err := records.NewProducer(records.ProducerOptions{
+			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond, ValueBytes: valueBytes,
+			Client: []kgo.Opt{
+				kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(inTurn)), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(200 * time.Millisecond),
+				kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(p.Close)
+		l.producers = append(l.producers, p)
+		go func() { l.done <- p.Run(ctx, context.Background()) }()
+	}
+	l.awaitProgress(t)
+	return l
+}
+
+// inTurn deals records to all partitions. The client's own round robin leaves those out that have no leader.
+func inTurn(string) func(*kgo.Record, int) int {
+	next := -1
+	return func(_ *kgo.Record, partitions int) int {
+		next = (next + 1) % partitions
+		return next
+	}
+}
+
+// reached counts what was acknowledged in each partition.
+func (l *load) reached() map[int32]int {
+	sum := map[int32]int{}
+	for _, p := range l.producers {
+		for partition, n := range p.Reached() {
+			sum[partition] += n
+		}
+	}
+	return sum
+}
+
+// awaitProgress waits until every partition has acknowledged records that it had not when this was called.
+func (l *load) awaitProgress(t *testing.T) {
+	t.Helper()
+	before := l.reached()
+	harness.Eventually(t, patience, "every partition of "+l.topic+" takes records", func() error {
+		now := l.reached()
+		for partition := range int32(l.partitions) {
+			if now[partition] <= before[partition] {
+				return fmt.Errorf("partition %d has acknowledged %d records and no more", partition, now[partition])
+			}
+		}
+		return nil
+	})
+}
+
+// end stops the producers, waits for every answer, reads everything and judges it.
+func (l *load) end(t *testing.T, seeds []string, r *report) {
+	t.Helper()
+	l.stop()
+	for range l.producers {
+		select {
+		case err := <-l.done:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(patience):
+			t.Fatalf("records of %s are not answered", l.topic)
+		}
+	}
+	var acked []records.Acked
+	for _, p := range l.producers {
+		acked = append(acked, p.Acked()...)
+	}
+	ctx, cancel := within(t)
+	defer cancel()
+	read, err := records.ReadAll(ctx, seeds, l.topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	violations := records.Check(acked, read)
+	for _, v := range violations {
+		t.Error(v)
+	}
+	r.note("%s: %d records acknowledged, %d read, %d violations", l.topic, len(acked), len(read), len(violations))
+}

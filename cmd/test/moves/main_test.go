@@ -1,0 +1,205 @@
+package moves
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+var (
+	full = flag.Bool("full", false, "the full size: 300 partitions on 6 brokers in 3 racks, and 100 that move")
+	out  = flag.String("out", "", "file for the report in Markdown")
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	os.Exit(harness.Main(m))
+}
+
+const (
+	// patience bounds a wait for something that takes seconds on a machine that does nothing else.
+	patience = 2 * time.Minute
+	// evenWithin is what was promised for the full size: how long after the last restart leaders may be uneven.
+	evenWithin = 60 * time.Second
+	// failover is the longest time that a partition may be without a leader: a session of 3 s, its expiry, and an election.
+	failover = 5 * time.Second
+)
+
+// size is how much moves.
+type size struct {
+	brokers int
+	// rolled partitions are restarted under, moved ones are reassigned off the brokers of leave.
+	rolled, moved, movedReplicas int
+	leave                        []int32
+	// perSecond is what each of the producers sends.
+	perSecond int
+	set       []string
+}
+
+func sizes() size {
+	if *full {
+		return size{brokers: 6, rolled: 300, moved: 100, movedReplicas: 3, leave: []int32{1, 2, 3}, perSecond: 1000}
+	}
+	return size{brokers: 3, rolled: 30, moved: 10, movedReplicas: 2, leave: []int32{1}, perSecond: 200, set: []string{"leader.imbalance.check.interval.seconds=1"}}
+}
+
+// TestNobodyIsWithoutALeaderWhileEverythingMoves: every node is restarted, and replicas move while one of their destinations dies, all
+// under load. The cluster's history tells of every change, and of no time without a leader.
+func TestNobodyIsWithoutALeaderWhileEverythingMoves(t *testing.T) {
+	m := &moves{size: sizes(), report: newReport(t)}
+	m.Cluster = harness.Start(t, harness.Options{Brokers: m.size.brokers, Racks: []string{"a", "b", "c"}, Set: m.size.set})
+	m.seen = observe(t, m.Controllers())
+	t.Run("rolling restart", func(t *testing.T) { rollingRestart(t, m) })
+	t.Run("reassignment whose destination dies", func(t *testing.T) { reassignment(t, m) })
+	if err := m.report.write(t, *out); err != nil {
+		t.Error(err)
+	}
+}
+
+// moves is the cluster and who watches it.
+type moves struct {
+	*harness.Cluster
+	size   size
+	seen   *observer
+	report *report
+}
+
+// ofRole are the names of the nodes of a role.
+func (m *moves) ofRole(role string) []string {
+	var names []string
+	for _, n := range m.Nodes() {
+		if n.Role == role {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+// create creates a topic with the replicas of each partition, or with as many as placed has where it says nothing else.
+func (m *moves) create(t *testing.T, name string, partitions int, replicas int16, placed [][]int32, configs map[string]string) {
+	t.Helper()
+	client, err := kgo.NewClient(kgo.SeedBrokers(m.BootstrapServers()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, int32(partitions), replicas
+	for i, on := range placed {
+		topic.NumPartitions, topic.ReplicationFactor = -1, -1
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: on})
+	}
+	for key, value := range configs {
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
+	}
+	harness.Eventually(t, patience, "topic "+name+" is created", func() error {
+		request := kmsg.NewPtrCreateTopicsRequest()
+		request.Topics = append(request.Topics, topic)
+		answer, err := request.RequestWith(t.Context(), client)
+		if err != nil {
+			return err
+		}
+		// It exists already if the outcome of an earlier attempt was unknown.
+		if err := kerr.ErrorForCode(answer.Topics[0].ErrorCode); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+			return err
+		}
+		return nil
+	})
+	m.seen.await(t, "topic "+name+" is there", func(img *fsm.Image) error {
+		_, err := partitionsOf(img, name)
+		return err
+	})
+	m.AwaitAgreement(patience) // clients may ask any broker
+}
+
+// awaitQuorum waits until no quorum node is behind another: the tool may ask any of them.
+func (m *moves) awaitQuorum(t *testing.T) {
+	t.Helper()
+	nodes := m.ofRole(localcluster.Quorum)
+	harness.Eventually(t, patience, "the quorum nodes agree", func() error {
+		first := int64(-1)
+		for _, name := range nodes {
+			s, err := m.Status(name)
+			if err != nil {
+				return err
+			}
+			if first < 0 {
+				first = s.MetadataOffset
+			}
+			if s.MetadataOffset != first {
+				return fmt.Errorf("%s is at %d, %s at %d", nodes[0], first, name, s.MetadataOffset)
+			}
+		}
+		return nil
+	})
+}
+
+// skiff runs the tool and fails the test when it fails.
+func (m *moves) skiff(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := m.Skiff(args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// judge reads the topic's history out of the cluster and judges it.
+func (m *moves) judge(t *testing.T, topic string) {
+	t.Helper()
+	m.awaitQuorum(t)
+	known := Known{States: map[string]string{}, End: time.Now(), Failover: failover}
+	partitions, err := partitionsOf(m.seen.image.Load(), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, p := range partitions {
+		known.States[nameOf(topic, i)] = p.String()
+	}
+	lines, err := ReadLines(m.skiff(t, "history", topic, "--newest", "10000", "--timeout", "50s", "-o", "json"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := Judge(lines, known)
+	for _, violation := range v.Violations {
+		t.Error(violation)
+	}
+	if v.LeaderChanges == 0 {
+		t.Errorf("no leader of %s moved, so that nothing is shown", topic)
+	}
+	m.report.note("%s: %d lines of history; %d of %d partitions had another leader, %d changes of leader: %v", topic, len(lines), v.Moved, v.Partitions, v.LeaderChanges, v.ByCause)
+	m.report.note("%s: %d times without a leader, the longest %v", topic, len(v.Leaderless), v.Longest())
+}
+
+func nameOf(topic string, partition int) string { return topic + "-" + strconv.Itoa(partition) }
+
+// brokerID of a node that is called b1, b2, ….
+func brokerID(t *testing.T, m *moves, name string) int32 {
+	t.Helper()
+	n := m.Node(name)
+	if n.Role != localcluster.Broker {
+		t.Fatalf("%s is no broker", name)
+	}
+	return n.ID
+}
+
+// within gives a context for one question.
+func within(t *testing.T) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(t.Context(), patience)
+}
+
+// since is a duration as it is reported.
+func since(began time.Time) string { return fmt.Sprintf("%.2f s", time.Since(began).Seconds()) }

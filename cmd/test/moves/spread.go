@@ -1,0 +1,41 @@
+package moves
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/skiffmq/skiff/cmd/test/records"
+)
+
+// tolerance is how far from even a spread may be, in hundredths.
+const tolerance = 10
+
+// CheckSpread compares how many leaders each broker, or each rack, has with an even spread. Who has none is listed with 0.
+func CheckSpread(what string, leaders map[string]int) []records.Violation {
+	sum := 0
+	for _, n := range leaders {
+		sum += n
+	}
+	var v Verdict
+	for _, name := range slices.Sorted(maps.Keys(leaders)) {
+		// |n - sum/len| > tolerance/100 * sum/len, without fractions.
+		off := leaders[name]*len(leaders) - sum
+		if max(off, -off)*100 > tolerance*sum {
+			v.found(Uneven, "%s %s has %d of %d leaders, even is %.1f", what, name, leaders[name], sum, float64(sum)/float64(len(leaders)))
+		}
+	}
+	return v.Violations
+}
+
+// farthest is how far from even a spread is, in hundredths of even.
+func farthest(leaders map[string]int) float64 {
+	sum, most := 0, 0
+	for _, n := range leaders {
+		sum += n
+	}
+	for _, n := range leaders {
+		off := n*len(leaders) - sum
+		most = max(most, off, -off)
+	}
+	return 100 * float64(most) / float64(max(sum, 1))
+}

@@ -1,0 +1,166 @@
+package moves
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/test/records"
+)
+
+// The kinds of violation in a history.
+const (
+	// Leaderless: a partition had no leader for longer than one failover may take, or has none at the end.
+	Leaderless records.Kind = "leaderless"
+	// Untold: a state does not follow from the one that the history told before, or is not the one that there is.
+	Untold records.Kind = "untold"
+	// Causeless: the history does not say why a leader changed.
+	Causeless records.Kind = "without a cause"
+	// Uneven: the leaders are not spread evenly.
+	Uneven records.Kind = "uneven"
+)
+
+// Interval is a time in which a partition had no leader.
+type Interval struct {
+	Partition string
+	From, To  time.Time
+}
+
+// Length of the interval.
+func (i Interval) Length() time.Duration { return i.To.Sub(i.From) }
+
+// Verdict is what a history says of the partitions of a topic.
+type Verdict struct {
+	Violations []records.Violation
+	// Partitions of which it tells, and those whose leader changed at least once.
+	Partitions, Moved int
+	// LeaderChanges are all changes from one broker, or none, to another; ByCause counts them by the controller's reason.
+	LeaderChanges int
+	ByCause       map[string]int
+	// Leaderless are the times without a leader, in the order of the partitions.
+	Leaderless []Interval
+}
+
+// Longest is the longest time without a leader, 0 if there was none.
+func (v Verdict) Longest() time.Duration {
+	longest := time.Duration(0)
+	for _, i := range v.Leaderless {
+		longest = max(longest, i.Length())
+	}
+	return longest
+}
+
+// Known is what is known of a topic besides its history.
+type Known struct {
+	// States are the partitions' states at the end, in the words of the history, by TOPIC-PARTITION.
+	States map[string]string
+	// End is when they were looked at.
+	End time.Time
+	// Failover is the longest time that a partition may be without a leader.
+	Failover time.Duration
+}
+
+// Judge reads the stories of all partitions. Each must begin with the partition's creation.
+func Judge(lines []Line, known Known) Verdict {
+	v := Verdict{ByCause: map[string]int{}}
+	stories := map[string][]Line{}
+	for _, l := range lines {
+		if l.Kind == "partition" {
+			stories[l.Subject] = append(stories[l.Subject], l)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(stories)) {
+		v.judge(name, stories[name], known)
+	}
+	for _, name := range slices.Sorted(maps.Keys(known.States)) {
+		if stories[name] == nil {
+			v.found(Untold, "%s exists, and the history has nothing of it", name)
+		}
+	}
+	v.Partitions = len(stories)
+	return v
+}
+
+func (v *Verdict) found(kind records.Kind, format string, args ...any) {
+	v.Violations = append(v.Violations, records.Violation{Kind: kind, Detail: fmt.Sprintf(format, args...)})
+}
+
+// judge walks the story of one partition. A story is whole if each state is the one that the next change begins with: then no
+// change is missing, and no leader either.
+func (v *Verdict) judge(name string, story []Line, known Known) {
+	slices.SortStableFunc(story, func(a, b Line) int { return cmp.Compare(a.MetadataOffset, b.MetadataOffset) })
+	state, changes := "", v.LeaderChanges
+	var alone *Interval // the present time without a leader
+	for _, l := range story {
+		if l.Before != state {
+			v.found(Untold, "%s at %d: the history goes on with %q after %q", name, l.MetadataOffset, l.Before, state)
+		}
+		state = l.After
+		was, is, err := v.change(l)
+		if err != nil {
+			v.found(Untold, "%s at %d: %v", name, l.MetadataOffset, err)
+			continue
+		}
+		switch {
+		case is.leader == noLeader && alone == nil:
+			alone = &Interval{Partition: name, From: l.Time}
+		case is.leader != noLeader && alone != nil:
+			v.without(*alone, l.Time, known.Failover)
+			alone = nil
+		}
+		if l.Before != "" && was.leader != is.leader {
+			v.moved(name, l, was, is)
+		}
+	}
+	if alone != nil {
+		v.without(*alone, known.End, known.Failover)
+		v.found(Leaderless, "%s has no leader at the end", name)
+	}
+	if now, exists := known.States[name]; now != state && exists {
+		v.found(Untold, "%s is %q, and the history ends with %q", name, now, state)
+	}
+	if v.LeaderChanges > changes {
+		v.Moved++
+	}
+}
+
+// change reads the leaderships before and after a line. A partition that was created had none before, one that was deleted has
+// none after, which is no fault.
+func (v *Verdict) change(l Line) (was, is leadership, err error) {
+	if l.Before != "" {
+		if was, err = readLeadership(l.Before); err != nil {
+			return was, is, err
+		}
+	}
+	if l.After == "" {
+		return was, was, nil
+	}
+	if is, err = readLeadership(l.After); err != nil {
+		return was, is, err
+	}
+	if l.Before != "" && was.leader != is.leader && is.epoch != was.epoch+1 {
+		err = fmt.Errorf("leader %d in leader epoch %d after %d in %d: leaders between them are not told", is.leader, is.epoch, was.leader, was.epoch)
+	}
+	return was, is, err
+}
+
+// moved counts a leader's change, which must have a cause.
+func (v *Verdict) moved(name string, l Line, was, is leadership) {
+	v.LeaderChanges++
+	cause := cmp.Or(l.ReasonCode, l.Request)
+	v.ByCause[cause]++
+	if cmp.Or(l.Reason, l.Request) == "" {
+		v.found(Causeless, "%s at %d: leader %d -> %d", name, l.MetadataOffset, was.leader, is.leader)
+	}
+}
+
+// without notes a time without a leader.
+func (v *Verdict) without(i Interval, to time.Time, failover time.Duration) {
+	i.To = to
+	v.Leaderless = append(v.Leaderless, i)
+	if i.Length() > failover {
+		v.found(Leaderless, "%s for %v from %s, at most %v", i.Partition, i.Length(), i.From.Format(time.RFC3339Nano), failover)
+	}
+}
