@@ -94,7 +94,7 @@ verify: ## kill, pause and starve real nodes for a minute while records flow, th
 	$(call TORTURE,60)
 
 .PHONY: torture
-torture: ## the same for SECONDS=900 (SEED=42 OUT=docs/runs/x.md)
+torture: ## the same for SECONDS=900 (SEED=42 OUT=report.md)
 	$(call TORTURE,$(SECONDS))
 
 .PHONY: mutants
@@ -106,7 +106,7 @@ matrix: ## kill processes at every write, sync, rename and removal of a file, an
 	SKIFF_TEST_POWERCUT=all go test -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
 
 .PHONY: moves
-moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=docs/runs/moves.md)
+moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=report.md)
 	go test -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: fuzz
