@@ -9,11 +9,11 @@ linters:
   enable:
     - containedctx
     - copyloopvar
-    - depguard # the floors, file by file; cmd/layering_test.go knows that every package has one
+    - depguard # which libraries the pure packages may use; cmd/layering_test.go checks the imports between our packages
     - errcheck
     - errorlint
     - exhaustive
-    - forbidigo # no clock, no dice, no I/O where decisions are made
+    - forbidigo # no clock, no randomness, no I/O where decisions are made
     - funlen
     - godot
     - govet
@@ -61,31 +61,8 @@ linters:
             - $gostd
             - github.com/twmb/franz-go/pkg/kerr
             - github.com/twmb/franz-go/pkg/kmsg
-        brokerd:
-          files: ["**/brokerd/**", "!**/brokerd/brokerdtest/**", "!**/cmd/brokerd/**", "!$test"]
-          deny:
-            - {pkg: github.com/hashicorp/raft, desc: "brokers follow the quorum over the wire"}
-            - {pkg: github.com/skiffmq/skiff/quorum$, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/active, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/bootstrap, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/controller, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/feed, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/rpc, desc: "brokerd sees only quorum/client"}
-            - {pkg: github.com/skiffmq/skiff/quorum/transport, desc: "brokerd sees only quorum/client"}
-        quorum:
-          files: ["**/quorum/**", "!**/cmd/**"]
-          deny:
-            - {pkg: github.com/skiffmq/skiff/brokerd, desc: "nothing in quorum calls a broker"}
-        raft:
-          files: ["**", "!**/quorum/*.go", "!**/quorum/transport/**", "!**/quorum/quorumtest/**"]
-          deny:
-            - {pkg: github.com/hashicorp/raft, desc: "Raft lives in quorum"}
-        floor:
-          files: ["**/fsm/**", "**/quorum/**", "**/brokerd/**", "!**/cmd/**"]
-          deny:
-            - {pkg: github.com/skiffmq/skiff/cmd, desc: "cmd starts things and is imported by nobody"}
     errcheck:
-      exclude-functions: # a page or a line for a reader who may have gone
+      exclude-functions: # output for a reader that may have closed its end
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
@@ -109,9 +86,9 @@ linters:
           pkg: ^sync$
           msg: "pure package: no lock"
         - pattern: ^(fmt\.Print.*|print|println)$
-          msg: "results go to a writer that was given, news to the logger"
+          msg: "write results to the given writer, and events to the logger"
     funlen:
-      lines: 70
+      lines: 60
       statements: -1
       ignore-comments: true
     godot:
@@ -144,7 +121,7 @@ linters:
     generated: strict
     presets: [std-error-handling]
     rules:
-      # The clock, dice and I/O are forbidden only in the pure packages, and only outside their tests.
+      # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
         path-except: ^(fsm/[^/]+|fsm/topicconfig/[^/]+|quorum/controller/[^/]+|brokerd/group/state/[^/]+|brokerd/replica/(role|isr|watermark))\.go$
         text: pure package

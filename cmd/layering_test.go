@@ -1,4 +1,4 @@
-// Package cmd_test holds the rules of the whole tree that no compiler knows: which package may import which, and that each is described.
+// Package cmd_test checks rules of the whole tree: imports, wording, sizes and references in documents.
 package cmd_test
 
 import (
@@ -14,8 +14,8 @@ import (
 
 const module = "github.com/skiffmq/skiff"
 
-// floors are all packages from the ground up. Each may import only what stands before it.
-var floors = []string{
+// layers lists all packages, lowest first. A package may import only packages listed before it.
+var layers = []string{
 	"proto/metadata/v1",
 	"proto/controller/v1",
 	"proto/quorum/v1",
@@ -82,20 +82,22 @@ var floors = []string{
 	"cmd",
 }
 
-// goPackage is what `go list` says of a package.
+// goPackage is the output of `go list` for a package.
 type goPackage struct {
-	ImportPath string
-	Name       string
-	Doc        string
-	Imports    []string
+	ImportPath   string
+	Name         string
+	Doc          string
+	Imports      []string
+	TestImports  []string
+	XTestImports []string
 }
 
-// floor is the package's path in the module.
-func (p goPackage) floor() string {
+// layer is the package's path in the module.
+func (p goPackage) layer() string {
 	return strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/")
 }
 
-// ours are the packages of the module that p imports.
+// ours returns the packages of the module that p imports.
 func (p goPackage) ours() []string {
 	var list []string
 	for _, i := range p.Imports {
@@ -106,18 +108,9 @@ func (p goPackage) ours() []string {
 	return list
 }
 
-// importsAny tells which package that starts with prefix p imports.
-func (p goPackage) importsAny(prefix string) (string, bool) {
-	i := slices.IndexFunc(p.Imports, func(i string) bool { return i == prefix || strings.HasPrefix(i, prefix+"/") })
-	if i < 0 {
-		return "", false
-	}
-	return p.Imports[i], true
-}
-
 func listPackages(t *testing.T) []goPackage {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Imports", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Name,Doc,Imports,TestImports,XTestImports", "./...")
 	cmd.Dir = ".."
 	out, err := cmd.Output()
 	if err != nil {
@@ -140,73 +133,98 @@ func listPackages(t *testing.T) []goPackage {
 
 func TestEveryPackageImportsOnlyWhatStandsBelowIt(t *testing.T) {
 	for _, p := range listPackages(t) {
-		own := slices.Index(floors, p.floor())
+		own := slices.Index(layers, p.layer())
 		if own < 0 {
-			t.Errorf("%s has no floor: put it into floors where it belongs", p.floor())
+			t.Errorf("%s has no layer: put it into layers where it belongs", p.layer())
 			continue
 		}
 		for _, imported := range p.ours() {
-			if at := slices.Index(floors, imported); at >= own {
-				t.Errorf("%s imports %s, which stands above it", p.floor(), imported)
+			if at := slices.Index(layers, imported); at >= own {
+				t.Errorf("%s imports %s, which is listed after it in layers", p.layer(), imported)
 			}
 		}
 	}
 }
 
-func TestFloorsNameNoPackageTwice(t *testing.T) {
+func TestLayersNameNoPackageTwice(t *testing.T) {
 	seen := make(map[string]bool)
-	for _, f := range floors {
+	for _, f := range layers {
 		if seen[f] {
-			t.Errorf("%s stands twice in floors", f)
+			t.Errorf("%s is listed twice in layers", f)
 		}
 		seen[f] = true
 	}
 }
 
-// TestTheThreeCuts: broker and controller meet only on the wire, Raft lives in quorum, and the fold knows no disk.
-func TestTheThreeCuts(t *testing.T) {
+// forbiddenImport returns why pkg may not import a package, or "" if it may. Paths of this module are given without its prefix.
+func forbiddenImport(pkg, imported string, inTest bool) string {
 	raftMayBeIn := []string{"quorum", "quorum/transport", "quorum/quorumtest"}
+	switch {
+	case strings.HasPrefix(imported, "github.com/hashicorp/raft") && !slices.Contains(raftMayBeIn, pkg):
+		return "only the quorum may use Raft"
+	case under(pkg, "quorum") && under(imported, "brokerd"):
+		return "the quorum never calls a broker"
+	case under(imported, "cmd") && !under(pkg, "cmd"):
+		return "only commands may import cmd"
+	case inTest:
+		return ""
+	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && imported != "quorum/client":
+		return "brokers may use only quorum/client"
+	case pkg == "fsm" && imported == "fsm/disk":
+		return "the fold does no I/O"
+	case under(imported, "cmd/test") && !under(pkg, "cmd/test"):
+		return "product code may not import a test suite"
+	}
+	return ""
+}
+
+// TestTheThreeCuts checks that brokers and the quorum share only the client, that Raft stays in the quorum, and that the fold does no I/O.
+func TestTheThreeCuts(t *testing.T) {
 	for _, p := range listPackages(t) {
-		floor := p.floor()
-		if pkg, found := p.importsAny("github.com/hashicorp/raft"); found && !slices.Contains(raftMayBeIn, floor) {
-			t.Errorf("%s imports %s: Raft lives in quorum", floor, pkg)
-		}
-		for _, imported := range p.ours() {
-			switch {
-			case under(floor, "brokerd") && floor != "brokerd/brokerdtest" && under(imported, "quorum") && imported != "quorum/client":
-				t.Errorf("%s imports %s: brokers see only quorum/client", floor, imported)
-			case under(floor, "quorum") && under(imported, "brokerd"):
-				t.Errorf("%s imports %s: nothing in quorum calls a broker", floor, imported)
-			case floor == "fsm" && imported == "fsm/disk":
-				t.Errorf("fsm imports fsm/disk: the fold knows no disk")
-			case under(imported, "cmd") && !under(floor, "cmd"):
-				t.Errorf("%s imports %s: cmd starts things and is imported by nobody", floor, imported)
+		for i, imported := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
+			if reason := forbiddenImport(p.layer(), strings.TrimPrefix(imported, module+"/"), i >= len(p.Imports)); reason != "" {
+				t.Errorf("%s imports %s: %s", p.layer(), imported, reason)
 			}
 		}
 	}
 }
 
-// under tells whether a package is dir or below it.
+func TestForbiddenImportsAreFound(t *testing.T) {
+	for pkg, imported := range map[string]string{
+		"brokerd/kafka": "github.com/hashicorp/raft",
+		"quorum/feed":   "brokerd/partlog",
+		"quorum":        "cmd/config",
+		"brokerd":       "quorum/controller",
+		"fsm":           "fsm/disk",
+		"cmd/skiff":     "cmd/test/records",
+	} {
+		if forbiddenImport(pkg, imported, false) == "" {
+			t.Errorf("%s may import %s", pkg, imported)
+		}
+	}
+}
+
+// under reports whether a package is dir or below it.
 func under(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
 
 func TestEveryPackageIsDescribed(t *testing.T) {
 	for _, p := range listPackages(t) {
-		if !under(p.floor(), "proto") && p.floor() != "cmd" && p.Doc == "" {
-			t.Errorf("%s has no package comment", p.floor())
+		if !under(p.layer(), "proto") && p.layer() != "cmd" && p.Doc == "" {
+			t.Errorf("%s has no package comment", p.layer())
 		}
 	}
 }
 
-func TestNoPackageIsADrawerForOddments(t *testing.T) {
-	drawers := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared", "internal", "pkg"}
+func TestPackageNamesAreSpecific(t *testing.T) {
+	vague := []string{"util", "utils", "common", "helper", "helpers", "types", "models", "misc", "shared", "internal", "pkg"}
 	for _, p := range listPackages(t) {
-		for part := range strings.SplitSeq(p.floor(), "/") {
-			if slices.Contains(drawers, part) {
-				t.Errorf("%s: a package named %s says nothing of what is in it", p.floor(), part)
+		for part := range strings.SplitSeq(p.layer(), "/") {
+			if slices.Contains(vague, part) {
+				t.Errorf("%s: a package named %s says nothing of what is in it", p.layer(), part)
 			}
 		}
-		if p.Name != "main" && !under(p.floor(), "proto") && p.Name != path.Base(p.floor()) && p.floor() != "" {
-			t.Errorf("%s is called %s: directory and package have one name", p.floor(), p.Name)
+		if p.Name != "main" && !under(p.layer(), "proto") && p.Name != path.Base(p.layer()) && p.layer() != "" {
+			t.Errorf("%s is called %s: directory and package have one name", p.layer(), p.Name)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skiffmq/skiff/quorum/feed" // want depguard
+	"github.com/skiffmq/skiff/brokerd/partlog" // want depguard
 )
 
 // Kind is a record kind.
@@ -23,16 +23,16 @@ const (
 // Now asks the clock.
 func Now() time.Time { return time.Now() } // want forbidigo
 
-// Roll throws dice.
-func Roll() int { return rand.IntN(feed.Size) } // want forbidigo
+// Roll uses the global generator.
+func Roll() int { return rand.IntN(partlog.Size) } // want forbidigo
 
-// Fair throws dice that were given, which is right.
+// Fair uses the given generator, which is allowed.
 func Fair(r *rand.Rand) int { return r.IntN(6) }
 
-// Pid looks around.
+// Pid calls the operating system.
 func Pid() int { return os.Getpid() } // want forbidigo
 
-// Print speaks to nobody.
+// Print writes to standard output.
 func Print() { fmt.Println("x") } // want forbidigo
 
 // Locked waits.

@@ -1,24 +1,20 @@
-// Package kafka reaches behind the wire.
+// Package kafka breaks the rules that hold for every package.
 package kafka
 
 import (
 	"errors"
 	"io"
-
-	"github.com/hashicorp/raft" // want depguard depguard
-
-	"github.com/skiffmq/skiff/quorum/controller" // want depguard
 )
 
 // Serve compares errors by identity.
 func Serve(err error) int {
 	if err == io.EOF { // want errorlint
-		return raft.Term
+		return 1
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return 0
 	}
-	return controller.Decide()
+	return 2
 }
 
 func Bare() {} // want revive

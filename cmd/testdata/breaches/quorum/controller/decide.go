@@ -1,14 +1,14 @@
-// Package controller waits, and knows Raft.
+// Package controller sleeps and imports a package that is not on its list.
 package controller
 
 import (
 	"time"
 
-	"github.com/hashicorp/raft" // want depguard depguard
+	"github.com/skiffmq/skiff/brokerd/partlog" // want depguard
 )
 
 // Decide waits for a while.
 func Decide() int {
 	time.Sleep(time.Second) // want forbidigo
-	return raft.Term
+	return partlog.Size
 }
