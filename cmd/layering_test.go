@@ -21,7 +21,7 @@ var layers = []string{
 	"proto/quorum/v1",
 	"proto",
 	"connlimit",
-	"panics",
+	"loglimit",
 	"privatefiles",
 	"fsm/disk",
 	"fsm",

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -103,7 +103,7 @@ type Config struct {
 	// Registerer takes the node's metrics; nil for none.
 	Registerer prometheus.Registerer
 	// Panics of request handlers; nil logs them with Logger.
-	Panics *panics.Reporter
+	Panics *loglimit.Panics
 
 	// disk stands between the node and its store; nil but in tests.
 	disk func(engine) engine
@@ -145,7 +145,7 @@ func (c Config) withDefaults() Config {
 		c.Logger = hclog.NewNullLogger()
 	}
 	if c.Panics == nil {
-		c.Panics = panics.New(c.Logger)
+		c.Panics = loglimit.NewPanics(c.Logger)
 	}
 	if c.Registerer == nil {
 		c.Registerer = prometheus.NewRegistry()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/loglimit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/archive"
@@ -74,7 +75,7 @@ type member struct {
 	// successorHint wakes confirmSuccessor.
 	successorHint signal
 	// unconfirmed bounds the log lines about successors at addresses that only the metadata has.
-	unconfirmed repeats
+	unconfirmed loglimit.Limiter
 	// stall is the operation of the store that takes too long; nil while the disk answers.
 	stall atomic.Pointer[operation]
 	// room on the disk.

@@ -73,9 +73,9 @@ func (m *member) storedOffset(img *fsm.Image) int64 {
 // in the metadata, and a wrong end cannot be undone while the process runs.
 func (m *member) supersede(by transport.Successor) {
 	if !m.node.book.IsGiven(by.Address) {
-		if suppressed, due := m.unconfirmed.due("successor"); due {
+		if suppressed, due := m.unconfirmed.Allow("successor"); due {
 			m.logger.Warn("a quorum node reports that this node's lineage was replaced, but its address is known from the metadata only",
-				"address", by.Address, "lineage", by.Lineage.String(), "not_logged_before", suppressed,
+				"address", by.Address, "lineage", by.Lineage.String(), "suppressed", suppressed,
 				"fix", fmt.Sprintf("if the quorum was restored, stop this node; or confirm the address with --peer %d@%s", by.Peer.NodeID, by.Address))
 		}
 		return

@@ -39,7 +39,7 @@ func (s *Server) initProducerID(ctx context.Context, _ *call, req *kmsg.InitProd
 	defer cancel()
 	id, err := s.producerIDs.next(ctx)
 	if err != nil {
-		s.hostile.warn("no producer id to give out", "error", err)
+		s.limited.Warn("no producer id to give out", "error", err)
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp, nil
 	}

@@ -63,7 +63,7 @@ func adminTimeout(timeoutMillis int32) time.Duration {
 // write here. When the deadline comes first the change is committed all the same, and the answer says so.
 func (s *Server) awaitMetadata(ctx context.Context, metadataOffset int64) {
 	if err := s.config.Await(ctx, metadataOffset); err != nil {
-		s.hostile.warn("answering before the broker's own metadata shows the change", "metadata_offset", metadataOffset, "error", err)
+		s.limited.Warn("answering before the broker's own metadata shows the change", "metadata_offset", metadataOffset, "error", err)
 	}
 }
 

@@ -63,13 +63,13 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	defer cancel()
 	resp, err := a.server.config.Controller.CreateTopics(ctx, req)
 	if err != nil {
-		a.server.hostile.warn("cannot create topics that clients asked for", "topics", len(req.Topics), "first", req.Topics[0].Name, "error", err)
+		a.server.limited.Warn("cannot create topics that clients asked for", "topics", len(req.Topics), "first", req.Topics[0].Name, "error", err)
 		return
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
 	for _, t := range resp.GetTopics() {
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-			a.server.hostile.warn("cannot create a topic that a client asked for", "topic", t.GetName(), "error", e.GetMessage())
+			a.server.limited.Warn("cannot create a topic that a client asked for", "topic", t.GetName(), "error", e.GetMessage())
 		}
 	}
 }

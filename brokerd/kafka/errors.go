@@ -103,7 +103,7 @@ func codeOf(err error) (code int16, known bool) {
 func (s *Server) code(err error) int16 {
 	code, known := codeOf(err)
 	if !known {
-		s.hostile.warn("answering UNKNOWN_SERVER_ERROR", "error", err)
+		s.limited.Warn("answering UNKNOWN_SERVER_ERROR", "error", err)
 	}
 	return code
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 )
 
 // ErrServerClosed is returned by [Server.Serve] after [Server.Shutdown].
@@ -30,8 +30,8 @@ type Server struct {
 	limits Limits
 	logger hclog.Logger
 	// hostile logs what peers can provoke.
-	hostile *quiet
-	panics  *panics.Reporter
+	limited loglimit.Logger
+	panics  *loglimit.Panics
 	apis    []api
 	byKey   map[int16]servedAPI
 	// counters of what happened.
@@ -69,8 +69,8 @@ func New(config Config) (*Server, error) {
 		config:    config,
 		limits:    config.Limits.withDefaults(),
 		logger:    config.Logger,
-		hostile:   newQuiet(config.Logger),
-		panics:    panics.New(config.Logger),
+		limited:   loglimit.New(config.Logger, time.Second),
+		panics:    loglimit.NewPanics(config.Logger),
 		apis:      allAPIs(),
 		byKey:     map[int16]servedAPI{},
 		listeners: map[net.Listener]struct{}{},
@@ -110,7 +110,7 @@ func (s *Server) Serve(name string, l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept on %s: %w", l.Addr(), err)
 		default:
-			s.hostile.warn("cannot accept connections", "address", l.Addr().String(), "error", err)
+			s.limited.Warn("cannot accept connections", "address", l.Addr().String(), "error", err)
 			s.pause(pause)
 			pause = min(2*pause, acceptPauseMax)
 		}
@@ -195,7 +195,7 @@ func (s *Server) start(nc net.Conn, listener string) {
 	if err := s.addConn(c); err != nil {
 		if s.draining.Err() == nil {
 			s.counters.refused.Add(1)
-			s.hostile.warn("connection refused", "peer", c.peer(), "reason", err)
+			s.limited.Warn("connection refused", "peer", c.peer(), "reason", err)
 		}
 		_ = nc.Close()
 		return
@@ -256,16 +256,16 @@ func (s *Server) logEnd(c *conn, err error) {
 	var slow *slowFrameError
 	switch {
 	case errors.As(err, &slow):
-		s.hostile.warn("connection closed: a request arrived too slowly", "peer", c.peer(), "arrived", slow.arrived, "size", slow.size)
+		s.limited.Warn("connection closed: a request arrived too slowly", "peer", c.peer(), "arrived", slow.arrived, "size", slow.size)
 	case errors.As(err, &size):
-		s.hostile.warn("connection closed: bad frame size", "peer", c.peer(), "size", size.Size, "limit", size.Limit)
+		s.limited.Warn("connection closed: bad frame size", "peer", c.peer(), "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
 		h := unsupported.header
-		s.hostile.warn("connection closed: request is not served", "peer", c.peer(), "client", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
+		s.limited.Warn("connection closed: request is not served", "peer", c.peer(), "client", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
 	case errors.Is(err, wire.ErrMalformed):
-		s.hostile.warn("connection closed: malformed request", "peer", c.peer(), "error", err)
+		s.limited.Warn("connection closed: malformed request", "peer", c.peer(), "error", err)
 	default:
-		s.hostile.warn("connection closed", "peer", c.peer(), "error", err)
+		s.limited.Warn("connection closed", "peer", c.peer(), "error", err)
 	}
 }
 

@@ -112,7 +112,7 @@ func TestFloodOfGarbageIsOneLineASecond(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		flood(1)
 		lines := ts.logged.all()
-		if len(lines) != 2 || !strings.Contains(lines[1], "omitted=99") {
+		if len(lines) != 2 || !strings.Contains(lines[1], "suppressed=99") {
 			t.Fatalf("%q", lines)
 		}
 	})

@@ -6,12 +6,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 // protection stands before every call: a panic of its handler costs the call and not the process.
-type protection struct{ panics *panics.Reporter }
+type protection struct{ panics *loglimit.Panics }
 
 func (p protection) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
 	called(ctx)

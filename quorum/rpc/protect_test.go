@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -31,7 +31,7 @@ func (faulty) SaveSnapshot(*quorumv1.SaveSnapshotRequest, grpc.ServerStreamingSe
 
 // TestAPanicOfAHandlerCostsItsCallOnly: every node runs the same code, so one request could end one process after the other.
 func TestAPanicOfAHandlerCostsItsCallOnly(t *testing.T) {
-	server := grpc.NewServer(ServerOptions(func() *fsm.Image { return nil }, panics.New(nil))...)
+	server := grpc.NewServer(ServerOptions(func() *fsm.Image { return nil }, loglimit.NewPanics(nil))...)
 	quorumv1.RegisterQuorumServiceServer(server, faulty{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -65,7 +65,7 @@ func TestAPanicInASessionEndsTheSessionOnly(t *testing.T) {
 		"receive": (*session).receive,
 		"decide":  func(ss *session) { ss.decide(&controllerv1.SessionRequest{}) },
 	} {
-		deps := Deps{Panics: panics.New(nil), Image: func() *fsm.Image { return nil }}
+		deps := Deps{Panics: loglimit.NewPanics(nil), Image: func() *fsm.Image { return nil }}
 		ss := &session{brokerService: &brokerService{Deps: deps, desk: newFrontDesk()}, broken: make(chan error, 1)}
 		run(ss)
 		if err := <-ss.broken; status.Code(err) != codes.Internal {

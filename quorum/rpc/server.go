@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/feed"
@@ -71,7 +71,7 @@ type Deps struct {
 	// Logger; nil discards.
 	Logger hclog.Logger
 	// Panics of the goroutines that a call starts; nil logs them with Logger.
-	Panics *panics.Reporter
+	Panics *loglimit.Panics
 }
 
 // RegisterServices adds the four services to a server that was made with ServerOptions.
@@ -80,7 +80,7 @@ func RegisterServices(s *grpc.Server, d Deps) {
 		d.Logger = hclog.NewNullLogger()
 	}
 	if d.Panics == nil {
-		d.Panics = panics.New(d.Logger)
+		d.Panics = loglimit.NewPanics(d.Logger)
 	}
 	controllerv1.RegisterBrokerServiceServer(s, &brokerService{
 		Deps: d, desk: newFrontDesk(),
@@ -93,7 +93,7 @@ func RegisterServices(s *grpc.Server, d Deps) {
 
 // ServerOptions are the bounds of the edge, the recovery from panics, and the check of the caller's cluster. They suit every
 // service of a quorum node: image returns nil on a node that is not initialised, and then no caller is checked.
-func ServerOptions(image func() *fsm.Image, reporter *panics.Reporter) []grpc.ServerOption {
+func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.ServerOption {
 	id, protect := identity{image: image}, protection{panics: reporter}
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(MaxRequestBytes),

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -133,7 +133,7 @@ func (ss *session) survive(undo func()) {
 	if p := recover(); p != nil {
 		ss.Panics.Report("BrokerHeartbeat", p)
 		undo()
-		ss.refuseFurther(bugStatus(panics.ErrPanic))
+		ss.refuseFurther(bugStatus(loglimit.ErrPanic))
 	}
 }
 

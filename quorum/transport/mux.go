@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/connlimit"
+	"github.com/skiffmq/skiff/loglimit"
 )
 
 const (
@@ -23,8 +24,6 @@ const (
 	waitingReserved = 32
 	// connectionsPerHostMax bounds the connections in use of one address. A broker has one with each quorum node.
 	connectionsPerHostMax = 512
-	// strangerLogInterval is the least time between two lines about the same kind of stranger.
-	strangerLogInterval = 10 * time.Second
 	// acceptRetryMax bounds the pause after a failed Accept (too many open files).
 	acceptRetryMax = time.Second
 )
@@ -46,7 +45,7 @@ type Mux struct {
 	conns map[*muxConn]struct{} // guarded by mu; nil once closed
 	inUse map[string]int        // connections in use, by host; guarded by mu
 
-	strangers strangerLog
+	limited loglimit.Logger // for events that any peer can trigger
 }
 
 // NewMux gives a mux for the listener, which it owns. Until HandleRaft and GRPC are called connections of that kind
@@ -54,6 +53,7 @@ type Mux struct {
 func NewMux(listener net.Listener, logger hclog.Logger) *Mux {
 	return &Mux{
 		listener: listener, logger: logger,
+		limited: loglimit.New(logger, loglimit.DefaultInterval),
 		waiting: connlimit.NewQueue(waitingMax, waitingReserved),
 		closed:  make(chan struct{}),
 		conns:   make(map[*muxConn]struct{}),
@@ -119,7 +119,7 @@ func (m *Mux) take(conn net.Conn) {
 	}
 	if old := m.waiting.Add(tracked, known); old != nil {
 		old.Close()
-		m.strangers.log(m.logger, kindUnknown, "too many connections without a request; the oldest one of an address was closed", old)
+		m.limited.Warn("too many connections without a request; the oldest one of an address was closed", "remote", old.RemoteAddr().String())
 	}
 	go func() {
 		defer m.wg.Done()
@@ -140,7 +140,7 @@ func (m *Mux) route(conn *muxConn) {
 	case kindRaft:
 		m.handRaft(conn)
 	case kindTLS, kindHTTP, kindKafka, kindUnknown:
-		m.strangers.log(m.logger, k, k.complaint(), conn)
+		m.limited.Warn(k.complaint(), "remote", conn.RemoteAddr().String())
 		m.dismiss(conn, k)
 	}
 }
@@ -173,9 +173,10 @@ func (m *Mux) handRaft(conn *muxConn) {
 		conn.use()
 	case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
 	case errors.As(err, &refused):
-		m.strangers.logRefusal(m.logger, refused, conn)
+		m.limited.WarnKind(refused.Verdict.String(), "refused a Raft connection", "from", refused.Peer.String(),
+			"remote", conn.RemoteAddr(), "verdict", refused.Verdict.String(), "reason", refused.Reason)
 	default:
-		m.strangers.log(m.logger, kindRaft, "a Raft handshake failed: "+err.Error(), conn)
+		m.limited.Warn("a Raft handshake failed", "error", err, "remote", conn.RemoteAddr().String())
 	}
 }
 

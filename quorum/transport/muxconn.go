@@ -53,7 +53,7 @@ func (c *muxConn) use() {
 	}
 	c.mux.waiting.Remove(c)
 	if !c.mux.use(c) {
-		c.mux.strangers.log(c.mux.logger, kindUnknown, "too many connections from one address; the newest one was closed", c)
+		c.mux.limited.Warn("too many connections from one address; the newest one was closed", "remote", c.RemoteAddr().String())
 		c.Close()
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/panics"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -247,7 +247,7 @@ func (q *Quorum) newNode(ctx context.Context, i int, img *fsm.Image) *Node {
 
 // Start serves the node's address, again after Kill.
 func (n *Node) Start() {
-	server := grpc.NewServer(rpc.ServerOptions(n.Image, panics.New(nil))...)
+	server := grpc.NewServer(rpc.ServerOptions(n.Image, loglimit.NewPanics(nil))...)
 	rpc.RegisterServices(server, rpc.Deps{Loop: n.Loop, Feed: n.Feed, Image: n.Image, Node: view{n}, Observers: n.Observers, TokenSecret: n.q.opts.Defaults.Tokens.SecretKey, Logger: n.q.opts.Logger.Named(n.Addr)})
 	quorumv1.RegisterQuorumServiceServer(server, statusService{n: n})
 	l := newListener(n.Addr)

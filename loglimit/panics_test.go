@@ -1,4 +1,4 @@
-package panics
+package loglimit
 
 import (
 	"errors"
@@ -10,11 +10,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// TestOneStackAMinuteIsLogged, with the number of panics that were not, and every panic is counted.
 func TestOneStackAMinuteIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		r := New(hclog.New(&hclog.LoggerOptions{Output: &log}))
+		r := NewPanics(hclog.New(&hclog.LoggerOptions{Output: &log}))
 		fail := func() {
 			if err := r.Catch("Request", func() error { panic("no such thing") }); !errors.Is(err, ErrPanic) {
 				t.Errorf("returned %v", err)
@@ -23,9 +22,9 @@ func TestOneStackAMinuteIsLogged(t *testing.T) {
 		for range 1000 {
 			fail()
 		}
-		time.Sleep(stackPause)
+		time.Sleep(stackInterval)
 		fail()
-		if n := strings.Count(log.String(), " [running"); n != 2 || !strings.Contains(log.String(), "not-logged-before=999") {
+		if n := strings.Count(log.String(), " [running"); n != 2 || !strings.Contains(log.String(), "suppressed=999") {
 			t.Errorf("%d stacks, want 2, the second after 999 panics:\n%.2000s", n, &log)
 		}
 		if n := r.Count(); n != 1001 {
