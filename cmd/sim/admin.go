@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// adminPatience is how long a client waits for one answer, adminAttempts how often it looks for the controller.
+	// adminPatience is the timeout of one request. adminAttempts is how many nodes a client tries.
 	adminPatience = 8 * time.Second
 	adminAttempts = 30
-	// opsPerName bounds the history of one topic name, and so the cost of judging it.
+	// opsPerName limits the history of one topic name, because the cost of the linearizability check grows quickly.
 	opsPerName = 40
-	// judgeTime bounds the search for an order of one history.
+	// judgeTime is the timeout of the linearizability check of one history.
 	judgeTime = 10 * time.Second
 )
 
-// verb is what a client does to a topic name.
+// verb is the kind of an operation on a topic name.
 type verb int
 
 const (
@@ -35,7 +35,7 @@ const (
 
 func (v verb) String() string { return [...]string{"create", "delete", "describe"}[v] }
 
-// result is what it was answered.
+// result is the outcome that the client saw.
 type result int
 
 const (
@@ -50,21 +50,21 @@ func (r result) String() string {
 	return [...]string{"unknown", "done", "exists", "missing", "refused"}[r]
 }
 
-// reply is the answer with the topic's id, if it named one.
+// reply is a result, with the topic id if the response had one.
 type reply struct {
 	result result
 	id     fsm.UUID
 }
 
-// topicState is a topic name in the sequential model. A topic whose creation was not answered has an id that the first
-// answer that names it tells.
+// topicState is the state of a topic name in the sequential model. If a creation got no response, the id is unknown
+// until a later response contains it.
 type topicState struct {
 	there bool
 	id    fsm.UUID
 }
 
-// topicModel is one topic name: create, delete and describe take effect at one instant each. What was not answered is
-// concurrent with everything after it: it may stand at the end, where nobody sees it.
+// topicModel is the sequential specification of one topic name: create, delete and describe are atomic. An operation
+// without a response is concurrent with all later ones, so it may be ordered last, where it has no visible effect.
 var topicModel = porcupine.Model{
 	Init: func() any { return topicState{} },
 	Step: func(state, input, output any) (bool, any) {
@@ -116,7 +116,7 @@ func (s topicState) step(v verb, out reply) (bool, topicState) {
 
 func (s topicState) is(id fsm.UUID) bool { return s.id.IsZero() || s.id == id }
 
-// history is what clients saw of one name.
+// history holds the operations that clients made on one topic name.
 type history struct {
 	name string
 	ops  []porcupine.Operation
@@ -151,7 +151,7 @@ func (c *adminClient) act() {
 	c.begin(h, []verb{create, create, remove, describe, describe}[s.rnd.IntN(5)], adminAttempts, c.loop)
 }
 
-// begin begins an operation; what follows it comes in after.
+// begin starts an operation and calls after when it has finished.
 func (c *adminClient) begin(h *history, v verb, attempts int, after func()) {
 	s := c.s
 	h.made++
@@ -179,14 +179,14 @@ func (s *Sim) newName() *history {
 	return &history{name: fmt.Sprintf("t%d", s.named)}
 }
 
-// attempt sends the operation to a node; one that is certainly not done is tried again elsewhere.
+// attempt sends the operation to a node. It retries on another node if the operation certainly had no effect.
 func (c *adminClient) attempt(h *history, v verb, left int, done func(reply)) {
 	s := c.s
 	if left == 0 || s.quiet {
 		done(reply{result: refused})
 		return
 	}
-	if c.ctrl == nil || left == adminAttempts && s.rnd.IntN(4) == 0 { // some ask whom they know no good of
+	if c.ctrl == nil || left == adminAttempts && s.rnd.IntN(4) == 0 { // sometimes try a random node
 		c.ctrl = s.nodes[s.rnd.IntN(len(s.nodes))]
 	}
 	n := c.ctrl
@@ -213,13 +213,13 @@ func (c *adminClient) attempt(h *history, v verb, left int, done func(reply)) {
 	})
 }
 
-// naming is what an admin asks of a topic name.
+// naming is an admin request for one topic name.
 type naming struct {
 	verb verb
 	name string
 }
 
-// expect knows of the name only; a creation may be refused for other reasons, which are not judged.
+// expect models only whether the name exists. Other reasons to refuse a creation are not checked.
 func (a naming) expect(c *checker) (answer string, writes bool) {
 	_, there := c.topics[a.name]
 	switch {
@@ -260,7 +260,7 @@ func (c *adminClient) operation(name string, v verb) (*active.Op, fsm.UUID) {
 	case create:
 		rf := int32(1 + s.rnd.IntN(min(3, len(s.brokers))))
 		topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: int32(1 + s.rnd.IntN(2)), ReplicationFactor: rf}
-		if s.rnd.IntN(3) == 0 { // nobody writes to these topics
+		if s.rnd.IntN(3) == 0 { // these topics have no producers
 			topic.Configs = []*controllerv1.TopicConfig{{Key: "unclean.leader.election.enable", Value: proto.String("true")}}
 		}
 		return active.NewOp(controller.CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}, cause, id), id
@@ -271,7 +271,7 @@ func (c *adminClient) operation(name string, v verb) (*active.Op, fsm.UUID) {
 	return active.NewBarrier(), id
 }
 
-// read makes the model's answer of the real one.
+// read converts a real outcome to the reply of the model.
 func read(v verb, name string, out active.Outcome) reply {
 	if out.Err != nil {
 		return reply{}
@@ -305,7 +305,7 @@ func read(v verb, name string, out active.Outcome) reply {
 	return reply{result: refused}
 }
 
-// judge looks for an order in which every history makes sense.
+// judge checks that every history is linearizable.
 func (s *Sim) judge() {
 	for _, h := range append(s.retired, s.names...) {
 		switch porcupine.CheckOperationsTimeout(topicModel, h.ops, judgeTime) {

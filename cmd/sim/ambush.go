@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// ambushTime is how long a fault waits for its moment, ambushLook how often it looks.
+	// ambushTime is how long a targeted fault waits for its condition. ambushLook is the polling interval.
 	ambushTime = 4 * time.Second
 	ambushLook = 5 * time.Millisecond
 )
 
-// moment is a state of the cluster in which a fault hurts most; it strikes and returns true when it has come.
+// moment injects a fault if the cluster is in the state where that fault is most dangerous. It reports whether it did.
 type moment func(rnd *rand.Rand, lasts time.Duration) bool
 
-// ambush waits for a moment.
+// ambush picks a targeted fault and polls until its condition holds. Random timing would rarely hit these states.
 func (s *Sim) ambush(rnd *rand.Rand, lasts time.Duration) {
 	moments := []moment{s.whileCatchingUp, s.whileJoining, s.whileReplicating, s.whileDeciding, s.whileAsking, s.whileDeposed, s.whileDeposed}
 	strike := moments[rnd.IntN(len(moments))]
@@ -31,7 +31,7 @@ func (s *Sim) ambush(rnd *rand.Rand, lasts time.Duration) {
 	look()
 }
 
-// anyLeader finds a partition whose living leader suits.
+// anyLeader returns a partition with a running leader for which suits is true.
 func (s *Sim) anyLeader(suits func(*hosted, *truth, replica.SoloState) bool) (*hosted, *truth) {
 	for _, b := range s.brokers {
 		if !b.up || b.frozen {
@@ -50,8 +50,8 @@ func (s *Sim) anyLeader(suits func(*hosted, *truth, replica.SoloState) bool) (*h
 	return nil, nil
 }
 
-// whileCatchingUp kills a leader while a follower that is not in the ISR is almost there: what the next leader knows of
-// the high watermark is older than what clients were told.
+// whileCatchingUp kills a leader while a follower outside the ISR has nearly caught up. The next leader then starts
+// with a lower high watermark than clients have seen.
 func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
 	h, _ := s.anyLeader(func(h *hosted, t *truth, st replica.SoloState) bool {
 		return len(t.isr) > 1 && slices.ContainsFunc(t.replicas, func(id int32) bool {
@@ -67,8 +67,8 @@ func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
 	return true
 }
 
-// whileJoining takes the power of a follower that its leader wishes to join, and gives it back at once: the wish is about
-// a process that is no more.
+// whileJoining power-cycles a follower while its leader proposes to add it to the ISR. The proposal then refers to a
+// process that no longer exists (KIP-903).
 func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 	var joiner *broker
 	h, _ := s.anyLeader(func(_ *hosted, t *truth, st replica.SoloState) bool {
@@ -88,7 +88,7 @@ func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 	return true
 }
 
-// whileReplicating kills a leader, or its followers, while records are not on all of them.
+// whileReplicating kills a leader or its followers while some records are not fully replicated.
 func (s *Sim) whileReplicating(rnd *rand.Rand, lasts time.Duration) bool {
 	h, t := s.anyLeader(func(_ *hosted, t *truth, st replica.SoloState) bool { return len(t.isr) > 1 && st.End > st.High })
 	if h == nil {
@@ -122,8 +122,8 @@ func (s *Sim) whileDeciding(rnd *rand.Rand, lasts time.Duration) bool {
 	return true
 }
 
-// whileAsking has a leader's next wish stand at the controller for so long that the leader gives it up, has it granted in
-// another request, and loses the follower again before the first one is looked at.
+// whileAsking delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and loses
+// the follower again. The controller must then reject the delayed proposal.
 func (s *Sim) whileAsking(rnd *rand.Rand, _ time.Duration) bool {
 	h, t := s.anyLeader(func(_ *hosted, t *truth, _ replica.SoloState) bool {
 		return slices.ContainsFunc(t.replicas, func(id int32) bool { return !slices.Contains(t.isr, id) && s.brokerByID(id).up })

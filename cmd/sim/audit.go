@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// unwell says what is not as it should be in a cluster where nothing is wrong any more; "" if all is well.
+// unwell returns why the cluster has not recovered from its faults yet, or "" if it has.
 func (s *Sim) unwell() string {
 	if s.raft.leader == nil || !s.raft.leader.open() {
 		return "no node has an open claim"
@@ -43,7 +43,7 @@ func (s *Sim) unwell() string {
 	return ""
 }
 
-// audit checks what is left when everything has come to rest: every promise is in every log, and the logs are one.
+// audit checks the final state: the replicas of each partition are equal and contain every acknowledged record.
 func (s *Sim) audit() {
 	if err := fsm.Check(s.check.head); err != nil {
 		s.fail(0, "in the end: %v", err)
@@ -75,7 +75,7 @@ func (s *Sim) audit() {
 	}
 }
 
-// founder creates a topic for the producers and consumers, as often as it takes, and again when it was deleted.
+// founder creates a topic for the producers and consumers. It retries, and creates the topic again after a deletion.
 type founder struct {
 	proc
 	s     *Sim
@@ -102,11 +102,11 @@ func (f *founder) loop() {
 	})
 }
 
-// fencingSlack is what the commit of a fencing may take besides the session.
+// fencingSlack is the time allowed for committing a fencing, in addition to the session timeout.
 const fencingSlack = 2 * time.Second
 
-// watchSessions checks that a broker that the active controller did not hear of is fenced in time: after its session and
-// the eighth of one that may pass between two looks.
+// watchSessions checks that a broker without heartbeats is fenced in time. The limit is the session timeout plus the
+// controller's check interval, an eighth of it.
 func (s *Sim) watchSessions() {
 	s.agenda.after(500*time.Millisecond, nil, s.watchSessions)
 	n := s.raft.leader

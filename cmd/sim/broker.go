@@ -18,59 +18,59 @@ import (
 // broker is one broker: the real lifecycle, the real fold over a follow stream, and the real partitions on model disks.
 type broker struct {
 	proc
-	s  *Sim
-	id int32
-	// static is its static configuration.
+	s      *Sim
+	id     int32
 	static topicconfig.Static
 
 	// dark is set while the host has no power.
 	dark bool
 
-	// The disk.
+	// The following fields are on disk.
 	durable       *fsm.Image // the metadata log as far as it is synced
 	logged        *fsm.Image // as far as it is written
 	previousEpoch int64      // of a clean stop, else -1
 	intactSince   int64      // broker epoch since which the host has had power, else -1
 	dirs          []*logDir
 
-	// What follows is lost with the process.
+	// The following fields are lost when the process exits.
 	incarnation fsm.UUID
 	img         *fsm.Image
 	life        lifecycle.Life
 	applying    bool
 	stream      *stream
 	heardAt     int64
-	// slowAsk, if set, makes the next wish wait at the controller.
+	// slowAsk, if set, delays the next ISR proposal at the controller.
 	slowAsk func() time.Duration
-	// shade is the image as the deltas tell it.
+	// shade is the image rebuilt from deltas alone.
 	shade *shade
-	// claimEpoch is the controller epoch of the last claim that was heard.
+	// claimEpoch is the controller epoch of the last claim in the metadata.
 	claimEpoch int64
-	// ctrl is the node that is taken for the active controller.
+	// ctrl is the presumed active controller.
 	ctrl     *node
 	talk     dialog
 	replicas map[fsm.PartitionID]*hosted
 	fetchers map[int32]*fetcher
 	wishes   map[fsm.PartitionID]*replica.Wish
 	asking   bool
-	// misplaced are the replicas whose directory the metadata does not have; telling is set while it is being told.
+	// misplaced holds the replicas whose directory is wrong in the metadata. telling is set while a report is in
+	// flight.
 	misplaced map[fsm.PartitionID]fsm.UUID
 	telling   bool
 	// beginning is set while the partitions are given their first roles.
 	beginning bool
-	// unheard counts how often in a row the controller was seen not to know of a directory that failed.
+	// unheard counts consecutive checks in which a failed directory was still registered.
 	unheard int
 }
 
-// disk is one replica's directory, and what the run knows to be in it.
+// disk is the directory of one replica, with the checker's copy of its records.
 type disk struct {
 	fs     *partlogtest.CrashFS
 	shadow []record
 	// high is the checkpointed high watermark.
 	high int64
-	// short is set when a power cut took bytes that the shadow still has.
+	// short is set if a power failure lost records that are still in shadow.
 	short bool
-	// stray is set when the replica was taken from the broker.
+	// stray is set if the replica is no longer assigned to the broker.
 	stray bool
 }
 
@@ -80,7 +80,7 @@ type record struct {
 	value uint64
 }
 
-// dialog is the conversation with the active controller.
+// dialog is the state of registration and heartbeats.
 type dialog struct {
 	registering        bool
 	sequence, answered int64
@@ -113,7 +113,7 @@ func (b *broker) boot() {
 	b.every(time.Second, func() { b.logged, b.durable = b.img, b.img })
 }
 
-// every does something for as long as the process lives.
+// every calls fn periodically until the process exits.
 func (b *broker) every(d time.Duration, fn func()) {
 	b.s.agenda.after(d, &b.proc, func() {
 		fn()
@@ -121,14 +121,14 @@ func (b *broker) every(d time.Duration, fn func()) {
 	})
 }
 
-// die ends the process. What was written stays; with the power gone only what was synced.
+// die kills the process. Written data survives. If power is true the host loses power, and only synced data survives.
 func (b *broker) die(power bool) {
 	if !b.up {
 		return
 	}
 	b.s.tracef("%s dies, power lost: %v", b.name, power)
 	b.dark = power
-	if !power { // the system of a host that lives closes the connections
+	if !power { // the kernel closes the connections
 		b.hangUp()
 	}
 	b.stop()
@@ -144,7 +144,7 @@ func (b *broker) die(power bool) {
 	}
 }
 
-// crash leaves of a log what a kill leaves, or a power cut.
+// crash applies the effect of a kill or a power failure to one log.
 func (b *broker) crash(id fsm.PartitionID, d *disk, power bool) {
 	switch {
 	case !power:
@@ -158,7 +158,7 @@ func (b *broker) crash(id fsm.PartitionID, d *disk, power bool) {
 	b.s.check.powerLost(b, id, d)
 }
 
-// metadataChanged gives the metadata to the partitions, from the moment on when it holds our own registration.
+// metadataChanged passes a delta to the partitions, once the image contains this process's registration (ADR 0018).
 func (b *broker) metadataChanged(d *fsm.Delta) {
 	b.logged = b.img
 	d = b.s.plant.heard(d)
@@ -187,7 +187,7 @@ func (b *broker) metadataChanged(d *fsm.Delta) {
 	}
 }
 
-// converse sends the next heartbeat, or registers, and plans the one after.
+// converse registers or sends a heartbeat, and schedules the next one.
 func (b *broker) converse() {
 	b.talk.timer++
 	mine := b.talk.timer
@@ -203,7 +203,7 @@ func (b *broker) converse() {
 	})
 }
 
-// poke lets the controller hear of news at once.
+// poke sends the next heartbeat without waiting for the interval.
 func (b *broker) poke() {
 	if !b.life.MustRegister() {
 		b.heartbeat()
@@ -264,12 +264,12 @@ func (b *broker) register() {
 	})
 }
 
-// supported are the features of every process.
+// supported returns the features that every process supports.
 func supported() []*metadatav1.Feature {
 	return []*metadatav1.Feature{{Name: controller.FeatureName, MinLevel: 1, MaxLevel: 1}, {Name: fsm.FeatureELR, MinLevel: 0, MaxLevel: 1}}
 }
 
-// heartbeat sends one. A controller that does not answer for half a session is left.
+// heartbeat sends a heartbeat. The broker tries another node after half a session without a response.
 func (b *broker) heartbeat() {
 	t, s := &b.talk, b.s
 	if t.sequence > t.answered && s.agenda.now-t.waitingSince > int64(s.opt.Session/2) || b.overtaken() {
@@ -285,7 +285,7 @@ func (b *broker) heartbeat() {
 		applied = b.img.AppliedOffset()
 	}
 	if s.rnd.IntN(8) == 0 && !says.WantShutDown {
-		says.WantFence = false // brokers of another make ask early; the controller knows whether they have caught up
+		says.WantFence = false // ask too early: the controller must check that the broker has caught up
 	}
 	req := &controllerv1.SessionRequest{
 		BrokerId: b.id, BrokerEpoch: b.life.Epoch, MetadataOffset: applied,
@@ -305,7 +305,7 @@ func (b *broker) heartbeat() {
 	})
 }
 
-// turnAway leaves the node that was taken for the active controller.
+// turnAway forgets the presumed active controller.
 func (b *broker) turnAway() {
 	b.hangUp()
 	b.ctrl = nil
@@ -316,7 +316,7 @@ func (b *broker) overtaken() bool {
 	return b.talk.controllerEpoch > 0 && b.img != nil && b.img.ControllerEpoch() > b.talk.controllerEpoch
 }
 
-// answered takes the answer to a heartbeat; nil means that the node is not the active controller.
+// answered handles a heartbeat response. Nil means that the node is not the active controller.
 func (b *broker) answered(resp *controllerv1.SessionResponse) {
 	if resp == nil {
 		b.turnAway()
@@ -344,7 +344,7 @@ func (b *broker) answered(resp *controllerv1.SessionResponse) {
 	}
 }
 
-// shutDown asks to be let go.
+// shutDown starts a controlled shutdown.
 func (b *broker) shutDown() {
 	if !b.up {
 		return
@@ -359,7 +359,7 @@ func (b *broker) shutDown() {
 	b.s.agenda.after(20*time.Second, &b.proc, b.stopCleanly)
 }
 
-// stopCleanly closes the logs, says goodbye and ends.
+// stopCleanly closes the logs, sends the final heartbeat and exits.
 func (b *broker) stopCleanly() {
 	epoch := b.life.Epoch
 	for _, id := range sortedKeys(b.replicas) {
@@ -373,7 +373,7 @@ func (b *broker) stopCleanly() {
 		req := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantFence: true, WantShutDown: true, Goodbye: true}
 		l := b.linkTo(n)
 		nobody := func(*controllerv1.SessionResponse) {}
-		if b.s.rnd.IntN(2) == 0 { // one is on its way
+		if b.s.rnd.IntN(2) == 0 { // another heartbeat is still in flight
 			before := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantShutDown: true}
 			b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, before, nobody) })
 		}

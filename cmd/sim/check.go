@@ -8,49 +8,48 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// checkFullBelow is the number of partitions up to which every new image is checked as a whole; larger ones are at
-// every checkInterval-th entry.
+// Images with fewer than checkFullBelow partitions are fully checked after each entry, larger ones every checkInterval
+// entries.
 const (
 	checkFullBelow = 40
 	checkInterval  = 32
 )
 
-// Violation is a promise that was broken.
+// Violation describes a failed check.
 type Violation struct {
 	// Invariant is the number in ARCHITECTURE.md, 0 for none of them.
 	Invariant int
 	Text      string
-	// Step and At tell when.
+	// Step and At are the event number and the virtual time of the failure.
 	Step int
 	At   int64
 }
 
 func (v *Violation) String() string { return fmt.Sprintf("I%d: %s", v.Invariant, v.Text) }
 
-// checker holds the run against the invariants. It knows everything: what each node and broker holds, on disk and in
-// memory, and what was ever answered.
+// checker checks the invariants during a run. It sees the memory and disk of every process, and every response.
 type checker struct {
 	s *Sim
 	// head is the latest image that any node has; digests are those of every image so far, by next metadata offset.
 	head    *fsm.Image
 	digests map[int64]fsm.Digest
-	// effective are the entries that took effect.
+	// effective counts the entries that took effect.
 	effective int
-	// topicNames names every topic that ever was.
+	// topicNames includes deleted topics.
 	topicNames map[fsm.UUID]string
-	// topics are those that there are, by name.
+	// topics holds the ids of existing topics by name.
 	topics map[string]fsm.UUID
 	parts  map[fsm.PartitionID]*truth
-	// requests are the clients', by id; open are those that wait for an answer.
+	// requests holds all client requests by id. open holds those without a response.
 	requests map[fsm.UUID]*requestFate
 	open     []*requestFate
-	// settings are the configs, as the records have them.
+	// settings holds the configs, computed from the records.
 	settings *settings
 	// registered are the brokers that ever registered.
 	registered map[int32]bool
 	// brokerDirs are the directories in the registrations.
 	brokerDirs map[int32][]fsm.UUID
-	// running are the moves at every metadata offset so far; rerouted is set when they may be others now.
+	// running holds the reassignments at every metadata offset so far. rerouted is set if they may have changed.
 	running  []movesFrom
 	rerouted bool
 }
@@ -63,7 +62,7 @@ func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	return c
 }
 
-// folded checks what a node made of an entry (I1, I2, I3, I6, I21).
+// folded checks the result of applying an entry on a quorum node (I1, I2, I3, I6, I21).
 func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result) {
 	switch {
 	case res.Outcome == fsm.Broken:
@@ -97,7 +96,7 @@ func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result
 	}
 }
 
-// grew checks that an image only grows (I6).
+// grew checks that the offset and epoch of an image never decrease (I6).
 func (c *checker) grew(who string, before, after *fsm.Image) {
 	if before.Lineage().ID != after.Lineage().ID || after.NextOffset() < before.NextOffset() || after.ControllerEpoch() < before.ControllerEpoch() {
 		c.s.fail(6, "%s: from %s %d in controller epoch %d to %s %d in %d", who, before.Lineage().ID, before.NextOffset(),
@@ -105,7 +104,7 @@ func (c *checker) grew(who string, before, after *fsm.Image) {
 	}
 }
 
-// same checks that an image is what every other image at this offset was (I1).
+// same checks that an image equals all other images at its metadata offset (I1).
 func (c *checker) same(who string, img *fsm.Image) {
 	was, known := c.digests[img.NextOffset()]
 	if !known {
@@ -115,7 +114,7 @@ func (c *checker) same(who string, img *fsm.Image) {
 	}
 }
 
-// followed checks what a broker made of an entry of the feed.
+// followed checks the result of applying an entry on a broker.
 func (c *checker) followed(b *broker, before *fsm.Image, e *fed, res fsm.Result) {
 	switch {
 	case res.Outcome != fsm.Applied:
@@ -131,7 +130,7 @@ func (c *checker) followed(b *broker, before *fsm.Image, e *fed, res fsm.Result)
 	}
 }
 
-// advance makes the entry part of the truth.
+// advance applies a committed entry to the checker's model.
 func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 	c.head = res.Image
 	c.effective++
@@ -167,7 +166,7 @@ func (c *checker) batch(b *metadatav1.Batch) {
 	}
 }
 
-// record folds one record into the truth about partitions: a second, dumb fold.
+// record applies one record to the partition model, a simple second implementation of the fold.
 func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 	switch {
 	case r.GetTopic() != nil:
@@ -212,7 +211,7 @@ func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 	}
 }
 
-// compare holds the fold against the dumb one (I8, I9).
+// compare checks that the real fold agrees with the model (I8, I9).
 func (c *checker) compare(d *fsm.Delta) {
 	for _, b := range d.Brokers {
 		if b.New != nil && !slices.Equal(b.New.Directories, c.brokerDirs[b.ID]) {

@@ -8,20 +8,20 @@ import (
 // epochStart is when every run begins.
 const epochStart = 1_700_000_000_000_000_000
 
-// proc is something that runs, stops and can be frozen: a quorum node, a broker, a client. Events belong to one life of
-// a proc; they die with it, and wait while it is frozen.
+// proc is a simulated process: a quorum node, a broker or a client. Its events are dropped when it stops, and delayed
+// while it is frozen.
 type proc struct {
 	name  string
 	index int
 	up    bool
-	// life counts starts; an event of an earlier life never happens.
+	// life counts starts. Events scheduled before the last start are dropped.
 	life   uint64
 	frozen bool
 	// late holds the events that came while the proc was frozen, in order.
 	late []*event
 }
 
-// event is something that will happen.
+// event is a function scheduled for a virtual time.
 type event struct {
 	at    int64
 	seq   uint64
@@ -30,7 +30,7 @@ type event struct {
 	fn    func()
 }
 
-// agenda is what will happen, soonest first, and in the order of planning at one instant.
+// agenda is the event queue, ordered by time. Events with the same time run in the order in which they were scheduled.
 type agenda struct {
 	now  int64
 	seq  uint64
@@ -39,7 +39,7 @@ type agenda struct {
 
 func (a *agenda) time() time.Time { return time.Unix(0, a.now) }
 
-// after plans fn for owner's present life; a nil owner never stops.
+// after schedules fn. The event is dropped if owner stops first. Owner may be nil.
 func (a *agenda) after(d time.Duration, owner *proc, fn func()) { a.at(a.now+int64(d), owner, fn) }
 
 func (a *agenda) at(at int64, owner *proc, fn func()) {
@@ -51,7 +51,7 @@ func (a *agenda) at(at int64, owner *proc, fn func()) {
 	heap.Push(&a.heap, e)
 }
 
-// next takes the soonest event that can happen, and moves the clock; false when nothing is planned before until.
+// next removes the next runnable event and advances the clock. It returns false if no event is due before until.
 func (a *agenda) next(until int64) (*event, bool) {
 	for len(a.heap) > 0 && a.heap[0].at <= until {
 		e, _ := heap.Pop(&a.heap).(*event)
@@ -67,16 +67,14 @@ func (a *agenda) next(until int64) (*event, bool) {
 	return nil, false
 }
 
-// start begins a new life.
 func (p *proc) start() {
 	p.life++
 	p.up, p.frozen, p.late = true, false, nil
 }
 
-// stop ends the life.
 func (p *proc) stop() { p.up, p.frozen, p.late = false, false, nil }
 
-// thaw lets what waited happen now, in its order.
+// thaw resumes a frozen process and schedules its delayed events in order.
 func (a *agenda) thaw(p *proc) {
 	if !p.frozen {
 		return

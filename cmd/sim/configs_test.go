@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// askController has the active controller decide an operator's request.
+// askController submits an operator's request to the active controller.
 func askController(s *Sim, op func(fsm.UUID) *active.Op) {
 	s.raft.leader.submit(op(s.uuid()), time.Second, func(active.Outcome) {})
 	s.let(time.Second)
@@ -26,9 +26,9 @@ func (s *Sim) setMinISR(topic, value string) {
 	askController(s, opOf(s, controller.AlterConfigs, req, "test", "AlterConfigs"))
 }
 
-// TestALeaderBehindTheMetadataObeysAMinISRThatGrew: eligible leader replicas are on, min.insync.replicas grows from 1 to 2,
-// and a leader that has not heard of it is left alone in its ISR. Those who left are eligible from then on, so that it must
-// not acknowledge anything without them (I17).
+// With eligible leader replicas on, min.insync.replicas grows from 1 to 2. Then the ISR shrinks to a leader that has
+// not seen the change. The removed replicas are eligible to lead, so the leader must not acknowledge records without
+// them (I17).
 func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	o := DefaultOptions(5)
 	o.Brokers, o.FaultMean, o.Lossy, o.Moves, o.Configs, o.DataTopics = 3, 0, 0, 0, 0, 1
@@ -43,7 +43,7 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	})]
 	p := s.check.parts[id]
 	leader := s.brokerByID(p.leader)
-	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader // its stream says nothing any more
+	leader.stream, leader.heardAt, leader.ctrl = nil, s.agenda.now+int64(time.Hour), s.raft.leader // stall its metadata stream
 	s.setMinISR("data1", "2")
 	for _, other := range s.brokers {
 		s.net.cutWay(&leader.proc, &other.proc, 1)

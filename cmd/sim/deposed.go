@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// whileDeposed freezes the active controller for as long as another one needs to follow it, has that one change topics,
-// and puts requests at the port of the first that it refuses by what it knew: when it goes on they are among the first
-// that it sees, and it does not know yet that another one decides.
+// whileDeposed freezes the active controller until another one is elected and has changed topics. It then queues
+// requests at the frozen node. That node reads them before it learns of the election, and must not refuse them based on
+// its stale image (ADR 0022).
 func (s *Sim) whileDeposed(rnd *rand.Rand, _ time.Duration) bool {
 	n := s.raft.leader
 	if n == nil || !n.up || n.frozen || !n.open() || n.core.Status().InFlight > 0 {
@@ -29,7 +29,7 @@ func (s *Sim) whileDeposed(rnd *rand.Rand, _ time.Duration) bool {
 	return true
 }
 
-// overturn has a node create a topic that another one does not know, or delete one that it knows.
+// overturn makes the image of n stale: node by creates a topic that n lacks, or deletes one that n has.
 func (s *Sim) overturn(n, by *node) {
 	h := s.names[s.rnd.IntN(len(s.names))]
 	if _, knows := n.img.TopicByName(h.name); knows {
@@ -39,7 +39,7 @@ func (s *Sim) overturn(n, by *node) {
 	}
 }
 
-// crowd asks a node for everything that it refuses by what it knows, and that it should not refuse any more.
+// crowd sends n the requests that are valid now, but invalid in its stale image.
 func (s *Sim) crowd(n *node) {
 	s.tracef("fault: a crowd stands at the port of %s", n.name)
 	for _, h := range s.names {
@@ -54,7 +54,7 @@ func (s *Sim) crowd(n *node) {
 	}
 }
 
-// visit has the visitor ask one node, once.
+// visit sends one request to n, without retries.
 func (s *Sim) visit(n *node, h *history, v verb) {
 	if h.made < opsPerName {
 		s.visitor.ctrl = n

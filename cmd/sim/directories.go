@@ -12,17 +12,17 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// logDir is one of a broker's log directories. A failed one is away with all that is in it until somebody repairs it, for
-// which the broker has to start again.
+// logDir is one of a broker's log directories. After a failure it stays offline until it is repaired and the broker
+// restarts.
 type logDir struct {
 	id     fsm.UUID
 	failed bool
-	// failures counts, so that what happens late is told from what never had a reason.
+	// failures lets the checker distinguish a late failure report from a false one.
 	failures int
 	disks    map[fsm.PartitionID]*disk
 }
 
-// assignPause is how long places that come together wait for each other, and how long one that was not taken waits.
+// assignPause is the batching delay and the retry delay of directory assignments.
 const assignPause = 100 * time.Millisecond
 
 func newDirs(broker int32, count int) []*logDir {
@@ -36,7 +36,7 @@ func newDirs(broker int32, count int) []*logDir {
 // online are the directories that have not failed.
 func (b *broker) online() []*logDir { return kept(b.dirs, func(d *logDir) bool { return !d.failed }) }
 
-// disk finds the replica of a partition: one that works before one whose directory failed, and any before a stray.
+// disk returns the replica of a partition. It prefers an online replica, then an offline one, then a stray.
 func (b *broker) disk(id fsm.PartitionID) *disk {
 	for _, want := range []struct{ stray, failed bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		for _, dir := range b.dirs {
@@ -48,8 +48,9 @@ func (b *broker) disk(id fsm.PartitionID) *disk {
 	return nil
 }
 
-// place finds the directory of a replica that is not held, as replica.Manager does: where its log is; else, if that may not be in a
-// directory that is away, where it was put away; where the metadata has it; where there are the fewest. Nil is none.
+// place chooses the directory for a replica that is not open, as replica.Manager does. In order of preference: the
+// directory of its log, of its stray, the one in the metadata, the emptiest one. It returns nil if the log may be in an
+// offline directory.
 func (b *broker) place(c fsm.LocalPartition) *logDir {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	online, assigned := b.online(), c.New.DirectoryOf(b.id)
@@ -75,7 +76,8 @@ func (b *broker) place(c fsm.LocalPartition) *logDir {
 	return slices.MinFunc(online, func(x, y *logDir) int { return len(x.disks) - len(y.disks) })
 }
 
-// withheld tells whether nothing may stand for a log that was not found. One that may be in several directories is lost.
+// withheld reports whether the broker must not create an empty log in place of a missing one. If several directories
+// could hold the log, it is reported as lost.
 func (b *broker) withheld(c fsm.LocalPartition, assigned fsm.UUID) bool {
 	online := b.online()
 	named := assigned != fsm.UnassignedDirectory && assigned != fsm.LostDirectory
@@ -100,7 +102,7 @@ func (b *broker) withheld(c fsm.LocalPartition, assigned fsm.UUID) bool {
 	return counts && (named || assigned == fsm.LostDirectory)
 }
 
-// notePlace takes in where the metadata has a replica that is held.
+// notePlace compares the directory of an open replica with the one in the metadata.
 func (b *broker) notePlace(h *hosted, assigned fsm.UUID) {
 	if h.dir.id == assigned || len(b.dirs) == 1 && assigned == fsm.UnassignedDirectory {
 		delete(b.misplaced, h.id)
@@ -109,7 +111,7 @@ func (b *broker) notePlace(h *hosted, assigned fsm.UUID) {
 	}
 }
 
-// tellPlaces lets the controller hear where replicas are that it has elsewhere, again until it has taken each.
+// tellPlaces reports the directories of misplaced replicas to the controller, and retries until each is handled.
 func (b *broker) tellPlaces() {
 	if b.telling || len(b.misplaced) == 0 {
 		return
@@ -143,7 +145,7 @@ func (b *broker) tellPlaces() {
 	})
 }
 
-// settled tells whether a place need not be told again.
+// settled reports whether a directory assignment needs no retry.
 func settled(code controllerv1.ErrorCode) bool {
 	return slices.Contains([]controllerv1.ErrorCode{
 		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
@@ -151,7 +153,7 @@ func settled(code controllerv1.ErrorCode) bool {
 	}, code)
 }
 
-// outages are the directories that failed and that the registration of this process still has.
+// outages returns the failed directories that are still in the broker's registration.
 func (b *broker) outages() (list [][]byte) {
 	if b.img == nil {
 		return nil
@@ -176,7 +178,7 @@ func (b *broker) usable() (list [][]byte) {
 	return list
 }
 
-// failDir takes a directory away from a broker. One that has no other left ends.
+// failDir takes a directory offline. The broker exits if it was the last one.
 func (b *broker) failDir(d *logDir) {
 	if !b.up || d.failed {
 		return
@@ -212,7 +214,7 @@ func (b *broker) takeOffline(h *hosted) {
 	h.settle()
 }
 
-// repair puts a directory right, with what was in it, and starts the broker again.
+// repair brings a directory back with its data, and restarts the broker.
 func (b *broker) repair(d *logDir) {
 	if !d.failed {
 		return
@@ -227,9 +229,8 @@ func (b *broker) repair(d *logDir) {
 	b.revive()
 }
 
-// dropTwins is what the operator has to do before a broker starts with a directory that comes back, if a replica in it was
-// taken from the broker and given to it again meanwhile: there are two logs of it now, and the broker refuses to choose.
-// That the younger one counts is only known from outside.
+// dropTwins deletes outdated logs from a repaired directory, as an operator must. If a replica was removed and added
+// again while the directory was offline, two logs exist. The broker refuses to choose between them.
 func (b *broker) dropTwins(back *logDir) {
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(back.disks) {
@@ -242,8 +243,7 @@ func (b *broker) dropTwins(back *logDir) {
 	}
 }
 
-// putAwayUngiven puts away the replicas that the metadata does not give to the broker: they were taken while it was down, or
-// while their directory was away.
+// putAwayUngiven turns replicas into strays if they were unassigned while the broker or their directory was offline.
 func (b *broker) putAwayUngiven() {
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(dir.disks) {
@@ -254,8 +254,8 @@ func (b *broker) putAwayUngiven() {
 	}
 }
 
-// stray puts a replica away. One whose topic is there may be given to the broker again, and then begins with what it has, if
-// nobody has purged it.
+// stray marks a replica as a stray. If it is assigned to the broker again before it is purged, it starts with its old
+// records.
 func (b *broker) stray(dir *logDir, id fsm.PartitionID) {
 	if _, ok := b.img.Topic(id.Topic); ok && b.s.rnd.IntN(2) == 0 {
 		dir.disks[id].stray = true

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// TestAFailedDirectoryTakesAlongWhatIsInIt: its replicas leave every ISR and lead nothing, the broker's others go on in
-// the same leader epochs, and its registration has what is left. Repaired, it comes back with all that it had.
+// The replicas in a failed directory leave their ISRs and stop leading. The broker's other replicas keep their leader
+// epochs. After a repair the directory returns with all its data.
 func TestAFailedDirectoryTakesAlongWhatIsInIt(t *testing.T) {
 	o := DefaultOptions(5)
 	o.Brokers, o.FaultMean, o.Lossy, o.Directories, o.Moves, o.Configs, o.DataTopics = 3, 0, 0, 3, 0, 0, 3

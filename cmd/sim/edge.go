@@ -17,11 +17,11 @@ var errNoAnswer = errors.New("no answer")
 // askTimeout is how long a request of a broker may take.
 const askTimeout = 5 * time.Second
 
-// ask sends a broker's request to the node that it takes for the active controller.
+// ask sends a broker's request to the presumed active controller.
 func ask[Req, Resp any](b *broker, decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp], req Req, kind string, done func(Resp, error)) {
 	n := b.controller()
 	op := active.NewOp(decide, req, &metadatav1.Cause{Principal: b.name, RequestKind: kind}, b.s.uuid())
-	if kind != "Register" && kind != "AssignReplicas" { // as quorum/rpc has it
+	if kind != "Register" && kind != "AssignReplicas" { // as in quorum/rpc
 		op.Prompt()
 	}
 	var none Resp

@@ -10,14 +10,14 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// fault is something that goes wrong for a while and is put right again. It has dice of its own, so that a run without
-// it differs in nothing else that was planned.
+// fault is a temporary failure. It has its own random generator, so that shrinking can remove it without changing the
+// other faults.
 type fault struct {
 	at   time.Duration
 	seed uint64
 }
 
-// planFaults draws when things go wrong.
+// planFaults chooses the times of the faults.
 func planFaults(seed uint64, until, mean time.Duration) []fault {
 	rnd := rand.New(rand.NewPCG(seed, 0xfa))
 	var list []fault
@@ -28,7 +28,7 @@ func planFaults(seed uint64, until, mean time.Duration) []fault {
 	return list
 }
 
-// strike makes the i-th fault happen.
+// strike injects a fault.
 func (s *Sim) strike(f fault) {
 	if s.healed {
 		return
@@ -128,7 +128,7 @@ func (s *Sim) strikeBrokers(rnd *rand.Rand, b, other *broker, lasts time.Duratio
 	}
 }
 
-// strikeTwo lets two brokers die, or their sessions end, at one time.
+// strikeTwo kills two brokers, or lets their sessions expire, at the same time.
 func (s *Sim) strikeTwo(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
 	if rnd.IntN(2) == 0 {
 		s.tracef("fault: two brokers are killed")
@@ -141,7 +141,7 @@ func (s *Sim) strikeTwo(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
 	}
 }
 
-// deleteTopic asks the leader to delete a topic under the hands of its producers.
+// deleteTopic deletes a topic while producers write to it.
 func (s *Sim) deleteTopic(name string) {
 	n := s.raft.leader
 	if n == nil || !n.up || n.frozen {
@@ -152,7 +152,7 @@ func (s *Sim) deleteTopic(name string) {
 	n.submit(active.NewOp(controller.DeleteTopics, req, nil, s.uuid()), time.Second, func(active.Outcome) {})
 }
 
-// fell kills a broker, with or without its power, and starts it again.
+// fell kills a broker, optionally by a power failure, and restarts it later.
 func (s *Sim) fell(b *broker, power bool, lasts time.Duration) {
 	if b.up {
 		b.previousEpoch = -1
@@ -198,10 +198,10 @@ func (s *Sim) isolate(p *proc, lasts time.Duration) {
 	s.later(lasts, func() { s.net.isolate(p, -1) })
 }
 
-// later happens whoever lives.
+// later schedules an event that belongs to no process.
 func (s *Sim) later(d time.Duration, fn func()) { s.agenda.after(d, nil, fn) }
 
-// heal puts right what is wrong now: everybody runs and reaches everybody.
+// heal ends all faults: it starts every process and repairs the network.
 func (s *Sim) heal() {
 	s.tracef("everything is put right")
 	s.raft.unruly = false

@@ -16,12 +16,12 @@ const (
 	fetchBytes       = 1 << 20
 )
 
-// fetcher copies from one leader: one request at a time, as that of brokerd/replica.
+// fetcher replicates from one leader with one request in flight, like the fetcher of brokerd/replica.
 type fetcher struct {
 	b      *broker
 	leader int32
 	set    map[fsm.PartitionID]*assignment
-	// grown tells that partitions came since the last request.
+	// grown is set if partitions were added since the last request.
 	grown bool
 	// turn counts requests; an answer to an earlier one is dropped.
 	turn    uint64
@@ -67,7 +67,7 @@ func (b *broker) release(id fsm.PartitionID) {
 	}
 }
 
-// interrupt gives up the request that is under way: new partitions must not wait for it.
+// interrupt cancels the request in flight, so that new partitions do not wait for it.
 func (f *fetcher) interrupt() {
 	f.turn++
 	f.busy = false
@@ -104,7 +104,7 @@ func (f *fetcher) run() {
 	f.send(items)
 }
 
-// due lists what to fetch now, and when the next of the others is due.
+// due returns the partitions to fetch now, and the time at which the next delayed one is due.
 func (f *fetcher) due() (items []fetchItem, next int64) {
 	now := f.b.s.agenda.now
 	for _, id := range sortedKeys(f.set) {
@@ -159,7 +159,7 @@ func (f *fetcher) failed(turn uint64) {
 	})
 }
 
-// answered brings the leader's answer into the logs.
+// answered appends the leader's response to the logs.
 func (f *fetcher) answered(turn uint64, items []fetchItem, results []replica.FetchResult) {
 	if f.turn != turn {
 		return
@@ -186,7 +186,7 @@ func (f *fetcher) answered(turn uint64, items []fetchItem, results []replica.Fet
 	f.run()
 }
 
-// serveFetch answers a follower's request at once if there is something to tell, else when there is.
+// serveFetch responds to a follower at once if it has data or an error. Otherwise it parks the request.
 func (b *broker) serveFetch(p *parkedFetch) {
 	results, enough := b.read(p, true)
 	if enough {
@@ -216,7 +216,7 @@ func (p *parkedFetch) finish(results []replica.FetchResult) {
 	p.answer(results)
 }
 
-// read reads every partition of a request once, and tells whether that is an answer.
+// read reads each partition of a request, and reports whether the result is worth sending.
 func (b *broker) read(p *parkedFetch, first bool) (results []replica.FetchResult, enough bool) {
 	for _, item := range p.items {
 		h := b.replicas[item.id]
@@ -241,7 +241,7 @@ func (b *broker) read(p *parkedFetch, first bool) (results []replica.FetchResult
 	return results, enough
 }
 
-// settle answers who waits for news of the partition.
+// settle completes the parked requests of the partition that are ready.
 func (h *hosted) settle() {
 	for _, w := range h.writes {
 		w.look(h)

@@ -14,17 +14,16 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// hosted is a partition that a broker holds: the real Partition, and who waits for news of it.
+// hosted is an open replica: the real Partition and its parked requests.
 type hosted struct {
 	b     *broker
 	id    fsm.PartitionID
 	topic string
 	solo  *replica.Solo
 	log   *partlog.Log
-	// dir and disk are where it is.
-	dir  *logDir
-	disk *disk
-	// writes wait until they are replicated, reads until there is more.
+	dir   *logDir
+	disk  *disk
+	// writes wait for replication, and reads wait for new records.
 	writes []*write
 	reads  []*parkedFetch
 	// high was the high watermark in the leader epoch highEpoch.
@@ -35,14 +34,14 @@ type hosted struct {
 	knownIn int32
 }
 
-// settings of a topic on this broker. The size of segments is the run's.
+// settings returns the settings of a topic on this broker. The segment size comes from Options.
 func (b *broker) settings(topic string) topicconfig.Settings {
 	set := topicconfig.Of(b.img, b.static, topic)
 	set.SegmentBytes = int32(b.s.opt.SegmentBytes) //nolint:gosec // some thousands, or a million
 	return b.s.plant.settings(set)
 }
 
-// apply turns news of the metadata into roles, in the order of replica.Manager.Apply.
+// apply updates the roles of replicas from a delta, in the order of replica.Manager.Apply.
 func (b *broker) apply(d *fsm.Delta) {
 	local := d.Local(b.id)
 	for _, c := range local.Deleted {
@@ -68,7 +67,7 @@ func (b *broker) apply(d *fsm.Delta) {
 	b.s.check.roles(b, d)
 }
 
-// reconsider judges every partition anew when brokers or configs changed.
+// reconsider updates every partition after brokers or configs have changed.
 func (b *broker) reconsider(d *fsm.Delta) {
 	if len(d.Brokers)+len(d.Configs) == 0 {
 		return
@@ -172,7 +171,7 @@ func (b *broker) open(id fsm.PartitionID, d *disk) (*partlog.Log, error) {
 	})
 }
 
-// changed is called after everything that may have changed the partition: it checks it, and tells who waits.
+// changed checks the partition and wakes its parked requests. Call it after every possible change.
 func (h *hosted) changed() {
 	if h.b.s.violation != nil {
 		return
@@ -181,7 +180,7 @@ func (h *hosted) changed() {
 	h.settle()
 }
 
-// shrinkAll looks for late members of the ISRs.
+// shrinkAll proposes to remove lagging followers from the ISRs.
 func (b *broker) shrinkAll() {
 	for _, id := range sortedKeys(b.replicas) {
 		h := b.replicas[id]
@@ -198,7 +197,7 @@ func (b *broker) checkpoint() {
 	}
 }
 
-// wish lets the controller hear of an ISR that a leader wishes for.
+// wish queues an ISR proposal for the controller.
 func (b *broker) wish(h *hosted, w *replica.Wish, grows bool) {
 	if b.s.plant.alone(h, w, grows) {
 		return
@@ -207,7 +206,7 @@ func (b *broker) wish(h *hosted, w *replica.Wish, grows bool) {
 	b.propose()
 }
 
-// propose asks for all that is wished for: one request at a time, again until each wish is settled.
+// propose sends the queued ISR proposals, one request at a time, and retries until each has a final result.
 func (b *broker) propose() {
 	if b.asking || len(b.wishes) == 0 || b.life.Epoch < 0 {
 		if !b.asking && len(b.wishes) > 0 {
@@ -258,7 +257,7 @@ func (b *broker) retryWishes() {
 	})
 }
 
-// takeGrant takes the controller's answer for one partition, as the proposer of brokerd/replica does; false asks again.
+// takeGrant handles the controller's result for one partition, as brokerd/replica does. It returns false to retry.
 func (b *broker) takeGrant(id fsm.PartitionID, w *replica.Wish, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	h := b.replicas[id]
 	switch r.GetError().GetCode() {

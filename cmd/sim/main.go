@@ -1,16 +1,15 @@
-// Command sim runs a whole cluster in one goroutine and in virtual time, and holds it against the invariants of
-// ARCHITECTURE.md after every step.
+// Command sim runs a whole cluster in one goroutine and in virtual time. It checks the invariants of ARCHITECTURE.md
+// after every step.
 //
-// What decides is the product's own: the fold, the controller's decisions and its step function, the soft state about
-// brokers, a broker's lifecycle, and the partitions with their roles, ISR, high watermark and logs. What carries is a
-// model: Raft, the network, the disks, the clock and the clients. A run is a function of its options: the seed that
-// fails today fails tomorrow, with a debugger attached.
+// The logic is the real code: the fold, the controller, broker liveness and lifecycle, and partitions with their logs.
+// Raft, the network, disks, the clock and clients are models (ADR 0020). Runs are deterministic, so a failing seed
+// fails again under a debugger.
 //
-//	sim -seeds 1000          runs fresh seeds, one after the other, and stops at the first that fails
+//	sim -seeds 1000          runs random seeds and stops at the first failure
 //	sim -seed 42             runs one seed
-//	sim -seed 42 -plant X    runs it with a fault planted in the system; the run must fail
+//	sim -seed 42 -plant X    runs it with a deliberate bug; the run must fail
 //
-// A failing run prints what happened last, and is then made smaller: fewer steps, fewer faults.
+// A failing run prints its last events. The simulator then shrinks it to fewer steps and faults.
 package main
 
 import (
@@ -31,7 +30,7 @@ func main() {
 	}
 }
 
-// run runs what was asked for and tells whether all of it held.
+// run runs the requested seeds and reports whether all passed.
 func (f *flags) run() bool {
 	if f.seed != 0 {
 		return f.one(f.seed)
@@ -54,7 +53,7 @@ func (f *flags) run() bool {
 // say writes a line of the result.
 func (f *flags) say(format string, args ...any) {
 	if _, err := fmt.Fprintf(f.out, format+"\n", args...); err != nil {
-		panic(err) // nobody can hear the result
+		panic(err) // the result cannot be printed
 	}
 }
 
@@ -93,7 +92,7 @@ func (f *flags) options(seed uint64) Options {
 	return o
 }
 
-// one runs a seed and tells whether it held.
+// one runs a seed and reports whether it passed.
 func (f *flags) one(seed uint64) bool {
 	o := f.options(seed)
 	s := New(o)
@@ -115,7 +114,7 @@ func (f *flags) one(seed uint64) bool {
 	return false
 }
 
-// Summary says in a line what a run did.
+// Summary returns the statistics of a run in one line.
 func (s *Sim) Summary() string {
 	st := s.stats
 	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, dropped %v, fenced %v, %d probes, judged %d (%d undecided), trace %x",

@@ -10,11 +10,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// movesKind is the kind of a request for moves.
+// movesKind is the request kind of reassignments.
 const movesKind = "AlterReassignments"
 
-// newMover is an operator who starts, changes and cancels moves of partitions, also onto brokers that are down or that do
-// not exist, and looks at those that are running.
+// newMover returns an operator that starts, changes, cancels and lists reassignments. Some target brokers are down or
+// do not exist.
 func (s *Sim) newMover(p proc) *operator {
 	o := &operator{proc: p, s: s, think: s.opt.Moves}
 	o.next = func() (petition, func(fsm.UUID) *active.Op) {
@@ -28,7 +28,7 @@ func (s *Sim) newMover(p proc) *operator {
 	return o
 }
 
-// move is a request for moves, each of another partition.
+// move is a reassignment request for distinct partitions.
 type move struct {
 	req *controllerv1.AlterReassignmentsRequest
 }
@@ -46,7 +46,7 @@ func (m *move) String() string {
 	return text
 }
 
-// randomMove draws a request: of the topics that are written to, and of others.
+// randomMove returns a random request, for topics with and without producers.
 func (s *Sim) randomMove() *move {
 	ids := sortedKeys(s.check.parts)
 	if len(ids) == 0 {
@@ -57,7 +57,7 @@ func (s *Sim) randomMove() *move {
 		id := ids[s.rnd.IntN(len(ids))]
 		item := &controllerv1.Reassignment{Topic: s.check.topicNames[id.Topic], PartitionId: id.Partition}
 		if s.rnd.IntN(20) == 0 {
-			item.PartitionId += 5 // there is none
+			item.PartitionId += 5 // an unknown partition
 		}
 		if slices.ContainsFunc(req.GetPartitions(), func(r *controllerv1.Reassignment) bool {
 			return r.GetTopic() == item.GetTopic() && r.GetPartitionId() == item.GetPartitionId()
@@ -72,7 +72,7 @@ func (s *Sim) randomMove() *move {
 	return &move{req}
 }
 
-// randomTarget draws replicas, a bad list now and then.
+// randomTarget returns a random replica list. Some lists are invalid.
 func (s *Sim) randomTarget(t *truth) []int32 {
 	ids := make([]int32, len(s.brokers))
 	for i, b := range s.brokers {
@@ -95,7 +95,7 @@ func (s *Sim) randomTarget(t *truth) []int32 {
 	return ids
 }
 
-// expect judges each partition by itself.
+// expect predicts the result of each partition independently.
 func (m *move) expect(c *checker) (answer string, writes bool) {
 	for _, item := range m.req.GetPartitions() {
 		code := m.judge(c, item)
@@ -115,7 +115,7 @@ func (c *checker) partOf(item *controllerv1.Reassignment) *truth {
 	return c.parts[fsm.PartitionID{Topic: c.topics[item.GetTopic()], Partition: item.GetPartitionId()}]
 }
 
-// judge is the answer for one partition.
+// judge returns the expected error code for one partition.
 func (m *move) judge(c *checker, item *controllerv1.Reassignment) controllerv1.ErrorCode {
 	const bad = controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT
 	t, target := c.partOf(item), item.GetReplicas().GetIds()
@@ -145,10 +145,11 @@ func (m *move) judge(c *checker, item *controllerv1.Reassignment) controllerv1.E
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
 }
 
-// aim is a partition whose move to a target has begun.
+// aim is the expected state of a partition after a reassignment request.
 type aim struct{ replicas, isr, adding, removing []int32 }
 
-// aim begins a move, and ends it if it may end at once. Who still arrives by a move before has to be waited for as well.
+// aim starts a reassignment, and completes it if possible. Replicas that an earlier reassignment is still adding must
+// catch up too.
 func (t *truth) aim(target []int32) aim {
 	a := aim{isr: t.isr, adding: minus(target, minus(t.replicas, t.adding)), removing: minus(t.replicas, target)}
 	slices.Sort(a.adding)
@@ -160,7 +161,7 @@ func (t *truth) aim(target []int32) aim {
 	return a
 }
 
-// back is a partition whose move was cancelled.
+// back returns the state after a cancellation.
 func (t *truth) back() aim {
 	a := aim{replicas: minus(t.replicas, t.adding), isr: minus(t.isr, t.adding)}
 	if len(a.isr) == 0 && len(t.isr) > 0 {
@@ -173,7 +174,8 @@ func (a aim) differs(t *truth) bool {
 	return !slices.Equal(a.replicas, t.replicas) || !slices.Equal(a.adding, t.adding) || !slices.Equal(a.removing, t.removing)
 }
 
-// plan is where the partitions will be. An election that a cancelling leads to may be unclean, and its ISR is the leader's.
+// plan predicts the replicas of each partition. A cancellation may cause an unclean election, which leaves only the
+// leader in the ISR.
 func (m *move) plan(c *checker) func() string {
 	type goal struct {
 		t    *truth
@@ -202,7 +204,7 @@ func (m *move) plan(c *checker) func() string {
 	}
 }
 
-// listMoves holds the moves that a broker knows of against those that there were at its metadata offset.
+// listMoves compares the reassignments in a broker's image with the model at the same metadata offset.
 func (s *Sim) listMoves() {
 	b := s.brokers[s.rnd.IntN(len(s.brokers))]
 	if !b.up || b.img == nil {
@@ -214,7 +216,7 @@ func (s *Sim) listMoves() {
 	}
 }
 
-// runningMoves lists what ListPartitionReassignments is answered, by topic and partition.
+// runningMoves formats the result of ListPartitionReassignments, sorted by topic and partition.
 func runningMoves(img *fsm.Image) string {
 	text := ""
 	for t := range img.Topics() {

@@ -2,23 +2,23 @@ package main
 
 import "time"
 
-// network carries messages between procs. Messages of one life of the sender arrive in the order in which they were
-// sent, as on a connection; those of an earlier life may come behind them. One that finds the way cut, when it is sent or when it arrives, is lost, and its sender hears nothing.
+// network carries messages between processes in order, like TCP. Messages sent before a restart may arrive after newer
+// ones. A message is lost silently if the link is cut when it is sent or when it arrives.
 type network struct {
 	s *Sim
-	// cut ways are counted, so that faults that overlap heal one by one.
+	// cut counts the faults on each link, so that overlapping faults heal independently.
 	cut map[[2]int]int
-	// alone procs are cut from everybody.
+	// alone counts the faults that isolate each process.
 	alone map[int]int
-	// last arrival by sender, its life, and receiver.
+	// last is the latest arrival time on each connection.
 	last map[connection]int64
 	// slow multiplies every delay.
 	slow int64
-	// lossy loses one message in so many; 0 loses none.
+	// lossy drops one in this many messages; 0 drops nothing.
 	lossy int
 }
 
-// connection is what a sender has in one life to a receiver.
+// connection identifies an ordered stream of messages. A restart of the sender opens a new one.
 type connection struct {
 	from, to int
 	life     uint64
@@ -30,7 +30,7 @@ func newNetwork(s *Sim) *network {
 
 func way(a, b *proc) [2]int { return [2]int{min(a.index, b.index), max(a.index, b.index)} }
 
-// reaches tells whether messages between two procs arrive.
+// reaches reports whether messages between two processes arrive.
 func (n *network) reaches(a, b *proc) bool {
 	return a == b || n.cut[way(a, b)] <= 0 && n.alone[a.index] <= 0 && n.alone[b.index] <= 0
 }
@@ -47,7 +47,7 @@ func (n *network) delay() time.Duration {
 	return time.Duration(d * max(n.slow, 1))
 }
 
-// send lets fn happen at the receiver when the message arrives.
+// send runs fn at the receiver when the message arrives.
 func (n *network) send(from, to *proc, fn func()) {
 	if !n.reaches(from, to) || !to.up || n.lossy > 0 && n.s.rnd.IntN(n.lossy) == 0 {
 		return
@@ -62,8 +62,8 @@ func (n *network) send(from, to *proc, fn func()) {
 	})
 }
 
-// stall lets a request wait at its server before it is looked at, one in so many for some seconds: its goroutine does not
-// run, or it stands behind others. Those of a client that died meanwhile are looked at, too.
+// stall delays one in oneIn requests at the server for some seconds, as a busy scheduler would. The request is served
+// even if its client has died meanwhile.
 func (n *network) stall(at *proc, oneIn int, serve func()) {
 	if !n.s.raft.unruly || n.s.rnd.IntN(oneIn) != 0 {
 		serve()
@@ -72,8 +72,8 @@ func (n *network) stall(at *proc, oneIn int, serve func()) {
 	n.s.agenda.after(n.s.between(0, 4*time.Second), at, serve)
 }
 
-// call is a request and its answer. Exactly one of answered and failed happens at the caller, if it lives: failed when
-// the answer does not come in time. Serve gets the function that sends the answer.
+// call sends a request. If the caller is still running, it gets exactly one of the response and a timeout. Serve
+// receives the function that sends the response.
 func (n *network) call(from, to *proc, timeout time.Duration, serve func(answer func(func())), failed func()) {
 	over, life := false, from.life
 	n.send(from, to, func() {

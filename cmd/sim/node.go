@@ -15,41 +15,40 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
-// feedMax is how many entries a node keeps for its followers; who is further behind gets a snapshot.
+// feedMax is how many entries a node keeps for brokers. A broker that is further behind gets a snapshot.
 const feedMax = 256
 
-// node is one quorum node: the real Core on the model of Raft, the real fold, and the edge that brokers and clients
-// call.
+// node is one quorum node: the real Core and fold, on models of Raft and the RPC server.
 type node struct {
 	proc
 	s  *Sim
 	id int32
 
-	// The disk: the last snapshot. The log is the model's.
+	// The last snapshot is on disk. The Raft model holds the log.
 	snapshot      *fsm.Image
 	snapshotIndex int
 
-	// What follows is lost with the process.
+	// The following fields are lost when the process exits.
 	core *active.Core
 	img  *fsm.Image
 	// applied counts the entries of the log that were folded or skipped by a snapshot.
 	applied int
 	queue   []*proposal
 	pumping bool
-	// believes tells that the node takes itself for the leader; doomed are entries in its log that are lost by now.
+	// believes is set while the node considers itself the leader. doomed holds its entries that can no longer commit.
 	believes bool
 	doomed   []*proposal
-	// told is the hint on its way, nil if there is none.
+	// told is the pending leadership hint, or nil.
 	told *active.LeadershipHint
-	// applying tells that a visit of the fold is planned.
+	// applying is set while applyCommitted is scheduled.
 	applying bool
 	contacts []active.Contact
 	waiting  map[*active.Op]func(active.Outcome)
 	// desk and links are the sessions.
 	desk  *rpc.Desk[*beat]
 	links []*link
-	// heard is when a broker's heartbeat arrived last, openedAt when a claim was opened, thawedAt when the process went
-	// on after it was frozen: each begins a session.
+	// A session timeout counts from the latest of these times: the broker's last heartbeat, the start of the claim, and
+	// the end of a freeze.
 	heard              map[int32]int64
 	openedAt, thawedAt int64
 	// tickAt is when the next tick is planned, 0 if none is.
@@ -167,7 +166,7 @@ func (n *node) planTick() {
 	})
 }
 
-// settle answers a request, and holds the answer against I4.
+// settle checks a response against I4 and delivers it.
 func (n *node) settle(e active.Settle) {
 	done, ok := n.waiting[e.Op]
 	if !ok {
@@ -196,7 +195,7 @@ func (n *node) submit(op *active.Op, patience time.Duration, done func(active.Ou
 
 var errPatience = errors.New("the caller's patience is over")
 
-// hint tells the Core of leadership after a while. Hints that come before that one replace it.
+// hint notifies the Core of a leadership change after a delay. A newer hint replaces a pending one.
 func (n *node) hint(leading bool, term uint64, in time.Duration) {
 	waiting := n.told != nil
 	n.told = &active.LeadershipHint{Leading: leading, Term: term}
@@ -213,7 +212,7 @@ func (n *node) hint(leading bool, term uint64, in time.Duration) {
 	})
 }
 
-// stepDown is what becomes of the leader of a term that is over.
+// stepDown ends this node's leadership of a term.
 func (n *node) stepDown(term uint64, again bool) {
 	if !n.up {
 		return
@@ -235,7 +234,7 @@ func (n *node) stepDown(term uint64, again bool) {
 	}
 }
 
-// hearOfCommit plans a visit of the fold.
+// hearOfCommit schedules applyCommitted.
 func (n *node) hearOfCommit() {
 	if !n.up || n.applying || n.applied == len(n.s.raft.log) {
 		return
@@ -248,11 +247,11 @@ func (n *node) hearOfCommit() {
 	n.s.agenda.after(delay, &n.proc, n.applyCommitted)
 }
 
-// applyCommitted folds what is committed, as far as the node hears of it.
+// applyCommitted applies the committed entries that have reached the node.
 func (n *node) applyCommitted() {
 	n.applying = false
 	r := n.s.raft
-	if r.unruly && n.s.agenda.now == n.thawedAt && r.leader != n { // the requests at its port are nearer than the next leader's entries
+	if r.unruly && n.s.agenda.now == n.thawedAt && r.leader != n { // serve queued requests before the new leader's entries
 		n.applying = true
 		n.s.agenda.after(n.s.between(time.Millisecond, 100*time.Millisecond), &n.proc, n.applyCommitted)
 		return
@@ -336,7 +335,7 @@ func (n *node) takeSnapshot() {
 	n.s.agenda.after(n.s.between(10*time.Second, 120*time.Second), &n.proc, n.takeSnapshot)
 }
 
-// roundTrip writes and reads an image; the two must be one (I5).
+// roundTrip writes an image, reads it back, and checks that both are equal (I5).
 func (s *Sim) roundTrip(img *fsm.Image) *fsm.Image {
 	var b bytes.Buffer
 	if err := fsm.WriteSnapshot(img, &b); err != nil {
@@ -359,7 +358,7 @@ func (s *Sim) roundTrip(img *fsm.Image) *fsm.Image {
 	return read
 }
 
-// open tells whether the node is the active controller, as far as it knows.
+// open reports whether the node considers itself the active controller.
 func (n *node) open() bool { return n.core.Status().Active }
 
 func cloneEnvelope(env *metadatav1.Envelope) *metadatav1.Envelope {

@@ -13,12 +13,12 @@ import (
 // petitionAttempts is how often a client tries one request; each attempt may find another node.
 const petitionAttempts = 6
 
-// operator is a client whose requests a model judges: it moves partitions, or changes configs.
+// operator is a client that reassigns partitions or changes configs. A model checks its responses.
 type operator struct {
 	proc
 	s    *Sim
 	ctrl *node
-	// think is the mean pause between two requests, next makes one; nil when there is nothing to ask for.
+	// think is the mean pause between requests. next returns a request, or nil to skip a turn.
 	think time.Duration
 	next  func() (petition, func(id fsm.UUID) *active.Op)
 }
@@ -38,14 +38,14 @@ func (o *operator) loop() {
 	})
 }
 
-// ask sends a request until it is answered, or nobody wants to know any more.
+// ask sends a request and retries until it gets a response or runs out of attempts.
 func (o *operator) ask(what petition, op func(fsm.UUID) *active.Op, done func()) {
 	q := &question{o: o, what: what, op: op, done: done}
 	q.begin()
 	q.attempt(petitionAttempts)
 }
 
-// question is a request on its way to an answer.
+// question is a request in progress.
 type question struct {
 	o    *operator
 	id   fsm.UUID
@@ -68,7 +68,7 @@ func (q *question) end(answer string) {
 	q.done()
 }
 
-// attempt sends the request to the node that is taken for the active controller.
+// attempt sends the request to the presumed active controller.
 func (q *question) attempt(left int) {
 	o, s := q.o, q.o.s
 	if left == 0 || s.quiet {
@@ -100,7 +100,7 @@ func (q *question) attempt(left int) {
 	})
 }
 
-// retry tries again elsewhere. One that is certainly not done may be another request as well.
+// retry tries another node. If the request certainly had no effect, the retry may use a new request id.
 func (q *question) retry(certain bool, left int) {
 	s := q.o.s
 	q.o.ctrl = nil
@@ -122,7 +122,7 @@ func opOf[Req, Resp any](s *Sim, decide func(*fsm.Image, *controller.Env, Req) c
 	}
 }
 
-// codes are the errors of the items of an answer in one word.
+// codes joins the error codes of a response's items into one string.
 func codes[T interface{ GetError() *controllerv1.Error }](items []T) string {
 	text := ""
 	for _, item := range items {

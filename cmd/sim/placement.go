@@ -10,10 +10,10 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// placement is where a partition's replicas are going, and who may lead while the ISR is empty.
+// placement is the model of a partition's reassignment, eligible leader replicas and directories.
 type placement struct {
 	adding, removing, elr, lastKnown []int32
-	// dirs are the directories of the replicas, in their order; none where it goes without saying.
+	// dirs holds the directory of each replica. It is empty if the directories are implicit.
 	dirs []fsm.UUID
 }
 
@@ -38,7 +38,7 @@ func (t *truth) place(p *metadatav1.PartitionChange) {
 	}
 }
 
-// placedAs tells whether an image has the partition where we have it.
+// placedAs reports whether p matches the model.
 func (t *truth) placedAs(p *fsm.Partition) bool {
 	return slices.Equal(p.Replicas, t.replicas) && slices.Equal(p.Adding, t.adding) && slices.Equal(p.Removing, t.removing) &&
 		slices.Equal(p.ELR, t.elr) && slices.Equal(p.LastKnownELR, t.lastKnown) &&
@@ -50,11 +50,11 @@ func (t *truth) String() string {
 		t.replicas, t.isr, t.leader, t.leaderEpoch, t.partitionEpoch, t.adding, t.removing, t.elr, t.lastKnown, t.dirs)
 }
 
-// moving tells whether a reassignment is running.
+// moving reports whether a reassignment is running.
 func (t *truth) moving() bool { return len(t.adding)+len(t.removing) > 0 }
 
-// complete tells whether a reassignment with these lists may end: all that are added are in the ISR, and somebody stays in
-// it; of fewer replicas than before, all that stay.
+// complete reports whether a reassignment may finish. All added replicas must be in the ISR, and the ISR must not
+// become empty. If the replication factor shrinks, all remaining replicas must be in the ISR.
 func complete(replicas, isr, adding, removing []int32) bool {
 	stay, inSync := minus(replicas, removing), minus(isr, removing)
 	if len(adding) >= len(removing) {
@@ -68,7 +68,7 @@ func minus(list, gone []int32) []int32 {
 	return kept(list, func(id int32) bool { return !slices.Contains(gone, id) })
 }
 
-// change folds a change of a partition and checks what it made of it.
+// change applies a partition change to the model and checks the result.
 func (c *checker) change(id fsm.PartitionID, t *truth, p *metadatav1.PartitionChange, b *metadatav1.Batch) {
 	was := *t
 	joined := t.change(p)
@@ -82,8 +82,8 @@ func (c *checker) change(id fsm.PartitionID, t *truth, p *metadatav1.PartitionCh
 	c.rerouted = c.rerouted || was.moving() || t.moving()
 }
 
-// electedUncleanly gives up what was promised, and checks that somebody allowed it: the topic's config, or KIP-966, by
-// which the last leader known leads again when nobody is left who has everything for certain.
+// electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. The
+// topic config can allow it. So does KIP-966, if no replica is known to have all records.
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *truth) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
 	if !lastKnown && !c.settings.now.unclean(c.topicNames[id.Topic]) {
@@ -92,9 +92,8 @@ func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *truth) {
 	c.giveUp(t)
 }
 
-// moves checks a change of a partition that is being moved, or was: a move ends where it was to end, not before all are
-// there, and not later, and who was taken away leads no more. An election from outside the ISR makes an ISR of its own, and
-// ends no move by it: that is for the next change, as it is with Kafka.
+// moves checks a change during a reassignment. The reassignment must finish with its target replicas, exactly when they
+// are in sync, and a removed replica must not lead. As in Kafka, an election from outside the ISR does not finish it.
 func (c *checker) moves(id fsm.PartitionID, was, t *truth, asked bool) {
 	switch {
 	case t.leader >= 0 && !slices.Contains(t.replicas, t.leader):
@@ -102,7 +101,7 @@ func (c *checker) moves(id fsm.PartitionID, was, t *truth, asked bool) {
 	case t.moving() && !slices.Contains(was.isr, t.leader) && slices.Equal(t.isr, []int32{t.leader}): // the next change ends the move
 	case t.moving() && !t.recovering && complete(t.replicas, t.isr, t.adding, t.removing):
 		c.s.fail(8, "%s is where it was to be and is still moving: %s", c.name(id), t)
-	case !was.moving() || asked: // a request was judged by its plan
+	case !was.moving() || asked: // move.plan has checked this request
 	case t.moving():
 		if !slices.Equal(was.replicas, t.replicas) {
 			c.s.fail(8, "%s changed its replicas on the way: %s; was %s", c.name(id), t, was)
@@ -114,7 +113,7 @@ func (c *checker) moves(id fsm.PartitionID, was, t *truth, asked bool) {
 	}
 }
 
-// keepsPromises checks that a partition that loses replicas does not lose all that had what was promised (I17).
+// keepsPromises checks that at least one remaining replica has all acknowledged records (I17).
 func (c *checker) keepsPromises(id fsm.PartitionID, was, t *truth) {
 	if t.excused || len(minus(was.replicas, t.replicas)) == 0 {
 		return
@@ -128,7 +127,7 @@ func (c *checker) keepsPromises(id fsm.PartitionID, was, t *truth) {
 	c.s.fail(17, "%s has no replica left with all that was promised: %s; was %s", c.name(id), t, was)
 }
 
-// holdsAll tells whether a log has all that was promised.
+// holdsAll reports whether a log has all acknowledged records.
 func (t *truth) holdsAll(shadow []record) bool {
 	for offset, value := range t.promised {
 		if value != 0 && !t.safe(shadow, int64(offset)) {
@@ -148,13 +147,13 @@ func (c *checker) clearELR(topic string) {
 	}
 }
 
-// movesFrom are the running moves from a next metadata offset on.
+// movesFrom holds the reassignments in progress, starting at a metadata offset.
 type movesFrom struct {
 	next int64
 	text string
 }
 
-// keepMoves remembers the running moves, as the records have them.
+// keepMoves records the current reassignments for movesAt.
 func (c *checker) keepMoves() {
 	if !c.rerouted {
 		return
@@ -174,7 +173,7 @@ func (c *checker) keepMoves() {
 	}
 }
 
-// movesAt are the moves that ran when the next metadata offset was next.
+// movesAt returns the reassignments of the image with the given next metadata offset.
 func (c *checker) movesAt(next int64) string {
 	i := sort.Search(len(c.running), func(i int) bool { return c.running[i].next > next })
 	if i == 0 {

@@ -7,11 +7,10 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// directoryFailed is the reason of what a controller does about a directory that failed.
+// directoryFailed is the reason code of batches that handle a failed directory.
 const directoryFailed = "directory_failed"
 
-// unheardLooks is how many looks in a row, half a second apart, may find that the controller that a broker talks to does not
-// know of a directory that failed.
+// unheardLooks is how many consecutive checks, 500 ms apart, may find a directory failure unreported.
 const unheardLooks = 16
 
 func uuids(raw [][]byte) []fsm.UUID {
@@ -22,7 +21,7 @@ func uuids(raw [][]byte) []fsm.UUID {
 	return list
 }
 
-// dirOf is where the metadata has the replica of a broker.
+// dirOf returns the directory of a broker's replica according to the metadata.
 func (t *truth) dirOf(broker int32) fsm.UUID {
 	if i := slices.Index(t.replicas, broker); i >= 0 && i < len(t.dirs) {
 		return t.dirs[i]
@@ -30,7 +29,7 @@ func (t *truth) dirOf(broker int32) fsm.UUID {
 	return fsm.UnassignedDirectory
 }
 
-// registeredDirs takes in the directories that a broker has from now on. Those that a running process loses have failed.
+// registeredDirs records a broker's directories. A running broker may lose only directories that have failed.
 func (c *checker) registeredDirs(broker int32, dirs []fsm.UUID, failed bool) {
 	for _, gone := range c.brokerDirs[broker] {
 		if failed && !slices.Contains(dirs, gone) && !c.hasFailed(broker, gone) {
@@ -45,7 +44,7 @@ func (c *checker) registeredDirs(broker int32, dirs []fsm.UUID, failed bool) {
 	}
 }
 
-// hasFailed tells whether a directory of a broker really failed.
+// hasFailed reports whether a directory of a broker really failed.
 func (c *checker) hasFailed(broker int32, id fsm.UUID) bool {
 	for _, d := range c.s.brokerByID(broker).dirs {
 		if d.id == id {
@@ -55,7 +54,7 @@ func (c *checker) hasFailed(broker int32, id fsm.UUID) bool {
 	return false
 }
 
-// served checks that a replica in a directory that is not there leads nothing, and is in no ISR but as its last member (I7).
+// served checks that a replica in an offline directory does not lead, and is in the ISR only as its last member (I7).
 func (c *checker) served(id fsm.PartitionID, t *truth, broker int32) {
 	dir := t.dirOf(broker)
 	if dir == fsm.UnassignedDirectory || slices.Contains(c.brokerDirs[broker], dir) {
@@ -66,7 +65,7 @@ func (c *checker) served(id fsm.PartitionID, t *truth, broker int32) {
 	}
 }
 
-// placesServed checks a partition that changed. What a failed directory takes along was in it.
+// placesServed checks that a directory failure affects only the replicas in that directory.
 func (c *checker) placesServed(id fsm.PartitionID, was, t *truth, b *metadatav1.Batch) {
 	for _, broker := range t.replicas {
 		c.served(id, t, broker)
@@ -83,7 +82,7 @@ func (c *checker) placesServed(id fsm.PartitionID, was, t *truth, b *metadatav1.
 	}
 }
 
-// misplaced finds a broker whose replica is not in the directory that the metadata has, 0 if there is none.
+// misplaced returns a broker whose replica is in another directory than the metadata says, or 0.
 func (c *checker) misplaced(id fsm.PartitionID, t *truth) int32 {
 	for _, broker := range t.replicas {
 		b, dir := c.s.brokerByID(broker), t.dirOf(broker)
@@ -94,7 +93,7 @@ func (c *checker) misplaced(id fsm.PartitionID, t *truth) int32 {
 	return 0
 }
 
-// watchDirectories checks that the controller hears of every directory that fails.
+// watchDirectories checks that every directory failure reaches the controller.
 func (c *checker) watchDirectories(n *node) {
 	for _, b := range c.s.brokers {
 		reg, ok := n.img.Broker(b.id)

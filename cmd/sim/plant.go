@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// Plant is a fault that is built into the simulated system, to see whether the checks find it.
+// Plant is a deliberate bug in the simulated system. It proves that the checker can find such a bug.
 type Plant string
 
 // The faults.
@@ -24,8 +24,7 @@ const (
 	SkipFirst   Plant = "first-offset"
 	SkipLineage Plant = "lineage"
 	SkipEpoch   Plant = "controller-epoch"
-	// StaleClaim lets a decision of an old claim take effect after a newer one: no equation looks at the claim or at
-	// what was decided since.
+	// StaleClaim lets a decision of an old claim take effect after a newer claim.
 	StaleClaim Plant = "stale-claim"
 	// HighTooEarly lets a leader count a follower for records that it has only asked for.
 	HighTooEarly Plant = "high-watermark-early"
@@ -36,34 +35,33 @@ const (
 	AnswerEarly Plant = "answer-before-commit"
 	// AckEarly acknowledges a record when the leader has appended it.
 	AckEarly Plant = "ack-before-replication"
-	// ForgetEpochs lets followers fetch without telling the leader epoch of their last record, so that nobody sees that
-	// their logs have parted.
+	// ForgetEpochs lets followers omit their last leader epoch from a fetch, so diverged logs are not detected.
 	ForgetEpochs Plant = "no-truncation"
 	// Unclean lets any replica lead when no ISR member can.
 	Unclean Plant = "unclean-election"
-	// NeverExpire gives brokers ten sessions of silence.
+	// NeverExpire multiplies the session timeout by ten.
 	NeverExpire Plant = "sessions-too-long"
-	// EndMovesEarly ends a move when one of the replicas that it adds is there.
+	// EndMovesEarly finishes a reassignment as soon as one added replica is in sync.
 	EndMovesEarly Plant = "move-ends-early"
-	// ForgetMoves answers that a move has begun, and does nothing.
+	// ForgetMoves accepts a reassignment and does not start it.
 	ForgetMoves Plant = "move-not-done"
-	// KeepRemoved lets brokers go on with replicas that were taken from them.
+	// KeepRemoved lets brokers keep serving replicas that are no longer assigned to them.
 	KeepRemoved Plant = "removed-replica-stays"
-	// TuneWrong sets another value than the one that was asked for.
+	// TuneWrong stores a different config value than requested.
 	TuneWrong Plant = "config-of-another-value"
-	// SkipConfigs lets brokers not hear of configs that changed.
+	// SkipConfigs hides config changes from brokers.
 	SkipConfigs Plant = "configs-not-heard"
-	// IgnoreMinISR lets leaders go by a min.insync.replicas of 1.
+	// IgnoreMinISR makes leaders use min.insync.replicas=1.
 	IgnoreMinISR Plant = "min-isr-ignored"
 	// StaleRefusals lets a node answer a request that changes nothing without proof that it still is the controller.
 	StaleRefusals Plant = "refusal-of-a-deposed-controller"
-	// HideOutages lets brokers say nothing of directories that failed.
+	// HideOutages stops brokers from reporting failed directories.
 	HideOutages Plant = "directory-not-reported"
 	// StayInFailed leaves the partitions of a failed directory as they are.
 	StayInFailed Plant = "directory-partitions-stay"
-	// LoseAnother reports a directory besides that has not failed.
+	// LoseAnother also reports a healthy directory as failed.
 	LoseAnother Plant = "healthy-directory-lost"
-	// MisplaceReplicas tells another directory than the one where a replica is.
+	// MisplaceReplicas reports the wrong directory for a replica.
 	MisplaceReplicas Plant = "replica-misplaced"
 )
 
@@ -74,7 +72,7 @@ var Plants = []Plant{
 	HideOutages, StayInFailed, LoseAnother, MisplaceReplicas,
 }
 
-// fold is fsm.Apply, but for the fault.
+// fold calls fsm.Apply with the planted bug.
 func (p Plant) fold(img *fsm.Image, e *logEntry) fsm.Result {
 	entry := fsm.Entry{Envelope: e.env, ControllerEpoch: img.EpochBase() + int64(e.term)}
 	res := fsm.Apply(img, entry)
@@ -96,12 +94,12 @@ var blindFor = map[Plant][]string{
 	SkipEpoch:   {"controller_epoch", "controller_epoch of the claim"},
 }
 
-// leavesOut tells whether the fault makes the guard blind for a check.
+// leavesOut reports whether the bug disables a check of the guard.
 func (p Plant) leavesOut(check string) bool {
 	return p == StaleClaim && check != "lineage" || slices.Contains(blindFor[p], check)
 }
 
-// disguise makes an entry look as the check wants it.
+// disguise changes an entry so that it passes the check.
 func (p Plant) disguise(img *fsm.Image, e fsm.Entry, check string) fsm.Entry {
 	if img.ClaimOffset() < 0 {
 		return e
@@ -122,7 +120,7 @@ func (p Plant) disguise(img *fsm.Image, e fsm.Entry, check string) fsm.Entry {
 	return e
 }
 
-// follow is fsm.Follow, but for the fault: a broker checks the lineage too.
+// follow calls fsm.Follow with the planted bug: a broker checks the lineage too.
 func (p Plant) follow(img *fsm.Image, e fsm.Entry) fsm.Result {
 	res := fsm.Follow(img, e)
 	if res.Outcome == fsm.Dropped && p.leavesOut(res.Mismatch.Check) && res.Mismatch.Check == "lineage" {
@@ -148,7 +146,7 @@ func (p Plant) early(n *node, e active.Propose) {
 	})
 }
 
-// flatter lets the leader believe that a follower has everything that the leader has.
+// flatter reports a follower as fully caught up.
 func (p Plant) flatter(h *hosted, f *parkedFetch, item fetchItem) {
 	if p != HighTooEarly {
 		return
@@ -160,7 +158,7 @@ func (p Plant) flatter(h *hosted, f *parkedFetch, item fetchItem) {
 	}
 }
 
-// alone grants a leader's wish without asking the controller; true if it did.
+// alone commits an ISR proposal without the controller, and reports whether it did.
 func (p Plant) alone(h *hosted, w *replica.Wish, grows bool) bool {
 	if !(p == WidenAlone && grows) && !(p == ShrinkAlone && !grows) {
 		return false
@@ -189,7 +187,7 @@ func (p Plant) forget(f *replica.FetchPartition) {
 	}
 }
 
-// unclean tells what unclean.leader.election.enable is.
+// unclean returns the value of unclean.leader.election.enable.
 func (p Plant) unclean() string {
 	if p == Unclean {
 		return "true"
@@ -197,7 +195,7 @@ func (p Plant) unclean() string {
 	return "false"
 }
 
-// session is the timeout that the controller goes by.
+// session returns the session timeout that the controller uses.
 func (p Plant) session(d time.Duration) time.Duration {
 	if p == NeverExpire {
 		return 10 * d

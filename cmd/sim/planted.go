@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// alterPartitions is controller.AlterPartitions, but for the fault.
+// alterPartitions calls controller.AlterPartitions with the planted bug.
 func (p Plant) alterPartitions(img *fsm.Image, env *controller.Env, req *controllerv1.AlterPartitionsRequest) controller.Decision[*controllerv1.AlterPartitionsResponse] {
 	d := controller.AlterPartitions(img, env, req)
 	if p != EndMovesEarly {
@@ -27,7 +27,7 @@ func (p Plant) alterPartitions(img *fsm.Image, env *controller.Env, req *control
 	return d
 }
 
-// endEarly ends a move with whoever is in the ISR.
+// endEarly finishes a reassignment with the current ISR.
 func endEarly(img *fsm.Image, ch *metadatav1.PartitionChange) {
 	topic, err := fsm.UUIDFromBytes(ch.GetTopicId())
 	was, ok := img.Partition(fsm.PartitionID{Topic: topic, Partition: ch.GetPartitionId()})
@@ -46,7 +46,7 @@ func endEarly(img *fsm.Image, ch *metadatav1.PartitionChange) {
 	}
 }
 
-// alterReassignments is controller.AlterReassignments, but for the fault.
+// alterReassignments calls controller.AlterReassignments with the planted bug.
 func (p Plant) alterReassignments(img *fsm.Image, env *controller.Env, req *controllerv1.AlterReassignmentsRequest) controller.Decision[*controllerv1.AlterReassignmentsResponse] {
 	d := controller.AlterReassignments(img, env, req)
 	if p == ForgetMoves {
@@ -55,7 +55,7 @@ func (p Plant) alterReassignments(img *fsm.Image, env *controller.Env, req *cont
 	return d
 }
 
-// alterConfigs is controller.AlterConfigs, but for the fault.
+// alterConfigs calls controller.AlterConfigs with the planted bug.
 func (p Plant) alterConfigs(img *fsm.Image, env *controller.Env, req *controllerv1.AlterConfigsRequest) controller.Decision[*controllerv1.AlterConfigsResponse] {
 	d := controller.AlterConfigs(img, env, req)
 	if p != TuneWrong {
@@ -71,7 +71,7 @@ func (p Plant) alterConfigs(img *fsm.Image, env *controller.Env, req *controller
 	return d
 }
 
-// heartbeat is controller.Heartbeat, but for the fault.
+// heartbeat calls controller.Heartbeat with the planted bug.
 func (p Plant) heartbeat(img *fsm.Image, env *controller.Env, req *controllerv1.SessionRequest) controller.Decision[*controllerv1.SessionResponse] {
 	d := controller.Heartbeat(img, env, req)
 	if p != StayInFailed || len(d.Batches) == 0 || d.Batches[0].GetReason().GetCode() != directoryFailed {
@@ -94,7 +94,7 @@ func (p Plant) outages(b *broker, list [][]byte) [][]byte {
 	return list
 }
 
-// directory is where a broker says that a replica is.
+// directory returns the directory that a broker reports for a replica.
 func (p Plant) directory(b *broker, is fsm.UUID) fsm.UUID {
 	if p == MisplaceReplicas {
 		return b.dirs[0].id
@@ -110,7 +110,7 @@ func (p Plant) op(op *active.Op) *active.Op {
 	return op
 }
 
-// settings are those that a leader goes by.
+// settings returns the settings that a leader uses.
 func (p Plant) settings(s topicconfig.Settings) topicconfig.Settings {
 	if p == IgnoreMinISR {
 		s.MinInSyncReplicas = 1
@@ -118,7 +118,7 @@ func (p Plant) settings(s topicconfig.Settings) topicconfig.Settings {
 	return s
 }
 
-// heard is what a broker's subscribers are told.
+// heard returns the delta that a broker's subscribers receive.
 func (p Plant) heard(d *fsm.Delta) *fsm.Delta {
 	if p != SkipConfigs || len(d.Configs) == 0 || d.Snapshot {
 		return d

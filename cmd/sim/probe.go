@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// probe connects to a broker's port. The system of a live host accepts for a process that listens, also for one that is
-// frozen, and refuses for one that is gone; a host without power, or one that is cut off, says nothing.
+// probe connects to a broker's port. The kernel accepts for a running or frozen process, and refuses for a dead one. If
+// the host is off or unreachable, the probe times out.
 func (n *node) probe(p active.Probe) {
 	s := n.s
 	s.stats.probes++

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// calm is a cluster of five brokers in which nothing goes wrong by itself, after its start.
+// calm returns a started cluster of five brokers without random faults.
 func calm(t *testing.T) *Sim {
 	t.Helper()
 	o := DefaultOptions(5)
@@ -23,7 +23,7 @@ func (s *Sim) fenced(b *broker) bool {
 	return ok && reg.Fenced
 }
 
-// TestAKilledBrokerIsFencedByItsPort: nobody waits for a session of which the host says that it is over.
+// A refused connection fences the broker before its session expires.
 func TestAKilledBrokerIsFencedByItsPort(t *testing.T) {
 	s := calm(t)
 	b := s.brokers[0]
@@ -34,7 +34,7 @@ func TestAKilledBrokerIsFencedByItsPort(t *testing.T) {
 	}
 }
 
-// TestABrokerWithoutPowerIsFencedByItsSession: its host says nothing.
+// A host without power does not refuse connections, so only the session timeout detects it.
 func TestABrokerWithoutPowerIsFencedByItsSession(t *testing.T) {
 	s := calm(t)
 	b := s.brokers[0]
@@ -49,7 +49,7 @@ func TestABrokerWithoutPowerIsFencedByItsSession(t *testing.T) {
 	}
 }
 
-// TestAHerdIsLeftToItsSessions: three of five at once have a common cause, and that may be ours.
+// If three of five brokers disconnect at once, the cause may be the controller's own network.
 func TestAHerdIsLeftToItsSessions(t *testing.T) {
 	s := calm(t)
 	for _, b := range s.brokers[:3] {

@@ -17,8 +17,8 @@ const (
 	valueBytes     = 8
 )
 
-// producer writes records with numbers of its own to one topic, with acks=all and one request at a time. It is
-// idempotent: a batch that was not acknowledged is sent again, to whoever leads by then, until it is.
+// producer writes numbered records to one topic, with acks=all and one request in flight. It is idempotent, and retries
+// each batch until it is acknowledged.
 type producer struct {
 	proc
 	s     *Sim
@@ -26,15 +26,13 @@ type producer struct {
 	// pid is its producer id; sequence is that of its next record, by partition.
 	pid      int64
 	sequence map[fsm.PartitionID]int32
-	// epoch is the newest leader epoch that it heard of, by partition: metadata never takes a client back to an older
-	// leader (KIP-320).
+	// epoch is the highest leader epoch seen for each partition. Clients ignore metadata with a lower one (KIP-320).
 	epoch map[fsm.PartitionID]int32
 	// last is the offset of the last acknowledged record by partition: the next must come behind it.
 	last map[fsm.PartitionID]int64
 	// batch waits for its acknowledgement, nil if none does.
 	batch *sending
-	// topicID is the topic that it writes to, left are those that had the name before: metadata that is older than what
-	// it has seen does not take it back to them.
+	// topicID is the current topic. left holds deleted topics of the same name, so that stale metadata is ignored.
 	topicID fsm.UUID
 	left    map[fsm.UUID]bool
 }
@@ -66,7 +64,7 @@ func (p *producer) loop() {
 	})
 }
 
-// write sends a batch; false when there is nobody to send it to.
+// write sends a batch. It returns false if the partition has no known leader.
 func (p *producer) write() bool {
 	s := p.s
 	pick := s.rnd.IntN(64)
@@ -109,7 +107,7 @@ func (p *producer) next(id fsm.PartitionID) *sending {
 	return b
 }
 
-// answered takes the leader's answer. A gap in the sequence means that an acknowledged batch is not there (I17).
+// answered handles the leader's response. A sequence gap means that an acknowledged batch was lost (I17).
 func (p *producer) answered(b *sending, base int64, err error) {
 	s := p.s
 	if err != nil {
@@ -125,7 +123,7 @@ func (p *producer) answered(b *sending, base int64, err error) {
 	p.last[b.id] = base
 }
 
-// route finds a partition of a topic and its leader in its leader epoch, as some broker's metadata has it.
+// route looks up a partition, its leader and its leader epoch in the metadata of a random broker.
 func (s *Sim) route(topic string, pick int) (id fsm.PartitionID, leader *broker, epoch int32, ok bool) {
 	b := s.brokers[s.rnd.IntN(len(s.brokers))]
 	if !b.up || b.img == nil {
@@ -185,7 +183,7 @@ func (w *write) finish(err error) {
 	}
 }
 
-// look answers if the append is decided.
+// look responds if the append has been replicated or has failed.
 func (w *write) look(h *hosted) {
 	if w.done {
 		return
@@ -269,7 +267,7 @@ func (b *broker) consume(id fsm.PartitionID, offset int64) ([]at, int64, error) 
 	return records, next, nil
 }
 
-// parse takes record batches apart.
+// parse decodes record batches.
 func parse(batches []byte) ([]at, error) {
 	var out []at
 	for batch, err := range recordbatch.Split(batches) {

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// stepped checks a Core after it was driven (I3, I20, I21).
+// stepped checks a Core after a step (I3, I20, I21).
 func (c *checker) stepped(n *node) {
 	st := n.core.Status()
 	switch {
@@ -23,8 +23,7 @@ func (c *checker) stepped(n *node) {
 	}
 }
 
-// proposed checks what a Core wants in the log: it is bounded (I20), and nobody is fenced for a silence that is shorter
-// than a session.
+// proposed checks that a proposal is within its size limit (I20) and expires no session early.
 func (c *checker) proposed(n *node, e active.Propose, env *metadatav1.Envelope) {
 	if len(e.Entry) > fsm.MaxEntryBytes {
 		c.s.fail(20, "%s proposes an entry of %d bytes", n.name, len(e.Entry))
@@ -52,7 +51,7 @@ func fencedBy(b *metadatav1.Batch) (ids []int32) {
 	return ids
 }
 
-// moved checks why brokers came into service or went out of it, and counts.
+// moved checks and counts the fencings and unfencings of a batch.
 func (c *checker) moved(b *metadatav1.Batch) {
 	for _, r := range b.GetRecords() {
 		ch := r.GetBrokerRegistrationChange()
@@ -63,7 +62,7 @@ func (c *checker) moved(b *metadatav1.Batch) {
 		if ch.GetFenced() {
 			c.s.stats.fencings[b.GetReason().GetCode()]++
 		}
-		// One that registered again in the same entry is another process by now.
+		// The broker may have registered again in the same entry.
 		reg, ok := c.head.Broker(broker.id)
 		if !ok || reg.Epoch != epoch || !broker.up || broker.incarnation != reg.IncarnationID {
 			continue
@@ -77,8 +76,8 @@ func (c *checker) moved(b *metadatav1.Batch) {
 	}
 }
 
-// saidGoodbye checks that a broker whose goodbye came to the active controller is out of service soon, if the claim goes
-// on that long: nobody waits for the session of one that has said that it goes.
+// saidGoodbye checks that a broker is fenced soon after its final heartbeat, without waiting for its session to expire.
+// The check is skipped if the claim ends first.
 func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 	claims, life := n.core.Status().Counts.Claims, n.life
 	c.s.agenda.after(fencingSlack, &n.proc, func() {
@@ -91,7 +90,7 @@ func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 	})
 }
 
-// believes checks that a leader counts no earlier process of a follower after a later one (I19).
+// believes checks that a leader never accepts an older broker epoch of a follower after a newer one (I19).
 func (c *checker) believes(h *hosted, st replica.SoloState) {
 	if h.known == nil || h.knownIn != st.LeaderEpoch {
 		h.known, h.knownIn = map[int32]int64{}, st.LeaderEpoch
@@ -105,15 +104,14 @@ func (c *checker) believes(h *hosted, st replica.SoloState) {
 	}
 }
 
-// putAway checks that a broker drops no replica that its metadata gives it (I22).
+// putAway checks that a broker never drops a replica that is assigned to it (I22).
 func (c *checker) putAway(b *broker, id fsm.PartitionID) {
 	if p, ok := b.img.Partition(id); ok && slices.Contains(p.Replicas, b.id) {
 		c.s.fail(22, "%s drops its replica of %s, and is one of %v", b.name, c.name(id), p.Replicas)
 	}
 }
 
-// roles checks that a broker that has heard of a partition holds it only as one of its replicas, and leads it only as the
-// one that the metadata names (I14).
+// roles checks that a broker hosts and leads only the partitions that its metadata assigns to it (I14).
 func (c *checker) roles(b *broker, d *fsm.Delta) {
 	for _, t := range d.Topics {
 		for _, pd := range t.Partitions {
@@ -146,7 +144,7 @@ func newShade() *shade {
 	return &shade{partitions: map[fsm.PartitionID]fsm.Partition{}, brokers: map[int32]fsm.Broker{}, topics: map[fsm.UUID]string{}, configs: map[fsm.ConfigResource][]fsm.ConfigEntry{}}
 }
 
-// fold adds a delta; what it says of configs is where to read them again.
+// fold applies a delta. Changed configs are read from img, because the delta only names them.
 func (s *shade) fold(d *fsm.Delta, img *fsm.Image) {
 	for _, r := range d.Configs {
 		s.configs[r] = img.Configs(r)
@@ -169,7 +167,7 @@ func (s *shade) fold(d *fsm.Delta, img *fsm.Image) {
 	}
 }
 
-// differs says where the shade is not the image; "" if it is nowhere.
+// differs returns the first difference from img, or "".
 func (s *shade) differs(img *fsm.Image) string {
 	if len(s.topics) != img.NumTopics() || len(s.partitions) != img.NumPartitions() || len(s.brokers) != img.NumBrokers() {
 		return "number of topics, partitions or brokers"
@@ -197,8 +195,8 @@ func (s *shade) differs(img *fsm.Image) string {
 // shadeInterval is how many deltas may come between two comparisons.
 const shadeInterval = 64
 
-// heardOf folds what a broker's subscribers were told, and holds it against the image now and then, and always after a
-// snapshot: the difference of two images leads from one to the other (I5).
+// heardOf applies a broker's delta to the rebuilt image. It compares that with the real image periodically and after
+// each snapshot (I5).
 func (c *checker) heardOf(b *broker, d *fsm.Delta) {
 	b.shade.fold(d, b.img)
 	if b.shade.count++; !d.Snapshot && b.shade.count%shadeInterval != 0 {

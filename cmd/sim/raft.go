@@ -9,22 +9,21 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// raft is a model of the log that a quorum of nodes agrees on. It keeps what Raft promises, one order of committed
-// entries and no more than one leader that can commit, and does everything that Raft may do to a proposal besides: it
-// refuses, holds back, loses, commits after an error was answered, commits in a later term than the entry was proposed
-// in, deposes with and without telling, and gives leadership back to the one who lost it.
+// raft models the replicated log. It keeps Raft's guarantees: committed entries have one order, and at most one leader
+// can commit. It also does everything that Raft is allowed to do. For example, it delays or loses a proposal, commits
+// it after returning an error or in a later term, and deposes a leader without notice.
 type raft struct {
 	s    *Sim
 	term uint64
-	// leader can commit; nil while nobody does.
+	// leader is the node that can commit, or nil.
 	leader *node
 	// log is committed. suffix is only in the leader's log.
 	log, suffix []*logEntry
-	// committing tells that a round of replication is on its way.
+	// committing is set during a replication round.
 	committing bool
-	// electing tells that an election is planned.
+	// electing is set while an election is scheduled.
 	electing bool
-	// unruly makes the model do to proposals what it may do; it is off while the run heals.
+	// unruly enables delayed and lost proposals. It is off during the final recovery.
 	unruly bool
 	// trouble counts the proposals behind a lost one that are likely to come late.
 	trouble int
@@ -36,7 +35,7 @@ type raft struct {
 type logEntry struct {
 	term  uint64
 	env   *metadatav1.Envelope
-	from  *proposal // nil if nobody proposed it
+	from  *proposal // nil for a forged entry
 	forge bool
 }
 
@@ -50,7 +49,7 @@ type proposal struct {
 	taken    bool
 }
 
-// answer tells the Core, once.
+// answer delivers the result to the Core, at most once.
 func (p *proposal) answer(a active.Answer) {
 	if p.answered || !p.node.up || p.node.life != p.life {
 		return
@@ -77,7 +76,7 @@ func (r *raft) propose(n *node, e active.Propose) {
 	r.pump(n, r.s.between(50*time.Microsecond, 500*time.Microsecond))
 }
 
-// expire answers a proposal whose time is over. What Raft was not given is certainly not in the log.
+// expire times out a proposal. If Raft never received it, the result says that it is not in the log.
 func (r *raft) expire(p *proposal) {
 	if p.answered {
 		return
@@ -90,7 +89,7 @@ func (r *raft) expire(p *proposal) {
 	p.answer(active.Answer{Err: active.ErrUnknown}) // it may still be in Raft's queue, or in the log
 }
 
-// pump lets Raft look at a node's queue.
+// pump schedules the processing of a node's proposal queue.
 func (r *raft) pump(n *node, in time.Duration) {
 	if n.pumping {
 		return
@@ -126,7 +125,7 @@ func (r *raft) take(n *node, p *proposal) bool {
 		case dice < 3:
 			r.trouble = 3
 			p.answer(active.Answer{Err: active.ErrUnknown})
-			return true // lost, but who can tell
+			return true // lost, but the proposer cannot know that
 		case dice < 6, late:
 			r.holdBack(n, p)
 			return true
@@ -144,7 +143,7 @@ func (r *raft) take(n *node, p *proposal) bool {
 // takeElsewhere deals with a proposal to a node that cannot commit.
 func (r *raft) takeElsewhere(n *node, p *proposal, dice int) bool {
 	switch {
-	case n.believes: // it does not know yet: the entry goes into a log that nobody will follow
+	case n.believes: // deposed without notice: the entry will never commit
 		p.taken = true
 		n.doomed = append(n.doomed, p)
 		return true
@@ -173,8 +172,8 @@ func (r *raft) holdBack(n *node, p *proposal) {
 	})
 }
 
-// maybeForge puts an entry into the log that no controller made: right in everything but its lineage, as from the log
-// of another cluster's history that was mixed up with this one.
+// maybeForge sometimes appends an entry that is valid except for its lineage, as if the logs of two restores were mixed
+// up.
 func (r *raft) maybeForge(p *proposal) {
 	if !r.unruly || p.Claim || r.s.rnd.IntN(50) != 0 {
 		return
@@ -196,7 +195,7 @@ func recordsIn(env *metadatav1.Envelope) (n int64) {
 	return n
 }
 
-// replicate commits what is in the leader's log by then, if a majority hears the leader.
+// replicate commits the leader's entries after a delay, if the leader reaches a majority.
 func (r *raft) replicate() {
 	if r.committing || r.leader == nil || len(r.suffix) == 0 {
 		return
@@ -232,7 +231,7 @@ func (r *raft) commit(count int) {
 	}
 }
 
-// majorityAround tells whether a node reaches a majority of the nodes, itself among them.
+// majorityAround reports whether a node reaches a majority of the nodes, itself among them.
 func (r *raft) majorityAround(n *node) bool {
 	count := 0
 	for _, other := range r.s.nodes {
@@ -243,7 +242,7 @@ func (r *raft) majorityAround(n *node) bool {
 	return 2*count > len(r.s.nodes)
 }
 
-// watch looks whether the leader still leads; it plans an election when it does not.
+// watch schedules an election if the leader is down or has lost its majority.
 func (r *raft) watch() {
 	l := r.leader
 	if (l == nil || !l.up || l.frozen || !r.majorityAround(l)) && !r.electing {
@@ -258,7 +257,7 @@ func (r *raft) watch() {
 	r.s.agenda.after(100*time.Millisecond, nil, r.watch)
 }
 
-// elect gives leadership to somebody who reaches a majority, to the wanted one if that is possible.
+// elect chooses a leader that reaches a majority. It prefers wanted.
 func (r *raft) elect(wanted *node) {
 	var able []*node
 	for _, n := range r.s.nodes {
@@ -281,7 +280,7 @@ func (r *raft) elect(wanted *node) {
 	next.hint(true, r.term, r.s.between(0, 30*time.Millisecond))
 }
 
-// depose ends the term. What was not committed survives as far as the next leader has it: all of it if it is the same.
+// depose ends the term. Uncommitted entries survive if the next leader has them. A re-elected leader has all of them.
 func (r *raft) depose(next *node) {
 	old := r.leader
 	r.leader = nil

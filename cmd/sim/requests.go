@@ -11,26 +11,26 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// petition is a request to which a dumb model knows the answer, in any state of the metadata.
+// petition is a request whose response a simple model can predict.
 type petition interface {
-	// expect says what the answer is now, and whether the request certainly changes something when it is decided now.
+	// expect returns the correct response in the current state, and whether the request certainly writes records.
 	expect(c *checker) (answer string, writes bool)
-	// plan says what the request will make of the metadata if it takes effect now; what is returned is asked when it has,
-	// and says what is wrong.
+	// plan predicts the effect of the request. Call the returned function after the effect: it returns the difference,
+	// or "".
 	plan(c *checker) func() string
-	// answered is the real answer in the words of expect, "" for one that the model does not judge.
+	// answered formats the real response like expect. It returns "" if the model does not check this response.
 	answered(out active.Outcome) string
 }
 
-// requestFate is what is known of a client's request.
+// requestFate tracks a client's request across its attempts.
 type requestFate struct {
 	applied, notDone bool
-	// unsure is set when an attempt got no answer: what another one is answered says nothing about that one.
+	// unsure is set if an attempt got no response. That attempt may still take effect.
 	unsure bool
-	// kept is set when the answer was written down with the effect: then the request never takes effect again.
+	// kept is set if the response is stored in the metadata. The request must not take effect again (ADR 0029).
 	kept bool
-	// what it asks for, and the answers that the model gave since it was sent: to a request that changes nothing in any
-	// state since then, to another one when it took effect.
+	// what is the request. The model collects its allowed responses: one for each state since it was sent, or the one
+	// at its effect.
 	what petition
 	due  map[string]bool
 }
@@ -49,25 +49,25 @@ func (c *checker) sent(id fsm.UUID, what petition) {
 // tried notes that an attempt at a request may still take effect.
 func (c *checker) tried(id fsm.UUID) { c.requests[id].unsure = true }
 
-// again notes another attempt: from now on the request may take effect, though the one before certainly was not done.
+// again records a retry. The request may take effect from now on, even if earlier attempts did not.
 func (c *checker) again(id fsm.UUID) { c.requests[id].notDone = false }
 
-// settled forgets what a request asks for: its client no longer waits.
+// settled stops tracking responses for a request whose client no longer waits.
 func (c *checker) settled(id fsm.UUID) {
 	if fate := c.requests[id]; fate != nil {
 		c.open = without(c.open, fate)
 	}
 }
 
-// look notes what the model answers in the present state, if such an answer needs no effect.
+// look allows the model's current response, if that response writes no records.
 func (c *checker) look(fate *requestFate) {
 	if answer, writes := fate.what.expect(c); !writes {
 		fate.due[answer] = true
 	}
 }
 
-// takes notes that a request takes effect, before its records are folded. One that was answered with "not done" never
-// may (I21). What is returned is called when they are.
+// takes records that a request takes effect. This is a violation if its response was "not done" (I21). Call it before
+// the records are applied, and the returned function afterwards.
 func (c *checker) takes(b *metadatav1.Batch) (after func()) {
 	nothing := func() {}
 	id, err := fsm.UUIDFromBytes(b.GetRequestId())
@@ -95,8 +95,7 @@ func (c *checker) takes(b *metadatav1.Batch) (after func()) {
 	}
 }
 
-// answeredOp holds the answer to a client's request against its fate, and against what the model says: a request that is
-// answered is answered by a state between its arrival and its answer (I21).
+// answeredOp checks that a response was correct in some state between the request and the response (I21).
 func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 	fate := c.requests[id]
 	if fate == nil || errors.Is(out.Err, errPatience) || active.IsRefused(out.Err, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN) {
@@ -113,7 +112,7 @@ func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 	c.s.fail(21, "%s answers %T with %q; the model's answers since it was sent: %q", n.name, fate.what, answer, slices.Sorted(maps.Keys(fate.due)))
 }
 
-// notDone takes the answer that nothing was done.
+// notDone checks a response that says the request had no effect.
 func (c *checker) notDone(n *node, id fsm.UUID, fate *requestFate, err error) {
 	if fate.unsure {
 		return

@@ -10,20 +10,19 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
-// keepalive is how often a node looks whether the peers of its sessions can be reached; one that cannot twice is given
-// up, as gRPC's pings do it.
+// keepalive is the ping interval of sessions. Two missed pings close a session, as in gRPC.
 const keepalive = 5 * time.Second
 
 // heartbeatTimeout bounds the wait for one heartbeat's decision, as in quorum/rpc.
 const heartbeatTimeout = 10 * time.Second
 
-// link is one session stream of a broker at a node, with what the node remembers of it.
+// link is a broker's session stream to a node.
 type link struct {
 	b    *broker
 	n    *node
 	life uint64 // of the node
 	said rpc.BrokerSession
-	// ended is set when the node has noted its end; mute counts the looks at which the peer could not be reached.
+	// ended is set once the node has seen the stream close. mute counts missed pings.
 	ended bool
 	mute  int
 }
@@ -35,7 +34,7 @@ type beat struct {
 	answer func(*controllerv1.SessionResponse)
 }
 
-// link returns the broker's session at a node, a new one if it has none there.
+// linkTo returns the broker's session with n, and opens one if needed.
 func (b *broker) linkTo(n *node) *link {
 	if l := b.talk.link; l != nil && l.n == n && l.life == n.life {
 		return l
@@ -55,7 +54,7 @@ func (b *broker) hangUp() {
 	b.s.net.send(&b.proc, &l.n.proc, func() { l.n.ends(l, true) })
 }
 
-// ends notes the end of a session. If its broker ended it without a goodbye, it may be gone.
+// ends handles a closed session. If the broker closed it without a final heartbeat, the broker may be dead.
 func (n *node) ends(l *link, byPeer bool) {
 	if l.ended || l.life != n.life {
 		return
@@ -67,7 +66,7 @@ func (n *node) ends(l *link, byPeer bool) {
 	}
 }
 
-// closed tells the Core of a broker that can be heard no longer.
+// closed notifies the Core that a broker's last session has closed.
 func (n *node) closed(broker int32, epoch int64) {
 	n.step(active.Closings{Closings: []active.Closing{{BrokerID: broker, BrokerEpoch: epoch, At: n.s.agenda.time()}}})
 }
@@ -86,8 +85,8 @@ func (n *node) pingSessions() {
 	n.s.agenda.after(keepalive, &n.proc, n.pingSessions)
 }
 
-// heartbeat is what the session of quorum/rpc does with one: note its arrival, answer the steady state from the image,
-// and let the Core decide the rest. Nil answers that this node is not the active controller.
+// heartbeat handles a heartbeat as quorum/rpc does. It records the arrival, and responds from the image if nothing
+// changes. Otherwise the Core decides. A nil response means that this node is not the active controller.
 func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(*controllerv1.SessionResponse)) {
 	if l.ended || l.life != n.life || !n.open() {
 		n.ends(l, false)
@@ -120,7 +119,7 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 	}
 }
 
-// decide has one heartbeat decided, and then the goodbye that came meanwhile.
+// decide submits a heartbeat to the Core, and then the broker's final heartbeat if that arrived meanwhile.
 func (n *node) decide(call *beat) {
 	op := active.NewOp(n.s.plant.heartbeat, call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).Prompt()
 	n.submit(op, heartbeatTimeout, func(out active.Outcome) {

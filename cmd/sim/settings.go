@@ -11,7 +11,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// The keys that the run itself depends on, and what is in force when nobody set anything.
+// The config keys that the checker depends on, and their defaults.
 const (
 	keyMinISR      = "min.insync.replicas"
 	keyUnclean     = "unclean.leader.election.enable"
@@ -22,12 +22,12 @@ const (
 // configs are the values that are set, by resource and key.
 type configs map[fsm.ConfigResource]map[string]string
 
-// settings are the configs as the records have them: now, and at every metadata offset so far.
+// settings is the model of the configs, now and at every earlier metadata offset.
 type settings struct {
 	now configs
-	// elr tells whether eligible leader replicas are on.
+	// elr reports whether eligible leader replicas are on.
 	elr bool
-	// past are the configs from a next metadata offset on. Invariant: in the order of the offsets.
+	// past holds earlier configs, sorted by the metadata offset at which they took effect.
 	past  []configsAt
 	moved bool
 	// known are all resources that ever had a config.
@@ -49,7 +49,7 @@ func (s *settings) set(r *metadatav1.Config) {
 	if !slices.Contains(s.known, resource) {
 		s.known = append(s.known, resource)
 	}
-	values := maps.Clone(s.now[resource]) // the past keeps its own
+	values := maps.Clone(s.now[resource]) // s.past shares the old map
 	if values == nil {
 		values = map[string]string{}
 	}
@@ -72,20 +72,21 @@ func (s *settings) put(resource fsm.ConfigResource, values map[string]string) {
 	s.moved = true
 }
 
-// keep remembers what is so from a next metadata offset on.
+// keep records the current configs for at.
 func (s *settings) keep(next int64) {
 	if s.moved {
 		s.past, s.moved = append(s.past, configsAt{next, maps.Clone(s.now)}), false
 	}
 }
 
-// at is what was so when the next metadata offset was next.
+// at returns the configs of the image with the given next metadata offset.
 func (s *settings) at(next int64) configs {
 	i := sort.Search(len(s.past), func(i int) bool { return s.past[i].next > next })
 	return s.past[i-1].all
 }
 
-// value is what is in force for a topic on a broker, 0 for the controller. Every key here has one name on all levels.
+// value returns the effective value for a topic on a broker. Broker 0 means the controller. The key must have the same
+// name for topics and brokers.
 func (c configs) value(topic string, broker int32, key, static string) string {
 	for _, r := range []fsm.ConfigResource{fsm.TopicResource(topic), fsm.BrokerResource(strconv.Itoa(int(broker))), fsm.BrokerResource(clusterConfigs)} {
 		if v, ok := c[r][key]; ok {
@@ -95,10 +96,10 @@ func (c configs) value(topic string, broker int32, key, static string) string {
 	return static
 }
 
-// unclean tells whether a topic allows unclean elections.
+// unclean reports whether a topic allows unclean elections.
 func (c configs) unclean(topic string) bool { return c.value(topic, 0, keyUnclean, "false") == "true" }
 
-// minISR is how many members the ISR must have for a leader to acknowledge, by the metadata that its broker has.
+// minISR returns the ISR size that a leader needs to acknowledge, according to its broker's metadata.
 func (c *checker) minISR(h *hosted, t *truth, st replica.SoloState) int {
 	n, err := strconv.Atoi(c.settings.at(h.b.img.NextOffset()).value(h.topic, h.b.id, keyMinISR, staticMinISR))
 	if err != nil {
@@ -107,7 +108,7 @@ func (c *checker) minISR(h *hosted, t *truth, st replica.SoloState) int {
 	return max(1, min(n, t.factorAt[st.PartitionEpoch]))
 }
 
-// configured holds the configs of an image against the records (I1).
+// configured compares the configs of an image with the model (I1).
 func (c *checker) configured(who string, img *fsm.Image) {
 	want := c.settings.at(img.NextOffset())
 	for _, r := range c.settings.known {
@@ -121,7 +122,7 @@ func (c *checker) configured(who string, img *fsm.Image) {
 	}
 }
 
-// touchesConfigs tells whether a delta may have changed configs.
+// touchesConfigs reports whether a delta may have changed configs.
 func touchesConfigs(d *fsm.Delta) bool {
 	return len(d.Configs) > 0 || slices.ContainsFunc(d.Topics, func(t fsm.TopicDelta) bool { return t.New == nil })
 }

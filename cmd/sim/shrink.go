@@ -7,17 +7,17 @@ import (
 	"strings"
 )
 
-// What a run may leave out besides single faults: numbers that no fault has.
+// Keys of Options.Without that disable a whole kind of activity. They differ from all fault numbers.
 const (
 	withoutMoves       = -1
 	withoutConfigs     = -2
 	withoutDirectories = -3
 )
 
-// wholes names them.
+// wholes maps these keys to their names in the -without flag.
 var wholes = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories"}
 
-// leaveOut makes a run without moves, changes of configs, or directories that fail alone.
+// leaveOut disables the activities that Without names.
 func (o *Options) leaveOut() {
 	if o.Without[withoutMoves] {
 		o.Moves = 0
@@ -30,7 +30,7 @@ func (o *Options) leaveOut() {
 	}
 }
 
-// parseWithout reads what a run leaves out: numbers of faults, and words.
+// parseWithout parses the -without flag: fault numbers and activity names.
 func parseWithout(text string) map[int]bool {
 	set := map[int]bool{}
 	for part := range strings.SplitSeq(text, ",") {
@@ -44,7 +44,7 @@ func parseWithout(text string) map[int]bool {
 	return set
 }
 
-// formatWithout is what parseWithout reads.
+// formatWithout is the inverse of parseWithout.
 func formatWithout(set map[int]bool) string {
 	var list []string
 	for i, out := range set {
@@ -59,11 +59,11 @@ func formatWithout(set map[int]bool) string {
 	return strings.Join(list, ",")
 }
 
-// shrinkRuns bounds the runs that making a failure smaller may take.
+// shrinkRuns is the maximum number of runs that Shrink tries.
 const shrinkRuns = 60
 
-// Shrink looks for a smaller run that breaks the same invariant: it ends where the violation was found, and leaves out
-// moves, configs or directories as a whole, and faults, half of them at first, then fewer and fewer.
+// Shrink searches for a smaller run that breaks the same invariant. It stops the run at the violation, disables whole
+// activities, and removes ever smaller groups of faults.
 func Shrink(o Options, v *Violation) (Options, *Violation) {
 	sh := &shrinking{best: o, found: v, invariant: v.Invariant}
 	for _, whole := range slices.Sorted(maps.Keys(wholes)) {
@@ -91,7 +91,7 @@ type shrinking struct {
 	runs      int
 }
 
-// without tries to leave out what has the numbers from and up to, but not including, to.
+// without tries a run without the faults numbered [from, to).
 func (sh *shrinking) without(from, to int) {
 	try := sh.best
 	try.Without = maps.Clone(sh.best.Without)

@@ -14,15 +14,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Options of a run. A run is a function of them.
+// Options configure a run. Equal options give equal runs.
 type Options struct {
-	// Seed of every dice.
+	// Seed initializes all random generators.
 	Seed uint64
-	// Steps bounds the events that happen before everything is put right; 0 leaves it to Duration.
+	// Steps is the number of events before all faults end. If it is 0, Duration applies.
 	Steps int
-	// Duration in virtual time before everything is put right.
+	// Duration is the virtual time before all faults end.
 	Duration time.Duration
-	// Controllers, Brokers and DataTopics are how many there are.
+	// Controllers, Brokers and DataTopics give the size of the cluster.
 	Controllers, Brokers, DataTopics int
 	// Depth is the number of entries that may be in flight.
 	Depth int
@@ -34,9 +34,10 @@ type Options struct {
 	Think time.Duration
 	// Admins are clients that create, delete and describe topics.
 	Admins int
-	// Moves and Configs are the mean pauses of those who move partitions and change configs; 0 leaves either out.
+	// Moves and Configs are the mean pauses between reassignments and between config changes; 0 disables them.
 	Moves, Configs time.Duration
-	// Unclean lets topics that are written to allow unclean elections, which end what is promised of a partition.
+	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
+	// records.
 	Unclean bool
 	// ELR has the cluster begin with eligible leader replicas on, as new clusters do.
 	ELR bool
@@ -50,17 +51,17 @@ type Options struct {
 	SegmentBytes int64
 	// FetchBytes bounds what a follower copies in one fetch of a partition.
 	FetchBytes int
-	// Lossy loses one message in so many; 0 loses none.
+	// Lossy drops one in this many messages; 0 drops nothing.
 	Lossy int
 	// BatchRecords bounds a metadata batch; 0 is the product's limit.
 	BatchRecords int
-	// Without are faults, by number, that do not happen, and what else is left out; see withoutMoves.
+	// Without lists the faults and activities to skip; see withoutMoves.
 	Without map[int]bool
 	// Plant is a fault built into the system.
 	Plant Plant
 }
 
-// DefaultOptions draws a cluster and a temper from a seed.
+// DefaultOptions derives the cluster size, workload and fault rate from a seed.
 func DefaultOptions(seed uint64) Options {
 	rnd := rand.New(rand.NewPCG(seed, 0x0f))
 	o := Options{
@@ -110,13 +111,13 @@ type Sim struct {
 	limits   controller.Limits
 	defaults controller.Defaults
 
-	// values counts the records that were written, moment orders what clients saw.
+	// values counts the written records. moment is the logical clock of client histories.
 	values uint64
 	moment int64
-	// names are the topic names that clients play with, retired those whose history is full.
+	// names holds the topic names that admin clients use. A name is retired when its history is full.
 	names, retired []*history
 	named          int
-	// operators move partitions and change configs; visitor asks whom a fault tells it to ask.
+	// operators reassign partitions and change configs. visitor sends the requests of targeted faults.
 	operators []*operator
 	visitor   *adminClient
 	// quiet tells clients to stop.
@@ -130,7 +131,7 @@ type Sim struct {
 	stats     Stats
 }
 
-// Stats tell what a run did: one that did little proves little.
+// Stats count the activity of a run, so that tests can reject a run that exercised too little.
 type Stats struct {
 	Steps                      int
 	entries, faults            int
@@ -244,8 +245,8 @@ func (s *Sim) populateTopic(topic string, make func(string) proc) {
 	c.loop()
 }
 
-// Run lets the cluster live until Duration or Steps, puts everything right, waits until it must have recovered, and
-// checks what is left. It returns the first violation, or nil.
+// Run injects faults until Duration or Steps, ends them, waits for recovery and checks the final state. It returns the
+// first violation, or nil.
 func (s *Sim) Run() *Violation {
 	end := int64(epochStart) + int64(s.opt.Duration)
 	for s.violation == nil && (s.opt.Steps == 0 || s.step < s.opt.Steps) {
@@ -262,7 +263,7 @@ func (s *Sim) Run() *Violation {
 	return s.violation
 }
 
-// happen does the next thing before end; false when there is none.
+// happen runs the next event. It returns false if no event is due before end.
 func (s *Sim) happen(end int64) bool {
 	e, ok := s.agenda.next(end)
 	if !ok {
@@ -273,10 +274,10 @@ func (s *Sim) happen(end int64) bool {
 	return true
 }
 
-// recoveryTime is how long a cluster that was put right may take until everything is as it should be.
+// recoveryTime is how long the cluster may take to recover after the last fault.
 const recoveryTime = 90 * time.Second
 
-// recover lets the clients go on for a moment, then stops them, and waits for the cluster to be whole.
+// recover runs the clients briefly, stops them, and waits until the cluster is healthy.
 func (s *Sim) recover() {
 	s.let(5 * time.Second)
 	s.quiet = true
@@ -291,7 +292,7 @@ func (s *Sim) recover() {
 			s.fail(0, "the cluster did not recover in %s: %s", recoveryTime, why)
 		}
 	}
-	s.let(30 * time.Second) // every request has an answer, or none, by then
+	s.let(30 * time.Second) // all requests have finished or timed out by then
 	if s.violation == nil {
 		s.audit()
 	}
@@ -300,7 +301,7 @@ func (s *Sim) recover() {
 	}
 }
 
-// let lets time pass.
+// let runs the simulation for d.
 func (s *Sim) let(d time.Duration) {
 	end := s.agenda.now + int64(d)
 	for s.violation == nil && s.happen(end) {
@@ -346,14 +347,14 @@ type trace struct {
 	live io.Writer
 }
 
-// traceLines is how much of the past a violation is printed with.
+// traceLines is how many trace lines are printed with a violation.
 const traceLines = 300
 
 func (s *Sim) tracef(format string, args ...any) {
 	line := fmt.Sprintf("%9.4f #%d ", float64(s.agenda.now-epochStart)/1e9, s.step) + fmt.Sprintf(format, args...)
 	_, _ = io.WriteString(s.trace.hash, line) // a hash cannot fail
 	if s.trace.live != nil {
-		_, _ = fmt.Fprintln(s.trace.live, line) // for the eye only
+		_, _ = fmt.Fprintln(s.trace.live, line) // debug output only
 	}
 	if len(s.trace.lines) < traceLines {
 		s.trace.lines = append(s.trace.lines, line)

@@ -84,7 +84,7 @@ func TestARunIsAFunctionOfItsSeed(t *testing.T) {
 	}
 }
 
-// busy is the temper in which several entries are in flight: only then can an entry follow one that was lost.
+// busy returns options with several entries in flight. Only then can an entry follow a lost one.
 func busy(seed uint64) Options {
 	o := DefaultOptions(seed)
 	o.Depth, o.Admins, o.Disk, o.Think, o.Duration = 4, 12, 60*time.Millisecond, 50*time.Millisecond, 45*time.Second
@@ -92,15 +92,14 @@ func busy(seed uint64) Options {
 	return o
 }
 
-// rough is the temper in which faults follow each other, on brokers with several directories.
+// rough returns options with frequent faults and several directories per broker.
 func rough(seed uint64) Options {
 	o := DefaultOptions(seed)
 	o.FaultMean, o.Directories, o.Moves, o.Configs = o.FaultMean/2, 3, 0, 0
 	return o
 }
 
-// TestThePlantedFaultsAreFound takes checks out of the simulated system, one at a time. A checker that misses one
-// proves nothing about a system that has all of them.
+// TestThePlantedFaultsAreFound adds one deliberate bug at a time. The checker must find each.
 func TestThePlantedFaultsAreFound(t *testing.T) {
 	for _, plant := range Plants {
 		t.Run(string(plant), func(t *testing.T) {
@@ -150,7 +149,7 @@ func TestAFailureIsMadeSmaller(t *testing.T) {
 	}
 }
 
-// TestTheTopicModelTellsLies: histories that no single order explains, and some that one does.
+// The model must reject histories that are not linearizable, and accept those that are.
 func TestTheTopicModelTellsLies(t *testing.T) {
 	a, b := fsm.UUID{1}, fsm.UUID{2}
 	const never = int64(1) << 62
@@ -178,7 +177,7 @@ func TestTheTopicModelTellsLies(t *testing.T) {
 	}
 }
 
-// hour is the cluster whose hour must cost less than a minute of one core.
+// hour returns a large cluster. Simulating it for an hour must take less than a minute of CPU time.
 func hour(seed uint64) Options {
 	o := DefaultOptions(seed)
 	o.Controllers, o.Brokers, o.DataTopics, o.Depth, o.BatchRecords, o.Admins, o.Disk = 5, 10, 8, 1, 0, 3, 3*time.Millisecond

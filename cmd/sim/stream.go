@@ -16,7 +16,7 @@ type stream struct {
 	sent int64 // when it went out
 }
 
-// streamSilence is how long a broker waits for news of its stream before it opens another.
+// streamSilence is how long a broker waits for a message before it opens another stream.
 const streamSilence = 1500 * time.Millisecond
 
 // perMessage bounds the entries in one message of a stream.
@@ -63,7 +63,7 @@ func (b *broker) keepFollowing() {
 	s.agenda.after(500*time.Millisecond, &b.proc, b.keepFollowing)
 }
 
-// inTouch tells whether the node hears the leader, as its beats say.
+// inTouch reports whether the node is in contact with the Raft leader.
 func (n *node) inTouch() bool {
 	l := n.s.raft.leader
 	return l != nil && l.up && n.s.net.reaches(&n.proc, &l.proc)
@@ -143,10 +143,10 @@ func reverse(list []*fed) {
 	}
 }
 
-// takeEntry folds an entry from the feed, as brokerd/metadata does; false leaves the rest of the message alone.
+// takeEntry applies an entry as brokerd/metadata does. It returns false to discard the rest of the message.
 func (b *broker) takeEntry(e *fed) bool {
 	if b.img == nil || e.first > b.img.NextOffset() {
-		b.follow() // the stream lost something: begin again from where we are
+		b.follow() // an entry is missing: reopen the stream at our offset
 		return false
 	}
 	if e.first < b.img.NextOffset() {
@@ -163,7 +163,7 @@ func (b *broker) takeEntry(e *fed) bool {
 	return b.s.violation == nil
 }
 
-// takeSnapshot takes a whole image in place of ours, unless it is older.
+// takeSnapshot replaces the broker's image, unless img is older.
 func (b *broker) takeSnapshot(img *fsm.Image) {
 	old := b.img
 	if old != nil && img.NextOffset() <= old.NextOffset() {

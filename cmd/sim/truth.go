@@ -8,7 +8,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// truth is what is so of one partition: the metadata as committed, and every record that anybody was told is safe.
+// truth is the model of one partition: its committed metadata, and every record that was acknowledged or consumed.
 type truth struct {
 	replicas, isr                       []int32
 	leader, leaderEpoch, partitionEpoch int32
@@ -18,12 +18,12 @@ type truth struct {
 	isrAt    map[int32][]int32
 	factorAt map[int32]int
 	leaderAt map[int32]int32
-	// promised is the value by offset that was acknowledged or read; 0 where nothing was. offsets finds it again.
+	// promised holds the acknowledged or consumed value at each offset, or 0. offsets is the reverse index.
 	promised []uint64
 	offsets  map[uint64]int64
 	// damaged brokers lost bytes of this partition in a power cut and are still in the ISR, or eligible.
 	damaged map[int32]bool
-	// excused is set for good when no ISR member had kept its bytes: I17 promises nothing then.
+	// excused is set permanently once all ISR members have lost data. I17 does not apply then.
 	excused bool
 }
 
@@ -35,7 +35,7 @@ func newTruth(p *metadatav1.Partition) *truth {
 	}
 }
 
-// change folds a record, and returns who joined the ISR.
+// change applies a record and returns the brokers that joined the ISR.
 func (t *truth) change(p *metadatav1.PartitionChange) (joined []int32) {
 	t.partitionEpoch++
 	if p.Leader != nil {
@@ -64,17 +64,17 @@ func (t *truth) change(p *metadatav1.PartitionChange) (joined []int32) {
 	return joined
 }
 
-// counts tells whether the metadata relies on what a broker has.
+// counts reports whether the metadata assumes that the broker has all acknowledged records.
 func (t *truth) counts(broker int32) bool {
 	return slices.Contains(t.isr, broker) || slices.Contains(t.elr, broker)
 }
 
-// keeps tells whether a broker's disk holds a promise.
+// safe reports whether a log has the acknowledged record at offset.
 func (t *truth) safe(shadow []record, offset int64) bool {
 	return offset < int64(len(shadow)) && shadow[offset].value == t.promised[offset]
 }
 
-// shadow is what a broker's disk holds of a partition.
+// shadow returns the records of a partition on a broker's disk.
 func (c *checker) shadow(broker int32, id fsm.PartitionID) []record {
 	if d := c.s.brokerByID(broker).disk(id); d != nil {
 		return d.shadow
@@ -82,9 +82,9 @@ func (c *checker) shadow(broker int32, id fsm.PartitionID) []record {
 	return nil
 }
 
-// changedISR checks that who joined has everything that was promised, and so does who was elected (I17).
+// changedISR checks that new ISR members and a new leader have all acknowledged records (I17).
 func (c *checker) changedISR(id fsm.PartitionID, t *truth, joined []int32) {
-	for _, broker := range joined { // one that lost its power since its leader asked for it
+	for _, broker := range joined { // it may have lost power since the proposal
 		if d := c.s.brokerByID(broker).disk(id); d != nil && d.short {
 			t.damaged[broker] = true
 		}
@@ -107,7 +107,7 @@ func (c *checker) changedISR(id fsm.PartitionID, t *truth, joined []int32) {
 	}
 }
 
-// excuse gives up on a partition of whose ISR nobody kept all bytes, nor of those who may lead in its place (KIP-966).
+// excuse stops checking a partition if all ISR members and all eligible leader replicas (KIP-966) have lost data.
 func (c *checker) excuse(t *truth) {
 	if t.excused || len(t.isr) == 0 {
 		return
@@ -120,7 +120,7 @@ func (c *checker) excuse(t *truth) {
 	c.giveUp(t)
 }
 
-// giveUp ends the promises about a partition.
+// giveUp stops checking a partition for lost records.
 func (c *checker) giveUp(t *truth) {
 	t.excused = true
 	c.s.stats.excused++
@@ -131,7 +131,7 @@ func (c *checker) excused(id fsm.PartitionID) bool {
 	return t == nil || t.excused
 }
 
-// powerLost looks at what a power cut left of a log, as the next start will.
+// powerLost finds out which records of a log survived a power failure.
 func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 	t := c.parts[id]
 	if t == nil || d.stray {
@@ -151,7 +151,7 @@ func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 	}
 }
 
-// opened reads a log that was opened: a kill took nothing away, a power cut only from the end (I17).
+// opened checks a reopened log. A kill must lose nothing, and a power failure only a suffix (I17).
 func (c *checker) opened(h *hosted) {
 	d, t := h.disk, c.parts[h.id]
 	end := h.log.EndOffset()
@@ -176,7 +176,7 @@ func (c *checker) opened(h *hosted) {
 	}
 }
 
-// catchUp reads what came into a log since it was last looked at, or notes that it was cut.
+// catchUp updates the checker's copy of a log after an append or a truncation.
 func (c *checker) catchUp(h *hosted) {
 	d := h.disk
 	end := h.log.EndOffset()
@@ -208,7 +208,7 @@ func (c *checker) catchUp(h *hosted) {
 	}
 }
 
-// cut checks a truncation: an ISR member loses nothing that was promised (I17).
+// cut checks that a truncation removes no acknowledged record from an ISR member (I17).
 func (c *checker) cut(h *hosted, to int64) {
 	c.s.stats.truncations++
 	t := c.parts[h.id]
@@ -257,7 +257,7 @@ func (c *checker) partition(h *hosted) {
 	}
 }
 
-// leader checks what a leader believes (I12, I15).
+// leader checks a leader's high watermark and ISR (I12, I15).
 func (c *checker) leader(h *hosted, t *truth, st replica.SoloState) {
 	if t.leaderAt[st.LeaderEpoch] != h.b.id || st.LeaderEpoch > t.leaderEpoch {
 		c.s.fail(14, "%s leads in leader epoch %d, which is broker %d's", h, st.LeaderEpoch, t.leaderAt[st.LeaderEpoch])
@@ -315,7 +315,7 @@ func (c *checker) consumed(id fsm.PartitionID, records []at) {
 	}
 }
 
-// promise notes that somebody was told of a record: from then on it is there, at this offset and no other (I13, I17).
+// promise records that a client saw a record as committed. It must stay at this offset from now on (I13, I17).
 func (c *checker) promise(id fsm.PartitionID, t *truth, offset int64, value uint64) {
 	for int64(len(t.promised)) <= offset {
 		t.promised = append(t.promised, 0)

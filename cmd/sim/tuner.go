@@ -31,7 +31,7 @@ func (s *Sim) newTuner(p proc) *operator {
 	return o
 }
 
-// tuning is a request for configs, each of another resource.
+// tuning is a request that alters the configs of distinct resources.
 type tuning struct {
 	req *controllerv1.AlterConfigsRequest
 }
@@ -53,7 +53,7 @@ const (
 	ofBroker = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER)
 )
 
-// knob is a key with its names, and values to try; good tells which of them it takes.
+// knob is a config key with values to try. good reports whether a value is valid.
 type knob struct {
 	topic, server string
 	values        []string
@@ -101,7 +101,7 @@ func (s *Sim) randomTuning() *tuning {
 	return &tuning{req}
 }
 
-// randomTopic is one that clients write to, or one that comes and goes.
+// randomTopic returns a topic of the producers or of the admin clients.
 func (s *Sim) randomTopic() string {
 	if s.rnd.IntN(2) == 0 {
 		return fmt.Sprintf("data%d", 1+s.rnd.IntN(s.opt.DataTopics))
@@ -135,7 +135,7 @@ func (s *Sim) randomChange(kind int32, name string) *controllerv1.ConfigChange {
 	return ch
 }
 
-// expect judges each resource by itself.
+// expect predicts the result of each resource independently.
 func (t *tuning) expect(c *checker) (answer string, writes bool) {
 	for _, r := range t.req.GetResources() {
 		now, code := c.tuned(r)
@@ -150,7 +150,7 @@ func (t *tuning) answered(out active.Outcome) string {
 	return codes(resp.GetResources())
 }
 
-// plan is what the resources will have.
+// plan predicts the configs of each resource.
 func (t *tuning) plan(c *checker) func() string {
 	want := map[fsm.ConfigResource]map[string]string{}
 	for _, r := range t.req.GetResources() {
@@ -174,7 +174,7 @@ func resourceOf(r *controllerv1.AlterConfigsResource) fsm.ConfigResource {
 	return fsm.ConfigResource{Type: metadatav1.ConfigResourceType(r.GetType()), Name: r.GetName()}
 }
 
-// tuned is what a resource will have, or why it is refused.
+// tuned returns the expected configs of a resource, or the expected error.
 func (c *checker) tuned(r *controllerv1.AlterConfigsResource) (map[string]string, controllerv1.ErrorCode) {
 	was := c.settings.now[resourceOf(r)]
 	if code := c.findResource(r); code != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
@@ -216,7 +216,7 @@ func (c *checker) findResource(r *controllerv1.AlterConfigsResource) controllerv
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
 }
 
-// findKnob finds a key. One that is not there takes no value.
+// findKnob looks up a key. An unknown key accepts no value.
 func findKnob(kind int32, key string) knob {
 	for _, k := range knobs {
 		if kind == ofTopic && k.topic == key || kind == ofBroker && k.server == key {
@@ -226,7 +226,7 @@ func findKnob(kind int32, key string) knob {
 	return knobs[len(knobs)-1]
 }
 
-// applyKnob makes one change. The lists of the run have one member.
+// applyKnob applies one change. List values in the simulator have at most one item.
 func applyKnob(now map[string]string, kind int32, ch *controllerv1.ConfigChange) controllerv1.ErrorCode {
 	key, k := ch.GetKey(), findKnob(kind, ch.GetKey())
 	switch op := ch.GetOperation(); {
@@ -276,7 +276,8 @@ func (l *levelling) request() *controllerv1.UpdateFeaturesRequest {
 	return &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{up}}
 }
 
-// expect: every process supports it. While an ISR is empty, only the lists of eligible leaders say who has the records.
+// expect refuses to turn the feature off while an ISR is empty: only the ELR then shows which replicas have the
+// records.
 func (l *levelling) expect(c *checker) (answer string, writes bool) {
 	if !l.on {
 		for _, t := range c.parts {
@@ -293,7 +294,7 @@ func (l *levelling) answered(out active.Outcome) string {
 	return codes(resp.GetFeatures())
 }
 
-// plan: with the feature on min.insync.replicas is the cluster's or a topic's, and no single broker's.
+// plan checks that no broker has its own min.insync.replicas while the feature is on.
 func (l *levelling) plan(c *checker) func() string {
 	return func() string {
 		if c.settings.elr != l.on {
