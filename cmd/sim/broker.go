@@ -22,8 +22,8 @@ type broker struct {
 	id     int32
 	static topicconfig.Static
 
-	// dark is set while the host has no power.
-	dark bool
+	// poweredOff is set while the host has no power.
+	poweredOff bool
 
 	// The following fields are on disk.
 	durable       *fsm.Image // the metadata log as far as it is synced
@@ -41,13 +41,13 @@ type broker struct {
 	heardAt     int64
 	// slowAsk, if set, delays the next ISR proposal at the controller.
 	slowAsk func() time.Duration
-	// shade is the image rebuilt from deltas alone.
-	shade *shade
+	// fromDeltas is the image rebuilt from deltas alone.
+	fromDeltas *deltaImage
 	// claimEpoch is the controller epoch of the last claim in the metadata.
 	claimEpoch int64
 	// ctrl is the presumed active controller.
 	ctrl     *node
-	talk     dialog
+	talk     sessionState
 	replicas map[fsm.PartitionID]*hosted
 	fetchers map[int32]*fetcher
 	wishes   map[fsm.PartitionID]*replica.Wish
@@ -80,8 +80,8 @@ type record struct {
 	value uint64
 }
 
-// dialog is the state of registration and heartbeats.
-type dialog struct {
+// sessionState is the state of registration and heartbeats.
+type sessionState struct {
 	registering        bool
 	sequence, answered int64
 	waitingSince       int64
@@ -96,18 +96,18 @@ func (b *broker) boot() {
 	b.incarnation = b.s.uuid()
 	b.img, b.life, b.applying, b.stream = b.logged, lifecycle.New(), false, nil
 	b.claimEpoch = 0
-	b.talk, b.ctrl, b.asking, b.dark = dialog{}, nil, false, false
+	b.talk, b.ctrl, b.asking, b.poweredOff = sessionState{}, nil, false, false
 	b.replicas, b.fetchers = map[fsm.PartitionID]*hosted{}, map[int32]*fetcher{}
 	b.wishes = map[fsm.PartitionID]*replica.Wish{}
 	b.misplaced, b.telling, b.unheard = map[fsm.PartitionID]fsm.UUID{}, false, 0
-	b.shade = newShade()
+	b.fromDeltas = newDeltaImage()
 	if b.img != nil {
-		b.shade.fold(fsm.Diff(b.s.empty, b.img), b.img)
+		b.fromDeltas.fold(fsm.Diff(b.s.empty, b.img), b.img)
 	}
 	b.s.tracef("%s starts", b.name)
 	b.follow()
 	b.keepFollowing()
-	b.converse()
+	b.runSession()
 	b.every(b.s.opt.Lag/2, b.shrinkAll)
 	b.every(5*time.Second, b.checkpoint)
 	b.every(time.Second, func() { b.logged, b.durable = b.img, b.img })
@@ -127,7 +127,7 @@ func (b *broker) die(power bool) {
 		return
 	}
 	b.s.tracef("%s dies, power lost: %v", b.name, power)
-	b.dark = power
+	b.poweredOff = power
 	if !power { // the kernel closes the connections
 		b.hangUp()
 	}
@@ -175,7 +175,7 @@ func (b *broker) metadataChanged(d *fsm.Delta) {
 		b.life = b.life.CaughtUp()
 		b.beginning = true
 		b.apply(fsm.Diff(b.s.empty, b.img))
-		b.putAwayUngiven()
+		b.strayUnassigned()
 		b.beginning = false
 		b.life = b.life.NowReady()
 		b.poke()
@@ -187,8 +187,8 @@ func (b *broker) metadataChanged(d *fsm.Delta) {
 	}
 }
 
-// converse registers or sends a heartbeat, and schedules the next one.
-func (b *broker) converse() {
+// runSession registers or sends a heartbeat, and schedules the next one.
+func (b *broker) runSession() {
 	b.talk.timer++
 	mine := b.talk.timer
 	if b.life.MustRegister() {
@@ -198,7 +198,7 @@ func (b *broker) converse() {
 	}
 	b.s.agenda.after(b.interval(), &b.proc, func() {
 		if b.talk.timer == mine {
-			b.converse()
+			b.runSession()
 		}
 	})
 }
@@ -273,7 +273,7 @@ func supported() []*metadatav1.Feature {
 func (b *broker) heartbeat() {
 	t, s := &b.talk, b.s
 	if t.sequence > t.answered && s.agenda.now-t.waitingSince > int64(s.opt.Session/2) || b.overtaken() {
-		b.turnAway()
+		b.forgetController()
 	}
 	if t.sequence == t.answered {
 		t.waitingSince = s.agenda.now
@@ -305,11 +305,11 @@ func (b *broker) heartbeat() {
 	})
 }
 
-// turnAway forgets the presumed active controller.
-func (b *broker) turnAway() {
+// forgetController forgets the presumed active controller.
+func (b *broker) forgetController() {
 	b.hangUp()
 	b.ctrl = nil
-	b.talk = dialog{timer: b.talk.timer, registering: b.talk.registering}
+	b.talk = sessionState{timer: b.talk.timer, registering: b.talk.registering}
 }
 
 func (b *broker) overtaken() bool {
@@ -319,7 +319,7 @@ func (b *broker) overtaken() bool {
 // answered handles a heartbeat response. Nil means that the node is not the active controller.
 func (b *broker) answered(resp *controllerv1.SessionResponse) {
 	if resp == nil {
-		b.turnAway()
+		b.forgetController()
 		b.s.agenda.after(50*time.Millisecond, &b.proc, b.poke)
 		return
 	}
@@ -340,7 +340,7 @@ func (b *broker) answered(resp *controllerv1.SessionResponse) {
 		}
 	}
 	if before != b.life {
-		b.converse()
+		b.runSession()
 	}
 }
 
@@ -355,7 +355,7 @@ func (b *broker) shutDown() {
 		b.stopCleanly()
 		return
 	}
-	b.converse()
+	b.runSession()
 	b.s.agenda.after(20*time.Second, &b.proc, b.stopCleanly)
 }
 

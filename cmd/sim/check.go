@@ -39,10 +39,10 @@ type checker struct {
 	topicNames map[fsm.UUID]string
 	// topics holds the ids of existing topics by name.
 	topics map[string]fsm.UUID
-	parts  map[fsm.PartitionID]*truth
+	parts  map[fsm.PartitionID]*partitionModel
 	// requests holds all client requests by id. open holds those without a response.
-	requests map[fsm.UUID]*requestFate
-	open     []*requestFate
+	requests map[fsm.UUID]*requestState
+	open     []*requestState
 	// settings holds the configs, computed from the records.
 	settings *settings
 	// registered are the brokers that ever registered.
@@ -57,7 +57,7 @@ type checker struct {
 func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
 		s: s, head: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
-		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*truth{}, requests: map[fsm.UUID]*requestFate{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
+		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
 	}
 	return c
 }
@@ -155,7 +155,7 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 
 // batch folds what one decision wrote.
 func (c *checker) batch(b *metadatav1.Batch) {
-	after := c.takes(b)
+	after := c.tookEffect(b)
 	c.moved(b)
 	for _, r := range b.GetRecords() {
 		c.record(r, b)
@@ -178,7 +178,7 @@ func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 	case r.GetPartition() != nil:
 		p := r.GetPartition()
 		topic, _ := fsm.UUIDFromBytes(p.GetTopicId())
-		c.parts[fsm.PartitionID{Topic: topic, Partition: p.GetPartitionId()}] = newTruth(p)
+		c.parts[fsm.PartitionID{Topic: topic, Partition: p.GetPartitionId()}] = newPartitionModel(p)
 	case r.GetPartitionChange() != nil:
 		p := r.GetPartitionChange()
 		topic, _ := fsm.UUIDFromBytes(p.GetTopicId())

@@ -16,7 +16,7 @@ import (
 // askController submits an operator's request to the active controller.
 func askController(s *Sim, op func(fsm.UUID) *active.Op) {
 	s.raft.leader.submit(op(s.uuid()), time.Second, func(active.Outcome) {})
-	s.let(time.Second)
+	s.runFor(time.Second)
 }
 
 func (s *Sim) setMinISR(topic, value string) {
@@ -33,10 +33,10 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	o := DefaultOptions(5)
 	o.Brokers, o.FaultMean, o.Lossy, o.Moves, o.Configs, o.DataTopics = 3, 0, 0, 0, 0, 1
 	s := New(o)
-	s.let(10 * time.Second)
-	askController(s, opOf(s, controller.UpdateFeatures, (&levelling{on: true}).request(), "test", "UpdateFeatures"))
+	s.runFor(10 * time.Second)
+	askController(s, opOf(s, controller.UpdateFeatures, (&featureRequest{on: true}).request(), "test", "UpdateFeatures"))
 	s.setMinISR("data1", "1")
-	s.let(2 * time.Second)
+	s.runFor(2 * time.Second)
 	ids := sortedKeys(s.check.parts)
 	id := ids[slices.IndexFunc(ids, func(id fsm.PartitionID) bool {
 		return s.check.topicNames[id.Topic] == "data1" && len(s.check.parts[id].isr) > 2
@@ -49,16 +49,16 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 		s.net.cutWay(&leader.proc, &other.proc, 1)
 	}
 	for range 40 {
-		if s.let(500 * time.Millisecond); len(p.isr) == 1 {
+		if s.runFor(500 * time.Millisecond); len(p.isr) == 1 {
 			break
 		}
 	}
-	s.let(2 * time.Second)
+	s.runFor(2 * time.Second)
 	if len(p.isr) != 1 || len(p.elr) != 2 || s.violation != nil {
 		t.Fatalf("%s; %v", p, s.violation)
 	}
 	leader.die(false)
-	if s.let(10 * time.Second); p.leader == leader.id || p.leader < 0 {
+	if s.runFor(10 * time.Second); p.leader == leader.id || p.leader < 0 {
 		t.Fatalf("nobody took over: %s", p)
 	}
 	s.heal()

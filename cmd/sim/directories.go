@@ -111,8 +111,8 @@ func (b *broker) notePlace(h *hosted, assigned fsm.UUID) {
 	}
 }
 
-// tellPlaces reports the directories of misplaced replicas to the controller, and retries until each is handled.
-func (b *broker) tellPlaces() {
+// reportDirs reports the directories of misplaced replicas to the controller, and retries until each is handled.
+func (b *broker) reportDirs() {
 	if b.telling || len(b.misplaced) == 0 {
 		return
 	}
@@ -120,7 +120,7 @@ func (b *broker) tellPlaces() {
 	b.s.agenda.after(assignPause, &b.proc, func() {
 		again := func() {
 			b.telling = false
-			b.tellPlaces()
+			b.reportDirs()
 		}
 		if b.life.Epoch < 0 {
 			again()
@@ -136,7 +136,7 @@ func (b *broker) tellPlaces() {
 		}
 		ask(b, controller.AssignReplicas, req, "AssignReplicas", func(resp *controllerv1.AssignReplicasResponse, err error) {
 			for i, r := range resp.GetReplicas() {
-				if err == nil && settled(r.GetError().GetCode()) && b.misplaced[ids[i]] == told[i] {
+				if err == nil && isFinal(r.GetError().GetCode()) && b.misplaced[ids[i]] == told[i] {
 					delete(b.misplaced, ids[i])
 				}
 			}
@@ -145,8 +145,8 @@ func (b *broker) tellPlaces() {
 	})
 }
 
-// settled reports whether a directory assignment needs no retry.
-func settled(code controllerv1.ErrorCode) bool {
+// isFinal reports whether a directory assignment needs no retry.
+func isFinal(code controllerv1.ErrorCode) bool {
 	return slices.Contains([]controllerv1.ErrorCode{
 		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
 		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER,
@@ -200,7 +200,7 @@ func (b *broker) failDir(d *logDir) {
 		return
 	}
 	b.heartbeat()
-	b.tellPlaces()
+	b.reportDirs()
 }
 
 // takeOffline ends the role of a replica whose directory failed.
@@ -211,7 +211,7 @@ func (b *broker) takeOffline(h *hosted) {
 	if err := h.solo.Close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
 		b.s.fail(17, "%s cannot close the log of %s: %v", b.name, b.s.check.name(h.id), err)
 	}
-	h.settle()
+	h.completeParked()
 }
 
 // repair brings a directory back with its data, and restarts the broker.
@@ -225,13 +225,13 @@ func (b *broker) repair(d *logDir) {
 	b.previousEpoch = -1 // the mark of a clean stop is in every directory
 	b.s.tracef("directory %s of %s is repaired", d.id, b.name)
 	d.failed = false
-	b.dropTwins(d)
+	b.dropDuplicateLogs(d)
 	b.revive()
 }
 
-// dropTwins deletes outdated logs from a repaired directory, as an operator must. If a replica was removed and added
+// dropDuplicateLogs deletes outdated logs from a repaired directory, as an operator must. If a replica was removed and added
 // again while the directory was offline, two logs exist. The broker refuses to choose between them.
-func (b *broker) dropTwins(back *logDir) {
+func (b *broker) dropDuplicateLogs(back *logDir) {
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(back.disks) {
 			if d, twin := back.disks[id], dir.disks[id]; dir != back && twin != nil && !d.stray && !twin.stray {
@@ -243,8 +243,8 @@ func (b *broker) dropTwins(back *logDir) {
 	}
 }
 
-// putAwayUngiven turns replicas into strays if they were unassigned while the broker or their directory was offline.
-func (b *broker) putAwayUngiven() {
+// strayUnassigned turns replicas into strays if they were unassigned while the broker or their directory was offline.
+func (b *broker) strayUnassigned() {
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(dir.disks) {
 			if p, ok := b.img.Partition(id); !ok || !slices.Contains(p.Replicas, b.id) {

@@ -14,7 +14,7 @@ func TestAFailedDirectoryTakesAlongWhatIsInIt(t *testing.T) {
 	o := DefaultOptions(5)
 	o.Brokers, o.FaultMean, o.Lossy, o.Directories, o.Moves, o.Configs, o.DataTopics = 3, 0, 0, 3, 0, 0, 3
 	s := New(o)
-	s.let(10 * time.Second)
+	s.runFor(10 * time.Second)
 	b := s.brokers[0]
 	epochs, d := map[fsm.PartitionID]int32{}, b.dirs[0]
 	for id, p := range s.check.parts {
@@ -24,7 +24,7 @@ func TestAFailedDirectoryTakesAlongWhatIsInIt(t *testing.T) {
 		t.Fatalf("%v; %d replicas in the directory", v, len(d.disks))
 	}
 	b.failDir(d)
-	s.let(2 * time.Second)
+	s.runFor(2 * time.Second)
 	if reg, _ := s.check.head.Broker(b.id); len(reg.Directories) != 2 || reg.Fenced {
 		t.Fatalf("registered with %v, fenced %v", reg.Directories, reg.Fenced)
 	}

@@ -28,8 +28,8 @@ func planFaults(seed uint64, until, mean time.Duration) []fault {
 	return list
 }
 
-// strike injects a fault.
-func (s *Sim) strike(f fault) {
+// inject injects a fault.
+func (s *Sim) inject(f fault) {
 	if s.healed {
 		return
 	}
@@ -45,15 +45,15 @@ func (s *Sim) strike(f fault) {
 	s.stats.faults++
 	switch rnd.IntN(7) {
 	case 0, 1, 2:
-		s.strikeQuorum(rnd, n, lasts)
+		s.injectIntoQuorum(rnd, n, lasts)
 	case 3, 4, 5:
-		s.strikeBrokers(rnd, b, other, lasts)
+		s.injectIntoBrokers(rnd, b, other, lasts)
 	default:
-		s.ambush(rnd, lasts)
+		s.injectTargeted(rnd, lasts)
 	}
 }
 
-func (s *Sim) strikeQuorum(rnd *rand.Rand, n *node, lasts time.Duration) {
+func (s *Sim) injectIntoQuorum(rnd *rand.Rand, n *node, lasts time.Duration) {
 	switch rnd.IntN(10) {
 	case 0, 1:
 		if n.up {
@@ -82,12 +82,12 @@ func (s *Sim) strikeQuorum(rnd *rand.Rand, n *node, lasts time.Duration) {
 	}
 }
 
-func (s *Sim) strikeBrokers(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
+func (s *Sim) injectIntoBrokers(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
 	switch rnd.IntN(15) {
 	case 0, 1, 2:
-		s.fell(b, false, lasts)
+		s.killAndRestart(b, false, lasts)
 	case 3, 4:
-		s.fell(b, true, lasts)
+		s.killAndRestart(b, true, lasts)
 	case 5:
 		s.freeze(&b.proc, lasts)
 	case 6:
@@ -124,16 +124,16 @@ func (s *Sim) strikeBrokers(rnd *rand.Rand, b, other *broker, lasts time.Duratio
 		b.failDir(d)
 		s.later(2*lasts, func() { b.repair(d) })
 	default:
-		s.strikeTwo(rnd, b, other, lasts)
+		s.injectIntoTwo(rnd, b, other, lasts)
 	}
 }
 
-// strikeTwo kills two brokers, or lets their sessions expire, at the same time.
-func (s *Sim) strikeTwo(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
+// injectIntoTwo kills two brokers, or lets their sessions expire, at the same time.
+func (s *Sim) injectIntoTwo(rnd *rand.Rand, b, other *broker, lasts time.Duration) {
 	if rnd.IntN(2) == 0 {
 		s.tracef("fault: two brokers are killed")
-		s.fell(b, false, lasts)
-		s.fell(other, false, lasts/2)
+		s.killAndRestart(b, false, lasts)
+		s.killAndRestart(other, false, lasts/2)
 		return
 	}
 	for _, each := range []*broker{b, other} {
@@ -152,8 +152,8 @@ func (s *Sim) deleteTopic(name string) {
 	n.submit(active.NewOp(controller.DeleteTopics, req, nil, s.uuid()), time.Second, func(active.Outcome) {})
 }
 
-// fell kills a broker, optionally by a power failure, and restarts it later.
-func (s *Sim) fell(b *broker, power bool, lasts time.Duration) {
+// killAndRestart kills a broker, optionally by a power failure, and restarts it later.
+func (s *Sim) killAndRestart(b *broker, power bool, lasts time.Duration) {
 	if b.up {
 		b.previousEpoch = -1
 		b.die(power)

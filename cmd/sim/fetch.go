@@ -226,11 +226,11 @@ func (b *broker) read(p *parkedFetch, first bool) (results []replica.FetchResult
 			continue
 		}
 		if first {
-			b.s.plant.flatter(h, p, item)
+			b.s.plant.overreport(h, p, item)
 		}
 		res, w := h.solo.Read(item.sent, p.from, p.epoch, first)
 		if w != nil {
-			b.wish(h, w, true)
+			b.queueProposal(h, w, true)
 		}
 		results = append(results, res)
 		enough = enough || res.Err != nil || res.Diverging != nil || len(res.Records) > 0
@@ -241,8 +241,8 @@ func (b *broker) read(p *parkedFetch, first bool) (results []replica.FetchResult
 	return results, enough
 }
 
-// settle completes the parked requests of the partition that are ready.
-func (h *hosted) settle() {
+// completeParked completes the parked requests of the partition that are ready.
+func (h *hosted) completeParked() {
 	for _, w := range h.writes {
 		w.look(h)
 	}

@@ -121,7 +121,7 @@ func (n *node) step(events ...active.Event) {
 		case active.Propose:
 			n.propose(e)
 		case active.Settle:
-			n.settle(e)
+			n.respond(e)
 		case active.Probe:
 			n.probe(e)
 		case active.Note:
@@ -166,8 +166,8 @@ func (n *node) planTick() {
 	})
 }
 
-// settle checks a response against I4 and delivers it.
-func (n *node) settle(e active.Settle) {
+// respond checks a response against I4 and delivers it.
+func (n *node) respond(e active.Settle) {
 	done, ok := n.waiting[e.Op]
 	if !ok {
 		return // its caller is gone

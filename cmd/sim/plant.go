@@ -146,8 +146,8 @@ func (p Plant) early(n *node, e active.Propose) {
 	})
 }
 
-// flatter reports a follower as fully caught up.
-func (p Plant) flatter(h *hosted, f *parkedFetch, item fetchItem) {
+// overreport reports a follower as fully caught up.
+func (p Plant) overreport(h *hosted, f *parkedFetch, item fetchItem) {
 	if p != HighTooEarly {
 		return
 	}
@@ -173,8 +173,8 @@ func (p Plant) alone(h *hosted, w *replica.Wish, grows bool) bool {
 	return true
 }
 
-// hasty acknowledges an append at once.
-func (p Plant) hasty(w *write) {
+// ackEarly acknowledges an append at once.
+func (p Plant) ackEarly(w *write) {
 	if p == AckEarly {
 		w.finish(nil)
 	}

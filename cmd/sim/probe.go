@@ -32,7 +32,7 @@ func (n *node) probe(p active.Probe) {
 	delay := s.net.delay()
 	s.agenda.after(delay, &n.proc, func() {
 		switch {
-		case b == nil || b.dark || !s.net.reaches(&n.proc, &b.proc):
+		case b == nil || b.poweredOff || !s.net.reaches(&n.proc, &b.proc):
 			answered(controller.ProbeTimedOut, p.Timeout-delay)
 		case b.up:
 			answered(controller.ProbeAccepted, s.net.delay())

@@ -11,7 +11,7 @@ func calm(t *testing.T) *Sim {
 	o := DefaultOptions(5)
 	o.Brokers, o.FaultMean, o.Lossy = 5, 0, 0
 	s := New(o)
-	s.let(10 * time.Second)
+	s.runFor(10 * time.Second)
 	if v := s.violation; v != nil {
 		report(t, s, v)
 	}
@@ -28,7 +28,7 @@ func TestAKilledBrokerIsFencedByItsPort(t *testing.T) {
 	s := calm(t)
 	b := s.brokers[0]
 	b.die(false)
-	s.let(300 * time.Millisecond)
+	s.runFor(300 * time.Millisecond)
 	if !s.fenced(b) || s.stats.fencings["probe_refused"] != 1 {
 		t.Fatalf("fenced %v, by %v", s.fenced(b), s.stats.fencings)
 	}
@@ -39,11 +39,11 @@ func TestABrokerWithoutPowerIsFencedByItsSession(t *testing.T) {
 	s := calm(t)
 	b := s.brokers[0]
 	b.die(true)
-	s.let(s.opt.Session * 3 / 4)
+	s.runFor(s.opt.Session * 3 / 4)
 	if s.fenced(b) {
 		t.Fatal("it was fenced before its session was over")
 	}
-	s.let(s.opt.Session)
+	s.runFor(s.opt.Session)
 	if !s.fenced(b) || s.stats.fencings["session_expired"] != 1 {
 		t.Fatalf("fenced %v, by %v", s.fenced(b), s.stats.fencings)
 	}
@@ -55,13 +55,13 @@ func TestAHerdIsLeftToItsSessions(t *testing.T) {
 	for _, b := range s.brokers[:3] {
 		b.die(false)
 	}
-	s.let(s.opt.Session * 3 / 4)
+	s.runFor(s.opt.Session * 3 / 4)
 	for _, b := range s.brokers[:3] {
 		if s.fenced(b) {
 			t.Fatalf("%s was fenced by a probe", b.name)
 		}
 	}
-	s.let(s.opt.Session)
+	s.runFor(s.opt.Session)
 	if got := s.stats.fencings["session_expired"]; got != 3 {
 		t.Fatalf("fenced by %v", s.stats.fencings)
 	}

@@ -99,7 +99,7 @@ func (r *raft) pump(n *node, in time.Duration) {
 		n.pumping = false
 		for len(n.queue) > 0 {
 			p := n.queue[0]
-			if !r.take(n, p) {
+			if !r.accept(n, p) {
 				r.pump(n, r.s.between(5*time.Millisecond, 200*time.Millisecond))
 				return
 			}
@@ -108,11 +108,11 @@ func (r *raft) pump(n *node, in time.Duration) {
 	})
 }
 
-// take deals with one proposal; false leaves it in the queue.
-func (r *raft) take(n *node, p *proposal) bool {
+// accept deals with one proposal; false leaves it in the queue.
+func (r *raft) accept(n *node, p *proposal) bool {
 	dice := r.s.rnd.IntN(100)
 	if r.leader != n {
-		return r.takeElsewhere(n, p, dice)
+		return r.acceptOnNonLeader(n, p, dice)
 	}
 	if r.unruly {
 		late := r.trouble > 0 && !p.Claim && dice >= 40
@@ -140,8 +140,8 @@ func (r *raft) take(n *node, p *proposal) bool {
 	return true
 }
 
-// takeElsewhere deals with a proposal to a node that cannot commit.
-func (r *raft) takeElsewhere(n *node, p *proposal, dice int) bool {
+// acceptOnNonLeader deals with a proposal to a node that cannot commit.
+func (r *raft) acceptOnNonLeader(n *node, p *proposal, dice int) bool {
 	switch {
 	case n.believes: // deposed without notice: the entry will never commit
 		p.taken = true

@@ -14,8 +14,8 @@ const (
 	withoutDirectories = -3
 )
 
-// wholes maps these keys to their names in the -without flag.
-var wholes = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories"}
+// activityNames maps these keys to their names in the -without flag.
+var activityNames = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories"}
 
 // leaveOut disables the activities that Without names.
 func (o *Options) leaveOut() {
@@ -37,7 +37,7 @@ func parseWithout(text string) map[int]bool {
 		if i, err := strconv.Atoi(part); err == nil {
 			set[i] = true
 		}
-		for i, whole := range wholes {
+		for i, whole := range activityNames {
 			set[i] = set[i] || part == whole
 		}
 	}
@@ -50,7 +50,7 @@ func formatWithout(set map[int]bool) string {
 	for i, out := range set {
 		switch {
 		case out && i < 0:
-			list = append(list, wholes[i])
+			list = append(list, activityNames[i])
 		case out:
 			list = append(list, strconv.Itoa(i))
 		}
@@ -66,7 +66,7 @@ const shrinkRuns = 60
 // activities, and removes ever smaller groups of faults.
 func Shrink(o Options, v *Violation) (Options, *Violation) {
 	sh := &shrinking{best: o, found: v, invariant: v.Invariant}
-	for _, whole := range slices.Sorted(maps.Keys(wholes)) {
+	for _, whole := range slices.Sorted(maps.Keys(activityNames)) {
 		sh.without(whole, whole+1)
 	}
 	faults := len(planFaults(o.Seed, o.Duration, max(o.FaultMean, 1)))

@@ -172,7 +172,7 @@ func New(opt Options) *Sim {
 	if opt.FaultMean > 0 {
 		for i, f := range planFaults(opt.Seed, opt.Duration, opt.FaultMean) {
 			if !opt.Without[i] {
-				s.agenda.after(f.at, nil, func() { s.tracef("fault %d", i); s.strike(f) })
+				s.agenda.after(f.at, nil, func() { s.tracef("fault %d", i); s.inject(f) })
 			}
 		}
 	}
@@ -231,7 +231,7 @@ func (s *Sim) populate() {
 }
 
 func (s *Sim) populateTopic(topic string, make func(string) proc) {
-	founder := &founder{proc: make("founder of " + topic), s: s, topic: topic}
+	founder := &topicCreator{proc: make("founder of " + topic), s: s, topic: topic}
 	founder.start()
 	founder.loop()
 	for j := range 2 {
@@ -250,7 +250,7 @@ func (s *Sim) populateTopic(topic string, make func(string) proc) {
 func (s *Sim) Run() *Violation {
 	end := int64(epochStart) + int64(s.opt.Duration)
 	for s.violation == nil && (s.opt.Steps == 0 || s.step < s.opt.Steps) {
-		if !s.happen(end) {
+		if !s.runNext(end) {
 			break
 		}
 	}
@@ -263,8 +263,8 @@ func (s *Sim) Run() *Violation {
 	return s.violation
 }
 
-// happen runs the next event. It returns false if no event is due before end.
-func (s *Sim) happen(end int64) bool {
+// runNext runs the next event. It returns false if no event is due before end.
+func (s *Sim) runNext(end int64) bool {
 	e, ok := s.agenda.next(end)
 	if !ok {
 		return false
@@ -279,12 +279,12 @@ const recoveryTime = 90 * time.Second
 
 // recover runs the clients briefly, stops them, and waits until the cluster is healthy.
 func (s *Sim) recover() {
-	s.let(5 * time.Second)
+	s.runFor(5 * time.Second)
 	s.quiet = true
 	deadline := s.agenda.now + int64(recoveryTime)
 	for s.violation == nil {
-		s.let(time.Second)
-		why := s.unwell()
+		s.runFor(time.Second)
+		why := s.unhealthyReason()
 		if why == "" {
 			break
 		}
@@ -292,19 +292,19 @@ func (s *Sim) recover() {
 			s.fail(0, "the cluster did not recover in %s: %s", recoveryTime, why)
 		}
 	}
-	s.let(30 * time.Second) // all requests have finished or timed out by then
+	s.runFor(30 * time.Second) // all requests have finished or timed out by then
 	if s.violation == nil {
 		s.audit()
 	}
 	if s.violation == nil {
-		s.judge()
+		s.checkLinearizable()
 	}
 }
 
-// let runs the simulation for d.
-func (s *Sim) let(d time.Duration) {
+// runFor runs the simulation for d.
+func (s *Sim) runFor(d time.Duration) {
 	end := s.agenda.now + int64(d)
-	for s.violation == nil && s.happen(end) {
+	for s.violation == nil && s.runNext(end) {
 	}
 }
 

@@ -203,7 +203,7 @@ func BenchmarkVirtualMinute(b *testing.B) {
 		o := hour(uint64(i + 1))
 		o.Duration = time.Minute
 		s := New(o)
-		s.let(o.Duration)
+		s.runFor(o.Duration)
 		if s.violation != nil {
 			b.Fatal(fmt.Sprint(s.violation))
 		}

@@ -95,7 +95,7 @@ func (st *stream) pump() {
 	last := batch[len(batch)-1]
 	st.deliver(last.first+recordsIn(last.env), func() {
 		for _, e := range batch {
-			if !st.b.takeEntry(e) {
+			if !st.b.applyEntry(e) {
 				return
 			}
 		}
@@ -107,7 +107,7 @@ func (st *stream) sendSnapshot() {
 	if img == nil {
 		return
 	}
-	st.deliver(img.NextOffset(), func() { st.b.takeSnapshot(img) })
+	st.deliver(img.NextOffset(), func() { st.b.installSnapshot(img) })
 }
 
 // deliver sends one message; the next goes out when it has arrived.
@@ -143,8 +143,8 @@ func reverse(list []*fed) {
 	}
 }
 
-// takeEntry applies an entry as brokerd/metadata does. It returns false to discard the rest of the message.
-func (b *broker) takeEntry(e *fed) bool {
+// applyEntry applies an entry as brokerd/metadata does. It returns false to discard the rest of the message.
+func (b *broker) applyEntry(e *fed) bool {
 	if b.img == nil || e.first > b.img.NextOffset() {
 		b.follow() // an entry is missing: reopen the stream at our offset
 		return false
@@ -163,8 +163,8 @@ func (b *broker) takeEntry(e *fed) bool {
 	return b.s.violation == nil
 }
 
-// takeSnapshot replaces the broker's image, unless img is older.
-func (b *broker) takeSnapshot(img *fsm.Image) {
+// installSnapshot replaces the broker's image, unless img is older.
+func (b *broker) installSnapshot(img *fsm.Image) {
 	old := b.img
 	if old != nil && img.NextOffset() <= old.NextOffset() {
 		return

@@ -17,7 +17,7 @@ const movesKind = "AlterReassignments"
 // do not exist.
 func (s *Sim) newMover(p proc) *operator {
 	o := &operator{proc: p, s: s, think: s.opt.Moves}
-	o.next = func() (petition, func(fsm.UUID) *active.Op) {
+	o.next = func() (modelledRequest, func(fsm.UUID) *active.Op) {
 		s.listMoves()
 		m := s.randomMove()
 		if m == nil {
@@ -73,7 +73,7 @@ func (s *Sim) randomMove() *move {
 }
 
 // randomTarget returns a random replica list. Some lists are invalid.
-func (s *Sim) randomTarget(t *truth) []int32 {
+func (s *Sim) randomTarget(t *partitionModel) []int32 {
 	ids := make([]int32, len(s.brokers))
 	for i, b := range s.brokers {
 		ids[i] = b.id
@@ -98,7 +98,7 @@ func (s *Sim) randomTarget(t *truth) []int32 {
 // expect predicts the result of each partition independently.
 func (m *move) expect(c *checker) (answer string, writes bool) {
 	for _, item := range m.req.GetPartitions() {
-		code := m.judge(c, item)
+		code := m.expectedCode(c, item)
 		answer += word(code) + " "
 		t := c.partOf(item)
 		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && (item.Replicas == nil || t.aim(item.GetReplicas().GetIds()).differs(t))
@@ -111,12 +111,12 @@ func (m *move) answered(out active.Outcome) string {
 	return codes(resp.GetPartitions())
 }
 
-func (c *checker) partOf(item *controllerv1.Reassignment) *truth {
+func (c *checker) partOf(item *controllerv1.Reassignment) *partitionModel {
 	return c.parts[fsm.PartitionID{Topic: c.topics[item.GetTopic()], Partition: item.GetPartitionId()}]
 }
 
-// judge returns the expected error code for one partition.
-func (m *move) judge(c *checker, item *controllerv1.Reassignment) controllerv1.ErrorCode {
+// expectedCode returns the expected error code for one partition.
+func (m *move) expectedCode(c *checker, item *controllerv1.Reassignment) controllerv1.ErrorCode {
 	const bad = controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT
 	t, target := c.partOf(item), item.GetReplicas().GetIds()
 	switch {
@@ -150,7 +150,7 @@ type aim struct{ replicas, isr, adding, removing []int32 }
 
 // aim starts a reassignment, and completes it if possible. Replicas that an earlier reassignment is still adding must
 // catch up too.
-func (t *truth) aim(target []int32) aim {
+func (t *partitionModel) aim(target []int32) aim {
 	a := aim{isr: t.isr, adding: minus(target, minus(t.replicas, t.adding)), removing: minus(t.replicas, target)}
 	slices.Sort(a.adding)
 	slices.Sort(a.removing)
@@ -162,7 +162,7 @@ func (t *truth) aim(target []int32) aim {
 }
 
 // back returns the state after a cancellation.
-func (t *truth) back() aim {
+func (t *partitionModel) back() aim {
 	a := aim{replicas: minus(t.replicas, t.adding), isr: minus(t.isr, t.adding)}
 	if len(a.isr) == 0 && len(t.isr) > 0 {
 		a.isr = a.replicas[:1]
@@ -170,7 +170,7 @@ func (t *truth) back() aim {
 	return a
 }
 
-func (a aim) differs(t *truth) bool {
+func (a aim) differs(t *partitionModel) bool {
 	return !slices.Equal(a.replicas, t.replicas) || !slices.Equal(a.adding, t.adding) || !slices.Equal(a.removing, t.removing)
 }
 
@@ -178,13 +178,13 @@ func (a aim) differs(t *truth) bool {
 // leader in the ISR.
 func (m *move) plan(c *checker) func() string {
 	type goal struct {
-		t    *truth
+		t    *partitionModel
 		what string
 		aim
 	}
 	var goals []goal
 	for _, item := range m.req.GetPartitions() {
-		if m.judge(c, item) != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
+		if m.expectedCode(c, item) != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
 			continue
 		}
 		t := c.partOf(item)

@@ -62,7 +62,7 @@ func (b *broker) apply(d *fsm.Delta) {
 			f.interrupt()
 		}
 	}
-	b.tellPlaces()
+	b.reportDirs()
 	b.reconsider(d)
 	b.s.check.roles(b, d)
 }
@@ -177,7 +177,7 @@ func (h *hosted) changed() {
 		return
 	}
 	h.b.s.check.partition(h)
-	h.settle()
+	h.completeParked()
 }
 
 // shrinkAll proposes to remove lagging followers from the ISRs.
@@ -185,7 +185,7 @@ func (b *broker) shrinkAll() {
 	for _, id := range sortedKeys(b.replicas) {
 		h := b.replicas[id]
 		if w := h.solo.Shrink(); w != nil {
-			b.wish(h, w, false)
+			b.queueProposal(h, w, false)
 		}
 	}
 }
@@ -197,8 +197,8 @@ func (b *broker) checkpoint() {
 	}
 }
 
-// wish queues an ISR proposal for the controller.
-func (b *broker) wish(h *hosted, w *replica.Wish, grows bool) {
+// queueProposal queues an ISR proposal for the controller.
+func (b *broker) queueProposal(h *hosted, w *replica.Wish, grows bool) {
 	if b.s.plant.alone(h, w, grows) {
 		return
 	}
@@ -210,7 +210,7 @@ func (b *broker) wish(h *hosted, w *replica.Wish, grows bool) {
 func (b *broker) propose() {
 	if b.asking || len(b.wishes) == 0 || b.life.Epoch < 0 {
 		if !b.asking && len(b.wishes) > 0 {
-			b.retryWishes()
+			b.retryProposals()
 		}
 		return
 	}
@@ -234,22 +234,22 @@ func (b *broker) propose() {
 	ask(b, b.s.plant.alterPartitions, req, "AlterPartitions", func(resp *controllerv1.AlterPartitionsResponse, err error) {
 		b.asking = false
 		if err != nil || len(resp.GetPartitions()) != len(ids) {
-			b.retryWishes()
+			b.retryProposals()
 			return
 		}
 		settled := true
 		for i, r := range resp.GetPartitions() {
-			settled = b.takeGrant(ids[i], asked[ids[i]], r, resp.GetMetadataOffset()) && settled
+			settled = b.handleProposalResult(ids[i], asked[ids[i]], r, resp.GetMetadataOffset()) && settled
 		}
 		if settled {
 			b.propose()
 		} else {
-			b.retryWishes()
+			b.retryProposals()
 		}
 	})
 }
 
-func (b *broker) retryWishes() {
+func (b *broker) retryProposals() {
 	b.asking = true
 	b.s.agenda.after(50*time.Millisecond, &b.proc, func() {
 		b.asking = false
@@ -257,8 +257,8 @@ func (b *broker) retryWishes() {
 	})
 }
 
-// takeGrant handles the controller's result for one partition, as brokerd/replica does. It returns false to retry.
-func (b *broker) takeGrant(id fsm.PartitionID, w *replica.Wish, r *controllerv1.AlterPartitionResult, offset int64) bool {
+// handleProposalResult handles the controller's result for one partition, as brokerd/replica does. It returns false to retry.
+func (b *broker) handleProposalResult(id fsm.PartitionID, w *replica.Wish, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	h := b.replicas[id]
 	switch r.GetError().GetCode() {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:

@@ -20,9 +20,9 @@ import (
 // and off.
 func (s *Sim) newTuner(p proc) *operator {
 	o := &operator{proc: p, s: s, think: s.opt.Configs}
-	o.next = func() (petition, func(fsm.UUID) *active.Op) {
+	o.next = func() (modelledRequest, func(fsm.UUID) *active.Op) {
 		if s.rnd.IntN(8) == 0 {
-			level := &levelling{on: s.rnd.IntN(3) > 0}
+			level := &featureRequest{on: s.rnd.IntN(3) > 0}
 			return level, opOf(s, controller.UpdateFeatures, level.request(), o.name, "UpdateFeatures")
 		}
 		t := s.randomTuning()
@@ -31,12 +31,12 @@ func (s *Sim) newTuner(p proc) *operator {
 	return o
 }
 
-// tuning is a request that alters the configs of distinct resources.
-type tuning struct {
+// configRequest is a request that alters the configs of distinct resources.
+type configRequest struct {
 	req *controllerv1.AlterConfigsRequest
 }
 
-func (t *tuning) String() string {
+func (t *configRequest) String() string {
 	text := ""
 	for _, r := range t.req.GetResources() {
 		text += fmt.Sprintf("%d %q ", r.GetType(), r.GetName())
@@ -78,7 +78,7 @@ var knobs = []knob{
 }
 
 // randomTuning draws a request.
-func (s *Sim) randomTuning() *tuning {
+func (s *Sim) randomTuning() *configRequest {
 	req := &controllerv1.AlterConfigsRequest{}
 	for range 1 + s.rnd.IntN(2) {
 		r := &controllerv1.AlterConfigsResource{Type: ofTopic, Name: s.randomTopic(), Replace: s.rnd.IntN(8) == 0}
@@ -98,7 +98,7 @@ func (s *Sim) randomTuning() *tuning {
 		}
 		req.Resources = append(req.Resources, r)
 	}
-	return &tuning{req}
+	return &configRequest{req}
 }
 
 // randomTopic returns a topic of the producers or of the admin clients.
@@ -136,7 +136,7 @@ func (s *Sim) randomChange(kind int32, name string) *controllerv1.ConfigChange {
 }
 
 // expect predicts the result of each resource independently.
-func (t *tuning) expect(c *checker) (answer string, writes bool) {
+func (t *configRequest) expect(c *checker) (answer string, writes bool) {
 	for _, r := range t.req.GetResources() {
 		now, code := c.tuned(r)
 		answer += word(code) + " "
@@ -145,13 +145,13 @@ func (t *tuning) expect(c *checker) (answer string, writes bool) {
 	return answer, writes
 }
 
-func (t *tuning) answered(out active.Outcome) string {
+func (t *configRequest) answered(out active.Outcome) string {
 	resp, _ := out.Reply.(*controllerv1.AlterConfigsResponse)
 	return codes(resp.GetResources())
 }
 
 // plan predicts the configs of each resource.
-func (t *tuning) plan(c *checker) func() string {
+func (t *configRequest) plan(c *checker) func() string {
 	want := map[fsm.ConfigResource]map[string]string{}
 	for _, r := range t.req.GetResources() {
 		now, code := c.tuned(r)
@@ -263,12 +263,12 @@ func changedList(list, member string, add bool) string {
 	return list
 }
 
-// levelling is a request to turn eligible leader replicas on or off.
-type levelling struct{ on bool }
+// featureRequest is a request to turn eligible leader replicas on or off.
+type featureRequest struct{ on bool }
 
-func (l *levelling) String() string { return fmt.Sprintf("eligible leader replicas on: %v", l.on) }
+func (l *featureRequest) String() string { return fmt.Sprintf("eligible leader replicas on: %v", l.on) }
 
-func (l *levelling) request() *controllerv1.UpdateFeaturesRequest {
+func (l *featureRequest) request() *controllerv1.UpdateFeaturesRequest {
 	up := &controllerv1.FeatureUpdate{Name: fsm.FeatureELR, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE}
 	if l.on {
 		up.Level, up.Type = 1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE
@@ -278,7 +278,7 @@ func (l *levelling) request() *controllerv1.UpdateFeaturesRequest {
 
 // expect refuses to turn the feature off while an ISR is empty: only the ELR then shows which replicas have the
 // records.
-func (l *levelling) expect(c *checker) (answer string, writes bool) {
+func (l *featureRequest) expect(c *checker) (answer string, writes bool) {
 	if !l.on {
 		for _, t := range c.parts {
 			if len(t.isr) == 0 {
@@ -289,13 +289,13 @@ func (l *levelling) expect(c *checker) (answer string, writes bool) {
 	return word(controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED) + " ", l.on != c.settings.elr
 }
 
-func (l *levelling) answered(out active.Outcome) string {
+func (l *featureRequest) answered(out active.Outcome) string {
 	resp, _ := out.Reply.(*controllerv1.UpdateFeaturesResponse)
 	return codes(resp.GetFeatures())
 }
 
 // plan checks that no broker has its own min.insync.replicas while the feature is on.
-func (l *levelling) plan(c *checker) func() string {
+func (l *featureRequest) plan(c *checker) func() string {
 	return func() string {
 		if c.settings.elr != l.on {
 			return fmt.Sprintf("the feature is on: %v", c.settings.elr)

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// adminPatience is the timeout of one request. adminAttempts is how many nodes a client tries.
-	adminPatience = 8 * time.Second
+	// adminTimeout is the timeout of one request. adminAttempts is how many nodes a client tries.
+	adminTimeout  = 8 * time.Second
 	adminAttempts = 30
 	// opsPerName limits the history of one topic name, because the cost of the linearizability check grows quickly.
 	opsPerName = 40
-	// judgeTime is the timeout of the linearizability check of one history.
-	judgeTime = 10 * time.Second
+	// linearizeTimeout is the timeout of the linearizability check of one history.
+	linearizeTimeout = 10 * time.Second
 )
 
 // verb is the kind of an operation on a topic name.
@@ -192,11 +192,11 @@ func (c *adminClient) attempt(h *history, v verb, left int, done func(reply)) {
 	n := c.ctrl
 	op, request := c.operation(h.name, v)
 	op = s.plant.op(op)
-	s.check.sent(request, naming{v, h.name})
-	s.net.call(&c.proc, &n.proc, adminPatience, func(answer func(func())) {
-		n.submit(op, adminPatience, func(out active.Outcome) {
+	s.check.sent(request, topicRequest{v, h.name})
+	s.net.call(&c.proc, &n.proc, adminTimeout, func(answer func(func())) {
+		n.submit(op, adminTimeout, func(out active.Outcome) {
 			s.check.answeredOp(n, request, out)
-			s.check.settled(request)
+			s.check.finished(request)
 			answer(func() {
 				if active.IsRefused(out.Err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER) {
 					c.ctrl = nil
@@ -207,20 +207,20 @@ func (c *adminClient) attempt(h *history, v verb, left int, done func(reply)) {
 			})
 		})
 	}, func() {
-		s.check.settled(request)
+		s.check.finished(request)
 		c.ctrl = nil
 		done(reply{})
 	})
 }
 
-// naming is an admin request for one topic name.
-type naming struct {
+// topicRequest is an admin request for one topic name.
+type topicRequest struct {
 	verb verb
 	name string
 }
 
 // expect models only whether the name exists. Other reasons to refuse a creation are not checked.
-func (a naming) expect(c *checker) (answer string, writes bool) {
+func (a topicRequest) expect(c *checker) (answer string, writes bool) {
 	_, there := c.topics[a.name]
 	switch {
 	case a.verb == create && there:
@@ -231,7 +231,7 @@ func (a naming) expect(c *checker) (answer string, writes bool) {
 	return done.String(), true
 }
 
-func (a naming) answered(out active.Outcome) string {
+func (a topicRequest) answered(out active.Outcome) string {
 	if a.verb == describe {
 		return ""
 	}
@@ -242,7 +242,7 @@ func (a naming) answered(out active.Outcome) string {
 	return r.result.String()
 }
 
-func (a naming) plan(c *checker) func() string {
+func (a topicRequest) plan(c *checker) func() string {
 	return func() string {
 		if _, there := c.topics[a.name]; there != (a.verb == create) {
 			return fmt.Sprintf("topic %s is there: %v", a.name, there)
@@ -305,10 +305,10 @@ func read(v verb, name string, out active.Outcome) reply {
 	return reply{result: refused}
 }
 
-// judge checks that every history is linearizable.
-func (s *Sim) judge() {
+// checkLinearizable checks that every history is linearizable.
+func (s *Sim) checkLinearizable() {
 	for _, h := range append(s.retired, s.names...) {
-		switch porcupine.CheckOperationsTimeout(topicModel, h.ops, judgeTime) {
+		switch porcupine.CheckOperationsTimeout(topicModel, h.ops, linearizeTimeout) {
 		case porcupine.Illegal:
 			s.fail(4, "the history of topic %s has no order that explains it:\n%s", h.name, describeHistory(h.ops))
 			return

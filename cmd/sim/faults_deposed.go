@@ -23,14 +23,14 @@ func (s *Sim) whileDeposed(rnd *rand.Rand, _ time.Duration) bool {
 		}
 	}
 	for part := range 3 { // whichever of these comes after the election
-		s.later(lasts-time.Duration(150*(part+1))*time.Millisecond, deposed(func(l *node) { s.overturn(n, l) }))
+		s.later(lasts-time.Duration(150*(part+1))*time.Millisecond, deposed(func(l *node) { s.makeStale(n, l) }))
 	}
-	s.later(lasts-20*time.Millisecond, deposed(func(*node) { s.crowd(n) }))
+	s.later(lasts-20*time.Millisecond, deposed(func(*node) { s.sendStaleRequests(n) }))
 	return true
 }
 
-// overturn makes the image of n stale: node by creates a topic that n lacks, or deletes one that n has.
-func (s *Sim) overturn(n, by *node) {
+// makeStale makes the image of n stale: node by creates a topic that n lacks, or deletes one that n has.
+func (s *Sim) makeStale(n, by *node) {
 	h := s.names[s.rnd.IntN(len(s.names))]
 	if _, knows := n.img.TopicByName(h.name); knows {
 		s.visit(by, h, remove)
@@ -39,8 +39,8 @@ func (s *Sim) overturn(n, by *node) {
 	}
 }
 
-// crowd sends n the requests that are valid now, but invalid in its stale image.
-func (s *Sim) crowd(n *node) {
+// sendStaleRequests sends n the requests that are valid now, but invalid in its stale image.
+func (s *Sim) sendStaleRequests(n *node) {
 	s.tracef("fault: a crowd stands at the port of %s", n.name)
 	for _, h := range s.names {
 		_, knows := n.img.TopicByName(h.name)

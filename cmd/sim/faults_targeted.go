@@ -9,30 +9,30 @@ import (
 )
 
 const (
-	// ambushTime is how long a targeted fault waits for its condition. ambushLook is the polling interval.
-	ambushTime = 4 * time.Second
-	ambushLook = 5 * time.Millisecond
+	// targetTimeout is how long a targeted fault waits for its condition. ambushLook is the polling interval.
+	targetTimeout  = 4 * time.Second
+	targetInterval = 5 * time.Millisecond
 )
 
-// moment injects a fault if the cluster is in the state where that fault is most dangerous. It reports whether it did.
-type moment func(rnd *rand.Rand, lasts time.Duration) bool
+// targetedFault injects a fault if the cluster is in the state where that fault is most dangerous. It reports whether it did.
+type targetedFault func(rnd *rand.Rand, lasts time.Duration) bool
 
-// ambush picks a targeted fault and polls until its condition holds. Random timing would rarely hit these states.
-func (s *Sim) ambush(rnd *rand.Rand, lasts time.Duration) {
-	moments := []moment{s.whileCatchingUp, s.whileJoining, s.whileReplicating, s.whileDeciding, s.whileAsking, s.whileDeposed, s.whileDeposed}
+// injectTargeted picks a targeted fault and polls until its condition holds. Random timing would rarely hit these states.
+func (s *Sim) injectTargeted(rnd *rand.Rand, lasts time.Duration) {
+	moments := []targetedFault{s.whileCatchingUp, s.whileJoining, s.whileReplicating, s.whileDeciding, s.whileProposing, s.whileDeposed, s.whileDeposed}
 	strike := moments[rnd.IntN(len(moments))]
-	until := s.agenda.now + int64(ambushTime)
+	until := s.agenda.now + int64(targetTimeout)
 	var look func()
 	look = func() {
 		if !s.healed && s.agenda.now < until && !strike(rnd, lasts) {
-			s.later(ambushLook, look)
+			s.later(targetInterval, look)
 		}
 	}
 	look()
 }
 
 // anyLeader returns a partition with a running leader for which suits is true.
-func (s *Sim) anyLeader(suits func(*hosted, *truth, replica.SoloState) bool) (*hosted, *truth) {
+func (s *Sim) anyLeader(suits func(*hosted, *partitionModel, replica.SoloState) bool) (*hosted, *partitionModel) {
 	for _, b := range s.brokers {
 		if !b.up || b.frozen {
 			continue
@@ -53,7 +53,7 @@ func (s *Sim) anyLeader(suits func(*hosted, *truth, replica.SoloState) bool) (*h
 // whileCatchingUp kills a leader while a follower outside the ISR has nearly caught up. The next leader then starts
 // with a lower high watermark than clients have seen.
 func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
-	h, _ := s.anyLeader(func(h *hosted, t *truth, st replica.SoloState) bool {
+	h, _ := s.anyLeader(func(h *hosted, t *partitionModel, st replica.SoloState) bool {
 		return len(t.isr) > 1 && slices.ContainsFunc(t.replicas, func(id int32) bool {
 			behind := st.End - int64(len(s.check.shadow(id, h.id)))
 			return !slices.Contains(t.isr, id) && s.brokerByID(id).up && behind > 0 && behind < 8
@@ -63,7 +63,7 @@ func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
 		return false
 	}
 	s.tracef("fault: %s dies while a follower catches up", h)
-	s.fell(h.b, rnd.IntN(3) == 0, lasts)
+	s.killAndRestart(h.b, rnd.IntN(3) == 0, lasts)
 	return true
 }
 
@@ -71,7 +71,7 @@ func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
 // process that no longer exists (KIP-903).
 func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 	var joiner *broker
-	h, _ := s.anyLeader(func(_ *hosted, t *truth, st replica.SoloState) bool {
+	h, _ := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.SoloState) bool {
 		for _, id := range st.MaximalISR {
 			if !slices.Contains(t.isr, id) && s.brokerByID(id).up {
 				joiner = s.brokerByID(id)
@@ -84,13 +84,15 @@ func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 		return false
 	}
 	s.tracef("fault: %s dies while it joins the ISR of %s", joiner.name, h)
-	s.fell(joiner, rnd.IntN(4) > 0, time.Duration(20+rnd.IntN(200))*time.Millisecond)
+	s.killAndRestart(joiner, rnd.IntN(4) > 0, time.Duration(20+rnd.IntN(200))*time.Millisecond)
 	return true
 }
 
 // whileReplicating kills a leader or its followers while some records are not fully replicated.
 func (s *Sim) whileReplicating(rnd *rand.Rand, lasts time.Duration) bool {
-	h, t := s.anyLeader(func(_ *hosted, t *truth, st replica.SoloState) bool { return len(t.isr) > 1 && st.End > st.High })
+	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.SoloState) bool {
+		return len(t.isr) > 1 && st.End > st.High
+	})
 	if h == nil {
 		return false
 	}
@@ -98,7 +100,7 @@ func (s *Sim) whileReplicating(rnd *rand.Rand, lasts time.Duration) bool {
 	leader := rnd.IntN(2) == 0
 	for _, id := range t.isr {
 		if (id == h.b.id) == leader {
-			s.fell(s.brokerByID(id), rnd.IntN(3) == 0, lasts)
+			s.killAndRestart(s.brokerByID(id), rnd.IntN(3) == 0, lasts)
 		}
 	}
 	return true
@@ -122,10 +124,10 @@ func (s *Sim) whileDeciding(rnd *rand.Rand, lasts time.Duration) bool {
 	return true
 }
 
-// whileAsking delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and loses
+// whileProposing delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and loses
 // the follower again. The controller must then reject the delayed proposal.
-func (s *Sim) whileAsking(rnd *rand.Rand, _ time.Duration) bool {
-	h, t := s.anyLeader(func(_ *hosted, t *truth, _ replica.SoloState) bool {
+func (s *Sim) whileProposing(rnd *rand.Rand, _ time.Duration) bool {
+	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, _ replica.SoloState) bool {
 		return slices.ContainsFunc(t.replicas, func(id int32) bool { return !slices.Contains(t.isr, id) && s.brokerByID(id).up })
 	})
 	if h == nil {

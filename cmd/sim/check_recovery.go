@@ -13,8 +13,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// unwell returns why the cluster has not recovered from its faults yet, or "" if it has.
-func (s *Sim) unwell() string {
+// unhealthyReason returns why the cluster has not recovered from its faults yet, or "" if it has.
+func (s *Sim) unhealthyReason() string {
 	if s.raft.leader == nil || !s.raft.leader.open() {
 		return "no node has an open claim"
 	}
@@ -75,14 +75,14 @@ func (s *Sim) audit() {
 	}
 }
 
-// founder creates a topic for the producers and consumers. It retries, and creates the topic again after a deletion.
-type founder struct {
+// topicCreator creates a topic for the producers and consumers. It retries, and creates the topic again after a deletion.
+type topicCreator struct {
 	proc
 	s     *Sim
 	topic string
 }
 
-func (f *founder) loop() {
+func (f *topicCreator) loop() {
 	s := f.s
 	s.agenda.after(s.between(200*time.Millisecond, time.Second), &f.proc, func() {
 		if s.quiet {

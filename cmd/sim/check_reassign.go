@@ -18,7 +18,7 @@ type placement struct {
 }
 
 // place folds a record.
-func (t *truth) place(p *metadatav1.PartitionChange) {
+func (t *partitionModel) place(p *metadatav1.PartitionChange) {
 	for _, l := range []struct {
 		to   *[]int32
 		from *metadatav1.BrokerIDs
@@ -39,19 +39,19 @@ func (t *truth) place(p *metadatav1.PartitionChange) {
 }
 
 // placedAs reports whether p matches the model.
-func (t *truth) placedAs(p *fsm.Partition) bool {
+func (t *partitionModel) placedAs(p *fsm.Partition) bool {
 	return slices.Equal(p.Replicas, t.replicas) && slices.Equal(p.Adding, t.adding) && slices.Equal(p.Removing, t.removing) &&
 		slices.Equal(p.ELR, t.elr) && slices.Equal(p.LastKnownELR, t.lastKnown) &&
 		p.Recovering == t.recovering && slices.Equal(p.Directories, t.dirs)
 }
 
-func (t *truth) String() string {
+func (t *partitionModel) String() string {
 	return fmt.Sprintf("replicas %v, ISR %v, leader %d in leader epoch %d, partition epoch %d, adding %v, removing %v, ELR %v, last known %v, directories %v",
 		t.replicas, t.isr, t.leader, t.leaderEpoch, t.partitionEpoch, t.adding, t.removing, t.elr, t.lastKnown, t.dirs)
 }
 
 // moving reports whether a reassignment is running.
-func (t *truth) moving() bool { return len(t.adding)+len(t.removing) > 0 }
+func (t *partitionModel) moving() bool { return len(t.adding)+len(t.removing) > 0 }
 
 // complete reports whether a reassignment may finish. All added replicas must be in the ISR, and the ISR must not
 // become empty. If the replication factor shrinks, all remaining replicas must be in the ISR.
@@ -69,7 +69,7 @@ func minus(list, gone []int32) []int32 {
 }
 
 // change applies a partition change to the model and checks the result.
-func (c *checker) change(id fsm.PartitionID, t *truth, p *metadatav1.PartitionChange, b *metadatav1.Batch) {
+func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.PartitionChange, b *metadatav1.Batch) {
 	was := *t
 	joined := t.change(p)
 	if t.recovering && !was.recovering {
@@ -84,7 +84,7 @@ func (c *checker) change(id fsm.PartitionID, t *truth, p *metadatav1.PartitionCh
 
 // electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. The
 // topic config can allow it. So does KIP-966, if no replica is known to have all records.
-func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *truth) {
+func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
 	if !lastKnown && !c.settings.now.unclean(c.topicNames[id.Topic]) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, and nobody allowed that: %s", c.name(id), t.leader, was)
@@ -94,7 +94,7 @@ func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *truth) {
 
 // moves checks a change during a reassignment. The reassignment must finish with its target replicas, exactly when they
 // are in sync, and a removed replica must not lead. As in Kafka, an election from outside the ISR does not finish it.
-func (c *checker) moves(id fsm.PartitionID, was, t *truth, asked bool) {
+func (c *checker) moves(id fsm.PartitionID, was, t *partitionModel, asked bool) {
 	switch {
 	case t.leader >= 0 && !slices.Contains(t.replicas, t.leader):
 		c.s.fail(8, "%s is led by broker %d, which is no replica: %s", c.name(id), t.leader, t)
@@ -114,7 +114,7 @@ func (c *checker) moves(id fsm.PartitionID, was, t *truth, asked bool) {
 }
 
 // keepsPromises checks that at least one remaining replica has all acknowledged records (I17).
-func (c *checker) keepsPromises(id fsm.PartitionID, was, t *truth) {
+func (c *checker) keepsPromises(id fsm.PartitionID, was, t *partitionModel) {
 	if t.excused || len(minus(was.replicas, t.replicas)) == 0 {
 		return
 	}
@@ -128,7 +128,7 @@ func (c *checker) keepsPromises(id fsm.PartitionID, was, t *truth) {
 }
 
 // holdsAll reports whether a log has all acknowledged records.
-func (t *truth) holdsAll(shadow []record) bool {
+func (t *partitionModel) holdsAll(shadow []record) bool {
 	for offset, value := range t.promised {
 		if value != 0 && !t.safe(shadow, int64(offset)) {
 			return false

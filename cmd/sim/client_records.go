@@ -172,7 +172,7 @@ func (b *broker) produce(p *sending, answer func(base int64, err error)) {
 	}
 	h.writes = append(h.writes, w)
 	b.s.agenda.after(produceTimeout, &b.proc, func() { w.finish(replica.ErrRequestTimedOut) })
-	b.s.plant.hasty(w)
+	b.s.plant.ackEarly(w)
 	h.changed()
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// petitionAttempts is how often a client tries one request; each attempt may find another node.
-const petitionAttempts = 6
+// requestAttempts is how often a client tries one request; each attempt may find another node.
+const requestAttempts = 6
 
 // operator is a client that reassigns partitions or changes configs. A model checks its responses.
 type operator struct {
@@ -20,7 +20,7 @@ type operator struct {
 	ctrl *node
 	// think is the mean pause between requests. next returns a request, or nil to skip a turn.
 	think time.Duration
-	next  func() (petition, func(id fsm.UUID) *active.Op)
+	next  func() (modelledRequest, func(id fsm.UUID) *active.Op)
 }
 
 func (o *operator) loop() {
@@ -39,48 +39,48 @@ func (o *operator) loop() {
 }
 
 // ask sends a request and retries until it gets a response or runs out of attempts.
-func (o *operator) ask(what petition, op func(fsm.UUID) *active.Op, done func()) {
-	q := &question{o: o, what: what, op: op, done: done}
+func (o *operator) ask(what modelledRequest, op func(fsm.UUID) *active.Op, done func()) {
+	q := &pendingRequest{o: o, what: what, op: op, done: done}
 	q.begin()
-	q.attempt(petitionAttempts)
+	q.attempt(requestAttempts)
 }
 
-// question is a request in progress.
-type question struct {
+// pendingRequest is a request in progress.
+type pendingRequest struct {
 	o    *operator
 	id   fsm.UUID
-	what petition
+	what modelledRequest
 	op   func(fsm.UUID) *active.Op
 	done func()
 }
 
 // begin gives the request a new id.
-func (q *question) begin() {
+func (q *pendingRequest) begin() {
 	q.id = q.o.s.uuid()
 	q.o.s.check.sent(q.id, q.what)
 }
 
-func (q *question) end(answer string) {
+func (q *pendingRequest) end(answer string) {
 	s := q.o.s
-	s.check.settled(q.id)
+	s.check.finished(q.id)
 	s.tracef("%s: %v -> %s", q.o.name, q.what, answer)
 	s.stats.petitions[answer != "unknown"]++
 	q.done()
 }
 
 // attempt sends the request to the presumed active controller.
-func (q *question) attempt(left int) {
+func (q *pendingRequest) attempt(left int) {
 	o, s := q.o, q.o.s
 	if left == 0 || s.quiet {
 		q.end("unknown")
 		return
 	}
-	if o.ctrl == nil || left == petitionAttempts && s.rnd.IntN(8) == 0 {
+	if o.ctrl == nil || left == requestAttempts && s.rnd.IntN(8) == 0 {
 		o.ctrl = s.nodes[s.rnd.IntN(len(s.nodes))]
 	}
 	n, id := o.ctrl, q.id
-	s.net.call(&o.proc, &n.proc, adminPatience, func(answer func(func())) {
-		n.submit(q.op(id), adminPatience, func(out active.Outcome) {
+	s.net.call(&o.proc, &n.proc, adminTimeout, func(answer func(func())) {
+		n.submit(q.op(id), adminTimeout, func(out active.Outcome) {
 			certain := out.Err == nil || active.IsRefused(out.Err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER)
 			if !certain {
 				s.check.tried(id)
@@ -101,12 +101,12 @@ func (q *question) attempt(left int) {
 }
 
 // retry tries another node. If the request certainly had no effect, the retry may use a new request id.
-func (q *question) retry(certain bool, left int) {
+func (q *pendingRequest) retry(certain bool, left int) {
 	s := q.o.s
 	q.o.ctrl = nil
 	s.agenda.after(s.between(10*time.Millisecond, 200*time.Millisecond), &q.o.proc, func() {
 		if certain && s.rnd.IntN(2) == 0 {
-			s.check.settled(q.id)
+			s.check.finished(q.id)
 			q.begin()
 		} else {
 			s.check.again(q.id)

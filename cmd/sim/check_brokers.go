@@ -90,8 +90,8 @@ func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 	})
 }
 
-// believes checks that a leader never accepts an older broker epoch of a follower after a newer one (I19).
-func (c *checker) believes(h *hosted, st replica.SoloState) {
+// followerEpochs checks that a leader never accepts an older broker epoch of a follower after a newer one (I19).
+func (c *checker) followerEpochs(h *hosted, st replica.SoloState) {
 	if h.known == nil || h.knownIn != st.LeaderEpoch {
 		h.known, h.knownIn = map[int32]int64{}, st.LeaderEpoch
 	}
@@ -131,8 +131,8 @@ func (c *checker) roles(b *broker, d *fsm.Delta) {
 	}
 }
 
-// shade is an image put together from deltas alone.
-type shade struct {
+// deltaImage is an image put together from deltas alone.
+type deltaImage struct {
 	partitions map[fsm.PartitionID]fsm.Partition
 	brokers    map[int32]fsm.Broker
 	topics     map[fsm.UUID]string
@@ -140,12 +140,12 @@ type shade struct {
 	count      int
 }
 
-func newShade() *shade {
-	return &shade{partitions: map[fsm.PartitionID]fsm.Partition{}, brokers: map[int32]fsm.Broker{}, topics: map[fsm.UUID]string{}, configs: map[fsm.ConfigResource][]fsm.ConfigEntry{}}
+func newDeltaImage() *deltaImage {
+	return &deltaImage{partitions: map[fsm.PartitionID]fsm.Partition{}, brokers: map[int32]fsm.Broker{}, topics: map[fsm.UUID]string{}, configs: map[fsm.ConfigResource][]fsm.ConfigEntry{}}
 }
 
 // fold applies a delta. Changed configs are read from img, because the delta only names them.
-func (s *shade) fold(d *fsm.Delta, img *fsm.Image) {
+func (s *deltaImage) fold(d *fsm.Delta, img *fsm.Image) {
 	for _, r := range d.Configs {
 		s.configs[r] = img.Configs(r)
 	}
@@ -168,7 +168,7 @@ func (s *shade) fold(d *fsm.Delta, img *fsm.Image) {
 }
 
 // differs returns the first difference from img, or "".
-func (s *shade) differs(img *fsm.Image) string {
+func (s *deltaImage) differs(img *fsm.Image) string {
 	if len(s.topics) != img.NumTopics() || len(s.partitions) != img.NumPartitions() || len(s.brokers) != img.NumBrokers() {
 		return "number of topics, partitions or brokers"
 	}
@@ -192,17 +192,17 @@ func (s *shade) differs(img *fsm.Image) string {
 	return ""
 }
 
-// shadeInterval is how many deltas may come between two comparisons.
-const shadeInterval = 64
+// compareInterval is how many deltas may come between two comparisons.
+const compareInterval = 64
 
 // heardOf applies a broker's delta to the rebuilt image. It compares that with the real image periodically and after
 // each snapshot (I5).
 func (c *checker) heardOf(b *broker, d *fsm.Delta) {
-	b.shade.fold(d, b.img)
-	if b.shade.count++; !d.Snapshot && b.shade.count%shadeInterval != 0 {
+	b.fromDeltas.fold(d, b.img)
+	if b.fromDeltas.count++; !d.Snapshot && b.fromDeltas.count%compareInterval != 0 {
 		return
 	}
-	if where := b.shade.differs(b.img); where != "" {
+	if where := b.fromDeltas.differs(b.img); where != "" {
 		c.s.fail(5, "%s at metadata offset %d: what the deltas say is not the image: %s", b.name, b.img.AppliedOffset(), where)
 	}
 }

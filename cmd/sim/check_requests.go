@@ -11,8 +11,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// petition is a request whose response a simple model can predict.
-type petition interface {
+// modelledRequest is a request whose response a simple model can predict.
+type modelledRequest interface {
 	// expect returns the correct response in the current state, and whether the request certainly writes records.
 	expect(c *checker) (answer string, writes bool)
 	// plan predicts the effect of the request. Call the returned function after the effect: it returns the difference,
@@ -22,8 +22,8 @@ type petition interface {
 	answered(out active.Outcome) string
 }
 
-// requestFate tracks a client's request across its attempts.
-type requestFate struct {
+// requestState tracks a client's request across its attempts.
+type requestState struct {
 	applied, notDone bool
 	// unsure is set if an attempt got no response. That attempt may still take effect.
 	unsure bool
@@ -31,16 +31,16 @@ type requestFate struct {
 	kept bool
 	// what is the request. The model collects its allowed responses: one for each state since it was sent, or the one
 	// at its effect.
-	what petition
+	what modelledRequest
 	due  map[string]bool
 }
 
 // sent notes a client's request. A retry that has the id of the first attempt is the same request.
-func (c *checker) sent(id fsm.UUID, what petition) {
+func (c *checker) sent(id fsm.UUID, what modelledRequest) {
 	if c.requests[id] != nil {
 		return
 	}
-	fate := &requestFate{what: what, due: map[string]bool{}}
+	fate := &requestState{what: what, due: map[string]bool{}}
 	c.requests[id] = fate
 	c.open = append(c.open, fate)
 	c.look(fate)
@@ -52,23 +52,23 @@ func (c *checker) tried(id fsm.UUID) { c.requests[id].unsure = true }
 // again records a retry. The request may take effect from now on, even if earlier attempts did not.
 func (c *checker) again(id fsm.UUID) { c.requests[id].notDone = false }
 
-// settled stops tracking responses for a request whose client no longer waits.
-func (c *checker) settled(id fsm.UUID) {
+// finished stops tracking responses for a request whose client no longer waits.
+func (c *checker) finished(id fsm.UUID) {
 	if fate := c.requests[id]; fate != nil {
 		c.open = without(c.open, fate)
 	}
 }
 
 // look allows the model's current response, if that response writes no records.
-func (c *checker) look(fate *requestFate) {
+func (c *checker) look(fate *requestState) {
 	if answer, writes := fate.what.expect(c); !writes {
 		fate.due[answer] = true
 	}
 }
 
-// takes records that a request takes effect. This is a violation if its response was "not done" (I21). Call it before
+// tookEffect records that a request takes effect. This is a violation if its response was "not done" (I21). Call it before
 // the records are applied, and the returned function afterwards.
-func (c *checker) takes(b *metadatav1.Batch) (after func()) {
+func (c *checker) tookEffect(b *metadatav1.Batch) (after func()) {
 	nothing := func() {}
 	id, err := fsm.UUIDFromBytes(b.GetRequestId())
 	if err != nil || c.requests[id] == nil {
@@ -113,7 +113,7 @@ func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 }
 
 // notDone checks a response that says the request had no effect.
-func (c *checker) notDone(n *node, id fsm.UUID, fate *requestFate, err error) {
+func (c *checker) notDone(n *node, id fsm.UUID, fate *requestState, err error) {
 	if fate.unsure {
 		return
 	}

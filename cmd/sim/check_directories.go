@@ -10,8 +10,8 @@ import (
 // directoryFailed is the reason code of batches that handle a failed directory.
 const directoryFailed = "directory_failed"
 
-// unheardLooks is how many consecutive checks, 500 ms apart, may find a directory failure unreported.
-const unheardLooks = 16
+// unreportedChecksMax is how many consecutive checks, 500 ms apart, may find a directory failure unreported.
+const unreportedChecksMax = 16
 
 func uuids(raw [][]byte) []fsm.UUID {
 	list := make([]fsm.UUID, len(raw))
@@ -22,7 +22,7 @@ func uuids(raw [][]byte) []fsm.UUID {
 }
 
 // dirOf returns the directory of a broker's replica according to the metadata.
-func (t *truth) dirOf(broker int32) fsm.UUID {
+func (t *partitionModel) dirOf(broker int32) fsm.UUID {
 	if i := slices.Index(t.replicas, broker); i >= 0 && i < len(t.dirs) {
 		return t.dirs[i]
 	}
@@ -55,7 +55,7 @@ func (c *checker) hasFailed(broker int32, id fsm.UUID) bool {
 }
 
 // served checks that a replica in an offline directory does not lead, and is in the ISR only as its last member (I7).
-func (c *checker) served(id fsm.PartitionID, t *truth, broker int32) {
+func (c *checker) served(id fsm.PartitionID, t *partitionModel, broker int32) {
 	dir := t.dirOf(broker)
 	if dir == fsm.UnassignedDirectory || slices.Contains(c.brokerDirs[broker], dir) {
 		return
@@ -66,7 +66,7 @@ func (c *checker) served(id fsm.PartitionID, t *truth, broker int32) {
 }
 
 // placesServed checks that a directory failure affects only the replicas in that directory.
-func (c *checker) placesServed(id fsm.PartitionID, was, t *truth, b *metadatav1.Batch) {
+func (c *checker) placesServed(id fsm.PartitionID, was, t *partitionModel, b *metadatav1.Batch) {
 	for _, broker := range t.replicas {
 		c.served(id, t, broker)
 	}
@@ -83,7 +83,7 @@ func (c *checker) placesServed(id fsm.PartitionID, was, t *truth, b *metadatav1.
 }
 
 // misplaced returns a broker whose replica is in another directory than the metadata says, or 0.
-func (c *checker) misplaced(id fsm.PartitionID, t *truth) int32 {
+func (c *checker) misplaced(id fsm.PartitionID, t *partitionModel) int32 {
 	for _, broker := range t.replicas {
 		b, dir := c.s.brokerByID(broker), t.dirOf(broker)
 		if h := b.replicas[id]; h == nil || h.dir.id != dir && (len(b.dirs) > 1 || dir != fsm.UnassignedDirectory) {
@@ -102,7 +102,7 @@ func (c *checker) watchDirectories(n *node) {
 		if b.unheard++; !missing {
 			b.unheard = 0
 		}
-		if b.unheard > unheardLooks {
+		if b.unheard > unreportedChecksMax {
 			c.s.fail(7, "%s lost a directory long ago, and it is still in its registration: %v", b.name, reg.Directories)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// truth is the model of one partition: its committed metadata, and every record that was acknowledged or consumed.
-type truth struct {
+// partitionModel is the model of one partition: its committed metadata, and every record that was acknowledged or consumed.
+type partitionModel struct {
 	replicas, isr                       []int32
 	leader, leaderEpoch, partitionEpoch int32
 	recovering, gone                    bool
@@ -27,8 +27,8 @@ type truth struct {
 	excused bool
 }
 
-func newTruth(p *metadatav1.Partition) *truth {
-	return &truth{
+func newPartitionModel(p *metadatav1.Partition) *partitionModel {
+	return &partitionModel{
 		replicas: p.GetReplicas(), isr: p.GetIsr(), leader: p.GetLeader(), placement: placement{dirs: uuids(p.GetDirectories())},
 		isrAt: map[int32][]int32{0: p.GetIsr()}, factorAt: map[int32]int{0: len(p.GetReplicas())}, leaderAt: map[int32]int32{0: p.GetLeader()},
 		offsets: map[uint64]int64{}, damaged: map[int32]bool{},
@@ -36,7 +36,7 @@ func newTruth(p *metadatav1.Partition) *truth {
 }
 
 // change applies a record and returns the brokers that joined the ISR.
-func (t *truth) change(p *metadatav1.PartitionChange) (joined []int32) {
+func (t *partitionModel) change(p *metadatav1.PartitionChange) (joined []int32) {
 	t.partitionEpoch++
 	if p.Leader != nil {
 		t.leader = p.GetLeader()
@@ -65,12 +65,12 @@ func (t *truth) change(p *metadatav1.PartitionChange) (joined []int32) {
 }
 
 // counts reports whether the metadata assumes that the broker has all acknowledged records.
-func (t *truth) counts(broker int32) bool {
+func (t *partitionModel) counts(broker int32) bool {
 	return slices.Contains(t.isr, broker) || slices.Contains(t.elr, broker)
 }
 
 // safe reports whether a log has the acknowledged record at offset.
-func (t *truth) safe(shadow []record, offset int64) bool {
+func (t *partitionModel) safe(shadow []record, offset int64) bool {
 	return offset < int64(len(shadow)) && shadow[offset].value == t.promised[offset]
 }
 
@@ -83,7 +83,7 @@ func (c *checker) shadow(broker int32, id fsm.PartitionID) []record {
 }
 
 // changedISR checks that new ISR members and a new leader have all acknowledged records (I17).
-func (c *checker) changedISR(id fsm.PartitionID, t *truth, joined []int32) {
+func (c *checker) changedISR(id fsm.PartitionID, t *partitionModel, joined []int32) {
 	for _, broker := range joined { // it may have lost power since the proposal
 		if d := c.s.brokerByID(broker).disk(id); d != nil && d.short {
 			t.damaged[broker] = true
@@ -108,7 +108,7 @@ func (c *checker) changedISR(id fsm.PartitionID, t *truth, joined []int32) {
 }
 
 // excuse stops checking a partition if all ISR members and all eligible leader replicas (KIP-966) have lost data.
-func (c *checker) excuse(t *truth) {
+func (c *checker) excuse(t *partitionModel) {
 	if t.excused || len(t.isr) == 0 {
 		return
 	}
@@ -121,7 +121,7 @@ func (c *checker) excuse(t *truth) {
 }
 
 // giveUp stops checking a partition for lost records.
-func (c *checker) giveUp(t *truth) {
+func (c *checker) giveUp(t *partitionModel) {
 	t.excused = true
 	c.s.stats.excused++
 }
@@ -252,13 +252,13 @@ func (c *checker) partition(h *hosted) {
 	}
 	h.high, h.highEpoch = st.High, st.LeaderEpoch
 	if st.Leader {
-		c.believes(h, st)
+		c.followerEpochs(h, st)
 		c.leader(h, t, st)
 	}
 }
 
 // leader checks a leader's high watermark and ISR (I12, I15).
-func (c *checker) leader(h *hosted, t *truth, st replica.SoloState) {
+func (c *checker) leader(h *hosted, t *partitionModel, st replica.SoloState) {
 	if t.leaderAt[st.LeaderEpoch] != h.b.id || st.LeaderEpoch > t.leaderEpoch {
 		c.s.fail(14, "%s leads in leader epoch %d, which is broker %d's", h, st.LeaderEpoch, t.leaderAt[st.LeaderEpoch])
 		return
@@ -316,7 +316,7 @@ func (c *checker) consumed(id fsm.PartitionID, records []at) {
 }
 
 // promise records that a client saw a record as committed. It must stay at this offset from now on (I13, I17).
-func (c *checker) promise(id fsm.PartitionID, t *truth, offset int64, value uint64) {
+func (c *checker) promise(id fsm.PartitionID, t *partitionModel, offset int64, value uint64) {
 	for int64(len(t.promised)) <= offset {
 		t.promised = append(t.promised, 0)
 	}
