@@ -19,9 +19,9 @@ import (
 const (
 	// kafkaPort is the port of every broker, each on its own host.
 	kafkaPort = 9092
-	// patience bounds every wait, in the clock of the test.
+	// patience is the timeout of every wait, in the test's virtual time.
 	patience = 60 * time.Second
-	// look is how often a condition is looked at.
+	// look is the polling interval.
 	look = 5 * time.Millisecond
 )
 
@@ -29,7 +29,7 @@ const (
 type Cluster struct {
 	// Quorum is the quorum and the network.
 	Quorum *quorumtest.Cluster
-	// Brokers by their place: broker 1 is Brokers[0].
+	// Brokers is ordered by id: broker 1 is Brokers[0].
 	Brokers []*Broker
 
 	t      testing.TB
@@ -52,8 +52,8 @@ type Broker struct {
 	done   chan error
 }
 
-// New starts a quorum of that many nodes and that many brokers, and waits until every broker is unfenced. change may
-// alter each broker's configuration; it may be nil. Everything ends with the test.
+// New starts a quorum and brokers, and waits until every broker is unfenced. If change is not nil, it can alter each
+// broker's configuration. The cluster stops when the test ends.
 func New(t testing.TB, controllers, brokers int, change func(*brokerd.Config)) *Cluster {
 	t.Helper()
 	return NewWith(t, controllers, brokers, change, nil)
@@ -85,7 +85,7 @@ func (c *Cluster) Start(b *Broker) {
 	}
 }
 
-// TryStart is Start with the reason why a broker does not start.
+// TryStart is like Start, but returns the error.
 func (c *Cluster) TryStart(b *Broker) error {
 	broker, err := brokerd.Open(c.config(b))
 	if err != nil {
@@ -149,7 +149,7 @@ func (c *Cluster) Terminate(b *Broker) error {
 	return err
 }
 
-// Ended waits until a broker ends by itself, and returns why.
+// Ended waits until a broker exits by itself, and returns its error.
 func (c *Cluster) Ended(b *Broker) error {
 	c.t.Helper()
 	select {
@@ -169,7 +169,7 @@ func (c *Cluster) stop() {
 	}
 }
 
-// Running are the brokers that run.
+// Running returns the running brokers.
 func (c *Cluster) Running() []*Broker {
 	var out []*Broker
 	for _, b := range c.Brokers {
@@ -180,7 +180,7 @@ func (c *Cluster) Running() []*Broker {
 	return out
 }
 
-// Isolate cuts a broker from everybody but the client, both ways.
+// Isolate disconnects a broker from all other nodes, in both directions. Clients still reach it.
 func (c *Cluster) Isolate(b *Broker) { c.eachPeer(b, c.Quorum.Net.Partition) }
 
 // Heal ends Isolate.
@@ -222,7 +222,7 @@ func (c *Cluster) AwaitReady() {
 	})
 }
 
-// AwaitSame waits until every running process has one (lineage, metadata offset, digest) (I1).
+// AwaitSame waits until all running processes have the same lineage, metadata offset and digest (I1).
 func (c *Cluster) AwaitSame() {
 	c.t.Helper()
 	c.Quorum.AwaitSame()
@@ -252,7 +252,7 @@ func (c *Cluster) Image() *fsm.Image {
 	return newest
 }
 
-// Describe says where everybody stands.
+// Describe returns the state of every node, for failure messages.
 func (c *Cluster) Describe() string {
 	out := c.Quorum.Describe()
 	for _, b := range c.Running() {
@@ -270,7 +270,7 @@ func (c *Cluster) Twin(b *Broker) *Broker {
 	return c.add(&Broker{ID: b.ID, Name: b.Name + "-twin", Dir: filepath.Join(c.t.TempDir(), b.Name+"-twin")})
 }
 
-// Adopt makes a stopped broker of another cluster, with its directory, one of this cluster.
+// Adopt moves a stopped broker of another cluster into this cluster, with its directory.
 func (c *Cluster) Adopt(b *Broker) *Broker {
 	return c.add(&Broker{ID: b.ID, Name: b.Name + "-moved", Dir: b.Dir})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group"
 )
 
-// compacted has what a test of compaction writes: the last value of each key, none for a deleted one.
+// compacted writes to a compacted topic and tracks the expected last value of each key.
 type compacted struct {
 	t       *testing.T
 	c       *brokerdtest.Cluster
@@ -28,7 +28,7 @@ type compacted struct {
 	end     int64
 }
 
-// write gives some keys new values, some time apart, and deletes others.
+// write returns some keys new values, some time apart, and deletes others.
 func (w *compacted) write(versions int, deleted ...string) {
 	w.t.Helper()
 	put := func(key string, value []byte) {
@@ -81,11 +81,10 @@ func (w *compacted) check(when string) int {
 	return records
 }
 
-// cleanings is how often a broker compacted a log.
+// cleanings returns how often a broker has compacted a log.
 func cleanings(b *brokerdtest.Broker) int64 { return b.Status().Replicas.Cleanings }
 
-// TestACompactedTopicKeepsTheLastValueOfEachKey on every replica, also on one that was away while the others compacted:
-// what was deleted meanwhile does not come back when it leads.
+// One replica is down while the others compact. Deleted keys must not reappear when it becomes the leader.
 func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -112,7 +111,7 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 		w.last["key 3"], w.last["key 4"] = "", "" // deleted next, and not written again
 		w.write(0, "key 3", "key 4")
 		for range 3 {
-			// Each round seals what the last one wrote, so that it is compacted, and the tombstones are met again.
+			// Each round seals the previous segment, so that the cleaner processes the tombstones again.
 			time.Sleep(20 * time.Second)
 			w.write(0, "nobody")
 		}
@@ -132,8 +131,8 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 	})
 }
 
-// TestCommittedOffsetsSurviveTheirCompaction: a group commits again and again, another one is deleted; the next coordinator
-// reads what compaction has left, and knows the last commit of the one and nothing of the other.
+// One group commits repeatedly and another is deleted. After compaction, the next coordinator must load the last commit
+// of the first group and nothing of the second.
 func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.OffsetsTopic.Partitions = 1 })
@@ -174,7 +173,7 @@ func TestCommittedOffsetsSurviveTheirCompaction(t *testing.T) {
 			p := c.Partition(group.OffsetsTopic, 0)
 			return p.Leader >= 0 && p.Leader != coordinator.ID
 		})
-		c.AwaitSame() // nobody names the dead one as coordinator
+		c.AwaitSame() // all brokers must know the new coordinator
 		admin = kadm.NewClient(c.Client(kgo.SeedBrokers(c.Leader(group.OffsetsTopic, 0).Name + ":9092")))
 		for group, want := range map[string]int64{"busy": 59, "gone": -1} {
 			offsets, err := admin.FetchOffsets(t.Context(), group)

@@ -24,7 +24,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// badDisk is the system's disk until it is told to fail below a directory: what is written or synced there fails.
+// badDisk wraps the real file system. It can fail all writes and syncs below one directory.
 type badDisk struct {
 	partlog.OSFS
 
@@ -132,9 +132,8 @@ func (j *jbod) awaitAssigned(topic string, partitions int32) {
 	})
 }
 
-// TestADirectoryThatFailsCostsNothingThatWasAcknowledged: under load with acks=all one of two directories of a broker fails.
-// Leaders move for what is in it and for nothing else, the broker serves on from the other, and after the repair it is back
-// in every ISR.
+// One of a broker's two directories fails under an acks=all load. Only the leaders in that directory move. After the
+// repair the broker rejoins every ISR.
 func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const topic, partitions = "t", 6
@@ -233,7 +232,7 @@ func consumePartition(t *testing.T, c *brokerdtest.Cluster, topic string, partit
 	return got
 }
 
-// TestABrokerEndsWithItsLastDirectory, and with the one that has the metadata log.
+// A broker exits if its last directory fails, or the directory with the metadata log.
 func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 	for name, c := range map[string]struct {
 		bad       func(j *jbod) string
@@ -267,7 +266,8 @@ func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 	}
 }
 
-// TestABrokerEndsWhenNobodyHearsOfItsDirectory: the metadata still has it lead what it cannot serve.
+// A broker exits if it cannot report a failed directory. Otherwise it would stay the leader of partitions that it
+// cannot serve.
 func TestABrokerEndsWhenNobodyHearsOfItsDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, func(cfg *brokerd.Config) { cfg.DirectoryFailureTimeout = 20 * time.Second })
@@ -291,7 +291,7 @@ func TestABrokerEndsWhenNobodyHearsOfItsDirectory(t *testing.T) {
 	})
 }
 
-// TestACordonedDirectoryGetsNothing, and a broker of which all are cordoned no replica.
+// A cordoned directory gets no new replicas. Neither does a broker whose directories are all cordoned.
 func TestACordonedDirectoryGetsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := false
@@ -325,7 +325,7 @@ func TestACordonedDirectoryGetsNothing(t *testing.T) {
 	})
 }
 
-// swap puts something in the place of a file or a directory until it is called again.
+// swap replaces a file or directory. The returned function restores it.
 func swap(t *testing.T, path string, put func(path string) error) (back func()) {
 	t.Helper()
 	aside := path + ".aside"
@@ -340,7 +340,7 @@ func swap(t *testing.T, path string, put func(path string) error) (back func()) 
 	}
 }
 
-// restart stops a broker in order, changes what the next process finds, and starts it.
+// restart stops a broker cleanly, applies a change, and starts the broker again.
 func (j *jbod) restart(t *testing.T, b *brokerdtest.Broker, between func()) {
 	t.Helper()
 	if err := j.Terminate(b); err != nil {
@@ -351,7 +351,7 @@ func (j *jbod) restart(t *testing.T, b *brokerdtest.Broker, between func()) {
 	j.AwaitReady()
 }
 
-// TestABrokerStartsWithoutADirectoryThatFails, and has it back when it is repaired.
+// The broker uses the directory again after it is repaired.
 func TestABrokerStartsWithoutADirectoryThatFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
@@ -380,7 +380,7 @@ func TestABrokerStartsWithoutADirectoryThatFails(t *testing.T) {
 	})
 }
 
-// TestAReplicaInTwoDirectoriesIsRefused, with both paths and the one that the metadata names.
+// The error must name both paths, and say which one is in the metadata.
 func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
@@ -410,7 +410,7 @@ func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
 	})
 }
 
-// TestAReplicaThatCannotBeOpenedLeadsNothing until it can: then it has what it had, and leads again if nobody else could.
+// Once the replica can be opened again it has all its records, and leads if the partition has no other leader.
 func TestAReplicaThatCannotBeOpenedLeadsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)
@@ -438,9 +438,8 @@ func TestAReplicaThatCannotBeOpenedLeadsNothing(t *testing.T) {
 	})
 }
 
-// TestARestoreWaitsForALogThatCannotBeRead: the only replica with the newest records is on a disk that has failed, or cannot be
-// opened, when the quorum is restored. The other replica, which is behind, must not be elected in its place, and nothing is
-// lost when the log can be read again.
+// During a restore, the only replica with the newest records is unreadable. The lagging replica must not be elected. No
+// record is lost once the log is readable again.
 func TestARestoreWaitsForALogThatCannotBeRead(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, j *jbod, id fsm.PartitionID) (back func()){
 		"the disk fails": func(t *testing.T, j *jbod, _ fsm.PartitionID) func() {
@@ -505,8 +504,8 @@ func restoreWithout(t *testing.T, spoil func(t *testing.T, j *jbod, id fsm.Parti
 	same(t, want, consumePartition(t, j.Cluster, topic, partition, len(want)))
 }
 
-// TestADirectoryThatIsDeletedGoesOffline: the open files of its logs can still be written, so that no write fails. Others lead what
-// was in it. A broker that loses its last directory, or that of its metadata log, ends.
+// Writes to open files still succeed after their directory is deleted, so the broker must detect the deletion itself.
+// It exits if that was its last directory or held the metadata log.
 func TestADirectoryThatIsDeletedGoesOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, nil)

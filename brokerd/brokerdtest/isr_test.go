@@ -21,9 +21,9 @@ func TestALateFollowerLeavesTheISRAndComesBack(t *testing.T) {
 		want := produce(t, client, "t", 0, 3)
 		leader := c.Leader("t", 0)
 		late := c.Brokers[leader.ID%3]
-		c.Quorum.Net.Partition(leader.Name, late.Name) // the controller still hears both
+		c.Quorum.Net.Partition(leader.Name, late.Name) // both still reach the controller
 		start := time.Now()
-		want = append(want, produce(t, client, "t", 3, 1)...) // waits until the late one is out
+		want = append(want, produce(t, client, "t", 3, 1)...) // blocks until the lagging follower has left the ISR
 		if waited := time.Since(start); waited < 30*time.Second || waited > 50*time.Second {
 			t.Fatalf("acknowledged after %s; replica.lag.time.max.ms is 30 s", waited)
 		}
@@ -86,8 +86,8 @@ func readable(t *testing.T, c *brokerdtest.Cluster, topic string) int {
 	return n
 }
 
-// TestADeposedLeaderTruncates lets an isolated leader append records with acks=1 that nobody else gets. Its successor
-// appends others at the same offsets; when the old leader comes back its own must go.
+// An isolated leader appends records with acks=1. Its successor appends different records at the same offsets. The old
+// leader must truncate its records when it returns.
 func TestADeposedLeaderTruncates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)

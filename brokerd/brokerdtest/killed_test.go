@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 )
 
-// TestAllBrokersAreKilledAndOneIsLost stops all brokers. Whichever of them never comes back, the others lead every partition and
-// have every acknowledged record.
+// All brokers are killed and one never returns. The others must lead every partition and have every acknowledged
+// record.
 func TestAllBrokersAreKilledAndOneIsLost(t *testing.T) {
 	kill := func(c *brokerdtest.Cluster, pause time.Duration) {
 		for _, b := range c.Brokers {

@@ -13,8 +13,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 )
 
-// TestALateDeletionDoesNotDeleteTheNextTopic: a broker cannot forward a deletion for so long that it is fenced. Meanwhile the topic is
-// deleted elsewhere and created again.
+// A broker holds a DeleteTopics request until after it is fenced. Meanwhile the topic is deleted and created again
+// through another broker.
 func TestALateDeletionDoesNotDeleteTheNextTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)

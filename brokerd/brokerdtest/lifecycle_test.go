@@ -16,8 +16,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestACleanStopHandsOverFirst stops a leader as SIGTERM does: another leads before it is gone, nobody waits for a
-// session, and the next process starts as its clean successor.
+// On SIGTERM a leader hands over before it exits, so no session has to expire. The next start counts as clean.
 func TestACleanStopHandsOverFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -29,7 +28,7 @@ func TestACleanStopHandsOverFirst(t *testing.T) {
 		if err := c.Terminate(old); err != nil {
 			t.Fatalf("stop: %v", err)
 		}
-		// The other brokers say with their next heartbeats, 1.5 s apart, that they know the new leaders. Nothing else is waited for.
+		// The shutdown waits only until the other brokers confirm the new leaders. Their heartbeats are 1.5 s apart.
 		if took := time.Since(start); took > 2*time.Second {
 			t.Fatalf("a controlled shutdown took %s", took)
 		}
@@ -83,7 +82,7 @@ func TestEverythingStopsAndStartsAgain(t *testing.T) {
 	})
 }
 
-// TestBrokersFollowTheNextController kills the active controller: sessions go on at the next one and nobody is fenced.
+// When the active controller is killed, sessions continue at the next one and no broker is fenced.
 func TestBrokersFollowTheNextController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)
@@ -104,8 +103,7 @@ func TestBrokersFollowTheNextController(t *testing.T) {
 	})
 }
 
-// TestABrokerCutFromTheControllerComesBack lets a session expire while the process lives: the broker is fenced, and
-// unfenced when the cut heals, under the registration it has.
+// A disconnected broker is fenced. When the network heals, it is unfenced without a new registration.
 func TestABrokerCutFromTheControllerComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -125,8 +123,8 @@ func TestABrokerCutFromTheControllerComesBack(t *testing.T) {
 	})
 }
 
-// TestAnUnregisteredBrokerRegistersAgain takes a live broker's registration away: its heartbeats are stale, and it
-// registers again under its incarnation instead of beating in vain.
+// When a running broker is unregistered, its heartbeats are rejected. It must register again with the same incarnation
+// id.
 func TestAnUnregisteredBrokerRegistersAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)

@@ -13,8 +13,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestABrokerThatIsAwayIsWaitedFor restores while one broker is down. Its partitions wait for it; without it an operator
-// elects, and what it had beyond the others is written down when it comes back.
+// One broker is down during a restore, so its partitions wait. An operator forces the election. When the broker
+// returns, the metadata records how many records only it had.
 func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
@@ -45,7 +45,7 @@ func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
 		c.Start(long)
 		c.AwaitElected()
 		c.AwaitISR("both", 0, 1, 2)
-		c.Confirm() // before it the longer log is not cut
+		c.Confirm() // the longer log is truncated only after this
 		c.AwaitISR("waits", 0, 1, 2)
 		same(t, want, consume(t, c, "both", len(want)))
 		id := fsm.PartitionID{Topic: topicID(t, c, "waits")}
@@ -70,8 +70,8 @@ func topicID(t *testing.T, c *brokerdtest.Cluster, name string) fsm.UUID {
 	return topic.ID()
 }
 
-// TestAForeignLineageIsAdoptedByHand restores one snapshot twice: brokers that followed the first do not follow the second
-// by themselves. Adopted, they keep the logs that the second knows and put the others away.
+// One snapshot is restored twice. Brokers of the first restore follow the second only after `skiff broker adopt`. Logs
+// that the second restore does not know become strays.
 func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
@@ -117,8 +117,8 @@ func TestAForeignLineageIsAdoptedByHand(t *testing.T) {
 	})
 }
 
-// TestBrokersFollowTheNextAttempt restores another snapshot after the first was the wrong one, with what is left of that attempt
-// as a witness. The brokers run on, and what was written in between is there.
+// A second restore names a directory of the first as a witness. The brokers follow without a restart, and keep the
+// records written in between.
 func TestBrokersFollowTheNextAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
@@ -141,7 +141,7 @@ func TestBrokersFollowTheNextAttempt(t *testing.T) {
 	})
 }
 
-// adopt plans, and checks the plan; then it does it, and finds nothing more to do.
+// adopt checks the dry run, adopts the broker, and checks that a repetition changes nothing.
 func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 	t.Helper()
 	before := list(t, b, "partitions")
@@ -173,7 +173,7 @@ func adopt(t *testing.T, b *brokerdtest.Broker, theirs *fsm.Image) {
 	}
 }
 
-// TestAnotherClusterIsNotAdoptedByTheWay needs the cluster's name.
+// Adopting a broker into another cluster requires that cluster's id.
 func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)

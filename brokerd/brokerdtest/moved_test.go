@@ -28,7 +28,7 @@ func move(t *testing.T, c *brokerdtest.Cluster, topic string, to ...int32) {
 	awaitReplicas(c, topic, to)
 }
 
-// elsewhere are the brokers that are none of the given ones.
+// elsewhere returns the brokers that are not in ids.
 func elsewhere(c *brokerdtest.Cluster, ids []int32) (others []int32) {
 	for _, b := range c.Brokers {
 		if !slices.Contains(ids, b.ID) {
@@ -45,9 +45,8 @@ func awaitReplicas(c *brokerdtest.Cluster, topic string, want []int32) {
 	})
 }
 
-// TestWhatWasMovedAfterTheSnapshotIsRestored moves a partition to other brokers after the snapshot was taken, and goes on
-// writing. The restored metadata has it where it was, its newest records are where it is not; they are read, and the replicas
-// of the snapshot get them.
+// A partition is reassigned after the snapshot, and gets more records. The restored metadata has the old assignment.
+// The newest records must still be readable, and be copied to the old replicas.
 func TestWhatWasMovedAfterTheSnapshotIsRestored(t *testing.T) {
 	for name, late := range map[string]bool{"every broker is there": false, "those that it was moved to come later": true} {
 		t.Run(name, func(t *testing.T) {
@@ -86,7 +85,7 @@ func TestWhatWasMovedAfterTheSnapshotIsRestored(t *testing.T) {
 	}
 }
 
-// awaitMissing waits for minutes, in which nobody is elected, and then starts the brokers that are missing.
+// awaitMissing checks that no leader is elected for some minutes, and then starts the missing brokers.
 func awaitMissing(t *testing.T, c *brokerdtest.Cluster, ids []int32) {
 	t.Helper()
 	time.Sleep(5 * time.Minute)
@@ -103,8 +102,8 @@ func awaitMissing(t *testing.T, c *brokerdtest.Cluster, ids []int32) {
 	}
 }
 
-// TestPartitionsThatWereAddedAfterTheSnapshotComeBack when they are added again: with their records, and in leader epochs that
-// the lost lineage has not given out (I9).
+// Adding the partitions again restores their records. Their leader epochs must be higher than any used before the
+// restore (I9).
 func TestPartitionsThatWereAddedAfterTheSnapshotComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -143,7 +142,7 @@ func TestPartitionsThatWereAddedAfterTheSnapshotComeBack(t *testing.T) {
 	})
 }
 
-// grow gives topic t more partitions, as soon as every broker has said what it holds.
+// grow adds partitions to topic t, once every broker has reported its inventory.
 func grow(t *testing.T, c *brokerdtest.Cluster, count int32) (back []int32) {
 	t.Helper()
 	controller := c.Controller()
@@ -159,8 +158,8 @@ func grow(t *testing.T, c *brokerdtest.Cluster, count int32) (back []int32) {
 	return back
 }
 
-// TestAnAdoptedBrokerKnowsWhatWasMoved restores one snapshot twice. The brokers are adopted by hand, and those that a partition
-// was moved to in the first of the two lineages come minutes later.
+// One snapshot is restored twice, and a partition is reassigned in between. Its new replicas are adopted minutes after
+// the other brokers.
 func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 4, nil)
@@ -199,8 +198,8 @@ func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
 	})
 }
 
-// TestWhoComesBackToALeaderBeginsEmpty: a partition is moved away from a broker and back. What the broker had put away would be cut to
-// the leader's log, or agree with it by chance in a leader epoch; it is kept as it is instead (I22).
+// A partition moves away from a broker and back. The broker starts an empty log and leaves its stray untouched (I22).
+// Reusing the stray could truncate it, or match a leader epoch by accident.
 func TestWhoComesBackToALeaderBeginsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)

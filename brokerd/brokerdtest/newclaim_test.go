@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// awaitHeard returns when the next controller opened its claim, and how long after that it had answered a heartbeat of
-// every broker.
+// awaitHeard measures the time until the next controller is active, and then until it has a heartbeat from every
+// broker.
 func awaitHeard(t *testing.T, c *brokerdtest.Cluster, old *quorumtest.Node, oldEpoch int64) time.Duration {
 	t.Helper()
 	var claimed time.Time
@@ -31,8 +31,8 @@ func awaitHeard(t *testing.T, c *brokerdtest.Cluster, old *quorumtest.Node, oldE
 	return 0
 }
 
-// TestANewClaimIsHeardByEveryBrokerAtOnce loses the active controller in three ways. Killed or leaving, it closes its
-// connections; frozen, it is only silent, and brokers look for another one as soon as a beat is late.
+// The active controller is killed, stopped or frozen. A frozen one keeps its connections open, so brokers must search
+// for a new one when its messages stop.
 func TestANewClaimIsHeardByEveryBrokerAtOnce(t *testing.T) {
 	ways := []struct {
 		name   string
@@ -61,7 +61,7 @@ func TestANewClaimIsHeardByEveryBrokerAtOnce(t *testing.T) {
 	}
 }
 
-// freeze cuts a quorum node from everybody: nothing is closed and nothing is answered.
+// freeze drops all traffic of a quorum node without closing its connections.
 func freeze(c *brokerdtest.Cluster, n *quorumtest.Node) {
 	c.Quorum.Isolate(n)
 	for _, b := range c.Brokers {

@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 )
 
-// TestGroupsKeepTheirPlacesInARestoreOfAnOlderSnapshot, which was taken before there was any group: the topic of their offsets comes
-// back with the confirmation, before anybody can have it made anew.
+// The snapshot is older than __consumer_offsets. Confirming the restore brings that topic back, before a client can
+// cause an empty one to be created.
 func TestGroupsKeepTheirPlacesInARestoreOfAnOlderSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)

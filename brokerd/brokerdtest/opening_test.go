@@ -40,8 +40,8 @@ func askMetadata(t *testing.T, c *brokerdtest.Cluster, b *brokerdtest.Broker, to
 	return answered, nil
 }
 
-// TestTheFirstAnswerOfARestartedBrokerIsNotOld creates a topic and moves leaders while a broker is down. Its own metadata has it as
-// the leader of t and knows nothing of new.
+// A topic is created and leaders move while a broker is down. After its restart it must not respond from its stale
+// metadata.
 func TestTheFirstAnswerOfARestartedBrokerIsNotOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -67,8 +67,8 @@ func TestTheFirstAnswerOfARestartedBrokerIsNotOld(t *testing.T) {
 	})
 }
 
-// TestWithoutAQuorumOnlyWhoKnowsAnswers loses the whole quorum. Brokers that run serve on; one that is started then
-// does not know what became of the cluster and says nothing until it does.
+// Without a quorum, running brokers continue to serve. A restarted broker does not respond until it has current
+// metadata.
 func TestWithoutAQuorumOnlyWhoKnowsAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -95,7 +95,7 @@ func TestWithoutAQuorumOnlyWhoKnowsAnswers(t *testing.T) {
 	})
 }
 
-// TestABrokerThatIsKeptFencedAnswers restarts a broker that an operator keeps fenced: there is nothing for its clients to wait for.
+// A broker that an operator has fenced responds after a restart. Otherwise its clients would wait forever.
 func TestABrokerThatIsKeptFencedAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)

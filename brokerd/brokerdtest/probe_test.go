@@ -10,10 +10,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// soon is how long a killed broker may lead on: what settles a closed session, and a commit.
+// soon is the longest time until a killed broker is fenced: the probe delay plus one commit.
 const soon = 200 * time.Millisecond
 
-// fenced tells whether the quorum has a broker fenced.
+// fenced reports whether the quorum has a broker fenced.
 func fenced(c *brokerdtest.Cluster, b *brokerdtest.Broker) bool {
 	r, ok := c.Image().Broker(b.ID)
 	return ok && r.Fenced
@@ -26,7 +26,7 @@ func awaitFenced(c *brokerdtest.Cluster, b *brokerdtest.Broker) time.Duration {
 	return time.Since(start)
 }
 
-// counts are what the active controller has counted.
+// counts returns the counters of the active controller.
 func counts(c *brokerdtest.Cluster) active.Counts {
 	return c.Quorum.Active().Loop().Status().Counts
 }
@@ -53,7 +53,7 @@ func TestAKilledBrokerIsFencedAtOnce(t *testing.T) {
 	})
 }
 
-// TestABrokerThatCannotBeReachedWaitsForItsSession loses the whole host: its connections end, and nobody answers.
+// The whole host is lost: its connections close, and the probe times out.
 func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -83,7 +83,7 @@ func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
 	})
 }
 
-// TestALostConnectionFencesNobody: the process lives and listens, and comes back on another stream.
+// The broker is alive and still accepts connections. It opens a new session.
 func TestALostConnectionFencesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -158,8 +158,7 @@ func TestAGoodbyeIsNeverProbed(t *testing.T) {
 	})
 }
 
-// TestABrokerThatDiesWithTheControllerIsFencedAfterTheNextClaim: the next controller has connected to it itself, long
-// before it had to know.
+// The next controller can trust a refused probe, because it connected to the broker earlier as a follower (ADR 0021).
 func TestABrokerThatDiesWithTheControllerIsFencedAfterTheNextClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 3, 3, nil)

@@ -20,8 +20,8 @@ func (c *Cluster) DestroyQuorum() {
 	}
 }
 
-// Restore makes a new quorum of the destroyed nodes, which begins with the image in the place of the lost cluster. Witnesses are
-// what it had seen later.
+// Restore restores img on the destroyed nodes, replacing the lost cluster. The witnesses show how far that cluster had
+// advanced.
 func (c *Cluster) Restore(img *fsm.Image, witnesses ...*fsm.Image) bootstrap.Restored {
 	c.t.Helper()
 	r := bootstrap.Restoration{Image: img, Replace: true}
@@ -31,7 +31,7 @@ func (c *Cluster) Restore(img *fsm.Image, witnesses ...*fsm.Image) bootstrap.Res
 	return c.restore(r)
 }
 
-// RestoreElsewhere is Restore as another cluster.
+// RestoreElsewhere is like Restore, but creates a different cluster.
 func (c *Cluster) RestoreElsewhere(img *fsm.Image) bootstrap.Restored {
 	c.t.Helper()
 	return c.restore(bootstrap.Restoration{Image: img})

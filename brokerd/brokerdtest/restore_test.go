@@ -16,7 +16,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// produceAlong produces to a topic, one record after another, until it is told to stop; it then returns what was acknowledged.
+// produceAlong produces records in the background. The returned function stops it and returns the acknowledged ones.
 func produceAlong(t *testing.T, client *kgo.Client, topic string) (stop func() []string) {
 	t.Helper()
 	ending, acked := make(chan struct{}), make(chan []string, 1)
@@ -39,7 +39,7 @@ func produceAlong(t *testing.T, client *kgo.Client, topic string) (stop func() [
 	}
 }
 
-// numbers are what must not be given out twice.
+// numbers holds the counters that must never repeat after a restore.
 type numbers struct {
 	leaderEpochs map[fsm.PartitionID]int32
 	brokerEpochs map[int32]int64
@@ -59,7 +59,7 @@ func numbersOf(img *fsm.Image) numbers {
 	return n
 }
 
-// above fails unless every number of a lineage is above what the one before had given out.
+// above checks that every counter is higher than before the restore.
 func above(t *testing.T, now, before numbers) {
 	t.Helper()
 	if now.epoch <= before.epoch || now.next <= before.next {
@@ -77,8 +77,8 @@ func above(t *testing.T, now, before numbers) {
 	}
 }
 
-// TestBrokersFollowARestoredQuorum loses the whole quorum and restores it from an older snapshot while the brokers run
-// and a producer goes on. The ISR has shrunk since, leaders have moved, topics came and went.
+// The quorum is lost and restored from an older snapshot while brokers and a producer keep running. ISRs, leaders and
+// topics have changed since the snapshot.
 func TestBrokersFollowARestoredQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, func(cfg *brokerd.Config) { cfg.LagMax = 4 * time.Second })
@@ -104,7 +104,7 @@ func TestBrokersFollowARestoredQuorum(t *testing.T) {
 			_, b2 := second.Status().Image.TopicByName("newer")
 			return b1 && b2
 		})
-		// A client that has never heard of the broker that is cut off: that one still serves what it knew.
+		// This client must not use the isolated broker, which still serves stale metadata.
 		newer := produce(t, c.Client(kgo.SeedBrokers(first.Name+":9092", second.Name+":9092")), "newer", 0, 6)
 		if _, err := c.Controller().DeleteTopics(t.Context(), &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: "gone"}}}); err != nil {
 			t.Fatal(err)
@@ -149,8 +149,8 @@ func TestBrokersFollowARestoredQuorum(t *testing.T) {
 	})
 }
 
-// TestATopicComesBackAsOftenAsItIsDeleted, whether or not somebody wrote to it in between, and whoever asks right after the deletion
-// gets the topic that was deleted, not an older one of the name.
+// Undelete works repeatedly, with or without writes in between. It always restores the most recently deleted topic of
+// that name.
 func TestATopicComesBackAsOftenAsItIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
@@ -184,7 +184,7 @@ func TestATopicComesBackAsOftenAsItIsDeleted(t *testing.T) {
 	})
 }
 
-// undelete brings a topic back as soon as every broker has said what it holds.
+// undelete restores a topic, once every broker has reported its inventory.
 func undelete(t *testing.T, c *brokerdtest.Cluster, topic string) {
 	t.Helper()
 	controller := c.Controller()

@@ -10,8 +10,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestNothingIsCutBeforeTheQuorumIsConfirmed: a restore goes on without the broker that has the newest records, which then comes
-// back. Whoever has second thoughts and restores once more finds them (I22); whoever confirms has given them up.
+// An election after a restore skips the broker with the newest records. That broker returns and keeps them until the
+// restore is confirmed, so a second restore still finds them (I22).
 func TestNothingIsCutBeforeTheQuorumIsConfirmed(t *testing.T) {
 	for name, again := range map[string]bool{"restored again": true, "confirmed": false} {
 		t.Run(name, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestNothingIsCutBeforeTheQuorumIsConfirmed(t *testing.T) {
 	}
 }
 
-// electWithout has the partition elect a leader without waiting for a broker any longer.
+// electWithout forces an election without the missing broker.
 func electWithout(t *testing.T, c *brokerdtest.Cluster, missing int32) {
 	t.Helper()
 	c.Await("only the missing broker to be awaited", func() bool {

@@ -25,7 +25,7 @@ func (c *Cluster) Client(opts ...kgo.Opt) *kgo.Client {
 	}
 	base := []kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, dialTimeout) // kgo leaves that to a dialer that it is given
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout) // kgo applies no timeout to a custom dialer
 			defer cancel()
 			return c.Quorum.Net.Host("client").Dial(ctx, addr)
 		}),
@@ -38,7 +38,7 @@ func (c *Cluster) Client(opts ...kgo.Opt) *kgo.Client {
 	return kafka
 }
 
-// CreateTopic creates a topic through any broker and waits until every replica plays its role.
+// CreateTopic creates a topic and waits until every replica is leading or following.
 func (c *Cluster) CreateTopic(topic string, partitions int32, replicas int16, configs map[string]*string) {
 	c.t.Helper()
 	kafka := c.Client()
@@ -55,7 +55,7 @@ func (c *Cluster) CreateTopic(topic string, partitions int32, replicas int16, co
 	c.AwaitSame()
 }
 
-// Partition is a partition as the quorum has it.
+// Partition returns a partition from the quorum's image.
 func (c *Cluster) Partition(topic string, partition int32) fsm.Partition {
 	c.t.Helper()
 	t, ok := c.Image().TopicByName(topic)
@@ -75,7 +75,7 @@ func (c *Cluster) Leader(topic string, partition int32) *Broker {
 	return c.Broker(c.Partition(topic, partition).Leader)
 }
 
-// Broker is the one with that id, nil if there is none.
+// Broker returns the broker with that id, or nil.
 func (c *Cluster) Broker(id int32) *Broker {
 	i := slices.IndexFunc(c.Brokers, func(b *Broker) bool { return b.ID == id })
 	if i < 0 {

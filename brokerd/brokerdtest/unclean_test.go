@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 )
 
-// TestAnUncleanElectionLosesOnlyWhatTheTopicAllows lets a replica that missed records lead where the topic allows it.
-// Everybody then has that replica's history; where the topic does not allow it, the partition waits.
+// If the topic allows unclean elections, a lagging replica becomes the leader and the others truncate to its log.
+// Otherwise the partition stays offline.
 func TestAnUncleanElectionLosesOnlyWhatTheTopicAllows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)

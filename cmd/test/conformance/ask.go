@@ -14,27 +14,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// Brokers is how many brokers a cluster that is asked has.
+// Brokers is the number of brokers that the steps expect.
 const Brokers = 3
 
-// Answer is what a cluster said to a step.
+// Answer is a cluster's response to a step.
 type Answer struct {
 	// Name of the step.
 	Name string `json:"name"`
 	// Version of the request.
 	Version int16 `json:"version"`
-	// Answer without what differs from cluster to cluster by right; what could not be asked is a text.
+	// Answer is the normalized response, or an error text if the request failed.
 	Answer any `json:"answer"`
 }
 
 // Settle waits until every broker knows what the last step changed.
 type Settle func(ctx context.Context) error
 
-// Ask asks every step of one broker and returns the answers in the order of the steps.
+// Ask sends the request of every step and returns the responses in order.
 func Ask(ctx context.Context, seeds []string, settle Settle) ([]Answer, error) {
 	versions := kversion.V4_1_0()
 	for _, key := range []int16{kmsg.OffsetCommit.Int16(), kmsg.OffsetFetch.Int16()} {
-		versions.SetMaxKeyVersion(key, 8) // beyond is the protocol of KIP-848
+		versions.SetMaxKeyVersion(key, 8) // later versions belong to KIP-848
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.MaxVersions(versions))
 	if err != nil {
@@ -60,7 +60,8 @@ func Ask(ctx context.Context, seeds []string, settle Settle) ([]Answer, error) {
 	return answers, nil
 }
 
-// askOne asks broker 1, or the coordinator of a group. The ids of created topics are kept, and the unknown ones of the answer are named after topics.
+// askOne sends a request to broker 1 or to the group coordinator. It records the ids of created topics, and replaces
+// topic ids in the response by names.
 func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Request, ids map[string][16]byte) (any, error) {
 	ask := client.Broker(1).Request
 	switch request.(type) {
@@ -68,7 +69,7 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 		ask = client.Request
 	}
 	response, err := ask(ctx, request)
-	for errors.Is(err, kerr.CoordinatorNotAvailable) && pause(ctx) { // the first one has the topic of committed offsets made
+	for errors.Is(err, kerr.CoordinatorNotAvailable) && pause(ctx) { // the first request creates __consumer_offsets
 		response, err = ask(ctx, request)
 	}
 	if err != nil {
@@ -95,12 +96,13 @@ func askOne(ctx context.Context, client *kgo.Client, step Step, request kmsg.Req
 	return normal(response, names), nil
 }
 
-// isDefault: nobody set the config. Which configs a topic has by default is another question than what a request did.
+// isDefault reports whether a config has its default value. Defaults do not depend on the request, so they are not
+// compared.
 func isDefault(c kmsg.CreateTopicsResponseTopicConfig) bool {
 	return c.Source != int8(kmsg.ConfigSourceDynamicTopicConfig)
 }
 
-// pollInterval between two looks at the brokers. A broker that is starting refuses connections, which is no error yet.
+// pollInterval is the pause between polls. Refused connections are retried, because a broker may still be starting.
 const pollInterval = 50 * time.Millisecond
 
 // Settled waits until all brokers answer the same metadata, in which every partition has a leader and a full ISR.
@@ -126,7 +128,7 @@ func Settled(seeds []string) (Settle, func(), error) {
 	}, client.Close, nil
 }
 
-// pause waits for pollInterval, and tells whether there is time left.
+// pause waits for pollInterval, and reports whether there is time left.
 func pause(ctx context.Context) bool {
 	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
@@ -161,7 +163,7 @@ func agree(ctx context.Context, client *kgo.Client) (bool, error) {
 	return true, nil
 }
 
-// topicsText is a text of all topics, and whether nothing in it is on its way.
+// topicsText formats all topics, and reports whether every partition is stable.
 func topicsText(response *kmsg.MetadataResponse) (string, bool) {
 	lines := make([]string, 0, len(response.Topics))
 	steady := true

@@ -2,7 +2,7 @@ package conformance
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// compaction asks for the configs that belong to log compaction: their defaults, and what each of them takes.
+// compaction checks the defaults and valid values of the compaction configs.
 func compaction() []Step {
 	const set, remove, ofTopic = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete, kmsg.ConfigResourceTypeTopic
 	keys := []string{

@@ -1,7 +1,6 @@
-// Package conformance asks a cluster the same admin requests that a real Apache Kafka was asked, so that the answers can be
-// compared.
+// Package conformance compares Skiff's responses to admin requests with those of a real Apache Kafka.
 //
-// Steps are the requests, good and bad, in their order: each finds what the earlier ones left. Ask sends them and makes
-// of each answer a text without what differs from cluster to cluster by right: addresses, ids, times, sizes and the words
-// of a message. testdata holds what Kafka answered; record.sh makes it anew from Kafka's jars.
+// Steps lists valid and invalid requests. Each step depends on the state that the earlier ones left. Ask sends them and
+// removes fields that differ between any two clusters: addresses, ids, times, sizes and message texts. Kafka's
+// responses are in testdata, and record.sh records them again.
 package conformance

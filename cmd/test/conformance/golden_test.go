@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// record makes the golden answers anew from the cluster at this address.
+// record is the address of the Kafka cluster from which the golden responses are recorded.
 var record = flag.String("record", "", "bootstrap server of the Kafka cluster whose answers to record")
 
 const (
@@ -44,7 +44,7 @@ func ask(t *testing.T, seeds []string) []conformance.Answer {
 	return answers
 }
 
-// pretty is an answer as the golden file has it.
+// pretty formats a response as in the golden file.
 func pretty(t *testing.T, tree any) string {
 	t.Helper()
 	b, err := json.MarshalIndent(tree, "  ", " ")
@@ -98,7 +98,7 @@ func divergences(t *testing.T) map[string]string {
 	return reasons
 }
 
-// compare lists the steps whose answers differ without a reason, and the reasons that explain no difference.
+// compare lists undocumented differences, and documented differences that no longer exist.
 func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, reasons map[string]string, text func(any) string) []string {
 	var faults []string
 	unused := maps.Clone(reasons)
@@ -125,7 +125,6 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 	return faults
 }
 
-// TestAdminAnswersEqualKafkas asks a cluster what Kafka was asked.
 func TestAdminAnswersEqualKafkas(t *testing.T) {
 	kafkas, reasons := readGolden(t), divergences(t)
 	cluster := harness.Start(t, harness.Options{Set: []string{"num.partitions=1", "default.replication.factor=1", "min.insync.replicas=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3"}})
@@ -137,7 +136,7 @@ func TestAdminAnswersEqualKafkas(t *testing.T) {
 	t.Logf("%d requests, %d of them with a divergence that has a reason, %d faults", len(ours), len(reasons), len(faults))
 }
 
-// TestTheComparisonFindsDifferences: a changed code, a missing reason and an idle one are each found.
+// The comparison must find a changed code, an undocumented difference and an outdated one.
 func TestTheComparisonFindsDifferences(t *testing.T) {
 	text := func(tree any) string { return fmt.Sprint(tree) }
 	kafkas := map[string]conformance.Answer{"a": {Name: "a", Version: 1, Answer: 36}, "b": {Name: "b", Version: 1, Answer: 0}}
@@ -163,7 +162,7 @@ func TestTheComparisonFindsDifferences(t *testing.T) {
 	}
 }
 
-// TestStepsAreNamedOnce: a step that is named twice would be compared with another one's answer.
+// Responses are matched by step name, so names must be unique.
 func TestStepsAreNamedOnce(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, s := range conformance.Steps() {

@@ -4,14 +4,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// member is a client of a group, and what its last answers told it.
+// member is the state of a group member.
 type member struct {
 	id, earlier string
 	generation  int32
 	instance    *string
 }
 
-// hear remembers what a JoinGroup was answered.
+// hear stores the result of a JoinGroup.
 func (m *member) hear(response kmsg.Response) {
 	if r, ok := response.(*kmsg.JoinGroupResponse); ok && r.MemberID != "" && r.MemberID != m.id {
 		m.id, m.earlier = r.MemberID, m.id
@@ -21,7 +21,8 @@ func (m *member) hear(response kmsg.Response) {
 	}
 }
 
-// asks is a step whose request is made when it is its turn, and whose answer the member hears.
+// asks returns a step that builds its request from the member's current state, and updates that state from the
+// response.
 func (m *member) asks(name string, request func() kmsg.Request) Step {
 	return Step{Name: name, Request: func(func(string) [16]byte) kmsg.Request { return request() }, Hear: m.hear}
 }
@@ -92,17 +93,17 @@ func (m *member) commit(name, topic string, change func(*kmsg.OffsetCommitReques
 	})
 }
 
-// byHand makes a commit that of a consumer without a group.
+// byHand removes the membership from a commit, as for a consumer with manually assigned partitions.
 func byHand(r *kmsg.OffsetCommitRequest) { r.MemberID, r.InstanceID, r.Generation = "", nil, -1 }
 
-// groups are the requests of consumers and of those who look after them. One client speaks at a time, so that a group has one member.
+// groups returns the steps for consumer groups. Requests are sequential, so each group has one member.
 func groups() []Step {
 	all := append([]Step{fixed("create a topic to consume", create(false, topic("consumed", 1, 1), topic("left", 1, 1)))}, strangers()...)
 	all = append(all, dynamicMember()...)
 	return append(all, staticMember()...)
 }
 
-// strangers are no members.
+// strangers returns requests from clients that are not members.
 func strangers() []Step {
 	m := &member{id: "stranger", generation: 7}
 	return []Step{
@@ -134,7 +135,7 @@ func strangers() []Step {
 	}
 }
 
-// dynamicMember goes through a membership.
+// dynamicMember returns the requests of one member, from joining to leaving.
 func dynamicMember() []Step {
 	m := &member{generation: -1}
 	return []Step{

@@ -8,20 +8,20 @@ import (
 	"slices"
 )
 
-// masked fields differ from cluster to cluster by right; what is kept is whether there is a value.
+// masked fields differ between any two clusters. Only their presence is compared.
 var masked = map[string]bool{
 	"Host": true, "Port": true, "ClusterID": true, "ControllerID": true,
 	"Dir": true, "Size": true, "TotalBytes": true, "UsableBytes": true,
 	"ErrorMessage": true,
 }
 
-// drawn fields are ids that a coordinator draws for members. What is kept is whether there is one.
+// drawn fields hold random member ids. Only their presence is compared.
 var drawn = map[string]bool{"MemberID": true, "LeaderID": true}
 
-// dropped fields say nothing about the decision.
+// dropped fields are not compared.
 var dropped = map[string]bool{"Version": true, "ThrottleMillis": true, "UnknownTags": true, "Documentation": true, "Rack": true}
 
-// normal makes a tree of plain values of an answer: names of fields to values, without what is masked.
+// normal converts a response to nested maps and slices, without masked values.
 func normal(response any, names map[[16]byte]string) any {
 	return walk(reflect.ValueOf(response), names)
 }
@@ -69,7 +69,7 @@ func walkStruct(v reflect.Value, names map[[16]byte]string) any {
 	return fields
 }
 
-// presence tells whether a masked field has a value.
+// presence reports whether a masked field has a value.
 func presence(v reflect.Value) string {
 	if v.Kind() == reflect.Pointer && v.IsNil() {
 		return "absent"
@@ -77,7 +77,7 @@ func presence(v reflect.Value) string {
 	return "present"
 }
 
-// nameOf words a topic id.
+// nameOf returns a readable name for a topic id.
 func nameOf(id [16]byte, names map[[16]byte]string) string {
 	switch name, ok := names[id]; {
 	case ok:
@@ -103,7 +103,7 @@ func walkSlice(v reflect.Value, names map[[16]byte]string) any {
 	return list
 }
 
-// text of a tree; the keys of objects are in order.
+// text encodes a tree with sorted keys.
 func text(tree any) []byte {
 	b, err := json.Marshal(tree)
 	if err != nil {

@@ -33,7 +33,7 @@ func assigned(name string, replicas ...[]int32) kmsg.CreateTopicsRequestTopic {
 	return t
 }
 
-// both has counts and assignments, of which Kafka accepts one.
+// both sets counts and assignments, although Kafka allows only one of the two.
 func both(name string, partitions int32, replicas int16) kmsg.CreateTopicsRequestTopic {
 	t := assigned(name, []int32{1})
 	t.NumPartitions, t.ReplicationFactor = partitions, replicas
@@ -137,7 +137,7 @@ func elect(rule int8, name string, partitions ...int32) kmsg.Request {
 	return r
 }
 
-// move reassigns one partition; without replicas it cancels, with an empty list it asks for none.
+// move reassigns one partition. Nil replicas cancel the reassignment; an empty list is sent as it is.
 func move(name string, partition int32, replicas ...int32) kmsg.Request {
 	r := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	p := kmsg.NewAlterPartitionAssignmentsRequestTopicPartition()

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// security asks a cluster that has no authorizer and no SASL for what belongs to them.
+// security sends ACL, SCRAM and token requests to a cluster without an authorizer or SASL.
 func security() []Step {
 	return []Step{
 		fixed("describe ACLs", describeACLs("placed")),
@@ -38,8 +38,7 @@ func security() []Step {
 	}
 }
 
-// mutationQuota uses up a quota of partitions: the first topic takes it all, and the second one is too much. The clients of
-// this package give themselves the id "kgo".
+// mutationQuota exhausts a partition quota with one topic, so that the next is refused. The client id is "kgo".
 func mutationQuota() []Step {
 	return []Step{
 		fixed("set a quota of partitions", quota(false, "client-id", "kgo", "controller_mutation_rate", 1)),

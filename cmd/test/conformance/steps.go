@@ -10,11 +10,11 @@ type Step struct {
 	Name string
 	// Request makes the request; id looks up the id of a topic that an earlier step created.
 	Request func(id func(topic string) [16]byte) kmsg.Request
-	// Hear is given the answer, for later steps; nil for nobody.
+	// Hear, if not nil, receives the response for use in later steps.
 	Hear func(kmsg.Response)
 }
 
-// fixed is a step whose request needs nothing of the earlier ones.
+// fixed returns a step whose request does not depend on earlier responses.
 func fixed(name string, r kmsg.Request) Step {
 	return Step{Name: name, Request: func(func(string) [16]byte) kmsg.Request { return r }}
 }

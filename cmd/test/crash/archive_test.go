@@ -18,10 +18,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/archive"
 )
 
-// asProcess makes this test binary do one piece of work and end: its name, and its arguments separated by spaces.
+// asProcess is the environment variable that makes this test binary run one job and exit. It holds the job's name and
+// arguments, separated by spaces.
 const asProcess = "SKIFF_TEST_AS"
 
-// work is what the test binary can be.
+// work holds the jobs by name.
 var work = map[string]func(args []string) error{
 	"archive": func(args []string) error { return keepArchive(args[0], args[1]) },
 }
@@ -39,7 +40,7 @@ func TestMain(m *testing.M) {
 	os.Exit(0)
 }
 
-// process is this test binary, doing a piece of work.
+// process returns a command that runs a job in this test binary.
 func process(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), asProcess+"="+name+" "+strings.Join(args, " "))
@@ -83,7 +84,7 @@ func keepArchive(dir, offset string) error {
 	return a.Keep(time.Now())
 }
 
-// archived are the sound files of the archive; a damaged or foreign one fails the test.
+// archived returns the valid files of the archive. A damaged or unknown file fails the test.
 func archived(t testing.TB, dir string, unfinished int) (files []string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Join(dir, "archive"))
@@ -112,8 +113,8 @@ func archived(t testing.TB, dir string, unfinished int) (files []string) {
 	return files
 }
 
-// TestArchiveIsWholeWhereverItsWriterIsKilled: the archive is full, so a run writes a file and removes the oldest. Whatever it is
-// killed at, every file under a name is sound and the newest old one is there; the next run writes the new one and keeps three.
+// The archive is full, so a run writes one file and removes the oldest. After any kill, all finished files must be
+// valid and the previous newest must exist. The next run must succeed.
 func TestArchiveIsWholeWhereverItsWriterIsKilled(t *testing.T) {
 	offset := func(n int) string { return strconv.Itoa(100 * n) }
 	applied := func(n int) string { return strconv.Itoa(100*n + 29) }

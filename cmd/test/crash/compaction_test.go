@@ -68,7 +68,7 @@ func lastValues(t testing.TB, dir string) (last map[string]string, records int) 
 	return last, records
 }
 
-// TestACompactedLogIsWholeWhereverItsBrokerIsKilled: every key has its last value, and the next compaction ends.
+// After any kill, every key must have its last value, and the next compaction must succeed.
 func TestACompactedLogIsWholeWhereverItsBrokerIsKilled(t *testing.T) {
 	const versions, keys = 12, 30
 	want := map[string]string{}

@@ -25,7 +25,7 @@ import (
 
 func init() { work["follower"] = follow }
 
-// Of the follower whose disk is cut.
+// Settings of the follower that is killed.
 const (
 	followerID = 103
 	// patience bounds every wait.
@@ -40,7 +40,7 @@ func openNode(id int32, dir string, listener net.Listener) (*quorum.Node, error)
 	}, listener)
 }
 
-// follow is the process that is killed: a node that ends when its image has a metadata offset.
+// follow runs the node that is killed. It exits when its image reaches the given metadata offset.
 func follow(args []string) error {
 	offset, err := strconv.ParseInt(args[2], 10, 64)
 	if err != nil {
@@ -69,12 +69,12 @@ func follow(args []string) error {
 	return <-ended
 }
 
-// lagging is a quorum of three whose third node was stopped and has missed more than the others' logs still hold.
+// lagging is a quorum of three. Its third node is stopped and so far behind that it needs a snapshot.
 type lagging struct {
 	t       testing.TB
 	nodes   []*quorum.Node
-	address string // of the third
-	offset  int64  // that it must come to
+	address string // address of the third node
+	offset  int64  // metadata offset that it must reach
 }
 
 func listen(t testing.TB, address string) net.Listener {
@@ -170,7 +170,7 @@ func (q *lagging) leader() *quorum.Node {
 	return nil
 }
 
-// change registers brokers with much to say.
+// change grows the log by large broker registrations.
 func (q *lagging) change() {
 	q.t.Helper()
 	rack := strings.Repeat("r", 20_000)
@@ -190,8 +190,8 @@ func (q *lagging) change() {
 	}
 }
 
-// TestFollowerIsWholeWhereverItIsKilledInASnapshot: it is given the leader's snapshot instead of a log, and killed at every call
-// of that. Its next start comes to the same image as the leader's.
+// A follower is killed at each system call of a snapshot installation. After a restart it must reach the leader's
+// image.
 func TestFollowerIsWholeWhereverItIsKilledInASnapshot(t *testing.T) {
 	var q *lagging
 	crash.Scenario{

@@ -23,10 +23,11 @@ func init() {
 	work["node"] = func(args []string) error { return runNode(context.Background(), args[0], args[1], nil) }
 }
 
-// addressFile says where a node listens: its port changes from one process to the next, its name in the plan does not.
+// addressFile holds a node's real address. The port changes at each restart, but the host name in the restore plan is
+// fixed.
 const addressFile = "address"
 
-// dialNodes connects to NAME:9093 by the file of the node of that name in dir.
+// dialNodes returns a dialer that resolves NAME:9093 through that node's addressFile.
 func dialNodes(dir string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		name, _, err := net.SplitHostPort(address)
@@ -42,8 +43,7 @@ func dialNodes(dir string) func(context.Context, string) (net.Conn, error) {
 	}
 }
 
-// runNode runs the quorum node of a name with its directory in dir until ctx ends. opened, if it is not nil, is closed when
-// the node has come up.
+// runNode runs the named quorum node until ctx is done. It closes opened, if not nil, once the node has started.
 func runNode(ctx context.Context, dir, name string, opened chan<- *quorum.Node) error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -93,7 +93,7 @@ func startNode(t testing.TB, dir, name string) *quorum.Node {
 	}
 }
 
-// birth is what is killed: an init, or a restore, of nodes of which n1 is killed.
+// birth is an init or a restore during which node n1 is killed.
 type birth struct {
 	nodes   int
 	restore bool
@@ -120,7 +120,7 @@ func (b birth) make(ctx context.Context, dir string) (bootstrap.Result, error) {
 	return done.Result, err
 }
 
-// birthPatience bounds a birth on a machine that has other things to do.
+// birthPatience is the timeout of an init or restore. It allows for a busy machine.
 const birthPatience = 60 * time.Second
 
 func (b birth) scenario() crash.Scenario {
@@ -138,12 +138,12 @@ func (b birth) scenario() crash.Scenario {
 			}
 		},
 		Check: b.check,
-		// In the middle of the commit, and for each call once: a run takes seconds.
+		// A run takes seconds, so kill only once for each system call, in the middle of the commit.
 		Sample: []int{5},
 	}
 }
 
-// check repeats the command, which must end with a quorum that leads and is of one plan.
+// check repeats the command. The quorum must then have a leader, and all nodes the same plan.
 func (b birth) check(t testing.TB, dir string, _ crash.Cut) {
 	node := startNode(t, dir, "n1")
 	ctx, cancel := context.WithTimeout(context.Background(), birthPatience)
@@ -187,12 +187,12 @@ func awaitClaim(ctx context.Context, t testing.TB, node *quorum.Node, done boots
 	}
 }
 
-// TestRestoreEndsWhereverItsNodeIsKilled, as the only voter.
+// The killed node is the only voter.
 func TestRestoreEndsWhereverItsNodeIsKilled(t *testing.T) {
 	birth{nodes: 1, restore: true}.scenario().Run(t)
 }
 
-// TestInitEndsWhereverItsNodeIsKilled, as the only voter.
+// The killed node is the only voter.
 func TestInitEndsWhereverItsNodeIsKilled(t *testing.T) {
 	onlyWhenAll(t)
 	birth{nodes: 1}.scenario().Run(t)

@@ -27,7 +27,7 @@ func saveFrom(dir string, said io.Writer) error {
 	return nil
 }
 
-// TestSavedFileIsWholeWhereverTheToolIsKilled: under the name there is the old snapshot or the new one, whole.
+// After any kill, the file must hold the complete old snapshot or the complete new one.
 func TestSavedFileIsWholeWhereverTheToolIsKilled(t *testing.T) {
 	streams := make([]bytes.Buffer, 2)
 	for i := range streams {

@@ -1,12 +1,11 @@
-// Package crash kills a process at its n-th write, sync, rename or removal of a file, for every n, and has what it left judged.
+// Package crash kills a process at its n-th write, sync, rename or unlink, and checks the files that it leaves.
 //
-// A [Scenario] says how a directory looks before, which process works on it, and what must be true of it after the process was killed
-// and another one went on. [Scenario.Run] repeats it for each kind of call and each n until the process ends by itself before
-// its n-th call. By default a sample of n is tried; SKIFF_TEST_POWERCUT=all tries every one.
+// A [Scenario] defines the initial directory, the process, and the check. [Scenario.Run] repeats it for each system
+// call and each n, until the process finishes before its n-th call. By default it tries a sample of n;
+// SKIFF_TEST_POWERCUT=all tries all.
 //
-// The kill comes as the process enters the call: of the n-th write nothing is written. What the kernel holds in memory is not
-// lost, so this shows that every prefix of the process's own steps leaves what the next start can go on from; that steps are synced in
-// their order is seen by cutting at the syncs too. The calls of all threads are counted together.
+// The process is killed before the call takes effect. Calls of all threads are counted together. The page cache
+// survives, so these tests show recovery from a crash of the process, not from a power failure.
 package crash
 
 import (
@@ -35,21 +34,21 @@ type Cut struct {
 // String names the cut.
 func (c Cut) String() string { return fmt.Sprintf("%s-%d", c.Call, c.N) }
 
-// Scenario is a process that must not be hurt by being killed.
+// Scenario describes a process that must recover from a kill at any point.
 type Scenario struct {
 	// Prepare makes the directory as it is before the process starts; nil for an empty one.
 	Prepare func(t testing.TB, dir string)
 	// Command is the process. It ends by itself with 0 when its work is done, unless Drive says otherwise.
 	Command func(dir string) *exec.Cmd
-	// Drive acts on the running process from outside until the work is done or the process is gone (ctx ends); a process that
-	// does not end by itself is then killed and counts as having done its work. It may be nil.
+	// Drive, if not nil, sends work to the running process. Ctx is canceled if the process dies. When Drive returns,
+	// the process is stopped and counts as finished.
 	Drive func(ctx context.Context, t testing.TB, dir string)
-	// Check judges what is left after a kill, starts the work again, and judges what it leads to. It is also called, with the
-	// zero Cut, after a run that was not killed.
+	// Check validates the files after a kill, repeats the work, and validates the result. After a run without a kill it
+	// is called with the zero Cut.
 	Check func(t testing.TB, dir string, at Cut)
-	// Sample are the n that are tried unless every one is asked for; nil for 1 to 4 and then ever wider steps.
+	// Sample lists the values of n for a default run. Nil means 1 to 4, and then growing steps.
 	Sample []int
-	// Most bounds n for each call, for a process that goes on calling; 0 for no bound.
+	// Most is the largest n, for a process that never stops making calls. 0 means no limit.
 	Most int
 	// Patience is how long one process may take; 0 for 30 s.
 	Patience time.Duration
@@ -74,7 +73,7 @@ func (s Scenario) Run(t *testing.T) {
 	}
 }
 
-// numbers are the n that are tried, as long as they kill.
+// numbers yields the values of n to try.
 func (s Scenario) numbers() iter.Seq[int] {
 	all := os.Getenv(Everything) == "all"
 	return func(yield func(int) bool) {
@@ -97,7 +96,7 @@ func (s Scenario) numbers() iter.Seq[int] {
 	}
 }
 
-// cut runs the scenario once and tells whether the process was killed.
+// cut runs the scenario once and reports whether the process was killed.
 func (s Scenario) cut(t *testing.T, c call, n int) (killed bool) {
 	t.Helper()
 	at := Cut{Call: c.name, N: n}
@@ -140,7 +139,7 @@ func (s Scenario) process(t *testing.T, dir string, c call, n int) (killed bool)
 	ended := make(chan end, 1)
 	go func() {
 		status, err := run.trace(tracing, cmd)
-		cancel() // Drive has nobody to drive any more
+		cancel() // the process is gone
 		ended <- end{status, err}
 	}()
 	if s.Drive != nil {

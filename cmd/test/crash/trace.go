@@ -35,7 +35,8 @@ var calls = []call{
 	{"unlink", []uint64{unix.SYS_UNLINK, unix.SYS_UNLINKAT}, false},
 }
 
-// What the kernel says in reply to PTRACE_GET_SYSCALL_INFO (ptrace(2)): op at 0, the number at 24, the arguments from 32.
+// Layout of the result of PTRACE_GET_SYSCALL_INFO (ptrace(2)): op at byte 0, the call number at 24, the arguments from
+// 32.
 const (
 	ptraceGetSyscallInfo = 0x420e
 	syscallInfoBytes     = 88
@@ -56,8 +57,8 @@ type tracer struct {
 	known  map[int]bool // threads that have stopped before
 }
 
-// trace runs cmd to its end, or until ctx ends, and tells whether it was killed at its nth call. Its goroutine keeps its
-// thread: a process is traced by the thread that started it.
+// trace runs cmd until it exits or ctx is done, and reports whether it was killed at its nth call. It locks the
+// goroutine to its thread, because ptrace ties the tracee to one thread.
 func (t *tracer) trace(ctx context.Context, cmd *exec.Cmd) (syscall.WaitStatus, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -102,7 +103,7 @@ func (t *tracer) follow() (syscall.WaitStatus, error) {
 	}
 }
 
-// stopped looks at a thread that has stopped and gives the signal to let it go on with, 0 for none.
+// stopped handles a stopped thread. It returns the signal to deliver when the thread resumes, or 0.
 func (t *tracer) stopped(tid int, status syscall.WaitStatus) syscall.Signal {
 	fresh := !t.known[tid]
 	t.known[tid] = true
@@ -116,13 +117,13 @@ func (t *tracer) stopped(tid int, status syscall.WaitStatus) syscall.Signal {
 		}
 		return 0
 	case signal == syscall.SIGTRAP || fresh && signal == syscall.SIGSTOP || !status.Stopped():
-		return 0 // the kernel's own: a new thread, the start
+		return 0 // caused by ptrace itself: a new thread, or exec
 	default:
 		return signal
 	}
 }
 
-// counts tells whether the thread enters a call of the kind.
+// counts reports whether the thread enters a call of the kind.
 func (t *tracer) counts(tid int) bool {
 	var info [syscallInfoBytes]byte
 	_, _, errno := syscall.RawSyscall6(syscall.SYS_PTRACE, ptraceGetSyscallInfo, uintptr(tid), uintptr(len(info)), uintptr(unsafe.Pointer(&info[0])), 0, 0)
@@ -146,7 +147,7 @@ func wait(pid int, status *syscall.WaitStatus) (int, error) {
 	}
 }
 
-// Available tells why processes cannot be killed at their calls here; nil when they can.
+// Available returns an error if this system cannot trace processes.
 func Available() error {
 	t := &tracer{call: calls[0], below: os.DevNull}
 	status, err := t.trace(context.Background(), exec.Command("true"))

@@ -24,5 +24,5 @@ var errNoTrace = errors.New("processes are traced on Linux on amd64 only")
 
 func (*tracer) trace(context.Context, *exec.Cmd) (syscall.WaitStatus, error) { return 0, errNoTrace }
 
-// Available tells why processes cannot be killed at their calls here; nil when they can.
+// Available returns an error if this system cannot trace processes.
 func Available() error { return errNoTrace }

@@ -22,7 +22,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// TestAdministratorsToolsDoTheirWork: what kadm, sarama, kcat and skiff ask for takes effect on running brokers.
+// Admin requests from kadm, sarama, kcat and skiff take effect on running brokers.
 func TestAdministratorsToolsDoTheirWork(t *testing.T) {
 	a := &administration{Cluster: harness.Start(t, harness.Options{Brokers: 4, Set: []string{tokenKey}})}
 	for _, test := range []struct {
@@ -46,7 +46,7 @@ func TestAdministratorsToolsDoTheirWork(t *testing.T) {
 
 type administration struct{ *harness.Cluster }
 
-// client of the admin protocol, and a topic for one test.
+// topic creates a topic for one test, with an admin client.
 func (a *administration) topic(t *testing.T, name string, partitions int32) (context.Context, *kadm.Client) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -56,7 +56,7 @@ func (a *administration) topic(t *testing.T, name string, partitions int32) (con
 	return ctx, a.admin(t)
 }
 
-// admin is a client that looks again when it is asked again.
+// admin returns a client that does not use cached metadata.
 func (a *administration) admin(t *testing.T) *kadm.Client {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.BootstrapServers()...), kgo.MetadataMinAge(20*time.Millisecond))
@@ -78,7 +78,7 @@ func (a *administration) produce(ctx context.Context, t *testing.T, topic string
 	return client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: make([]byte, size)}).FirstErr()
 }
 
-// eventually waits until every broker obeys, each of which learns of it by itself.
+// eventually retries a check, because each broker applies a change at its own time.
 func (a *administration) eventually(t *testing.T, what string, check func() error) {
 	t.Helper()
 	harness.Eventually(t, patience, what, check)
@@ -235,7 +235,7 @@ func replicasMove(t *testing.T, a *administration) {
 	if ends["moved"][0].Offset+ends["moved"][1].Offset != 20 {
 		t.Errorf("end offsets %+v after 20 records", ends["moved"])
 	}
-	// Without its broker a move waits, and can be taken back.
+	// A reassignment to a stopped broker waits, and can be canceled.
 	stopped := a.BrokerNode(missingBroker(before.Partitions[1].Replicas))
 	a.StopNode(stopped)
 	var stuck, back kadm.AlterPartitionAssignmentsReq
@@ -420,7 +420,7 @@ func saramaAdministers(t *testing.T, a *administration) {
 	}
 }
 
-// rehearsal is what `--dry-run -o json` prints, as far as it is looked at.
+// rehearsal holds the fields of `--dry-run -o json` that the tests use.
 type rehearsal struct {
 	MetadataOffset int64 `json:"metadata_offset"`
 	Records        []struct{ Record string }
@@ -430,9 +430,8 @@ type rehearsal struct {
 	}
 }
 
-// rehearsalIsKept: the topic that a rehearsal showed is the one that is created, although another tool creates it over
-// another protocol. Quorum nodes that register meanwhile change what is decided on, so that a rehearsal is made again
-// until nothing came in between.
+// rehearsalIsKept checks that a Kafka client creates exactly the topic that a dry run showed. A quorum node that
+// registers in between changes the result, so the test retries in that case.
 func rehearsalIsKept(t *testing.T, a *administration) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -446,7 +445,7 @@ func rehearsalIsKept(t *testing.T, a *administration) {
 		createTopic(t, a.Cluster, name, 5, 3)
 		awaitVisible(t, a.Cluster, name)
 		after := a.AwaitAgreement(patience)
-		const answer = 1 // the record of what the request was answered, which a rehearsal does not have
+		const answer = 1 // a dry run omits the record that stores the response
 		if before.MetadataOffset != view.MetadataOffset || after.MetadataOffset != view.MetadataOffset+int64(len(view.Records))+answer {
 			return fmt.Errorf("rehearsed at %d, created from %d to %d", view.MetadataOffset, before.MetadataOffset, after.MetadataOffset)
 		}
@@ -482,7 +481,7 @@ func rehearseCreate(t *testing.T, a *administration, name string) (view rehearsa
 	return view
 }
 
-// planIsApplied empties broker 4 and lets the plan be rehearsed, applied and completed.
+// planIsApplied moves all replicas off broker 4: plan, dry run, apply, and wait.
 func planIsApplied(t *testing.T, a *administration) {
 	ctx, admin := a.topic(t, "planned", 8)
 	a.AwaitAgreement(patience) // any quorum node may be asked

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// lossMax is what the loss of a broker may take on a machine that does other things besides. The log has what it took.
+// lossMax is the timeout of a broker failover. It allows for a busy machine; the test logs the real time.
 const lossMax = 10 * time.Second
 
 // TestAKilledBrokerLosesItsLeaderships kills each broker in turn. Every partition that it led has a live leader in the
@@ -43,7 +43,7 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 	}
 }
 
-// viewsOfBrokers are the brokers' own metadata, by broker id.
+// viewsOfBrokers returns a metadata client for each broker, by broker id.
 func viewsOfBrokers(t *testing.T, cluster *harness.Cluster) map[int32]*bench.View {
 	t.Helper()
 	views := map[int32]*bench.View{}

@@ -15,7 +15,7 @@ import (
 
 var kcat = client{name: "kcat", produce: produceKcat, consume: consumeKcat}
 
-// requireKcat skips where kcat is not installed, except where a skip would hide that nothing was shown.
+// requireKcat skips the test if kcat is not installed. In CI it fails the test instead.
 func requireKcat(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("kcat"); err == nil {

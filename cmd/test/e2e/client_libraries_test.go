@@ -62,7 +62,7 @@ var kafkaGoCodecs = map[string]compress.Compression{
 }
 
 func produceKafkaGo(ctx context.Context, t *testing.T, seeds []string, topic, compression string) {
-	transport := &kafka.Transport{} // the shared one would look the new topic up in what it learned before
+	transport := &kafka.Transport{} // the default transport caches metadata without the new topic
 	defer transport.CloseIdleConnections()
 	writer := &kafka.Writer{
 		Addr: kafka.TCP(seeds...), Topic: topic, Balancer: &kafka.Hash{}, RequiredAcks: kafka.RequireAll,

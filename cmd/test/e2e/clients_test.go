@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// keyedMessages that go in and must come out again, for each client and compression.
+	// keyedMessages is the number of messages for each client and codec.
 	keyedMessages = 10_000
-	// keys that they are spread over.
+	// keys is the number of distinct keys.
 	keys = 64
 	// topicPartitions of each topic in these tests.
 	topicPartitions = 6
@@ -22,7 +22,7 @@ type message struct {
 	key, value string
 }
 
-// found is a message with the place it was found at.
+// found is a consumed message with its position.
 type found struct {
 	message
 	partition int32
@@ -64,7 +64,7 @@ func TestEveryClientReadsBackTenThousandKeyedMessagesInOrder(t *testing.T) {
 	}
 }
 
-// checkMessages: all are there, once; a key lives in one partition; in each partition numbers and offsets grow.
+// checkMessages checks that each message appears once, each key is in one partition, and each partition is in order.
 func checkMessages(t *testing.T, all []found) {
 	t.Helper()
 	if len(all) != keyedMessages {
@@ -105,7 +105,7 @@ func judgeMessages(all []found) error {
 	return nil
 }
 
-// TestTheJudgeOfMessagesFindsWhatIsWrong doctors a right answer: the check above must not be one that cannot fail.
+// This test corrupts a correct result, to show that checkMessages can fail.
 func TestTheJudgeOfMessagesFindsWhatIsWrong(t *testing.T) {
 	right := func() []found {
 		next := map[int32]int64{}

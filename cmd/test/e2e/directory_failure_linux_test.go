@@ -32,11 +32,10 @@ const diskBytes = 32 << 20
 // diskID is the broker that has a disk of its own.
 const diskID int32 = 3
 
-// quickly is how soon a client asks for metadata again: the client's own 5 s would be most of the test.
+// quickly is the minimum metadata age of clients. Their default of 5 s would dominate the test's duration.
 const quickly = 50 * time.Millisecond
 
-// needMounts skips the test where a process cannot have mounts of its own. With SKIFF_CI=1 that fails the test if root runs it:
-// then only something is missing that can be installed or permitted.
+// needMounts skips the test if mount namespaces are unavailable. For root with SKIFF_CI=1 it fails the test instead.
 func needMounts(t *testing.T) {
 	t.Helper()
 	out, err := exec.Command("unshare", "--mount", "true").CombinedOutput()
@@ -54,12 +53,12 @@ type diskBroker struct {
 	cmd *exec.Cmd
 	// dirs are its log directories, the second on the disk of its own.
 	dirs []string
-	// admin is host:port of its admin server; log is the file with what it says.
+	// admin is the address of its admin server, and log the path of its log file.
 	admin, log string
 	ended      chan error
 }
 
-// adminAddress is where the broker says that its admin server is.
+// adminAddress finds the admin address in the broker's log.
 var adminAddress = regexp.MustCompile(`brokerd runs: .* admin=(\S+)`)
 
 // startDiskBroker starts it beside a cluster, on free ports.
@@ -77,7 +76,7 @@ func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 		"--set", "broker.session.timeout.ms=3000",
 		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
 	}
-	b.cmd = exec.Command("unshare", args...) // each of these becomes the next: its pid is the broker's
+	b.cmd = exec.Command("unshare", args...) // each command execs the next, so this pid is the broker's
 	log, err := os.Create(b.log)
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +88,7 @@ func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 	}
 	go func() { b.ended <- b.cmd.Wait() }()
 	t.Cleanup(func() {
-		_ = b.cmd.Process.Kill() // it has ended if all is well
+		_ = b.cmd.Process.Kill() // normally it has exited already
 		if said, err := os.ReadFile(b.log); err == nil && t.Failed() {
 			t.Logf("log of the broker with a disk of its own:\n%s", said)
 		}
@@ -206,7 +205,7 @@ func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	b.checkGoesOn(t, admin, topic)
 }
 
-// checkGoesOn looks at a broker without its disk, and stops it in order.
+// checkGoesOn checks that the broker serves without the failed disk, and stops it cleanly.
 func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string) {
 	t.Helper()
 	if kept, lost, failure := b.held(t, admin, topic); len(kept) != 3 || len(lost) != 0 || !errors.Is(failure, kerr.KafkaStorageError) {
@@ -229,7 +228,7 @@ func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string)
 	}
 }
 
-// partitionsOf are the partitions of a topic by id, as one broker tells them.
+// partitionsOf returns the partitions of a topic from one broker's metadata.
 func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.MetadataResponseTopicPartition {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

@@ -1,2 +1,2 @@
-// Package e2e holds no code but tests: what the README promises, shown on real processes with real Kafka clients.
+// Package e2e tests the promises of the README with real processes and real Kafka clients.
 package e2e

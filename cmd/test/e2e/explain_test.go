@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// explained runs `skiff explain` and returns what it says of the one subject.
+// explained runs `skiff explain` for one subject and returns the result.
 func explained(t *testing.T, c *harness.Cluster, args ...string) (explain.Explanation, error) {
 	t.Helper()
 	// The exit code says whether the subject is healthy; the output says it, too.
@@ -26,7 +26,7 @@ func explained(t *testing.T, c *harness.Cluster, args ...string) (explain.Explan
 	return list[0], nil
 }
 
-// awaitExplained waits until an explanation has a sentence with the words among its causes.
+// awaitExplained waits until one of the causes contains the given words.
 func awaitExplained(t *testing.T, c *harness.Cluster, words string, args ...string) explain.Explanation {
 	t.Helper()
 	var e explain.Explanation
@@ -52,8 +52,8 @@ func wantAsOf(t *testing.T, c *harness.Cluster, offset int64, state string, args
 	}
 }
 
-// TestExplainSaysWhyAndAsOfShowsBothStates: a broker is killed and comes back, and each state on the way is explained by
-// what really happened; before and after each event the metadata of that moment is shown.
+// A broker is killed and restarted. `skiff explain` must name the true cause of each state, and --as-of must show the
+// metadata before and after each event.
 func TestExplainSaysWhyAndAsOfShowsBothStates(t *testing.T) {
 	c := harness.Start(t, harness.Options{Set: []string{"leader.imbalance.check.interval.seconds=3600"}})
 	createTopic(t, c, "three", 3, 3)
@@ -105,7 +105,7 @@ func offsetOf(t *testing.T, c *harness.Cluster) int64 {
 	return status.MetadataOffset
 }
 
-// leaderOnBroker is a partition of the topic that the broker leads, as TOPIC/PARTITION.
+// leaderOnBroker returns the name of a partition that the broker leads.
 func leaderOnBroker(t *testing.T, c *harness.Cluster, topic string, broker int32) string {
 	t.Helper()
 	leaders, err := leadersOf(t, viewOf(t, c.BootstrapServers()[0]), topic)

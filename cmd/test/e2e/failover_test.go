@@ -52,7 +52,7 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 		producer.Sent(), len(producer.Acked()), quiet.MetadataOffset, quiet.Digest)
 }
 
-// killAndRestart ends a node with SIGKILL after its own status said that the pid is it, and waits until it is back.
+// killAndRestart kills a node with SIGKILL, restarts it, and waits until it is ready.
 func killAndRestart(t *testing.T, cluster *harness.Cluster, name string) {
 	t.Helper()
 	t.Logf("kill %s, pid %d", name, cluster.Node(name).PID)
@@ -60,7 +60,7 @@ func killAndRestart(t *testing.T, cluster *harness.Cluster, name string) {
 	cluster.Restart(name)
 }
 
-// awaitProgress waits until records are acknowledged that were not when it was called.
+// awaitProgress waits until more records are acknowledged.
 func awaitProgress(t *testing.T, producer *records.Producer) {
 	t.Helper()
 	before := len(producer.Acked())
@@ -94,7 +94,7 @@ func leaderNode(t *testing.T, cluster *harness.Cluster, topic string, partition 
 	return cluster.BrokerNode(leader)
 }
 
-// checkKept reads the topic back and holds it against what was acknowledged.
+// checkKept reads the topic and checks that it has every acknowledged record.
 func checkKept(t *testing.T, cluster *harness.Cluster, topic string, acked []records.Acked) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)

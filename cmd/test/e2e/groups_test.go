@@ -18,8 +18,8 @@ import (
 // groupMembers is how many consumers share a topic of four partitions.
 const groupMembers = 3
 
-// TestCommittedOffsetsOutliveTheirCoordinator kills the coordinator of a group under its members, and then stops the next one. The
-// members go on, no committed offset is lost, and none goes back (I23).
+// A group's coordinator is killed, and the next one is stopped. The members must continue, and no committed offset may
+// be lost or decrease (I23).
 func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	t.Parallel()
 	const topic, group = "consumed", "readers"
@@ -36,7 +36,7 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	defer producer.Close()
 	commits := records.NewCommits()
 	var running sync.WaitGroup
-	running.Go(func() { _ = producer.Run(ctx, ctx) }) // its records are another test's affair
+	running.Go(func() { _ = producer.Run(ctx, ctx) }) // other tests check the records
 	for range groupMembers {
 		member := newMember(t, cluster, topic, group)
 		running.Go(func() { consume(ctx, member, commits) })
@@ -56,7 +56,8 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	running.Wait()
 	last := commits.Floor()
 	var told map[int32]int64
-	// A connection of the client's may have ended with its broker, and what it asks before the question itself is not asked again.
+	// The client may still hold a connection to the dead broker, and does not retry the lookups that precede the
+	// request.
 	harness.Eventually(t, patience, "the offsets are told", func() (err error) {
 		if told, err = committed(t.Context(), admin, topic, group); err == nil && len(told) == 0 {
 			err = errors.New("there are none")
@@ -95,7 +96,7 @@ func consume(ctx context.Context, member *kgo.Client, commits *records.Commits) 
 	}
 }
 
-// watchOffsets asks for the group's offsets again and again, as somebody from outside.
+// watchOffsets polls the group's committed offsets with an admin client.
 func watchOffsets(ctx context.Context, admin *kadm.Client, topic, group string, commits *records.Commits) {
 	for ctx.Err() == nil {
 		floor := commits.Floor()
@@ -120,7 +121,7 @@ func committed(ctx context.Context, admin *kadm.Client, topic, group string) (ma
 	return offsets, err
 }
 
-// awaitCommits waits until members commit that did not when it was called, and tells how long that took.
+// awaitCommits waits for new commits and returns how long that took.
 func awaitCommits(t *testing.T, commits *records.Commits) time.Duration {
 	t.Helper()
 	begun, before := time.Now(), commits.Count()

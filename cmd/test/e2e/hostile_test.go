@@ -25,13 +25,13 @@ const (
 	hostileConnections = 1000
 	// hostileAtOnce of them are open at a time.
 	hostileAtOnce = 50
-	// hostileGrowth bounds what the connections may leave behind in a process.
+	// hostileGrowth is the allowed memory growth of a process, in bytes.
 	hostileGrowth = 20 << 20
-	// hostileWithin bounds one connection: a peer that is not heard must be let go by then.
+	// hostileWithin is the time within which the server must close a silent connection.
 	hostileWithin = 30 * time.Second
 )
 
-// payload is what one hostile peer sends. Half means that it then says nothing more and waits to be let go.
+// payload is what one hostile peer sends. If half is set, the peer then waits for the server to close the connection.
 type payload struct {
 	name  string
 	bytes func(dice *rand.Rand) []byte
@@ -80,8 +80,8 @@ func random(dice *rand.Rand, n int) []byte {
 	return out
 }
 
-// TestHostileBytesOnEveryPortDisturbNobody makes a thousand hostile connections to each kind of port while a producer
-// runs. The producer sees no error and goes on, no process ends, and none keeps memory or descriptors.
+// Each kind of port gets 1,000 hostile connections while a producer runs. The producer must see no error. No process
+// may exit, or leak memory or file descriptors.
 func TestHostileBytesOnEveryPortDisturbNobody(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{})
 	createTopic(t, cluster, "undisturbed", 6, 3)
@@ -132,7 +132,7 @@ func adminPorts(nodes []localcluster.Node) []string {
 	return out
 }
 
-// warmUp lets each process allocate once what it keeps for good: buffers, stacks, the first of everything.
+// warmUp triggers one-time allocations, so that they are not counted as a leak.
 func warmUp(t *testing.T, cluster *harness.Cluster) {
 	t.Helper()
 	nodes := cluster.Nodes()
@@ -167,7 +167,7 @@ func hostile(t *testing.T, kind string, addresses []string, n int, dice *rand.Ra
 	}
 }
 
-// attack sends the bytes. A peer of half a frame then waits to be let go, the others hang up when they were heard.
+// attack sends the bytes. If half is set it waits for the server to close the connection; otherwise it closes first.
 func attack(address string, sent []byte, half bool) error {
 	conn, err := net.DialTimeout("tcp", address, hostileWithin)
 	if err != nil {
@@ -178,14 +178,14 @@ func attack(address string, sent []byte, half bool) error {
 		return err
 	}
 	if _, err := conn.Write(sent); err != nil {
-		return nil //nolint:nilerr // let go in the middle of it, which is its right
+		return nil //nolint:nilerr // the server may close the connection at any time
 	}
 	if half {
 		if err := conn.SetDeadline(time.Now().Add(time.Second)); err != nil {
 			return err
 		}
 	} else if err := conn.(*net.TCPConn).CloseWrite(); err != nil {
-		return nil //nolint:nilerr // let go already
+		return nil //nolint:nilerr // already closed
 	}
 	n, err := io.Copy(io.Discard, io.LimitReader(conn, 1<<20))
 	var timeout net.Error
@@ -195,7 +195,7 @@ func attack(address string, sent []byte, half bool) error {
 	return nil
 }
 
-// footprint is what a process holds.
+// footprint is the memory and the file descriptors of a process.
 type footprint struct {
 	pid         int
 	resident    int64
@@ -219,7 +219,7 @@ func footprints(t *testing.T, cluster *harness.Cluster) map[string]footprint {
 	return out
 }
 
-// awaitFootprints waits until every process is the one it was, holds few descriptors more, and grew by little.
+// awaitFootprints waits until each process is back near its earlier footprint, with the same pid.
 func awaitFootprints(t *testing.T, cluster *harness.Cluster, before map[string]footprint) {
 	t.Helper()
 	const slack = 10 // the producer's and the brokers' own connections come and go

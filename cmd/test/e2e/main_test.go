@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// patience bounds a wait for something that takes seconds on a machine that does nothing else.
+// patience is the timeout for steps that take seconds on an idle machine.
 const patience = 60 * time.Second
 
 // adminClient speaks Kafka's admin protocol to the given brokers.
@@ -32,8 +32,8 @@ func adminClient(t *testing.T, seeds ...string) *kadm.Client {
 	return kadm.NewClient(client)
 }
 
-// createTopic creates a topic through any of the brokers and returns its id. A controller may lose its lease on a machine that is
-// starved of time; who asked it is told that the outcome is unknown, and asks again.
+// createTopic creates a topic and returns its id. It retries after an unknown outcome, because the controller may lose
+// its lease on a busy machine.
 func createTopic(t *testing.T, c *harness.Cluster, name string, partitions int32, replicas int16) (id kadm.TopicID) {
 	t.Helper()
 	admin, unknown := adminClient(t, c.BootstrapServers()...), false
@@ -67,7 +67,7 @@ func viewOf(t *testing.T, address string) *bench.View {
 	return view
 }
 
-// awaitVisible waits until every broker by itself tells of the topic; a client may ask any of them first.
+// awaitVisible waits until every broker's metadata has the topic.
 func awaitVisible(t *testing.T, c *harness.Cluster, topic string) {
 	t.Helper()
 	for _, seed := range c.BootstrapServers() {
@@ -81,7 +81,7 @@ func awaitVisible(t *testing.T, c *harness.Cluster, topic string) {
 	}
 }
 
-// topicDetail is one topic as the brokers tell it.
+// topicDetail returns the metadata of one topic.
 func topicDetail(ctx context.Context, admin *kadm.Client, topic string) (kadm.TopicDetail, error) {
 	topics, err := admin.ListTopics(ctx, topic)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// others are all nodes but some.
+// others returns all nodes except the given ones.
 func others(cluster *harness.Cluster, but ...string) []string {
 	var names []string
 	for _, n := range cluster.Nodes() {
@@ -28,8 +28,8 @@ func others(cluster *harness.Cluster, but ...string) []string {
 	return names
 }
 
-// epochWatch asks every node of a cluster again and again what it holds, and judges it: epochs and offsets only grow, equal
-// offsets have equal digests (I1, I6), and a partition has one leader in one leader epoch (I9, I14).
+// epochWatch polls every node. It checks that epochs and offsets never decrease, that equal offsets have equal digests
+// (I1, I6), and that each leader epoch has one leader (I9, I14).
 type epochWatch struct {
 	running sync.WaitGroup
 	// mu guards watch.
@@ -62,7 +62,7 @@ func watchEpochs(ctx context.Context, t *testing.T, cluster *harness.Cluster, to
 func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n localcluster.Node, view *bench.View, topic string) {
 	status, err := cluster.Status(n.Name)
 	if err != nil {
-		return // the next look comes soon
+		return // the next poll retries
 	}
 	w.mu.Lock()
 	w.watch.See(records.Sighting{
@@ -88,7 +88,7 @@ func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n local
 	}
 }
 
-// judge waits for the last look.
+// judge waits for the last poll and reports violations.
 func (w *epochWatch) judge(t *testing.T) {
 	t.Helper()
 	w.running.Wait()
@@ -100,7 +100,8 @@ func (w *epochWatch) judge(t *testing.T) {
 	}
 }
 
-// awaitSuccessor waits until another quorum node is active with a later epoch, and the one before is not any more.
+// awaitSuccessor waits until another node is the active controller, with a higher epoch, and the old one has stepped
+// down.
 func awaitSuccessor(t *testing.T, cluster *harness.Cluster, before string, epoch int64) (successor string) {
 	t.Helper()
 	harness.Eventually(t, patience, "another controller is active", func() error {
@@ -125,7 +126,7 @@ func awaitSuccessor(t *testing.T, cluster *harness.Cluster, before string, epoch
 	return successor
 }
 
-// awaitOtherLeaders waits until every other broker says that a partition is led, and not by this one.
+// awaitOtherLeaders waits until all other brokers report a different leader.
 func awaitOtherLeaders(t *testing.T, cluster *harness.Cluster, topic, broker string) {
 	t.Helper()
 	id := cluster.Node(broker).ID
@@ -151,7 +152,7 @@ func awaitOtherLeaders(t *testing.T, cluster *harness.Cluster, topic, broker str
 	}
 }
 
-// awaitProgressEverywhere waits until every partition has acknowledged records that it had not when it was called.
+// awaitProgressEverywhere waits until every partition has acknowledged more records.
 func awaitProgressEverywhere(t *testing.T, producer *records.Producer, partitions int32) {
 	t.Helper()
 	before := producer.Reached()
@@ -166,7 +167,7 @@ func awaitProgressEverywhere(t *testing.T, producer *records.Producer, partition
 	})
 }
 
-// createThrough creates topics through the first of these nodes that is a broker until one is created, see createNext.
+// createThrough calls createNext with the first broker among the given nodes.
 func createThrough(t *testing.T, cluster *harness.Cluster, names []string, prefix string) {
 	t.Helper()
 	i := slices.IndexFunc(names, func(name string) bool { return cluster.Node(name).Role == localcluster.Broker })
@@ -179,10 +180,9 @@ func createThrough(t *testing.T, cluster *harness.Cluster, names []string, prefi
 	})
 }
 
-// TestACutOffControllerAndLeaderAreReplacedAndComeBack cuts the active controller and the leader of a partition off from all
-// other nodes and from each other. Clients still reach both. Another controller leads, other brokers lead the partitions; a
-// record that only the lonely leader has is not acknowledged. When the wires are healed nothing that was acknowledged is
-// lost, no old epoch was to be seen, and all six processes agree.
+// The active controller and a partition leader are isolated from all nodes, but not from clients. Both must be
+// replaced, and the isolated leader must not acknowledge records. After the network heals, all six processes must agree
+// and have every acknowledged record.
 func TestACutOffControllerAndLeaderAreReplacedAndComeBack(t *testing.T) {
 	t.Parallel()
 	harness.NeedNamespaces(t)
@@ -192,7 +192,7 @@ func TestACutOffControllerAndLeaderAreReplacedAndComeBack(t *testing.T) {
 	awaitFullISR(t, cluster, topic)
 	producer, err := records.NewProducer(records.ProducerOptions{
 		Seeds: cluster.BootstrapServers(), Topic: topic, InFlight: 256, PerSecond: 3000, ValueBytes: 128,
-		// The lonely leader can answer nothing; a client that asks for patience with it only waits.
+		// Requests to the isolated leader can only time out, so keep the timeout short.
 		Client: []kgo.Opt{kgo.ProduceRequestTimeout(2 * time.Second)},
 	})
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// What waits at the port of a controller that is paused.
+// Numbers of requests around the pause of the controller.
 const (
 	queuedCalls  = 50
 	racingCalls  = 60 // sent as it is paused: some are answered before, some are decided and not answered, some are not read
@@ -32,9 +32,8 @@ const (
 	committedNew = 10 // topics that the next controller commits meanwhile
 )
 
-// TestAControllerThatWasPausedTellsItsCallersTheTruth freezes the active controller with requests at its port, lets another lead
-// and commit, and thaws the first one: it finds in its socket buffers what it was asked while it believed to be active. None of it
-// may appear unless its caller was told so, or told that the outcome is unknown (I21).
+// The active controller is frozen with unread requests, another one takes over, and the first resumes. A request may
+// take effect only if its response was success or "outcome unknown" (I21).
 func TestAControllerThatWasPausedTellsItsCallersTheTruth(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Brokers: 1})
@@ -89,7 +88,7 @@ func TestAControllerThatWasPausedTellsItsCallersTheTruth(t *testing.T) {
 	}
 }
 
-// find ends the history of a name. It is called after everything else was answered.
+// find looks up a topic as the last operation of its history.
 func find(t *testing.T, view *bench.View, name string) records.TopicOp {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -106,7 +105,7 @@ func find(t *testing.T, view *bench.View, name string) records.TopicOp {
 	return op
 }
 
-// queue is callers of one controller who neither look for another one nor repeat anything.
+// queue sends requests to one controller, without retries or redirects.
 type queue struct {
 	t       *testing.T
 	conns   []*grpc.ClientConn
@@ -118,7 +117,7 @@ type queue struct {
 	ops []records.TopicOp
 }
 
-// newQueue connects, and has each connection answer once: the paused process must not have to accept it.
+// newQueue opens the connections and uses each once, because a paused process cannot accept new ones.
 func newQueue(t *testing.T, address string) *queue {
 	t.Helper()
 	q := &queue{t: t}
@@ -140,7 +139,7 @@ func newQueue(t *testing.T, address string) *queue {
 	return q
 }
 
-// ask sends so many CreateTopics at once and does not wait for their answers.
+// ask sends the given number of CreateTopics requests concurrently, without waiting.
 func (q *queue) ask(prefix string, calls int) {
 	for i := range calls {
 		q.waiting.Go(func() { q.create(fmt.Sprintf("%s-%d", prefix, i), q.conns[i%len(q.conns)]) })
@@ -187,7 +186,7 @@ func (q *queue) answers() []records.TopicOp {
 	return q.ops
 }
 
-// refusal is what the error of a request says: only a refusal by the node itself says that nothing was done.
+// refusal converts an error to an outcome. Only an explicit refusal proves that the request had no effect.
 func refusal(err error) records.Outcome {
 	for _, detail := range status.Convert(err).Details() {
 		if e, ok := detail.(*controllerv1.Error); ok && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {

@@ -20,7 +20,7 @@ import (
 // exitRefused is the exit code of an identity or a configuration that is refused: do not restart.
 const exitRefused = 78
 
-// brokerProcess runs a broker that must end by itself, and returns its exit code and what it said.
+// brokerProcess runs a broker until it exits, and returns its exit code and output.
 func brokerProcess(t *testing.T, args ...string) (int, string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -73,7 +73,7 @@ func TestABrokerOfAnotherClusterIsRefusedOnce(t *testing.T) {
 		t.Errorf("exit code %d, want %d:\n%s", code, exitRefused, out)
 	}
 	requireSentences(t, out, foreign.ClusterID, own.ClusterID, "meta")
-	other.Restart("b1") // nothing was rewritten: it still belongs where it belonged
+	other.Restart("b1") // its directory is unchanged, so it rejoins its own cluster
 }
 
 func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
@@ -139,8 +139,7 @@ func TestADataDirectoryThatCannotBeWrittenIsNamed(t *testing.T) {
 	requireSentences(t, out, readOnly)
 }
 
-// mountReadOnly makes a directory that nobody can write to. Root writes to any directory that is only marked read-only,
-// so for root it is a file system mounted read-only.
+// mountReadOnly makes a directory read-only. Root ignores permissions, so for root it mounts a read-only file system.
 func mountReadOnly(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.Mkdir(dir, 0o500); err != nil {

@@ -24,7 +24,7 @@ func TestAClusterWhoseProcessesAreAllKilledAtOnceContinuesWithTheSameTopicsAndRe
 	continues(t, (*harness.Cluster).CrashAll)
 }
 
-// continues produces, ends the cluster, starts it on its data and finds everything again.
+// continues produces records, stops the cluster with end, restarts it, and reads them back.
 func continues(t *testing.T, end func(*harness.Cluster)) {
 	cluster := harness.Start(t, harness.Options{})
 	created := createTopic(t, cluster, "kept", 6, 3)
@@ -69,8 +69,8 @@ func continues(t *testing.T, end func(*harness.Cluster)) {
 	}
 }
 
-// TestARestartedBrokerTellsNothingOld asks a broker for topics as soon as its port is open. While it was down a topic was created and
-// another broker took over its partition. Without a quorum, which could tell it what is so, it says nothing.
+// A topic is created and a leader moves while a broker is down. Its first response after the restart must show both
+// changes. Without a quorum it must not respond.
 func TestARestartedBrokerTellsNothingOld(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{})
@@ -118,7 +118,7 @@ func TestARestartedBrokerTellsNothingOld(t *testing.T) {
 	}
 }
 
-// leaderOf is the leader of partition 0 as one broker tells it.
+// leaderOf returns the leader of partition 0 from one broker's metadata.
 func leaderOf(t *testing.T, address, topic string) int32 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -130,7 +130,7 @@ func leaderOf(t *testing.T, address, topic string) int32 {
 	return told.Partitions[0].Leader
 }
 
-// firstAnswer asks a broker, whose port may not be open yet, for a topic until it answers, whatever it answers; nil if it does not.
+// firstAnswer returns a starting broker's first Metadata response for a topic, or nil after the timeout.
 func firstAnswer(t *testing.T, address, topic string, within time.Duration) *kmsg.MetadataResponseTopic {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), within)

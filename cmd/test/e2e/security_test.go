@@ -19,7 +19,7 @@ import (
 // tokenKey is the delegation.token.secret.key of the clusters of this package.
 const tokenKey = "delegation.token.secret.key=end-to-end"
 
-// skiff runs the tool on the cluster, with a standard input, and returns what it says on both outputs.
+// skiff runs the tool with the given standard input, and returns its combined output.
 func (a *administration) skiff(t *testing.T, stdin string, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -30,7 +30,7 @@ func (a *administration) skiff(t *testing.T, stdin string, args ...string) (stri
 	return string(out), err
 }
 
-// must is skiff that succeeds.
+// must runs the tool and fails the test on an error.
 func (a *administration) must(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := a.skiff(t, "correct horse\n", args...)
@@ -40,15 +40,15 @@ func (a *administration) must(t *testing.T, args ...string) string {
 	return out
 }
 
-// accessIsKept: entries, credentials and tokens are kept by the tool and by Kafka's clients, each change says that nobody
-// obeys them, and no output has a key.
+// accessIsKept checks that ACLs, credentials and tokens are stored, that each change warns that they are not enforced,
+// and that no output shows a key.
 func accessIsKept(t *testing.T, a *administration) {
 	aclsAreKept(t, a)
 	scramsAreKept(t, a)
 	tokensAreKept(t, a)
 }
 
-// justBefore is the metadata offset before the newest change that is told in these words.
+// justBefore returns the metadata offset before the newest history line that contains the given text.
 func justBefore(t *testing.T, a *administration, change string) string {
 	t.Helper()
 	var told []struct {

@@ -40,7 +40,8 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	}
 	dir := harness.NewDir(t)
 	given, live := filepath.Join(dir, "given.snapshot"), filepath.Join(dir, "live.snapshot")
-	// A process counts the memory of the one that started it, up to that moment, for its own: so another one makes the file.
+	// A child inherits its parent's peak memory figure. So a separate process writes the file, and this one stays
+	// small.
 	maker := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
 	maker.Env = append(os.Environ(), "SKIFF_TEST_SCALE="+given)
 	out, err := maker.CombinedOutput()
@@ -59,7 +60,7 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 	measure(t, node, "snapshot", "diff", live, live)
 }
 
-// record wraps one for a batch.
+// scaleBatch wraps records in a batch.
 func scaleBatch(records ...*metadatav1.Record) []*metadatav1.Batch {
 	return []*metadatav1.Batch{{
 		TimeMs: 1, RequestId: make([]byte, 16), Cause: &metadatav1.Cause{Principal: "test"}, Reason: &metadatav1.Reason{Code: "test"}, Records: records,
@@ -149,7 +150,7 @@ func startQuorumd(t *testing.T, dir string) *quorumd {
 		}
 		if json.Unmarshal(lines.Bytes(), &said) == nil && said.Message == "quorumd runs" {
 			go func() {
-				for lines.Scan() { // so that it never waits for a reader
+				for lines.Scan() { // drain the pipe, so that the node never blocks on it
 				}
 			}()
 			return &quorumd{t: t, pid: cmd.Process.Pid, address: said.Address, admin: said.Admin}
@@ -170,7 +171,7 @@ func (q *quorumd) awaitReady() {
 	})
 }
 
-// resident is the greatest memory that the node ever had, in bytes.
+// resident returns the node's peak resident memory in bytes.
 func (q *quorumd) resident() int64 {
 	q.t.Helper()
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", q.pid))
@@ -185,7 +186,7 @@ func (q *quorumd) resident() int64 {
 	return kib << 10
 }
 
-// measure runs the tool and judges its time, its memory and, if it takes long, that it says how far it is.
+// measure runs the tool and checks its duration and memory. A slow command must print progress.
 func measure(t *testing.T, node *quorumd, args ...string) {
 	t.Helper()
 	cmd := exec.Command(harness.Binary(t), args...)

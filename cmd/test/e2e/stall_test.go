@@ -16,13 +16,13 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// What the session of a local cluster grants, and a span that is longer than it, its eighth, and all that follows.
+// The session timeout of a local cluster, and a duration after which an expired broker is certainly fenced.
 const (
 	localSession   = 3 * time.Second
 	afterTheirTime = 2 * localSession
 )
 
-// span lets time pass: how long something lasts is what these tests are about.
+// span sleeps. These tests check that nothing happens for a time, so there is no condition to wait for.
 func span(t *testing.T, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -30,8 +30,8 @@ func span(t *testing.T, d time.Duration) {
 	<-ctx.Done()
 }
 
-// leaderEpochs are the leader epochs of a topic's partitions. Each broker leads some of them, and fencing a broker moves
-// what it leads, so equal epochs say that nobody was fenced in between.
+// leaderEpochs returns the leader epochs of a topic. Every broker leads some partitions, so unchanged epochs prove that
+// no broker was fenced.
 func leaderEpochs(t *testing.T, c *harness.Cluster, topic string) map[int32]int32 {
 	t.Helper()
 	epochs := map[int32]int32{}
@@ -56,7 +56,7 @@ func leaderEpochs(t *testing.T, c *harness.Cluster, topic string) map[int32]int3
 	return epochs
 }
 
-// wantNobodyFenced compares the epochs after everything has had the time to go wrong.
+// wantNobodyFenced waits for longer than a session, and checks that the epochs are unchanged.
 func wantNobodyFenced(t *testing.T, c *harness.Cluster, topic string, before map[int32]int32) {
 	t.Helper()
 	c.AwaitAgreement(patience)
@@ -65,9 +65,8 @@ func wantNobodyFenced(t *testing.T, c *harness.Cluster, topic string, before map
 	}
 }
 
-// TestPausedControllerFencesNobody: brokers whose heartbeats nobody could read have not been silent. One controller is
-// paused for less than an election takes, then until another leads; and the only controller of a cluster for longer than
-// a session.
+// A paused controller must not count its own pause as missed heartbeats. The cases are a short pause, a pause until
+// another node leads, and a long pause of the only controller.
 func TestPausedControllerFencesNobody(t *testing.T) {
 	t.Parallel()
 	const topic = "unfenced"
@@ -148,9 +147,8 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	return end
 }
 
-// TestSlowDiskUnderTheQuorumFencesNobody: three nodes share one disk, each of whose syncs takes a fifth of a second,
-// while topics are created for longer than a session. Such a disk may cost a controller its lease: then a caller is
-// told that the outcome is unknown, which is the truth, and asks again.
+// Each sync of the three quorum nodes takes 200 ms, while topics are created for longer than a session. The controller
+// may lose its lease, so the client retries after an unknown outcome.
 func TestSlowDiskUnderTheQuorumFencesNobody(t *testing.T) {
 	const topic = "unfenced"
 	c := harness.Start(t, harness.Options{})
@@ -170,8 +168,8 @@ func TestSlowDiskUnderTheQuorumFencesNobody(t *testing.T) {
 	wantNobodyFenced(t, c, topic, before)
 }
 
-// createNext creates topics until one is created, and returns its name: who asked a controller that ended, was paused or lost
-// its lease is told that the outcome is unknown.
+// createNext tries new topic names until a creation succeeds, and returns that name. Attempts during a failover have an
+// unknown outcome.
 func createNext(t *testing.T, c *harness.Cluster, prefix string, replicas int16) (name string) {
 	t.Helper()
 	admin, asked := adminClient(t, c.BootstrapServers()...), 0

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// TestACreatedTopicIsVisibleWhereItWasAskedForWhenTheAnswerArrives asks each broker in turn to create topics. The broker
-// that was asked tells of the topic at once; every other one as soon as its own status has reached the answer's offset.
+// The broker that handles CreateTopics must list the topic immediately. Other brokers must list it once their status
+// shows the same metadata offset.
 func TestACreatedTopicIsVisibleWhereItWasAskedForWhenTheAnswerArrives(t *testing.T) {
 	const each = 20
 	cluster := harness.Start(t, harness.Options{})

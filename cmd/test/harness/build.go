@@ -13,18 +13,18 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// run is what one run of a test binary shares; Main fills it.
+// run holds the state that all tests of a binary share. Main initializes it.
 var run struct {
 	dir      string
 	children *localcluster.Starter
 	build    func() (string, error)
 }
 
-// Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(proctest.Main(m)) }.
+// Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }.
 func Main(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "skiff-proctest-")
+	dir, err := os.MkdirTemp("", "skiff-harness-")
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "proctest:", err)
+		fmt.Fprintln(os.Stderr, "harness:", err)
 		return 1
 	}
 	defer os.RemoveAll(dir)
@@ -37,7 +37,7 @@ func Main(m *testing.M) int {
 func Binary(t testing.TB) string {
 	t.Helper()
 	if run.build == nil {
-		t.Fatal("proctest: TestMain does not call proctest.Main")
+		t.Fatal("harness: TestMain does not call harness.Main")
 	}
 	path, err := run.build()
 	if err != nil {
@@ -46,11 +46,11 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// BinaryWithTag builds skiff with a build tag and returns its path. SKIFF_BIN does not stand for it.
+// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN.
 func BinaryWithTag(t testing.TB, tag string) string {
 	t.Helper()
 	if run.build == nil {
-		t.Fatal("proctest: TestMain does not call proctest.Main")
+		t.Fatal("harness: TestMain does not call harness.Main")
 	}
 	path, err := compile("skiff-"+tag, "-tags", tag)
 	if err != nil {
@@ -66,8 +66,7 @@ func build() (string, error) {
 	return compile("skiff")
 }
 
-// compile builds skiff under a name in the directory of the run. With -trimpath, as `make build` does, so that what it has
-// compiled is not compiled again.
+// compile builds skiff into the run's directory. It uses -trimpath, like `make build`, to share the build cache.
 func compile(name string, flags ...string) (string, error) {
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
 	if err != nil {

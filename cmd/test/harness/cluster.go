@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// How long the harness waits. A loaded machine is slow; a wait that is met ends at once.
+// Timeouts of the harness. They are generous, because a loaded machine is slow.
 const (
 	readyTimeout = 2 * time.Minute
 	stopTimeout  = 90 * time.Second
@@ -31,11 +31,12 @@ type Options struct {
 	Controllers, Brokers int
 	// NoBrokers starts a quorum alone.
 	NoBrokers bool
-	// Racks that the brokers are dealt in turn; empty for none.
+	// Racks are assigned to the brokers round-robin. It may be empty.
 	Racks []string
 	// Set are lines key=value for every node's configuration.
 	Set []string
-	// Namespaces gives every node a network namespace of its own, so that its wires can be cut. See NeedNamespaces.
+	// Namespaces gives every node its own network namespace, so that tests can partition the network. See
+	// NeedNamespaces.
 	Namespaces bool
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
@@ -79,7 +80,7 @@ func Start(t testing.TB, o Options) *Cluster {
 func NewDir(t testing.TB) string {
 	t.Helper()
 	name := strings.NewReplacer("/", "-", " ", "-").Replace(t.Name())
-	dir, err := os.MkdirTemp("", "skiff-"+name+"-") //nolint:usetesting // t.TempDir would take the evidence of a failure away
+	dir, err := os.MkdirTemp("", "skiff-"+name+"-") //nolint:usetesting // t.TempDir would delete the logs of a failed test
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +138,7 @@ func (c *Cluster) brokers() string {
 	return count(c.options.Brokers)
 }
 
-// count words how many nodes of a kind there are.
+// count formats a number of nodes as a flag value.
 func count(n int) string {
 	if n == 0 {
 		n = 3
@@ -161,7 +162,7 @@ func (c *Cluster) awaitReady(file string) {
 	})
 }
 
-// Stop stops the cluster in order and waits for every process.
+// Stop stops the cluster cleanly and waits for every process.
 func (c *Cluster) Stop() {
 	c.t.Helper()
 	if c.cmd == nil {

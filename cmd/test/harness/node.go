@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// statusClient opens a connection for every question, so that a node that came back is not asked over its old one.
+// statusClient does not reuse connections, because they break when a node restarts.
 var statusClient = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // Eventually waits until check returns nil, and fails the test with its last error when that takes too long.
@@ -37,7 +37,7 @@ func Eventually(t testing.TB, within time.Duration, what string, check func() er
 	}
 }
 
-// Nodes are all nodes as `up` sees them now.
+// Nodes returns the current state of all nodes.
 func (c *Cluster) Nodes() []localcluster.Node {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), verbTimeout)
@@ -49,7 +49,7 @@ func (c *Cluster) Nodes() []localcluster.Node {
 	return nodes
 }
 
-// Node is one node as `up` sees it now.
+// Node returns the current state of one node.
 func (c *Cluster) Node(name string) localcluster.Node {
 	c.t.Helper()
 	for _, n := range c.Nodes() {
@@ -61,16 +61,16 @@ func (c *Cluster) Node(name string) localcluster.Node {
 	return localcluster.Node{}
 }
 
-// Kill ends a node with SIGKILL, after its own admin server has said that this process is it.
+// Kill sends SIGKILL to a node, after checking its pid with its admin server.
 func (c *Cluster) Kill(name string) { c.t.Helper(); c.verb(name, localcluster.Kill) }
 
-// StopNode stops a node in order.
+// StopNode stops a node cleanly.
 func (c *Cluster) StopNode(name string) { c.t.Helper(); c.verb(name, localcluster.Stop) }
 
 // Pause freezes a node.
 func (c *Cluster) Pause(name string) { c.t.Helper(); c.verb(name, localcluster.Pause) }
 
-// Resume lets a paused node go on.
+// Resume continues a paused node.
 func (c *Cluster) Resume(name string) { c.t.Helper(); c.verb(name, localcluster.Resume) }
 
 // StartNode starts a node again and does not wait until it is ready.
@@ -124,7 +124,7 @@ func (c *Cluster) fromReady(name string) localcluster.Node {
 	return localcluster.Node{}
 }
 
-// AwaitReady waits until a node says that it is ready, and that it is the process that `up` started last.
+// AwaitReady waits until the node's newest process reports that it is ready.
 func (c *Cluster) AwaitReady(name string) {
 	c.t.Helper()
 	Eventually(c.t, readyTimeout, name+" is ready", func() error {
@@ -193,8 +193,8 @@ func (c *Cluster) AwaitAgreement(within time.Duration) daemon.Status {
 	return agreed
 }
 
-// Agreement asks every node once; it errs unless all report one lineage, metadata offset and digest (I1). It may be called from any
-// goroutine.
+// Agreement returns an error unless all nodes report the same lineage, metadata offset and digest (I1). It is safe for
+// concurrent use.
 func (c *Cluster) Agreement() (daemon.Status, error) {
 	var first daemon.Status
 	for i, n := range c.ready.Nodes {

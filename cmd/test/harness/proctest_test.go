@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// TestClusterSurvivesStopAndCrash: stopped in order and started, killed as a whole and started, it is the same cluster with the same topic.
+// The cluster keeps its id and its topic after a clean stop, and after all processes are killed.
 func TestClusterSurvivesStopAndCrash(t *testing.T) {
 	c := harness.Start(t, harness.Options{Brokers: 2})
 	if _, err := c.Skiff("topic", "create", "kept", "--partitions", "2"); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
-// NeedNamespaces skips the test where nodes cannot have network namespaces of their own. With SKIFF_CI=1 that fails the
-// test if root runs it: then only something is missing that can be installed or permitted.
+// NeedNamespaces skips the test if network namespaces are unavailable. For root with SKIFF_CI=1 it fails the test
+// instead.
 func NeedNamespaces(t testing.TB) {
 	t.Helper()
 	err := netns.Possible()
@@ -22,13 +22,13 @@ func NeedNamespaces(t testing.TB) {
 	t.Skip(err)
 }
 
-// Isolate unplugs the cable of a node: it reaches nobody, and nobody reaches it, the test included.
+// Isolate disconnects a node from all other nodes, and from the test.
 func (c *Cluster) Isolate(name string) { c.t.Helper(); c.verb(name, localcluster.Isolate) }
 
-// Heal undoes everything that was done to the wires of a node.
+// Heal ends all network faults of a node.
 func (c *Cluster) Heal(name string) { c.t.Helper(); c.verb(name, localcluster.Heal) }
 
-// Wires are those of a cluster with Options.Namespaces.
+// Wires returns the cluster's network. It requires Options.Namespaces.
 func (c *Cluster) Wires() netns.Network {
 	c.t.Helper()
 	state, err := localcluster.ReadState(c.dir)
@@ -42,8 +42,7 @@ func (c *Cluster) Wires() netns.Network {
 	return wires
 }
 
-// Sever has everything that a node and the others would send to each other vanish, in both directions. The test still
-// reaches all of them, and so do clients.
+// Sever drops all packets between a node and the given others. Clients still reach all of them.
 func (c *Cluster) Sever(name string, others ...string) {
 	c.t.Helper()
 	wires := c.Wires()
@@ -56,7 +55,7 @@ func (c *Cluster) Sever(name string, others ...string) {
 	}
 }
 
-// unwire removes the wires that `up` could not remove because it was killed.
+// unwire removes the network namespaces that a killed `skiff up` has left behind.
 func (c *Cluster) unwire() {
 	if state, err := localcluster.ReadState(c.dir); err == nil {
 		if wires, ok := state.Wires(); ok {

@@ -1,7 +1,6 @@
-// Package moves moves leaderships and replicas on a cluster of real processes under load, and judges what the cluster's own
-// history tells of it.
+// Package moves tests rolling restarts and reassignments on real processes under load.
 //
-// The judge is pure: it reads what `skiff history -o json` prints, finds every time in which a partition had no leader, every
-// change that the history does not tell or gives no cause for, and every spread of leaders that is not even. Its tests hand it
-// doctored histories. What is sent and read is judged by package verify. `make moves` is the full size, the usual tests a sample.
+// Its checker reads the output of `skiff history -o json`. It finds periods without a leader, missing changes, changes
+// without a reason, and unbalanced leaders. Package records checks the data. `make moves` runs the full size, and `make
+// test` a small one.
 package moves

@@ -10,12 +10,12 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// state words a partition's state as the history does.
+// state formats a partition state as the history does.
 func state(leader, leaderEpoch, partitionEpoch int, isr string) string {
 	return fmt.Sprintf("leader %d epoch %d/%d replicas [1 2 3] isr %s", leader, leaderEpoch, partitionEpoch, isr)
 }
 
-// told is the story of t/0: leader 1 stops, 2 leads, and 1 comes back.
+// told returns a correct history of t-0: leader 1 stops, 2 leads, and 1 returns.
 func told() []Line {
 	at := func(ms int) time.Time { return time.UnixMilli(int64(1_000_000 + ms)) }
 	states := []string{"", state(1, 0, 0, "[1 2 3]"), state(2, 1, 1, "[2 3]"), state(2, 1, 2, "[2 3 1]"), state(1, 2, 3, "[2 3 1]")}
@@ -50,12 +50,12 @@ func TestATrueHistoryIsAccepted(t *testing.T) {
 	}
 }
 
-// TestDoctoredHistoriesAreFound is what makes a green run mean something: each doctored history, with its one fault, must be found.
+// Each case adds one fault to a correct history. The checker must find it.
 func TestDoctoredHistoriesAreFound(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		doctor func([]Line) []Line
-		known  func(*Known) // what differs from what the history ends with
+		known  func(*Known) // changes the observed final state
 		want   []records.Kind
 	}{
 		{"a gap longer than a failover", func(l []Line) []Line {
@@ -120,7 +120,6 @@ func TestAnUnevenSpreadIsFound(t *testing.T) {
 	}
 }
 
-// TestALostRecordIsFound: the judge of records that the runs use finds one that is missing.
 func TestALostRecordIsFound(t *testing.T) {
 	acked := []records.Acked{{ID: records.ID{Sequence: 0}, Offset: 0}, {ID: records.ID{Sequence: 1}, Offset: 1}}
 	read := []records.Read{{ID: records.ID{Sequence: 0}, Offset: 0}}

@@ -16,7 +16,7 @@ type Line struct {
 	// Kind of thing and its name; partitions are TOPIC-PARTITION.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
-	// Change in words, and the state before and after it; empty where the thing was not there.
+	// Change describes the change. The state before a creation, or after a deletion, is empty.
 	Change string `json:"change"`
 	Before string `json:"before"`
 	After  string `json:"after"`
@@ -41,10 +41,10 @@ const noLeader = -1
 // leadership is who leads a partition, and in which leader epoch.
 type leadership struct{ leader, epoch int64 }
 
-// leadershipWords are how a partition's state begins (fsm.Partition.String).
+// leadershipWords matches the start of fsm.Partition.String.
 var leadershipWords = regexp.MustCompile(`^leader (-?\d+) epoch (\d+)/\d+ `)
 
-// readLeadership reads the leadership out of a partition's state in words.
+// readLeadership parses the leader and leader epoch from a formatted partition state.
 func readLeadership(state string) (leadership, error) {
 	found := leadershipWords.FindStringSubmatch(state)
 	if found == nil {

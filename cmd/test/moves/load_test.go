@@ -52,7 +52,7 @@ func startLoad(t *testing.T, seeds []string, topic string, partitions, perSecond
 	return l
 }
 
-// inTurn deals records to all partitions. The client's own round robin leaves those out that have no leader.
+// inTurn is a round-robin partitioner. Unlike the client's own, it does not skip partitions without a leader.
 func inTurn(string) func(*kgo.Record, int) int {
 	next := -1
 	return func(_ *kgo.Record, partitions int) int {
@@ -72,7 +72,7 @@ func (l *load) reached() map[int32]int {
 	return sum
 }
 
-// awaitProgress waits until every partition has acknowledged records that it had not when this was called.
+// awaitProgress waits until every partition has acknowledged more records.
 func (l *load) awaitProgress(t *testing.T) {
 	t.Helper()
 	before := l.reached()
@@ -87,7 +87,7 @@ func (l *load) awaitProgress(t *testing.T) {
 	})
 }
 
-// end stops the producers, waits for every answer, reads everything and judges it.
+// end stops the producers, reads the topic back and checks it.
 func (l *load) end(t *testing.T, seeds []string, r *report) {
 	t.Helper()
 	l.stop()

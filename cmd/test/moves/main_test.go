@@ -30,18 +30,18 @@ func TestMain(m *testing.M) {
 }
 
 const (
-	// patience bounds a wait for something that takes seconds on a machine that does nothing else.
+	// patience is the timeout for steps that take seconds on an idle machine.
 	patience = 2 * time.Minute
-	// evenWithin is what was promised for the full size: how long after the last restart leaders may be uneven.
+	// evenWithin is how long leaders may stay unbalanced after the last restart.
 	evenWithin = 60 * time.Second
 	// failover is the longest time that a partition may be without a leader: a session of 3 s, its expiry, and an election.
 	failover = 5 * time.Second
 )
 
-// size is how much moves.
+// size is the scale of a run.
 type size struct {
 	brokers int
-	// rolled partitions are restarted under, moved ones are reassigned off the brokers of leave.
+	// rolled and moved are the partition counts of the rolling restart and of the reassignment.
 	rolled, moved, movedReplicas int
 	leave                        []int32
 	// perSecond is what each of the producers sends.
@@ -56,8 +56,8 @@ func sizes() size {
 	return size{brokers: 3, rolled: 30, moved: 10, movedReplicas: 2, leave: []int32{1}, perSecond: 200, set: []string{"leader.imbalance.check.interval.seconds=1"}}
 }
 
-// TestNobodyIsWithoutALeaderWhileEverythingMoves: every node is restarted, and replicas move while one of their destinations dies, all
-// under load. The cluster's history tells of every change, and of no time without a leader.
+// Under load, every node is restarted, and then a target broker of a reassignment dies. The history must show every
+// change, and no long period without a leader.
 func TestNobodyIsWithoutALeaderWhileEverythingMoves(t *testing.T) {
 	m := &moves{size: sizes(), report: newReport(t)}
 	m.Cluster = harness.Start(t, harness.Options{Brokers: m.size.brokers, Racks: []string{"a", "b", "c"}, Set: m.size.set})
@@ -69,7 +69,7 @@ func TestNobodyIsWithoutALeaderWhileEverythingMoves(t *testing.T) {
 	}
 }
 
-// moves is the cluster and who watches it.
+// moves holds the cluster under test and its observer.
 type moves struct {
 	*harness.Cluster
 	size   size
@@ -88,7 +88,7 @@ func (m *moves) ofRole(role string) []string {
 	return names
 }
 
-// create creates a topic with the replicas of each partition, or with as many as placed has where it says nothing else.
+// create creates a topic, optionally with an explicit replica assignment.
 func (m *moves) create(t *testing.T, name string, partitions int, replicas int16, placed [][]int32, configs map[string]string) {
 	t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(m.BootstrapServers()...))
@@ -157,7 +157,7 @@ func (m *moves) skiff(t *testing.T, args ...string) string {
 	return out
 }
 
-// judge reads the topic's history out of the cluster and judges it.
+// judge fetches the topic's history and checks it.
 func (m *moves) judge(t *testing.T, topic string) {
 	t.Helper()
 	m.awaitQuorum(t)
@@ -196,7 +196,7 @@ func brokerID(t *testing.T, m *moves, name string) int32 {
 	return n.ID
 }
 
-// within gives a context for one question.
+// within returns a context for one request.
 func within(t *testing.T) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(t.Context(), patience)
 }

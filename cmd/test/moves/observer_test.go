@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// observer follows the quorum as a broker does, so that a state is looked at without a process for each look.
+// observer follows the metadata like a broker. This is cheaper than running the tool for each poll.
 type observer struct {
 	image atomic.Pointer[fsm.Image]
 }
@@ -71,7 +71,7 @@ func (o *observer) fold(e *controllerv1.EntryApplied) error {
 	return nil
 }
 
-// await waits until the metadata are as they should be.
+// await waits until the image passes the check.
 func (o *observer) await(t *testing.T, what string, check func(*fsm.Image) error) {
 	t.Helper()
 	harness.Eventually(t, patience, what, func() error {
@@ -96,7 +96,7 @@ func partitionsOf(img *fsm.Image, topic string) ([]fsm.Partition, error) {
 	return partitions, nil
 }
 
-// fullISRs errs unless each partition of the topic has a leader, is not on its way, and has all replicas in the ISR.
+// fullISRs returns an error unless each partition has a leader, a full ISR and no reassignment.
 func fullISRs(img *fsm.Image, topic string) error {
 	partitions, err := partitionsOf(img, topic)
 	if err != nil {
@@ -127,7 +127,7 @@ func leadersOf(img *fsm.Image, topic string) (byBroker, byRack map[string]int, e
 	return byBroker, byRack, err
 }
 
-// sameSet tells whether two lists of replicas have the same members.
+// sameSet reports whether two lists of replicas have the same members.
 func sameSet(a, b []int32) bool {
 	a, b = slices.Clone(a), slices.Clone(b)
 	slices.Sort(a)

@@ -23,8 +23,8 @@ type plannedMove struct {
 	From, To  []int32
 }
 
-// reassignment moves all partitions of a topic to other brokers. One of these is frozen before the move and killed in the midst of it;
-// half of the moves are cancelled, and the other half is complete when the broker is back.
+// reassignment moves all partitions of a topic while one target broker is frozen and then killed. It cancels half of
+// the moves. The others must complete when the broker returns.
 func reassignment(t *testing.T, m *moves) {
 	s := &stuck{moves: m, destination: fmt.Sprint("b", m.size.brokers), before: m.place()}
 	m.create(t, movedTopic, m.size.moved, 0, s.before, map[string]string{"min.insync.replicas": fmt.Sprint(m.size.movedReplicas - 1)})
@@ -44,7 +44,7 @@ func reassignment(t *testing.T, m *moves) {
 	m.judge(t, movedTopic)
 }
 
-// place puts replicas on the brokers that they are to leave, and as many others as are needed; each broker is preferred in turn.
+// place returns the initial assignment. It uses the brokers that will be emptied, and rotates the preferred leader.
 func (m *moves) place() [][]int32 {
 	on := slices.Clone(m.size.leave)
 	for id := int32(1); len(on) < m.size.movedReplicas; id++ {
@@ -102,7 +102,7 @@ func (s *stuck) plan(t *testing.T) {
 	}
 }
 
-// distinct tells whether brokers are all in different racks.
+// distinct reports whether brokers are all in different racks.
 func distinct(brokers []int32, racks map[int32]string) bool {
 	seen := map[string]bool{}
 	for _, id := range brokers {
@@ -114,7 +114,7 @@ func distinct(brokers []int32, racks map[int32]string) bool {
 	return true
 }
 
-// begin freezes the destination, so that the moves cannot be over, applies the plan, and waits until they wait for nobody else.
+// begin freezes one target broker, applies the plan, and waits until all other new replicas are in sync.
 func (s *stuck) begin(t *testing.T) {
 	s.Pause(s.destination)
 	began := time.Now()
@@ -174,7 +174,7 @@ func (s *stuck) led(t *testing.T) {
 	}
 }
 
-// list wants the tool to say what each move waits for, and why.
+// list checks that `skiff reassign list` names the blocker of each move.
 func (s *stuck) list(t *testing.T) {
 	s.awaitQuorum(t)
 	var list []struct {
@@ -198,7 +198,7 @@ func (s *stuck) list(t *testing.T) {
 	s.report.note("skiff reassign list: %d moves, each waits for %q", len(list), list[0].Waits)
 }
 
-// blames tells whether a sentence says that a replica is awaited, and why its broker is away.
+// blames reports whether a sentence names the missing replica and why its broker is down.
 func (s *stuck) blames(sentence string, dead int32) bool {
 	fenced := fmt.Sprintf("replica %d: broker %d is fenced since ", dead, dead)
 	_, why, found := strings.Cut(sentence, fenced)
@@ -206,7 +206,7 @@ func (s *stuck) blames(sentence string, dead int32) bool {
 	return found && told && why != "" && !strings.Contains(why, "no reason is recorded")
 }
 
-// explained wants skiff explain to say what is awaited, why, and what to do, and --as-of to show the states before and now.
+// explained checks the cause and the advice of `skiff explain`, and the states that --as-of shows.
 func (s *stuck) explained(t *testing.T) {
 	dead := brokerID(t, s.moves, s.destination)
 	e := s.explain(t, "--as-of", fmt.Sprint(s.offsetBefore))
@@ -241,7 +241,7 @@ func contains(lines []string, words string) bool {
 	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, words) })
 }
 
-// cancel cancels every second move, the first among them; these partitions are back where they were.
+// cancel cancels every second move and checks that those partitions have their old replicas.
 func (s *stuck) cancel(t *testing.T) {
 	args := []string{"reassign", "cancel"}
 	for i := 0; i < s.size.moved; i += 2 {
@@ -267,7 +267,7 @@ func (s *stuck) cancel(t *testing.T) {
 	s.report.note("%d moves are cancelled, their partitions are on their old replicas with full ISRs", (s.size.moved+1)/2)
 }
 
-// restart brings the destination back, and the other half of the moves comes to its end.
+// restart starts the target broker and waits until the remaining moves complete.
 func (s *stuck) restart(t *testing.T) {
 	began := time.Now()
 	s.Restart(s.destination)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// report is what came of a run, for people.
+// report is the readable summary of a run.
 type report struct {
 	t     *testing.T
 	began time.Time

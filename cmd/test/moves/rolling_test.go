@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// rollingRestart stops and starts every node in order, one after the other, the next one when every ISR is full again.
+// rollingRestart restarts the nodes one at a time, and waits for full ISRs after each.
 func rollingRestart(t *testing.T, m *moves) {
 	const topic = "rolled"
 	m.create(t, topic, m.size.rolled, 3, nil, nil)
@@ -46,7 +46,7 @@ func rollingRestart(t *testing.T, m *moves) {
 	m.judge(t, topic)
 }
 
-// spread words how the leaders of a topic are spread, and errs if that is not even.
+// spread describes the distribution of leaders, and returns an error if it is unbalanced.
 func (m *moves) spread(img *fsm.Image, topic string) (string, error) {
 	byBroker, byRack, err := leadersOf(img, topic)
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// tolerance is how far from even a spread may be, in hundredths.
+// tolerance is the allowed deviation from an even distribution, in percent.
 const tolerance = 10
 
-// CheckSpread compares how many leaders each broker, or each rack, has with an even spread. Who has none is listed with 0.
+// CheckSpread checks that leaders are evenly distributed. The map must include brokers or racks with 0 leaders.
 func CheckSpread(what string, leaders map[string]int) []records.Violation {
 	sum := 0
 	for _, n := range leaders {
@@ -27,7 +27,7 @@ func CheckSpread(what string, leaders map[string]int) []records.Violation {
 	return v.Violations
 }
 
-// farthest is how far from even a spread is, in hundredths of even.
+// farthest returns the largest deviation from an even distribution, in percent.
 func farthest(leaders map[string]int) float64 {
 	sum, most := 0, 0
 	for _, n := range leaders {

@@ -14,7 +14,7 @@ import (
 const (
 	// Leaderless: a partition had no leader for longer than one failover may take, or has none at the end.
 	Leaderless records.Kind = "leaderless"
-	// Untold: a state does not follow from the one that the history told before, or is not the one that there is.
+	// Untold: the history is missing a change.
 	Untold records.Kind = "untold"
 	// Causeless: the history does not say why a leader changed.
 	Causeless records.Kind = "without a cause"
@@ -31,12 +31,12 @@ type Interval struct {
 // Length of the interval.
 func (i Interval) Length() time.Duration { return i.To.Sub(i.From) }
 
-// Verdict is what a history says of the partitions of a topic.
+// Verdict is the result of checking a topic's history.
 type Verdict struct {
 	Violations []records.Violation
-	// Partitions of which it tells, and those whose leader changed at least once.
+	// Partitions counts all partitions, and Moved those with a leader change.
 	Partitions, Moved int
-	// LeaderChanges are all changes from one broker, or none, to another; ByCause counts them by the controller's reason.
+	// LeaderChanges counts all leader changes. ByCause counts them by reason code.
 	LeaderChanges int
 	ByCause       map[string]int
 	// Leaderless are the times without a leader, in the order of the partitions.
@@ -54,15 +54,15 @@ func (v Verdict) Longest() time.Duration {
 
 // Known is what is known of a topic besides its history.
 type Known struct {
-	// States are the partitions' states at the end, in the words of the history, by TOPIC-PARTITION.
+	// States holds the final state of each partition, formatted as in the history.
 	States map[string]string
-	// End is when they were looked at.
+	// End is when States was read.
 	End time.Time
 	// Failover is the longest time that a partition may be without a leader.
 	Failover time.Duration
 }
 
-// Judge reads the stories of all partitions. Each must begin with the partition's creation.
+// Judge checks the history of every partition. Each history must start with the partition's creation.
 func Judge(lines []Line, known Known) Verdict {
 	v := Verdict{ByCause: map[string]int{}}
 	stories := map[string][]Line{}
@@ -87,8 +87,7 @@ func (v *Verdict) found(kind records.Kind, format string, args ...any) {
 	v.Violations = append(v.Violations, records.Violation{Kind: kind, Detail: fmt.Sprintf(format, args...)})
 }
 
-// judge walks the story of one partition. A story is whole if each state is the one that the next change begins with: then no
-// change is missing, and no leader either.
+// judge checks the history of one partition. Each change must start from the state that the previous one left.
 func (v *Verdict) judge(name string, story []Line, known Known) {
 	slices.SortStableFunc(story, func(a, b Line) int { return cmp.Compare(a.MetadataOffset, b.MetadataOffset) })
 	state, changes := "", v.LeaderChanges
@@ -126,8 +125,7 @@ func (v *Verdict) judge(name string, story []Line, known Known) {
 	}
 }
 
-// change reads the leaderships before and after a line. A partition that was created had none before, one that was deleted has
-// none after, which is no fault.
+// change parses the leadership before and after a line. A creation has no state before, and a deletion no state after.
 func (v *Verdict) change(l Line) (was, is leadership, err error) {
 	if l.Before != "" {
 		if was, err = readLeadership(l.Before); err != nil {

@@ -7,11 +7,10 @@ var leaveOutEquation = Edit{
 	New:  "\t\tif (eq.got == nil || *eq.got != eq.want) && !mutated(eq.check) {\n",
 }
 
-// bothEpochs are the two equations on the controller epoch. An entry of an honest controller that fails one of them fails
-// the other too, so that only without both there is no check of the epoch.
+// bothEpochs names the two checks of the controller epoch. Each covers for the other, so a mutant must disable both.
 var bothEpochs = []string{"controller_epoch", "controller_epoch of the claim"}
 
-// guard is the guard's equations, seen by the tests of the step function, with up to four entries in flight.
+// guard tests the guard through the controller's step function, with up to four entries in flight.
 var guard = Suite{
 	Name: "guard", Package: "./quorum/active",
 	Edits: []Edit{leaveOutEquation},
@@ -33,7 +32,7 @@ var realRaft = Suite{
 	},
 }
 
-// node is what stands between Raft and the disk, and between a dead leader and a timeout.
+// node tests the atomic vote and fast failover.
 var node = Suite{
 	Name: "node", Package: "./quorum",
 	Edits: []Edit{

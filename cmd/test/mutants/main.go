@@ -25,7 +25,6 @@ func main() {
 	}
 }
 
-// suites are all there are.
 func suites() []*Suite { return []*Suite{&guard, &realRaft, &node, &simulatedQuick, &simulated} }
 
 func runAll(ctx context.Context, only, mutant string) error {

@@ -29,7 +29,7 @@ func TestTestsNoticeWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestEveryEditFindsItsPlace: an edit whose place has moved is found without building anything.
+// This test finds edits that no longer match the source, without building anything.
 func TestEveryEditFindsItsPlace(t *testing.T) {
 	root, err := moduleRoot(t.Context())
 	if err != nil {
@@ -60,7 +60,7 @@ func TestAnEditMustBeFoundOnce(t *testing.T) {
 	}
 }
 
-// TestASurvivorIsReported: a test that passes all the same, that never passes, and that is not there.
+// The runner must report a test that always passes, always fails, or does not exist.
 func TestASurvivorIsReported(t *testing.T) {
 	m := Mutant{Switches: []string{"x"}, Test: "TestX"}
 	cases := map[string]struct {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// testTimeout bounds one test of a suite that says nothing else.
+// testTimeout is the default timeout of one test.
 const testTimeout = 2 * time.Minute
 
 // binary is a suite's test binary.
@@ -24,11 +24,11 @@ type binary struct {
 	timeout time.Duration
 	// sound holds the tests that passed without a mutant.
 	sound map[string]bool
-	// broke is how the last test that failed put it, if it was the simulator's.
+	// broke is the violation that the last failed simulator test printed.
 	broke string
 }
 
-// run builds the suite and tries each of its mutants, telling out of each. The error names those that nobody noticed.
+// run builds the suite, runs each mutant and prints the result. The error lists the mutants that survived.
 func (s *Suite) run(ctx context.Context, root string, out io.Writer) error {
 	dir, err := os.MkdirTemp("", "mutants")
 	if err != nil {
@@ -74,10 +74,10 @@ func (b *binary) try(ctx context.Context, m *Mutant) error {
 	return nil
 }
 
-// brokenWords is how much of a violation is told.
+// brokenWords is the maximum length of a printed violation.
 const brokenWords = 120
 
-// brokenSeed finds which seed broke what, in what a test of the simulator said.
+// brokenSeed extracts the failing seed and its violation from the simulator's output.
 func brokenSeed(said string) string {
 	for line := range strings.Lines(said) {
 		if line = strings.TrimSpace(line); strings.HasPrefix(line, "seed ") && strings.Contains(line, " breaks ") {
@@ -103,7 +103,7 @@ func (b *binary) prove(ctx context.Context, name string) error {
 	return nil
 }
 
-// test runs one test with switches set, and tells whether it passed. A run that says neither is an error.
+// test runs one test with the switches set and reports whether it passed. It returns an error if the test did not run.
 func (b *binary) test(ctx context.Context, name string, switches []string) (passed bool, said string, err error) {
 	args := append([]string{"-test.run", "^" + name + "$", "-test.v", "-test.timeout", b.timeout.String()}, b.args...)
 	cmd := exec.CommandContext(ctx, b.path, args...)

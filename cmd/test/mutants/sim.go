@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// simulated are lines of defence of the whole product, seen by the simulator on three hundred seeds: about a minute of
-// one core.
+// simulated runs 300 simulator seeds for each mutant, which takes up to a minute of CPU time.
 var simulated = Suite{
 	Name: "sim", Package: "./cmd/sim", Args: []string{"-sim.seeds=300"}, Timeout: 10 * time.Minute,
 	Edits:   slices.Concat(leaderEdits, controllerEdits, activeEdits, moveEdits, configEdits, directoryEdits),
 	Mutants: seedsNotice(simulatedGuard, simulatedLeaders, simulatedController, simulatedActive, simulatedMoves, simulatedConfigs, simulatedDirectories),
 }
 
-// simulatedQuick are those of them that the first seeds find.
+// simulatedQuick holds the mutants that the first few seeds find.
 var simulatedQuick = Suite{
 	Name: "sim-quick", Package: "./cmd/sim", Args: []string{"-sim.seeds=6"}, Timeout: 2 * time.Minute,
 	Edits: slices.Concat(leaderEdits, controllerEdits, activeEdits, moveEdits, configEdits, directoryEdits),
@@ -40,7 +39,7 @@ func seedsNotice(lists ...[]string) []Mutant {
 	return all
 }
 
-// together are defences of which each alone is enough.
+// together lists redundant checks, which a mutant must disable together.
 var together = map[string][]string{
 	"controller_epoch": bothEpochs,
 	"a joiner may be another incarnation than the leader saw": {"joiner of another incarnation", "joiner of another incarnation at the controller"},
@@ -91,7 +90,7 @@ var simulatedLeaders = []string{
 
 const proposalFile = "quorum/controller/isr.go"
 
-// controllerEdits are about the controller's judgement.
+// controllerEdits disable checks in the controller's decisions.
 var controllerEdits = []Edit{
 	{
 		File: proposalFile,
@@ -135,7 +134,7 @@ var simulatedController = []string{
 
 const claimFile = "quorum/active/claim.go"
 
-// activeEdits are about claims, and the edge before them.
+// activeEdits disable checks of claims and of heartbeat handling.
 var activeEdits = []Edit{
 	unless(claimFile, "case %s:\n\t\tc.endClaim(now, another)", "c.phase == Open && o.ClaimOffset > c.tip.claimOffset", "another claim does not end ours"),
 	{

@@ -37,7 +37,7 @@ var simulatedMoves = []string{
 	"a new leader epoch when replicas leave", "a leader hears of new replicas", "a retry is not decided again",
 }
 
-// configEdits are about configs, and what elections make of them.
+// configEdits disable checks of configs, and their effect on elections.
 var configEdits = []Edit{
 	unless(configFile, "if err := check(key, value); %s {", "err != nil", "bad values are refused"),
 	unless(configFile, "now[topicconfig.MinInSyncReplicas]; %s {", "had && !has", "the cluster keeps its min ISR while leaders depend on it"),

@@ -21,13 +21,13 @@ const switchVariable = "SKIFF_MUTANT"
 type Suite struct {
 	// Name for the command line.
 	Name string
-	// Package whose tests are to notice, as the go command is told, for example ./quorum/active.
+	// Package holds the tests, for example ./quorum/active.
 	Package string
 	// Edits of the sources, in any package of the module.
 	Edits []Edit
 	// Mutants that the edits make possible.
 	Mutants []Mutant
-	// Args for the tests besides, and Timeout of one of them; 0 means testTimeout.
+	// Args are extra test flags. Timeout limits one test; 0 means testTimeout.
 	Args    []string
 	Timeout time.Duration
 }
@@ -42,17 +42,18 @@ type Edit struct {
 	New string
 }
 
-// unless leaves a condition out while the mutant lives. It stands in frame at %s.
+// unless returns an edit that makes a condition false in the mutant. Frame is the surrounding code, with %s for the
+// condition.
 func unless(file, frame, condition, name string) Edit {
 	return Edit{File: file, Old: fmt.Sprintf(frame, condition), New: fmt.Sprintf(frame, fmt.Sprintf("((%s) && !mutated(%q))", condition, name))}
 }
 
-// either makes a condition true while the mutant lives. It stands in frame at %s.
+// either is like unless, but makes the condition true.
 func either(file, frame, condition, name string) Edit {
 	return Edit{File: file, Old: fmt.Sprintf(frame, condition), New: fmt.Sprintf(frame, fmt.Sprintf("((%s) || mutated(%q))", condition, name))}
 }
 
-// Mutant is a line of defence that is missing.
+// Mutant is the product with one safety check disabled.
 type Mutant struct {
 	// Name says what is missing.
 	Name string
@@ -92,7 +93,7 @@ func (s *Suite) build(ctx context.Context, root, dir string) (*binary, error) {
 	return b, nil
 }
 
-// overlay writes the changed files into dir, and the file that tells the go command of them.
+// overlay writes the edited files and the -overlay file into dir.
 func (s *Suite) overlay(root, dir string) (string, error) {
 	sources := map[string]string{} // by file from the root
 	for _, e := range s.Edits {
@@ -135,7 +136,7 @@ func (e *Edit) apply(text string) (string, error) {
 	return strings.Replace(text, e.Old, e.New, 1), nil
 }
 
-// switchSource is the file beside a changed one that gives its package the function mutated.
+// switchSource returns a source file that defines the function mutated in the package of neighbour.
 func switchSource(neighbour string) string {
 	name := "main"
 	for line := range strings.Lines(neighbour) {

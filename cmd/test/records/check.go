@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Acked is a record whose producer was told that it is kept.
+// Acked is an acknowledged record.
 type Acked struct {
 	ID        ID
 	Partition int32
@@ -19,22 +19,22 @@ type Read struct {
 	ID        ID
 	Partition int32
 	Offset    int64
-	// Damage tells why the value is not one of ours; empty if it is intact.
+	// Damage describes why the value is corrupt. It is empty for an intact value.
 	Damage string
 }
 
-// Kind is the way in which the cluster broke its word.
+// Kind classifies a violation.
 type Kind string
 
 // The kinds of violation.
 const (
 	// Lost: an acknowledged record is nowhere in the log.
 	Lost Kind = "lost"
-	// Moved: an acknowledged record is in the log, at another place than the acknowledgement named.
+	// Moved: a record is at a different offset than its acknowledgement said.
 	Moved Kind = "moved"
-	// Doubled: one record stands in the log more than once.
+	// Doubled: a record is in the log more than once.
 	Doubled Kind = "doubled"
-	// Swapped: a producer's records stand in another order than they were sent in.
+	// Swapped: a producer's records are out of order.
 	Swapped Kind = "swapped"
 	// Changed: a record's bytes are not those that were sent.
 	Changed Kind = "changed"
@@ -48,10 +48,10 @@ type Violation struct {
 	Detail string
 }
 
-// String gives the violation as one line.
+// String returns the violation as one line.
 func (v Violation) String() string { return string(v.Kind) + ": " + v.Detail }
 
-// place is where a record stands.
+// place is the partition and offset of a record.
 type place struct {
 	partition int32
 	offset    int64
@@ -75,7 +75,7 @@ func Check(acked []Acked, read []Read) []Violation {
 	return violations
 }
 
-// index maps each record to where it stands, and reports what is damaged or doubled.
+// index maps each record to its position, and reports corrupt and duplicate records.
 func index(byPlace []Read) (map[ID]place, []Violation) {
 	var violations []Violation
 	found := make(map[ID]place, len(byPlace))

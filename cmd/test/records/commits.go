@@ -7,22 +7,21 @@ import (
 	"sync"
 )
 
-// Commits judges what is told of a group's committed offsets against what was answered to its members (I23). Members go forward
-// only, so that an offset may never be lower than one that was committed, or told, before it was asked for. It is safe for concurrent
-// use.
+// Commits checks fetched offsets against acknowledged commits (I23). Members only move forward. So a fetched offset
+// must not be lower than one that was committed or fetched before the request. Commits is safe for concurrent use.
 type Commits struct {
 	// mu guards the following.
 	mu sync.Mutex
-	// reached is the highest offset of each partition that somebody was told.
+	// reached is the highest committed or fetched offset of each partition.
 	reached    map[int32]int64
 	answered   int
 	violations []Violation
 }
 
-// NewCommits returns a Commits that knows nothing.
+// NewCommits returns an empty Commits.
 func NewCommits() *Commits { return &Commits{reached: map[int32]int64{}} }
 
-// Answered takes note of a commit that was answered without an error.
+// Answered records a successful commit.
 func (c *Commits) Answered(partition int32, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,14 +36,15 @@ func (c *Commits) Count() int {
 	return c.answered
 }
 
-// Floor is what an answer to a question that is asked from now on must reach.
+// Floor returns the lowest offsets that a request sent from now on may return.
 func (c *Commits) Floor() map[int32]int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.reached)
 }
 
-// Told judges the answer to a question that was asked when floor was. A partition that it leaves out has no offset.
+// Told checks fetched offsets against the Floor from before the request. A missing partition counts as having no
+// offset.
 func (c *Commits) Told(floor, offsets map[int32]int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

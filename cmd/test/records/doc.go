@@ -1,6 +1,5 @@
-// Package records produces numbered records, reads a topic back and judges whether the cluster kept its word.
+// Package records checks that a cluster keeps every acknowledged record.
 //
-// A Producer numbers what it sends and remembers what was acknowledged; ReadAll reads every partition from its start to
-// its high watermark; Check compares the two. Check is pure: its own tests hand it doctored histories in which one record
-// is lost, doubled, swapped or changed, and it must name each. The process-level tests and the verifier command share it.
+// A Producer sends numbered records and remembers the acknowledgements. ReadAll reads the topic back, and Check
+// compares the two. The tests of Check give it histories with a lost, duplicated, reordered or corrupt record.
 package records

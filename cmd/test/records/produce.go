@@ -44,7 +44,7 @@ type Producer struct {
 	reached map[int32]int
 }
 
-// NewProducer connects lazily; it errs only on options that the client refuses.
+// NewProducer returns a Producer that connects on first use. It fails only on invalid options.
 func NewProducer(o ProducerOptions) (*Producer, error) {
 	opts := append([]kgo.Opt{
 		kgo.SeedBrokers(o.Seeds...),
@@ -60,7 +60,7 @@ func NewProducer(o ProducerOptions) (*Producer, error) {
 	return &Producer{options: o, client: client, reached: map[int32]int{}}, nil
 }
 
-// Run sends until ctx ends, then waits for the answers that are still out, as long as drain lives.
+// Run sends until ctx is done. It then waits for outstanding responses until drain is done.
 func (p *Producer) Run(ctx, drain context.Context) error {
 	began := time.Now()
 	for ctx.Err() == nil {
@@ -70,8 +70,7 @@ func (p *Producer) Run(ctx, drain context.Context) error {
 	return p.flush(drain)
 }
 
-// pace waits while more was sent since began than PerSecond allows. It looks every 100 records: a timer for each would
-// cost more than the record.
+// pace limits the rate to PerSecond. It checks every 100 records, because a timer costs more than a record.
 func (p *Producer) pace(ctx context.Context, began time.Time) {
 	sent := p.Sent()
 	if p.options.PerSecond <= 0 || sent%100 != 0 {
@@ -104,7 +103,8 @@ func (p *Producer) flush(ctx context.Context) error {
 	return p.Err()
 }
 
-// sendOne blocks while InFlight records are out. The record lives on drain: a record given up on is one that may yet appear.
+// sendOne blocks while InFlight records are unacknowledged. It uses the drain context, because a canceled record could
+// still be written.
 func (p *Producer) sendOne(drain context.Context) {
 	p.mu.Lock()
 	id := ID{Producer: p.options.Producer, Sequence: p.sent}
@@ -126,28 +126,28 @@ func (p *Producer) answered(id ID, r *kgo.Record, err error) {
 	p.reached[r.Partition]++
 }
 
-// Acked gives what was acknowledged so far.
+// Acked returns what was acknowledged so far.
 func (p *Producer) Acked() []Acked {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]Acked(nil), p.acked...)
 }
 
-// Reached gives, for each partition, how many records were acknowledged so far.
+// Reached returns, for each partition, how many records were acknowledged so far.
 func (p *Producer) Reached() map[int32]int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.reached)
 }
 
-// Sent gives the number of records sent so far.
+// Sent returns the number of records sent so far.
 func (p *Producer) Sent() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.sent
 }
 
-// Err gives the errors that records were answered with.
+// Err returns the errors that records were answered with.
 func (p *Producer) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

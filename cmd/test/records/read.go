@@ -41,7 +41,7 @@ func ReadAll(ctx context.Context, seeds []string, topic string) ([]Read, error) 
 	return read, nil
 }
 
-// distances gives, for each partition that holds records, the end to read up to.
+// distances returns, for each partition that holds records, the end to read up to.
 func distances(ctx context.Context, client *kgo.Client, topic string) (map[int32]int64, int64, error) {
 	admin := kadm.NewClient(client)
 	starts, err := listOffsets(ctx, admin.ListStartOffsets, topic)
@@ -66,8 +66,7 @@ func distances(ctx context.Context, client *kgo.Client, topic string) (map[int32
 // listPause is how long to wait before offsets are asked for again.
 const listPause = 100 * time.Millisecond
 
-// listOffsets repeats, until ctx ends, what a broker refuses while leaders move. A client does the same when it consumes;
-// kadm leaves it to its caller.
+// listOffsets retries during leader changes until ctx is done, because kadm does not.
 func listOffsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topic string) (kadm.ListedOffsets, error) {
 	for {
 		offsets, err := list(ctx, topic)

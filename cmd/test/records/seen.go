@@ -2,18 +2,18 @@ package records
 
 import "fmt"
 
-// The kinds of violation that only somebody who reads along can see.
+// Violations that only a live consumer can detect.
 const (
 	// Vanished: a record that a consumer was given is no longer at its place in the log.
 	Vanished Kind = "vanished"
-	// StepBack: a consumer that reads on was given an offset that it had been given before.
+	// StepBack: a consumer received the same offset twice.
 	StepBack Kind = "step back"
-	// Told: a client was told of an error that the cluster may not give.
+	// Told: a client received an unexpected error.
 	Told Kind = "told of an error"
 )
 
-// CheckSeen compares what one consumer was given, in that order, with all that was read of the topic at the end.
-// A consumer is given records below the high watermark alone, and those stay (I17).
+// CheckSeen compares the records that a live consumer received with the final log. Consumers read only below the high
+// watermark, so these records must still be there (I17).
 func CheckSeen(consumer string, seen, kept []Read) []Violation {
 	at := make(map[place]ID, len(kept))
 	for _, r := range kept {

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// toldMax bounds the errors that a Tail remembers; the first ones tell the story.
+// toldMax is how many errors a Tail keeps. The first ones usually show the cause.
 const toldMax = 100
 
-// Tail reads a topic from its start and goes on reading as it grows, and remembers all it was given, in order.
+// Tail consumes a topic continuously from the start, and remembers every record in order.
 type Tail struct {
 	client *kgo.Client
 
@@ -22,7 +22,7 @@ type Tail struct {
 	told []error
 }
 
-// NewTail connects lazily; it errs only on options that the client refuses.
+// NewTail returns a Tail that connects on first use. It fails only on invalid options.
 func NewTail(seeds []string, topic string) (*Tail, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -31,7 +31,7 @@ func NewTail(seeds []string, topic string) (*Tail, error) {
 	return &Tail{client: client}, nil
 }
 
-// Run reads until ctx ends. The client itself repeats what passes; an error that it hands on is kept (see Told).
+// Run reads until ctx is done. It keeps the errors that the client does not retry.
 func (t *Tail) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		fetches := t.client.PollFetches(ctx)
@@ -53,21 +53,21 @@ func (t *Tail) keep(fetches kgo.Fetches) {
 	fetches.EachRecord(func(r *kgo.Record) { t.seen = append(t.seen, toRead(r)) })
 }
 
-// Seen gives all it was given so far, in that order.
+// Seen returns the records received so far, in order.
 func (t *Tail) Seen() []Read {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.seen)
 }
 
-// Count gives how many records it was given so far.
+// Count returns how many records it was given so far.
 func (t *Tail) Count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.seen)
 }
 
-// Told gives the errors that the client handed on, for example that records which it had given were gone.
+// Told returns the client's errors, for example a detected data loss.
 func (t *Tail) Told() []error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

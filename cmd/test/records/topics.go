@@ -12,9 +12,9 @@ import (
 
 // The kinds of violation in a history of topics.
 const (
-	// Unexplained: no order of the operations on a name, each between its call and its answer, gives these answers.
+	// Unexplained: the operations on a name are not linearizable.
 	Unexplained Kind = "unexplained"
-	// Undecided: the search for such an order took too long. It is no proof of a fault, and none of its absence.
+	// Undecided: the linearizability check timed out.
 	Undecided Kind = "undecided"
 	// IDTwice: one topic id was given to two topics (I10).
 	IDTwice Kind = "id twice"
@@ -23,7 +23,7 @@ const (
 // TopicID names one topic for ever.
 type TopicID [16]byte
 
-// Verb is what was asked about a topic's name.
+// Verb is the kind of an operation on a topic name.
 type Verb string
 
 // The verbs.
@@ -33,7 +33,7 @@ const (
 	Find   Verb = "find"
 )
 
-// Outcome is what the caller was told.
+// Outcome is the result that the caller saw.
 type Outcome string
 
 // The outcomes.
@@ -42,7 +42,7 @@ const (
 	Done Outcome = "done"
 	// Refused: Create found the name taken, Delete and Find found no such topic.
 	Refused Outcome = "refused"
-	// NotDone: the caller was told that nothing happened and nothing will.
+	// NotDone: the response said that the operation had no effect.
 	NotDone Outcome = "not done"
 	// Unknown: it may have happened, or may yet.
 	Unknown Outcome = "unknown"
@@ -60,19 +60,18 @@ type TopicOp struct {
 	Call, Return int64
 }
 
-// String gives the operation as one line.
+// String returns the operation as one line.
 func (o TopicOp) String() string {
 	return fmt.Sprintf("%s %s by %d: %s %.4x [%v, %v]", o.Verb, o.Name, o.Client, o.Outcome, o.ID[:], time.Duration(o.Call), time.Duration(o.Return))
 }
 
-// CheckTopics holds a history of operations on names against one register for each name, which holds a topic or none.
-// What ends a history belongs into it: a Find of each name after everything is quiet makes an acknowledged Create that
-// did not last, or a Create that was answered NotDone and took effect, a history that cannot be explained.
+// CheckTopics checks that the operations on each name are linearizable. End the history with a Find of each name: it
+// reveals lost creations, and creations that took effect despite NotDone.
 func CheckTopics(ops []TopicOp, within time.Duration) []Violation {
 	violations := checkIDs(ops)
 	byName := map[string][]porcupine.Operation{}
 	for _, op := range ops {
-		if op.Outcome != NotDone { // what did not happen explains nothing
+		if op.Outcome != NotDone { // these must have no effect, so the model ignores them
 			byName[op.Name] = append(byName[op.Name], operation(op))
 		}
 	}
@@ -107,7 +106,7 @@ func checkIDs(ops []TopicOp) []Violation {
 	return violations
 }
 
-// operation is the checker's form. What may yet happen never returns.
+// operation converts op for porcupine. An operation with an unknown outcome never returns.
 func operation(op TopicOp) porcupine.Operation {
 	ends := op.Return
 	if op.Outcome == Unknown {
@@ -116,10 +115,10 @@ func operation(op TopicOp) porcupine.Operation {
 	return porcupine.Operation{ClientId: op.Client, Input: op, Call: op.Call, Return: ends}
 }
 
-// tellMax bounds the operations that a violation tells.
+// tellMax is how many operations a violation prints.
 const tellMax = 12
 
-// tell words the end of a history.
+// tell formats the end of a history.
 func tell(history []porcupine.Operation) string {
 	slices.SortFunc(history, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	text := fmt.Sprintf("%d operations, the last of them", len(history))
@@ -129,7 +128,7 @@ func tell(history []porcupine.Operation) string {
 	return text
 }
 
-// register is what a name stands for: no topic, or one, whose id is not known if its creation was never answered.
+// register is the state of a topic name. The id is unknown if the creation got no response.
 type register struct {
 	taken bool
 	known bool
@@ -143,7 +142,7 @@ var topicModel = porcupine.NondeterministicModel{
 	Equal: func(a, b any) bool { return a == b },
 }
 
-// stepTopic gives the registers that may follow; none if the operation cannot have had its outcome here.
+// stepTopic returns the possible next states. The result is empty if the outcome is impossible in r.
 func stepTopic(r register, op TopicOp) []any {
 	if op.Outcome == Unknown {
 		switch {

@@ -18,7 +18,7 @@ func (h *history) add(verb Verb, outcome Outcome, id byte) *history {
 	return h
 }
 
-// beside is add for an operation that is under way while the one before it is.
+// beside adds an operation that is concurrent with the previous one.
 func (h *history) beside(verb Verb, outcome Outcome, id byte) *history {
 	h.now -= 2
 	return h.add(verb, outcome, id)

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 )
 
-// castagnoli is the table of the checksum that each value carries, so that a changed byte is found without its history.
+// castagnoli is the table for the checksum in each value. The checksum detects corruption without a copy of the value.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // valueHeaderBytes is the fixed part of a value: producer (4), sequence (8), checksum of the whole value but itself (4).
@@ -20,10 +20,10 @@ type ID struct {
 	Sequence uint64
 }
 
-// String gives the ID as producer/sequence.
+// String returns the ID as producer/sequence.
 func (id ID) String() string { return fmt.Sprintf("%d/%d", id.Producer, id.Sequence) }
 
-// encodeValue gives a value of at least size bytes that carries the ID and a checksum.
+// encodeValue returns a value of at least size bytes that carries the ID and a checksum.
 func encodeValue(id ID, size int) []byte {
 	value := make([]byte, max(size, valueHeaderBytes))
 	binary.BigEndian.PutUint32(value[0:], id.Producer)
@@ -35,7 +35,7 @@ func encodeValue(id ID, size int) []byte {
 	return value
 }
 
-// decodeValue reads what encodeValue wrote; it errs when a byte differs.
+// decodeValue reads what encodeValue wrote; it returns an error if a byte differs.
 func decodeValue(value []byte) (ID, error) {
 	if len(value) < valueHeaderBytes {
 		return ID{}, fmt.Errorf("value of %d bytes, want at least %d", len(value), valueHeaderBytes)

@@ -2,7 +2,7 @@ package records
 
 import "fmt"
 
-// The kinds of violation that somebody who watches all nodes sees.
+// Violations that are found by polling all nodes.
 const (
 	// WentBack: an epoch, a lineage or an offset fell where it may only grow (I6, I9).
 	WentBack Kind = "went back"
@@ -12,9 +12,9 @@ const (
 	TwoLeaders Kind = "two leaders"
 )
 
-// Sighting is what one node said of itself at one time.
+// Sighting is one status response of a node.
 type Sighting struct {
-	// Node and PID name the process: its image may only grow, that of the process after it begins at what its disk holds.
+	// Node and PID identify the process. Its offset must never decrease, but a restart may begin with an older image.
 	Node string
 	PID  int
 	// Lineage is the number and uuid of the image's lineage.
@@ -39,7 +39,7 @@ type Leadership struct {
 	LeaderEpoch, Leader int32
 }
 
-// Watch judges what nodes say of themselves, sighting by sighting. It is not safe for concurrent use.
+// Watch checks a sequence of sightings. It is not safe for concurrent use.
 type Watch struct {
 	violations []Violation
 	images     map[process]Sighting
@@ -78,7 +78,7 @@ func NewWatch() *Watch {
 	}
 }
 
-// Sightings is how many it was given.
+// Sightings returns the number of checked sightings.
 func (w *Watch) Sightings() int { return w.sightings }
 
 // Violations are what it has found.
@@ -88,7 +88,7 @@ func (w *Watch) found(kind Kind, format string, args ...any) {
 	w.violations = append(w.violations, Violation{kind, fmt.Sprintf(format, args...)})
 }
 
-// See judges a sighting.
+// See checks a sighting.
 func (w *Watch) See(s Sighting) {
 	w.sightings++
 	p := process{s.Node, s.PID}
@@ -128,7 +128,7 @@ func (w *Watch) seeGrowth(before, now Sighting) {
 	}
 }
 
-// SeeLeader judges what a broker says of a partition.
+// SeeLeader checks what a broker says of a partition.
 func (w *Watch) SeeLeader(l Leadership) {
 	w.sightings++
 	p, id := process{l.Broker, l.PID}, partitionID{l.Topic, l.Partition}
@@ -139,7 +139,7 @@ func (w *Watch) SeeLeader(l Leadership) {
 		w.found(WentBack, "%s: partition %d: leader epoch %d after %d", l.Broker, l.Partition, l.LeaderEpoch, before)
 	}
 	w.epochs[p][id] = l.LeaderEpoch
-	if l.Leader < 0 { // a leader that a broker does not know how to reach is told as none
+	if l.Leader < 0 { // brokers report an unreachable leader as -1
 		return
 	}
 	term := leaderTerm{id, l.LeaderEpoch}

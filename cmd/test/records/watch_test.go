@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// sighting is an honest one, of which a case changes something.
+// sighting returns a correct sighting, changed by doctor.
 func sighting(doctor func(*Sighting)) Sighting {
 	s := Sighting{Node: "b1", PID: 10, Lineage: 2, LineageUUID: "u", Offset: 100, ControllerEpoch: 7, Digest: "d100", BrokerEpoch: 50}
 	if doctor != nil {

@@ -1,6 +1,5 @@
-// Package restore destroys the quorum of a cluster of real processes and restores it from a snapshot.
+// Package restore destroys the quorum of a real cluster and restores it from a snapshot.
 //
-// Its tests are what a restore promises: nothing that was acknowledged is lost, no number is given out twice, a drill does
-// not touch production, and every command of the runbook (docs/restore.md) does what the runbook says. -topics says how
-// many topics the large test has.
+// The tests check that no acknowledged record is lost, that no epoch or id is reused, and that a restore drill does not
+// affect production. They also run every command of docs/restore.md. The flag -topics sets the size of the large test.
 package restore

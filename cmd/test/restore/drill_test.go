@@ -13,10 +13,10 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 )
 
-// refusal bounds a process that is to refuse its start.
+// refusal is the timeout for a process that must refuse to start.
 const refusal = 60 * time.Second
 
-// emptyQuorum is a quorum node without a past and without brokers.
+// emptyQuorum starts an uninitialized quorum node.
 func emptyQuorum(t *testing.T) *harness.Cluster {
 	t.Helper()
 	c := harness.Start(t, harness.Options{NoBrokers: true, Controllers: 1})
@@ -40,7 +40,7 @@ func brokerAt(t *testing.T, of *harness.Cluster, broker localcluster.Node, quoru
 		"--controllers", strings.Join(quorum.Controllers(), ","))
 }
 
-// wantForeign wants a broker to have refused a quorum for good, with the next step.
+// wantForeign checks that a broker refused a quorum permanently and named the next step.
 func wantForeign(t *testing.T, output string, code int, words ...string) {
 	t.Helper()
 	if code != config.ExitRefused {
@@ -53,8 +53,8 @@ func wantForeign(t *testing.T, output string, code int, words ...string) {
 	}
 }
 
-// TestDrillLeavesProductionAlone: a restore beside production, under another cluster id or even under its own, touches
-// neither its brokers nor its quorum; and a broker of production that is sent to a drill of another id refuses.
+// A restore drill does not affect production, even if it uses the same cluster id. A production broker refuses a drill
+// quorum with another id.
 func TestDrillLeavesProductionAlone(t *testing.T) {
 	production := small(t)
 	file := filepath.Join(production.Dir(), "s.snapshot")
@@ -80,7 +80,7 @@ func TestDrillLeavesProductionAlone(t *testing.T) {
 	}
 }
 
-// TestSameFileRestoredTwice makes two clusters: a broker that has followed the one refuses the other, and goes on with its own.
+// Two restores of one file are different clusters. A broker of one refuses the other.
 func TestSameFileRestoredTwice(t *testing.T) {
 	first := small(t)
 	file := filepath.Join(first.Dir(), "s.snapshot")
@@ -104,8 +104,7 @@ func TestSameFileRestoredTwice(t *testing.T) {
 	}
 }
 
-// TestDirectoryOfTheLostQuorumIsRefused: a node that comes back with its old disk meets the restored quorum, and stops
-// for good, at each start.
+// A node with a disk from before the restore exits when it reaches the restored quorum, and at every later start.
 func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	c := harness.Start(t, harness.Options{NoBrokers: true})
 	file := filepath.Join(c.Dir(), "s.snapshot")

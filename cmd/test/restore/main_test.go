@@ -20,7 +20,7 @@ var topicsFlag = flag.Int("topics", 20, "topics of the large test; 200 is what w
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// patience bounds a wait for something that takes seconds on a machine that does nothing else.
+// patience is the timeout for steps that take seconds on an idle machine.
 const patience = 90 * time.Second
 
 // skiff runs the tool on a cluster and fails the test when it fails.

@@ -22,7 +22,7 @@ type block struct {
 	line       int
 }
 
-// readRunbook gives the blocks of the runbook in their order.
+// readRunbook returns the blocks of the runbook in their order.
 func readRunbook(t *testing.T) []block {
 	t.Helper()
 	data, err := os.ReadFile(runbookFile)
@@ -54,7 +54,7 @@ type shell struct {
 	env []string
 }
 
-// newShell gives a shell with skiff and systemctl on its PATH. systemctl stops and starts nodes of the cluster.
+// newShell returns a shell with skiff and systemctl on its PATH. systemctl stops and starts nodes of the cluster.
 func newShell(t *testing.T, c *harness.Cluster) *shell {
 	t.Helper()
 	dir := filepath.Join(c.Dir(), "operator")
@@ -145,7 +145,7 @@ func TestRunbook(t *testing.T) {
 	}
 }
 
-// prepare gives the variables of the runbook their values.
+// prepare returns the variables of the runbook their values.
 func (s *shell) prepare(t *testing.T, c *harness.Cluster, file string, blocks []block) {
 	t.Helper()
 	values := map[string]string{

@@ -51,9 +51,8 @@ type disaster struct {
 // grownTopic has one partition in the snapshot.
 const grownTopic = "grown"
 
-// TestRestoreBringsBackEveryAcknowledgedRecord: topics are produced to without a pause, by idempotent producers with
-// acks=all. A snapshot is saved; after it leaders and ISRs move, topics go and topics come. Then every disk of the quorum
-// is destroyed and the snapshot restored, while the brokers and the producers run on.
+// Idempotent producers write continuously with acks=all. After a snapshot, leaders, ISRs and topics change. Then all
+// quorum disks are destroyed and the snapshot is restored, while brokers and producers keep running.
 func TestRestoreBringsBackEveryAcknowledgedRecord(t *testing.T) {
 	d := begin(t)
 	took := marks(t)
@@ -99,7 +98,7 @@ func marks(t *testing.T) func(what string) {
 	}
 }
 
-// begin starts the cluster, the topics and the producers, and waits until each has been heard.
+// begin starts the cluster and the producers, and waits until each producer has an acknowledgement.
 func begin(t *testing.T) *disaster {
 	d := &disaster{t: t, ids: map[int64]bool{}, c: harness.Start(t, harness.Options{}), known: map[string]*load{}, newer: map[string]*load{}}
 	d.seeds = d.c.BootstrapServers()
@@ -247,7 +246,8 @@ func (d *disaster) living() map[string]*load {
 	return out
 }
 
-// refusedUntilConfirmed: nobody changes the metadata before somebody has looked, and the brokers serve meanwhile.
+// refusedUntilConfirmed checks that the metadata is read-only before the confirmation, and that brokers serve
+// meanwhile.
 func (d *disaster) refusedUntilConfirmed() {
 	d.t.Helper()
 	if out, err := d.c.Skiff("topic", "create", "too-early"); err == nil || !strings.Contains(err.Error(), "skiff quorum confirm") {
@@ -259,7 +259,7 @@ func (d *disaster) refusedUntilConfirmed() {
 	}
 }
 
-// goOn: the producers, which know nothing of all this, are heard again, with everything that they had sent.
+// goOn checks that the producers continue without a restart or a failed record.
 func (d *disaster) goOn() {
 	d.t.Helper()
 	d.heard(d.living(), 50)
@@ -293,7 +293,7 @@ func (d *disaster) checkTopic(name string, acked []records.Acked) {
 	}
 }
 
-// checkStrays: what the restored metadata does not know is put away, on each broker that had it.
+// checkStrays checks that topics newer than the snapshot are in stray/ on each of their brokers.
 func (d *disaster) checkStrays(last *fsm.Image) {
 	d.t.Helper()
 	for name := range d.newer {
@@ -349,7 +349,7 @@ func (d *disaster) checkGrown() {
 	d.checkTopic(grownTopic, d.grown.producer.Acked())
 }
 
-// checkNumbers: nothing that the lost lineage gave out is given out again.
+// checkNumbers checks that no offset, epoch or id from before the restore is reused.
 func (d *disaster) checkNumbers(before, last *fsm.Image) {
 	t := d.t
 	t.Helper()
@@ -398,10 +398,10 @@ func checkTopics(t *testing.T, old, now *fsm.Image) {
 	}
 }
 
-// idBlock is how many producer ids a broker reserves at a time: one that it reserved in the lost lineage it may use up.
+// idBlock is how many producer ids a broker reserves at a time. It may finish a block from before the restore.
 const idBlock = 1000
 
-// takeProducerIDs has a broker give out producer ids, each of which must be new, and returns the last.
+// takeProducerIDs requests n producer ids, checks that each is new, and returns the last.
 func (d *disaster) takeProducerIDs(seed string, n int) (last int64) {
 	d.t.Helper()
 	client, err := kgo.NewClient(kgo.SeedBrokers(seed))

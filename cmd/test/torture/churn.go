@@ -18,14 +18,14 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// Who creates and deletes topics.
+// Settings of the clients that create and delete topics.
 const (
 	churners     = 3
 	churnNames   = 5
 	churnTimeout = 5 * time.Second
 )
 
-// churn is clients that create and delete topics on the same few names, and what they were told.
+// churn creates and deletes topics with a few shared names, and records the results.
 type churn struct {
 	clients []*client.Client
 	began   time.Time
@@ -50,7 +50,7 @@ func newChurn(controllers []string) (*churn, error) {
 	return c, nil
 }
 
-// start lets everybody ask until ctx ends.
+// start runs the clients until ctx is done.
 func (c *churn) start(ctx context.Context, seed uint64) {
 	for i := range c.clients {
 		c.running.Go(func() {
@@ -83,8 +83,8 @@ func (c *churn) history() []records.TopicOp {
 
 func (c *churn) now() int64 { return int64(time.Since(c.began)) }
 
-// askOnce has one client create or delete a topic. It has its own deadline: an operation that is cut off by the end of the run
-// would only be one more whose outcome nobody knows.
+// askOnce creates or deletes one topic. It has its own deadline, so that the end of the run does not add unknown
+// outcomes.
 func (c *churn) askOnce(i int, rng *rand.Rand) {
 	ctx, cancel := context.WithTimeout(context.Background(), churnTimeout)
 	defer cancel()
@@ -132,7 +132,7 @@ func remove(ctx context.Context, c *client.Client, rc *controllerv1.RequestConte
 	return judged(resp.GetTopics()[0].GetError())
 }
 
-// padded gives an id of the right length: a malformed one equals none that was given.
+// padded converts b to an id. A malformed id matches no real one.
 func padded(b []byte) (id [16]byte) {
 	copy(id[:], b)
 	return id
@@ -147,7 +147,7 @@ func outcome(err error) records.Outcome {
 	return records.NotDone
 }
 
-// judged is what the answer for one topic says.
+// judged converts the error of one topic to an outcome.
 func judged(e *controllerv1.Error) records.Outcome {
 	switch {
 	case e == nil:
@@ -161,7 +161,7 @@ func judged(e *controllerv1.Error) records.Outcome {
 	}
 }
 
-// findAll ends the history: every broker is asked for every name, after all nodes have come to hold the same.
+// findAll looks up every name on every broker, as the last operations of the history.
 func (c *churn) findAll(ctx context.Context, s *system) error {
 	for i, node := range s.ofRole(localcluster.Broker) {
 		for n := range churnNames {

@@ -24,7 +24,7 @@ func (n *nemesis) cut(ctx context.Context, name string, f Fault) error {
 	return n.system.awaitReady(ctx, name)
 }
 
-// ends are the nodes at the other ends of the wires that are cut.
+// ends returns the peers that a network fault disconnects from the node.
 func (n *nemesis) ends(name string, f Fault) []string {
 	var others []string
 	for _, node := range n.system.nodes {
@@ -38,7 +38,7 @@ func (n *nemesis) ends(name string, f Fault) []string {
 	return others
 }
 
-// drop has what a node and others send to each other vanish.
+// drop discards packets between a node and the given others.
 func (n *nemesis) drop(name string, others []string, way Way) error {
 	for _, other := range others {
 		if way != Inbound {

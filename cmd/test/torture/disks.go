@@ -14,14 +14,13 @@ import (
 // ballast is the file that fills a disk.
 const ballast = "ballast"
 
-// disks are file systems of their own for the data of nodes, in memory and of a size that can be filled.
+// disks holds one small tmpfs for each node, so that a test can fill it.
 type disks struct {
 	dir     string
 	mounted []string
 }
 
-// mountDisks gives each node in dir a disk of so many bytes. They are unmounted when the test is over; those of a failed test leave
-// what they held behind.
+// mountDisks mounts a tmpfs for each node until the test ends. If the test fails, the files are kept.
 func mountDisks(t testing.TB, dir string, nodes []string, size int64) (*disks, error) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -83,7 +82,7 @@ func (d *disks) fill(name string) (free func() error, err error) {
 	return free, nil
 }
 
-// command runs a command and tells what it said if it failed.
+// command runs a command. Its error includes the output.
 func command(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %v: %w: %s", name, args, err, bytes.TrimSpace(out))

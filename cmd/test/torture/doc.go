@@ -1,12 +1,12 @@
-// Package torture runs a cluster of real processes under a seeded schedule of faults, and judges whether it kept its word.
+// Package torture runs real processes under a seeded schedule of faults, and checks that no acknowledged record is
+// lost.
 //
-// While producers with idempotence and acks=all send numbered records and consumers read along, one step of the schedule after
-// the other kills, pauses and stops quorum nodes and brokers, kills them at their n-th write, fsync or rename, fills their disks,
-// cuts them off from all others or from one, both ways or one way, and leaves a leader alone before it dies. Never more than one
-// quorum node of three and one replica of three is taken at once, but for the last of these, which takes the followers only for
-// moments: so progress is owed, and a step that is not followed by it is a violation too. Clients create and delete topics on a few
-// names meanwhile, and all nodes are asked again and again what they hold. At the end everything is read back from offset 0 and
-// handed to the checks of package verify.
+// The faults are kills, pauses, clean stops, kills at the n-th system call, full disks and network partitions.
+// Meanwhile idempotent producers write with acks=all, consumers read, admin clients create and delete topics, and an
+// observer polls all nodes. At the end package records checks everything.
 //
-// A seed repeats the schedule and the workload, not the run: real processes take turns as they like.
+// A step affects at most one quorum node and one broker; only Strand briefly pauses more. So the cluster must make
+// progress, and a stall is a violation too.
+//
+// A seed repeats the schedule and the workload. It does not repeat the timing of the processes.
 package torture

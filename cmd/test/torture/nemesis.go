@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// nemesis carries out a schedule. What it starts it ends: after a step every node runs.
+// nemesis injects the faults of a schedule; the name comes from Jepsen. After each step all nodes run again.
 type nemesis struct {
 	system *system
 	work   *workload
@@ -36,8 +36,8 @@ func (n *nemesis) count(what string) {
 	n.counts[what]++
 }
 
-// run carries out steps until the time is over, then waits for full ISRs. An error is a promise of progress that was broken, or
-// a tool that does not work; the run is over then.
+// run executes steps until the time is over, then waits for full ISRs. It returns an error if the cluster stalls or a
+// fault cannot be injected.
 func (n *nemesis) run(ctx context.Context, schedule *Schedule, until time.Time, stepsMax int) (steps int, err error) {
 	for time.Now().Before(until) && (stepsMax == 0 || steps < stepsMax) && ctx.Err() == nil {
 		step := schedule.Next()
@@ -80,7 +80,7 @@ func (n *nemesis) carryOut(ctx context.Context, step Step) error {
 	return nil
 }
 
-// restore has every node run, after a step that went wrong half-way.
+// restore starts all nodes after a step has failed.
 func (n *nemesis) restore(ctx context.Context) error {
 	nodes, err := n.system.control.List(ctx)
 	if err != nil {
@@ -164,7 +164,7 @@ func (n *nemesis) pause(ctx context.Context, name string, frozen time.Duration) 
 	return n.system.awaitReady(ctx, name)
 }
 
-// killAtSyscall has a node killed at one of its system calls and starts it after a while. It tells whether the node came to the call.
+// killAtSyscall has a node killed at one of its system calls and starts it after a while. It reports whether the node came to the call.
 func (n *nemesis) killAtSyscall(ctx context.Context, name string, f Fault) (killed bool, err error) {
 	killed, err = n.system.killAtSyscall(ctx, name, f)
 	if err != nil {
@@ -178,7 +178,7 @@ func (n *nemesis) killAtSyscall(ctx context.Context, name string, f Fault) (kill
 	return true, n.restart(ctx, name)
 }
 
-// strand leaves a leader alone with what is sent to it, and kills it: what it acknowledged in that time, nobody else has.
+// strand pauses the followers and kills the leader. Records that it acknowledged meanwhile would be lost.
 func (n *nemesis) strand(ctx context.Context, leader string, f Fault) error {
 	followers, err := n.followers(ctx, leader, f.Partition)
 	if err != nil {
@@ -222,7 +222,7 @@ func (n *nemesis) followers(ctx context.Context, leader string, partition int32)
 	return names, nil
 }
 
-// fillDisk leaves a node without room for a while. What it makes of that is its own affair: it may end; afterwards it is started anew.
+// fillDisk fills a node's disk for a while, and then restarts the node. The node may exit meanwhile.
 func (n *nemesis) fillDisk(ctx context.Context, name string, full time.Duration) error {
 	free, err := n.disks.fill(name)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// observer asks every node again and again what it holds.
+// observer polls the status and metadata of every node.
 type observer struct {
 	system  *system
 	running sync.WaitGroup
@@ -21,7 +21,7 @@ type observer struct {
 
 func newObserver(s *system) *observer { return &observer{system: s, watch: records.NewWatch()} }
 
-// start looks until ctx ends. A node that is down or frozen holds up nobody else.
+// start polls each node in its own goroutine until ctx is done.
 func (o *observer) start(ctx context.Context) {
 	for _, n := range o.system.nodes {
 		o.running.Go(func() {
@@ -33,7 +33,7 @@ func (o *observer) start(ctx context.Context) {
 	}
 }
 
-// violations are what was found, once every look is over, and the number of looks.
+// violations waits for the last poll, and returns the violations and the number of polls.
 func (o *observer) violations() ([]records.Violation, int) {
 	o.running.Wait()
 	o.mu.Lock()
@@ -41,7 +41,7 @@ func (o *observer) violations() ([]records.Violation, int) {
 	return o.watch.Violations(), o.watch.Sightings()
 }
 
-// look asks one node. What a broker tells of partitions counts only if one process stands behind both of its statuses.
+// look polls one node. It uses a broker's metadata only if the pid is the same before and after the request.
 func (o *observer) look(ctx context.Context, n localcluster.Node) {
 	before, err := o.system.cluster.Status(n.Name)
 	if err != nil {

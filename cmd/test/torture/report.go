@@ -18,16 +18,16 @@ import (
 // shownMax bounds the violations that are shown of each kind.
 const shownMax = 10
 
-// Report is what came of a run.
+// Report is the result of a run.
 type Report struct {
-	// Seed of the run, the Version that the nodes say they are, and the CPUs that all share.
+	// Seed, Version and CPUs describe the setup of the run.
 	Seed    uint64 `json:"seed"`
 	Version string `json:"version"`
 	CPUs    int    `json:"cpus"`
-	// Seconds that faults were to go on, and that the whole run took.
+	// The requested duration of the faults, and the duration of the whole run, in seconds.
 	Seconds    float64 `json:"seconds"`
 	RanSeconds float64 `json:"ran_seconds"`
-	// Kinds of fault that were dealt, those that this machine cannot do, the steps, and how often each was done.
+	// The fault kinds that were used and skipped, and how often each was injected.
 	Kinds   []Kind         `json:"kinds"`
 	LeftOut []string       `json:"left_out,omitempty"`
 	Steps   int            `json:"steps"`
@@ -50,7 +50,7 @@ type Report struct {
 	Violations map[records.Kind]int `json:"violations"`
 
 	began time.Time
-	asked string // what the command line named besides, as arguments of make
+	asked string // extra make arguments that repeat the run
 	shown map[records.Kind][]records.Violation
 
 	// mu guards lines.
@@ -73,7 +73,7 @@ func newReport(o Options) *Report {
 	}
 }
 
-// note returns a log that keeps what it hands on, each line with the time since the beginning.
+// note wraps log, so that each line is also stored in the report with its time.
 func (r *Report) note(log func(string, ...any)) func(string, ...any) {
 	return func(format string, args ...any) {
 		line := fmt.Sprintf("%7.2fs ", time.Since(r.began).Seconds()) + fmt.Sprintf(format, args...)
@@ -94,7 +94,7 @@ func (r *Report) found(violations ...records.Violation) {
 	}
 }
 
-// count notes how much there was.
+// count fills in the totals.
 func (r *Report) count(from *run, acked []records.Acked, read []records.Read, sightings int) {
 	r.Sent, r.Acknowledged, r.Read, r.Sightings = from.work.sent(), len(acked), len(read), sightings
 	for _, t := range from.work.tails {
@@ -112,19 +112,19 @@ func (r *Report) count(from *run, acked []records.Acked, read []records.Read, si
 
 func (r *Report) finish() { r.RanSeconds = time.Since(r.began).Seconds() }
 
-// OK tells that nothing was violated.
+// OK reports whether the run had no violation.
 func (r *Report) OK() bool { return len(r.Violations) == 0 }
 
 // Summary is the report as one line of JSON.
 func (r *Report) Summary() string {
 	line, err := json.Marshal(r)
 	if err != nil {
-		return err.Error() // it holds nothing that has no JSON
+		return err.Error() // unreachable: every field can be encoded
 	}
 	return string(line)
 }
 
-// Shown are the violations in words, the first ones of each kind.
+// Shown formats the first violations of each kind.
 func (r *Report) Shown() string {
 	var b strings.Builder
 	for _, kind := range slices.Sorted(maps.Keys(r.shown)) {
@@ -158,5 +158,5 @@ func (r *Report) WriteMarkdown(path string) error {
 	return os.WriteFile(path, []byte(b.String()), 0o644)
 }
 
-// strict tells that nothing may be left out: the machine is one where everything must run.
+// strict reports whether a missing tool is an error, as in CI.
 func strict() bool { return os.Getenv("SKIFF_CI") == "1" }

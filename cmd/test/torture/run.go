@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// Stalled: the cluster did not go on though a majority of everything was there, or a node did not come back.
+// Stalled: the cluster made no progress although it had a majority, or a node did not restart.
 const Stalled records.Kind = "stalled"
 
 // Sizes of a run.
@@ -38,7 +38,7 @@ type Options struct {
 	For time.Duration
 	// AckedLeast is how many records must have been acknowledged before the run ends.
 	AckedLeast int
-	// Kinds are the faults to deal; none for all that this machine can do.
+	// Kinds lists the faults to inject. Empty means all that this machine supports.
 	Kinds []Kind
 	// StepsMax ends the faults early; 0 does not.
 	StepsMax int
@@ -47,7 +47,7 @@ type Options struct {
 	Set    []string
 }
 
-// run is one run and everybody in it.
+// run holds the cluster, clients and checkers of one run.
 type run struct {
 	t       testing.TB
 	options Options
@@ -59,7 +59,8 @@ type run struct {
 	nemesis *nemesis
 }
 
-// Run starts a cluster, tortures it and judges it. It fails the test only if it cannot do that; the violations are in the report.
+// Run starts a cluster, injects faults and returns the violations in a report. It fails the test only if the run cannot
+// be set up.
 func Run(t testing.TB, o Options) *Report {
 	t.Helper()
 	r := &run{t: t, options: o, report: newReport(o)}
@@ -70,7 +71,7 @@ func Run(t testing.TB, o Options) *Report {
 	return r.report
 }
 
-// prepare starts the cluster and everybody who works on it.
+// prepare starts the cluster and creates the clients.
 func (r *run) prepare() {
 	r.t.Helper()
 	must := func(err error) {
@@ -96,8 +97,8 @@ func (r *run) prepare() {
 	r.nemesis = newNemesis(r.system, r.work, disks, r.report.note(r.t.Logf))
 }
 
-// possible are the kinds of fault that this machine can do, and the disks for those that need some. What is left out is said. strace
-// and ip can be installed, so where everything must run their absence is an error, for root at least; the right to mount a disk cannot.
+// possible returns the fault kinds that this machine supports, and mounts disks if it can. It logs skipped kinds. In CI
+// a missing strace or ip is an error, because both can be installed.
 func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 	r.t.Helper()
 	kinds = r.options.Kinds
@@ -152,7 +153,7 @@ func (r *run) close() {
 	}
 }
 
-// torture lets everybody work while faults go on, and judges what is left.
+// torture runs the workload under faults, and then checks the result.
 func (r *run) torture() {
 	ctx := r.t.Context()
 	working, endWork := context.WithCancel(ctx)
@@ -188,8 +189,8 @@ func (r *run) torture() {
 	r.judge(ctx)
 }
 
-// judge reads everything back and hands it to the checks. The read goes on as long as it can, so that a run which has stalled still
-// says whether anything is lost.
+// judge reads all records back and checks them. It reads as much as it can, so that a stalled run still shows data
+// loss.
 func (r *run) judge(ctx context.Context) {
 	r.stalled(r.system.awaitFullISR(ctx))
 	acked := r.work.acked()
@@ -217,7 +218,7 @@ func (r *run) judge(ctx context.Context) {
 	r.report.count(r, acked, read, sightings)
 }
 
-// stalled notes an error that means that something did not come to pass.
+// stalled records err as a Stalled violation.
 func (r *run) stalled(err error) {
 	if err != nil {
 		r.report.found(records.Violation{Kind: Stalled, Detail: err.Error()})

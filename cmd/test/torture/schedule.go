@@ -23,13 +23,13 @@ const (
 	Pause Kind = "pause"
 	// KillAtSyscall is SIGKILL when the process enters its n-th call of some system calls from now, and a start after a while.
 	KillAtSyscall Kind = "kill at syscall"
-	// Strand pauses the followers of a partition for a moment, kills its leader meanwhile, and lets all go on.
+	// Strand pauses the followers of a partition, kills its leader, and then resumes the followers.
 	Strand Kind = "strand"
-	// FillDisk leaves no room on the node's file system for a while.
+	// FillDisk fills the node's file system for a while.
 	FillDisk Kind = "fill disk"
-	// Isolate unplugs the node's cable for a while: nobody reaches it, clients included.
+	// Isolate disconnects the node from all nodes and clients for a while.
 	Isolate Kind = "isolate"
-	// Blackhole has what the node and all others send to each other vanish for a while, one way or both. Clients reach it.
+	// Blackhole drops packets between the node and all other nodes, in one or both directions. Clients still reach it.
 	Blackhole Kind = "blackhole"
 	// CutLink does the same between the node and one other.
 	CutLink Kind = "cut link"
@@ -38,10 +38,10 @@ const (
 // everyKind lists them.
 var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, FillDisk, Isolate, Blackhole, CutLink}
 
-// networkKinds are done to the wires between nodes.
+// networkKinds lists the faults that need network namespaces.
 var networkKinds = []Kind{Isolate, Blackhole, CutLink}
 
-// Way is what vanishes of the traffic between a node and others.
+// Way is the direction in which packets are dropped.
 type Way string
 
 // The ways.
@@ -58,7 +58,8 @@ type Fault struct {
 	Kind Kind
 	// Role of the node, localcluster.Quorum or localcluster.Broker.
 	Role string
-	// Chosen tells that the node is the active controller, or the leader of Partition. Otherwise it is the Pick'th of its role.
+	// Chosen selects the active controller, or the leader of Partition. Otherwise Pick is the index of the node within
+	// its role.
 	Chosen    bool
 	Partition int32
 	Pick      int
@@ -67,12 +68,12 @@ type Fault struct {
 	// Calls are the system calls and Nth is which of them kills, for KillAtSyscall.
 	Calls string
 	Nth   int
-	// Way is what vanishes, for Blackhole and CutLink; Other is which of the other nodes is at the end of a CutLink.
+	// Way applies to Blackhole and CutLink. Other is the index of the peer of a CutLink.
 	Way   Way
 	Other int
 }
 
-// String gives the fault in words.
+// String returns the fault in words.
 func (f Fault) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s ", f.Kind)
@@ -103,13 +104,13 @@ func (f Fault) String() string {
 type Step struct {
 	Number int
 	Faults []Fault
-	// Settle tells to wait for full ISRs afterwards; otherwise progress on every partition is enough for the next step.
+	// Settle makes the next step wait for full ISRs. Otherwise it waits only for progress on every partition.
 	Settle bool
 	// Rest is how long nothing is done after recovery.
 	Rest time.Duration
 }
 
-// String gives the step in words.
+// String returns the step in words.
 func (s Step) String() string {
 	words := make([]string, 0, len(s.Faults))
 	for _, f := range s.Faults {
@@ -137,7 +138,7 @@ const (
 	settleOneIn  = 2
 )
 
-// syscallSets are what may kill: each set is the calls that do one thing.
+// syscallSets groups equivalent system calls for KillAtSyscall.
 var syscallSets = []string{"pwrite64,pwritev,pwritev2", "fsync,fdatasync,sync_file_range", "write,writev", "rename,renameat,renameat2"}
 
 // card is a kind of fault for a role.
@@ -146,14 +147,15 @@ type card struct {
 	kind Kind
 }
 
-// Schedule deals steps. It is a pure function of its seed: the same seed deals the same steps.
+// Schedule generates steps. The same seed gives the same steps.
 type Schedule struct {
 	rng        *rand.Rand
 	cards      []card
 	deck       []card
 	partitions int
 	steps      int
-	// nth counts the kills at a set of system calls for a role: the first ones take each n in turn, later ones draw it.
+	// nth counts the kills for each role and set of system calls. The first kills use n = 1, 2, 3 and so on; later ones
+	// a random n.
 	nth map[card]map[string]int
 }
 
@@ -166,7 +168,7 @@ var allCards = []card{
 	{localcluster.Broker, Isolate}, {localcluster.Broker, Blackhole}, {localcluster.Broker, CutLink},
 }
 
-// NewSchedule returns the schedule of a seed for a topic with so many partitions, with the kinds that may be dealt.
+// NewSchedule returns the schedule for a seed, limited to the given fault kinds.
 func NewSchedule(seed uint64, partitions int, kinds ...Kind) *Schedule {
 	s := &Schedule{rng: rand.New(rand.NewPCG(seed, 1)), partitions: partitions, nth: map[card]map[string]int{}}
 	for _, c := range allCards {
@@ -203,7 +205,7 @@ func (s *Schedule) deal() card {
 	return c
 }
 
-// other draws a card of the other role; Strand suffers no other fault beside it.
+// other picks a simultaneous fault for the other role. Strand is never combined with another fault.
 func (s *Schedule) other(role string) (card, bool) {
 	var fit []card
 	for _, c := range s.cards {
@@ -217,7 +219,7 @@ func (s *Schedule) other(role string) (card, bool) {
 	return fit[s.rng.IntN(len(fit))], true
 }
 
-// fault draws what a card leaves open.
+// fault chooses random parameters for a card.
 func (s *Schedule) fault(c card) Fault {
 	f := Fault{
 		Kind: c.kind, Role: c.role, Chosen: c.kind == Strand || s.rng.IntN(3) > 0,
@@ -242,7 +244,7 @@ func (s *Schedule) fault(c card) Fault {
 	return f
 }
 
-// next gives each n in turn and then draws.
+// next returns the n of the next KillAtSyscall; see nth.
 func (s *Schedule) next(c card, calls string) int {
 	if s.nth[c] == nil {
 		s.nth[c] = map[string]int{}

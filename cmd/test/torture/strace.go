@@ -14,11 +14,11 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// syscallPatience is how long a process may take to come to the call that kills it. It may be one that it makes rarely, or not at
-// all as long as nothing happens: then the step says so and goes on.
+// syscallPatience is how long to wait for the fatal system call. An idle process may never make it; the step then logs
+// that and continues.
 const syscallPatience = 6 * time.Second
 
-// straceWorks tells why processes cannot be killed at their system calls here; nil when they can.
+// straceWorks returns an error if strace cannot inject faults on this machine.
 func straceWorks() error {
 	path, err := exec.LookPath("strace")
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *system) killAtSyscall(ctx context.Context, name string, f Fault) (bool,
 	cmd := exec.CommandContext(ctx, "strace", "-f", "-qq", "-o", os.DevNull, "-p", strconv.Itoa(node.PID),
 		"-e", "trace="+f.Calls, "-e", fmt.Sprintf("inject=%s:signal=KILL:when=%d", f.Calls, f.Nth))
 	cmd.Stderr = &said
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it lets go of the process and ends
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // strace detaches and exits
 	cmd.WaitDelay = askTimeout
 	err = cmd.Run() // ends with the process that it traces, or when ctx ends
 	gone, nodeErr := s.dead(context.WithoutCancel(ctx), name, node.PID)
@@ -56,7 +56,7 @@ func (s *system) killAtSyscall(ctx context.Context, name string, f Fault) (bool,
 	return gone, nil
 }
 
-// dead tells whether the process of a node has ended. `up` may need a moment to notice.
+// dead reports whether the process of a node has ended. `up` may need a moment to notice.
 func (s *system) dead(ctx context.Context, name string, pid int) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -76,7 +76,7 @@ func (s *system) dead(ctx context.Context, name string, pid int) (bool, error) {
 	}
 }
 
-// alive tells whether a process runs; one that is dead and not yet waited for does not.
+// alive reports whether a process is running. A zombie is not.
 func alive(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

@@ -16,20 +16,20 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// How long anything may take before it counts as a promise of progress that was broken. A loaded machine is slow.
+// Timeouts after which the cluster counts as stalled. They allow for a loaded machine.
 const (
 	patience     = 2 * time.Minute
 	askTimeout   = 3 * time.Second
 	pollInterval = 50 * time.Millisecond
-	// lull is how long something that goes on beside the faults waits between two turns.
+	// lull is the pause between two rounds of a background client.
 	lull = 500 * time.Millisecond
 )
 
-// system is the cluster under torture, as every part of a run sees it. Its methods may be called from any goroutine.
+// system is the cluster under test. It is safe for concurrent use.
 type system struct {
 	cluster *harness.Cluster
 	control *localcluster.Client
-	nodes   []localcluster.Node // by name, with addresses; what runs is asked for with node
+	nodes   []localcluster.Node // names and addresses; the method node returns the current state
 	views   map[string]*bench.View
 	topic   string
 	wires   netns.Network // if wired
@@ -75,8 +75,7 @@ func (s *system) ofRole(role string) []localcluster.Node {
 	return nodes
 }
 
-// do carries out a verb of `up`. Kills are forced: a process that was paused or hangs cannot say who it is, and `up` kills its
-// own child.
+// do sends a command to `skiff up`. Kills skip the pid check, because a paused process cannot respond to it.
 func (s *system) do(ctx context.Context, name, verb string) error {
 	_, err := s.control.Do(ctx, name, verb, verb == localcluster.Kill)
 	return err
@@ -113,7 +112,7 @@ func (s *system) pick(ctx context.Context, f Fault) (string, error) {
 	return name, err
 }
 
-// active is the quorum node that says that it is the active controller. A paused one may have said so before; it cannot now.
+// active returns the quorum node that reports being the active controller.
 func (s *system) active() (string, error) {
 	for _, n := range s.ofRole(localcluster.Quorum) {
 		if status, err := s.cluster.Status(n.Name); err == nil && status.QuorumStatus != nil && status.Active {
@@ -123,7 +122,7 @@ func (s *system) active() (string, error) {
 	return "", errors.New("no controller is active")
 }
 
-// leader is the broker that leads a partition of the topic, as the first broker that answers tells.
+// leader returns the leader of a partition, according to the first broker that responds.
 func (s *system) leader(ctx context.Context, partition int32) (string, error) {
 	partitions, err := s.partitions(ctx)
 	if err != nil {
@@ -142,7 +141,8 @@ func (s *system) leader(ctx context.Context, partition int32) (string, error) {
 	return "", fmt.Errorf("partition %d has no leader", partition)
 }
 
-// partitions of the topic, as the first broker that answers tells. All are asked at once: a paused one must not hold us up.
+// partitions returns the topic's metadata from the first broker that responds. It asks all at once, because one may be
+// paused.
 func (s *system) partitions(ctx context.Context) ([]kmsg.MetadataResponseTopicPartition, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -174,7 +174,7 @@ func (s *system) partitions(ctx context.Context) ([]kmsg.MetadataResponseTopicPa
 	}
 }
 
-// awaitReady waits until a node says that it is ready and that it is the process that `up` started last.
+// awaitReady waits until the node's newest process reports that it is ready.
 func (s *system) awaitReady(ctx context.Context, name string) error {
 	return await(ctx, name+" is ready", func(ctx context.Context) error {
 		node, err := s.node(ctx, name)

@@ -66,11 +66,11 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	}
 }
 
-// TestAPlantedEarlyAcknowledgementIsFound runs a build whose leaders answer acks=all before anybody else has the records (I13), and
-// leaves leaders alone before they die. Records are lost, and the run must say so.
+// This build acknowledges acks=all before replication (I13). The Strand fault then loses records, and the checker must
+// report that.
 //
-// Sessions are long, so that the paused followers stay in the ISR on the slowest machine: without them the leader that dies would
-// stay the only one, come back with what it has, and nothing would be lost. Its own restart makes the controller elect another.
+// Sessions are long, so that the paused followers stay in the ISR even on a slow machine. Otherwise the old leader
+// would be elected again and nothing would be lost.
 func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds skiff anew and runs a cluster")

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// What produces and reads.
+// Size of the workload.
 const (
 	producers  = 4
 	consumers  = 2
@@ -22,7 +22,7 @@ const (
 // codecs are the compressions of the producers, in turn.
 var codecs = []kgo.CompressionCodec{kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(), kgo.SnappyCompression()}
 
-// workload is everybody who produces and reads.
+// workload holds the producers and consumers.
 type workload struct {
 	partitions int
 	producers  []*records.Producer
@@ -57,7 +57,7 @@ func newWorkload(seeds []string, topic string, partitions, perSecond int) (*work
 	return w, nil
 }
 
-// start lets producers send until sending ends and everybody work until work ends.
+// start runs the clients until work is done. Producers stop sending new records when sending is done.
 func (w *workload) start(sending, work context.Context) {
 	for _, p := range w.producers {
 		w.running.Go(func() {
@@ -73,7 +73,7 @@ func (w *workload) start(sending, work context.Context) {
 	}
 }
 
-// drained waits until every producer has its answers, which the end of start's work cuts short, and returns what they were told.
+// drained waits until all producers have finished, and returns their errors.
 func (w *workload) drained() error {
 	w.running.Wait()
 	w.mu.Lock()
@@ -101,7 +101,7 @@ func (w *workload) reached() map[int32]int {
 	return sum
 }
 
-// awaitProgress waits until every partition has acknowledged records that it had not when this was called.
+// awaitProgress waits until every partition has acknowledged more records.
 func (w *workload) awaitProgress(ctx context.Context) error {
 	before := w.reached()
 	return await(ctx, "every partition takes records again", func(context.Context) error {
@@ -115,7 +115,7 @@ func (w *workload) awaitProgress(ctx context.Context) error {
 	})
 }
 
-// awaitAcked waits until so many records were acknowledged.
+// awaitAcked waits until the given number of records were acknowledged.
 func (w *workload) awaitAcked(ctx context.Context, least int) error {
 	return await(ctx, fmt.Sprintf("%d records are acknowledged", least), func(context.Context) error {
 		sum := 0
@@ -129,7 +129,7 @@ func (w *workload) awaitAcked(ctx context.Context, least int) error {
 	})
 }
 
-// awaitRead waits until every consumer was given so many records.
+// awaitRead waits until every consumer was given the given number of records.
 func (w *workload) awaitRead(ctx context.Context, records int) error {
 	return await(ctx, "every consumer has read what there is", func(context.Context) error {
 		for i, t := range w.tails {
