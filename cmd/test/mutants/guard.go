@@ -43,7 +43,7 @@ var node = Suite{
 				"\t\t_ = v.store(voteKey, append(binary.BigEndian.AppendUint64(nil, term), candidate...))\n\t}\n",
 		},
 		{
-			File: "quorum/takeover.go",
+			File: "quorum/fastfailover.go",
 			Old:  "(s.unchanged(o) || s.refused(o))",
 			New:  "(s.unchanged(o) || s.refused(o) && !mutated(\"refusal\"))",
 		},
