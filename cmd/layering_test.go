@@ -37,6 +37,7 @@ var layers = []string{
 	"quorum/transport",
 	"quorum/bootstrap",
 	"quorum/archive",
+	"quorum/exit",
 	"quorum/boltfile",
 	"quorum",
 	"quorum/quorumtest",

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -354,8 +355,8 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 		if err := register(ctx, leader.Loop(), 1); err == nil {
 			t.Error("a decision that was not written was answered as done")
 		}
-		var stop *quorum.StopError
-		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+		var stop *exit.Error
+		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 			t.Fatalf("ended with %v, want exit code 70", err)
 		}
 		c.Await("another claim", func() bool { return c.Active() != nil })
@@ -389,8 +390,8 @@ func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
 		if a := <-leader.Propose(poison, 5*time.Second); a.Err == nil && a.Result.Outcome != fsm.Broken {
 			t.Fatalf("%+v", a)
 		}
-		var stop *quorum.StopError
-		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+		var stop *exit.Error
+		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 			t.Errorf("the leader ended with %v, want exit code 70", err)
 		}
 		var nodes []*quorum.Node
@@ -438,8 +439,8 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 			}
 		}
 		c.Start(old)
-		var stop *quorum.StopError
-		if err := c.Ended(old); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+		var stop *exit.Error
+		if err := c.Ended(old); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 			t.Fatalf("ended with %v, want exit code 70", err)
 		}
 		for _, a := range answers {
@@ -546,8 +547,8 @@ func TestTermThatCannotBeWrittenEndsTheNode(t *testing.T) {
 		for _, n := range followers {
 			select {
 			case err := <-n.Done():
-				var stop *quorum.StopError
-				if !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+				var stop *exit.Error
+				if !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 					t.Errorf("%s ended with %v, want exit code 70", n.Name, err)
 				}
 				ended++

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // placeTick is the pause between two looks at the data directory.
@@ -32,7 +33,7 @@ func (n *Node) watchPlaces(lock disk.Place) {
 		if m != nil {
 			m.layer.Silence()
 		}
-		n.fail(broken("mount the volume or bring the directory back, and start the node; if the disk is lost, `skiff quorum status` says what can be done",
+		n.fail(exit.Broken("mount the volume or bring the directory back, and start the node; if the disk is lost, `skiff quorum status` says what can be done",
 			"the data directory %s of quorum node %d is gone: %w", n.cfg.DataDir, n.cfg.NodeID, err))
 		return
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -48,8 +48,8 @@ func checkEndsWithoutDirectory(t *testing.T, c *quorumtest.Cluster, n *quorumtes
 		t.Fatal(err)
 	}
 	start := time.Now()
-	var stop *quorum.StopError
-	if err := c.Ended(n); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken || !strings.Contains(stop.Cause, n.Dir) {
+	var stop *exit.Error
+	if err := c.Ended(n); !errors.As(err, &stop) || stop.Code != exit.CodeBroken || !strings.Contains(stop.Cause, n.Dir) {
 		t.Fatalf("%s ended with %v, want exit code 70 and the directory", n.Name, err)
 	}
 	if took := time.Since(start); took > 5*time.Second {

@@ -18,6 +18,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // StoreKind names the store that holds Raft's log, its term and its vote.
@@ -54,7 +55,7 @@ func openEngine(kind StoreKind, dir string, create bool, logger hclog.Logger) (e
 	path := enginePath(kind, dir)
 	if !create {
 		if _, err := os.Stat(path); err != nil {
-			return nil, refuse("restore the file, "+orStopped,
+			return nil, exit.Refused("restore the file, "+exit.OrLeaveStopped,
 				"raft store %s is missing: %w", path, err)
 		}
 	}
@@ -64,7 +65,7 @@ func openEngine(kind StoreKind, dir string, create bool, logger hclog.Logger) (e
 	case StoreWAL:
 		return openWAL(path, logger)
 	}
-	return nil, refuse("set raft.log.store to bolt or wal", "raft.log.store is %q", kind)
+	return nil, exit.Refused("set raft.log.store to bolt or wal", "raft.log.store is %q", kind)
 }
 
 func enginePath(kind StoreKind, dir string) string {
@@ -85,7 +86,7 @@ func openBolt(path string) (engine, error) {
 		},
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, refuse("stop the other process, or give this one another directory", "raft store %s is held by another process", path)
+		return nil, exit.Refused("stop the other process, or give this one another directory", "raft store %s is held by another process", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
@@ -133,23 +134,23 @@ func (p storePin) write(e engine) error {
 
 // check compares the pin with what the store holds.
 func (p storePin) check(e engine, path string) error {
-	const fix = "restore the directory that belongs to this node, " + orStopped
+	const fix = "restore the directory that belongs to this node, " + exit.OrLeaveStopped
 	value, err := e.Get(pinKey)
 	if err != nil && !isNotFound(err) {
 		return fmt.Errorf("read the pin of raft store %s: %w", path, err)
 	}
 	if len(value) == 0 {
-		return refuse(fix, "raft store %s holds no store id; meta expects %s", path, p.UUID)
+		return exit.Refused(fix, "raft store %s holds no store id; meta expects %s", path, p.UUID)
 	}
 	if value[0] > storeFormat {
-		return refuse("start the newer version again", "raft store %s has format %d, this version knows up to %d", path, value[0], storeFormat)
+		return exit.Refused("start the newer version again", "raft store %s has format %d, this version knows up to %d", path, value[0], storeFormat)
 	}
 	if !bytes.Equal(value[1:], p.UUID[:]) {
 		found, err := fsm.UUIDFromBytes(value[1:])
 		if err != nil {
-			return refuse(fix, "raft store %s holds a store id of %d bytes; meta expects %s", path, len(value)-1, p.UUID)
+			return exit.Refused(fix, "raft store %s holds a store id of %d bytes; meta expects %s", path, len(value)-1, p.UUID)
 		}
-		return refuse(fix, "raft store %s is store %s; meta expects %s", path, found, p.UUID)
+		return exit.Refused(fix, "raft store %s is store %s; meta expects %s", path, found, p.UUID)
 	}
 	return nil
 }

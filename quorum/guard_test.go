@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // crashingEngine is a stable store that loses power after a number of writes: later ones never happen.
@@ -175,8 +177,8 @@ func TestPinFindsAnotherStore(t *testing.T) {
 	defer e.Close()
 	refused := func(name string, err error) {
 		t.Helper()
-		var stop *StopError
-		if !errors.As(err, &stop) || stop.Code != ExitRefused || stop.Fix == "" {
+		var stop *exit.Error
+		if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || stop.Fix == "" {
 			t.Errorf("%s: %v, want exit code 78 with a fix", name, err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // identity is the node's directory and what stands in it. One goroutine uses it at a time: the one that opens the
@@ -83,22 +84,22 @@ func (id *identity) check() error {
 			id.meta.NodeID = id.cfg.NodeID // nobody has counted on the old id yet
 			return id.meta.save(id.cfg.DataDir)
 		}
-		return refuse("mount the volume that belongs to this node, or correct node.id",
+		return exit.Refused("mount the volume that belongs to this node, or correct node.id",
 			"%s belongs to node %d, but node.id is %d", path, id.meta.NodeID, id.cfg.NodeID)
 	}
 	if !id.meta.formatted() {
 		return nil
 	}
 	if want, have := id.cfg.ClusterID, id.meta.Plan.ClusterID; want != "" && want != have {
-		return refuse("mount the volume that belongs to this cluster, or correct cluster.id",
+		return exit.Refused("mount the volume that belongs to this cluster, or correct cluster.id",
 			"%s belongs to cluster %s, but cluster.id is %s", path, have, want)
 	}
 	if want, have := id.cfg.LogStore, id.meta.Store.Kind; want != have {
-		return refuse(fmt.Sprintf("set raft.log.store=%s; the kind of a store cannot be changed in place", have),
+		return exit.Refused(fmt.Sprintf("set raft.log.store=%s; the kind of a store cannot be changed in place", have),
 			"%s pins a raft store of kind %s, but raft.log.store is %s", path, have, want)
 	}
 	if have := id.meta.Store.Format; have > storeFormat {
-		return refuse("start the newer version again", "%s pins a raft store of format %d, this version knows up to %d", path, have, storeFormat)
+		return exit.Refused("start the newer version again", "%s pins a raft store of format %d, this version knows up to %d", path, have, storeFormat)
 	}
 	return nil
 }
@@ -182,7 +183,7 @@ func (id *identity) soundToCommit() error {
 func (id *identity) complete() error {
 	pin := storePin{Kind: id.cfg.LogStore, UUID: newUUID(), Format: storeFormat}
 	if err := id.meta.accepts(&id.plan.Plan); err != nil {
-		return refuse("mount the volume that belongs to this node", "plan %s: %w", id.plan.Plan.ID, err)
+		return exit.Refused("mount the volume that belongs to this node", "plan %s: %w", id.plan.Plan.ID, err)
 	}
 	if err := installGenesis(id.cfg.DataDir, &id.plan.Plan, pin, quietly(id.cfg.Logger)); err != nil {
 		if errors.Is(err, disk.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 func testConfig(dir string) Config { return Config{NodeID: 101, DataDir: dir}.withDefaults() }
@@ -196,8 +198,8 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 			c.change(t, &cfg)
 			before, _ := os.ReadFile(filepath.Join(dir, metaFile))
 			_, err := openIdentity(cfg)
-			var stop *StopError
-			if !errors.As(err, &stop) || stop.Code != ExitRefused || stop.Fix == "" {
+			var stop *exit.Error
+			if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || stop.Fix == "" {
 				t.Fatalf("%v, want exit code 78 with a fix", err)
 			}
 			if name == "another cluster" {

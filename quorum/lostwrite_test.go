@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -21,8 +22,8 @@ func TestFollowerComesBackAfterItsDiskWasFull(t *testing.T) {
 		disks[follower.ID].Full(true)
 		for restart := range int32(10) {
 			mustRegister(t, c, restart)
-			var stop *quorum.StopError
-			if err := c.Ended(follower); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+			var stop *exit.Error
+			if err := c.Ended(follower); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 				t.Fatalf("restart %d: ended with %v, want exit code 70", restart, err)
 			}
 			c.Start(follower)
@@ -65,8 +66,8 @@ func TestLogThatDiffersFromTheFirstEntryIsReplaced(t *testing.T) {
 		c.Await("the first leader", func() bool {
 			select {
 			case err := <-first.Done(): // it removes the entries that differ, and is started again
-				var stop *quorum.StopError
-				if !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+				var stop *exit.Error
+				if !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 					t.Fatalf("ended with %v, want exit code 70", err)
 				}
 				c.Start(first)
@@ -134,8 +135,8 @@ func TestStartOnADiskThatCannotBeWrittenEnds(t *testing.T) {
 		n := c.Nodes[0]
 		c.Crash(n)
 		disks[n.ID].Fail(errors.New("no space left on device"))
-		var stop *quorum.StopError
-		if err := c.TryStart(n); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken || !strings.Contains(stop.Cause, "no space left") {
+		var stop *exit.Error
+		if err := c.TryStart(n); !errors.As(err, &stop) || stop.Code != exit.CodeBroken || !strings.Contains(stop.Cause, "no space left") {
 			t.Fatalf("the start ended with %v, want exit code 70 and the reason", err)
 		}
 		disks[n.ID].Fail(nil)

@@ -23,6 +23,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/archive"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
 	"github.com/skiffmq/skiff/quorum/rpc"
@@ -247,8 +248,8 @@ func (m *member) startRaft(snapshots raft.SnapshotStore) (err error) {
 }
 
 // diskFailed ends a node whose store cannot be written.
-func diskFailed(err error) *StopError {
-	return broken("free space on the disk or repair it; the node can be started again when its disk can be written", "%w", err)
+func diskFailed(err error) *exit.Error {
+	return exit.Broken("free space on the disk or repair it; the node can be started again when its disk can be written", "%w", err)
 }
 
 // run starts everything above Raft, opens the port to peers, and returns.
@@ -279,14 +280,14 @@ func (m *member) run() {
 
 func (m *member) serve(listener net.Listener) {
 	if err := m.server.Serve(listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
-		m.node.fail(broken("", "the gRPC server failed: %w", err))
+		m.node.fail(exit.Broken("", "the gRPC server failed: %w", err))
 	}
 }
 
 // decide runs the active controller's loop. It ends early only when a committed entry does not fold here (I3).
 func (m *member) decide() {
 	if err := m.loop.Run(m.ctx); err != nil {
-		m.node.fail(broken("the image is kept as it is; `skiff log dump DIRECTORY` shows the entry", "this node cannot lead: %w", err))
+		m.node.fail(exit.Broken("the image is kept as it is; `skiff log dump DIRECTORY` shows the entry", "this node cannot lead: %w", err))
 	}
 }
 
@@ -309,7 +310,7 @@ func (m *member) judgeRefusals(problems map[transport.PeerID]transport.Problem) 
 	}
 	for other, n := range strangers {
 		if voters-n < voters/2+1 {
-			m.node.fail(refuse("correct the addresses of the other voters (--peer), or mount the volume that belongs to their cluster",
+			m.node.fail(exit.Refused("correct the addresses of the other voters (--peer), or mount the volume that belongs to their cluster",
 				"%s says that this node belongs to cluster %s, but %d of its %d voters are reached at nodes of cluster %s",
 				filepath.Join(m.cfg.DataDir, metaFile), m.plan.ClusterID, n, voters, other))
 		}
@@ -341,7 +342,7 @@ func (m *member) members() transport.Members {
 
 // failFrozen ends a leader whose image is frozen; a follower stays up for doctor.
 func (m *member) failFrozen(err error) {
-	m.node.fail(broken("another node leads now; `skiff log dump DIRECTORY` shows the entry on this one", "this node leads and its image is frozen: %w", err))
+	m.node.fail(exit.Broken("another node leads now; `skiff log dump DIRECTORY` shows the entry on this one", "this node leads and its image is frozen: %w", err))
 }
 
 // Bounds of stopping: what does not end by then is left behind.

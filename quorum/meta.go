@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -101,7 +102,7 @@ func loadMeta(dir string) (*meta, error) {
 		return nil, err
 	}
 	if err := m.parse(); err != nil {
-		return nil, refuse("restore the file from a backup, "+orStopped, "%s: %w", path, err)
+		return nil, exit.Refused("restore the file from a backup, "+exit.OrLeaveStopped, "%s: %w", path, err)
 	}
 	return m, nil
 }
@@ -110,7 +111,7 @@ func loadMeta(dir string) (*meta, error) {
 func refuseOrphans(dir string) error {
 	for _, name := range []string{raftDirName, planFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			return refuse("mount the volume that has the file, "+orStopped,
+			return exit.Refused("mount the volume that has the file, "+exit.OrLeaveStopped,
 				"%s is missing but %s exists: the directory has lost its identity", filepath.Join(dir, metaFile), filepath.Join(dir, name))
 		}
 	}
@@ -154,7 +155,7 @@ func loadPlan(dir string) (*prepared, error) {
 		return nil, err
 	}
 	if err := p.Plan.check(); err != nil {
-		return nil, refuse("remove the file and repeat the init", "%s: %w", path, err)
+		return nil, exit.Refused("remove the file and repeat the init", "%s: %w", path, err)
 	}
 	return p, nil
 }
@@ -164,21 +165,21 @@ func (p *prepared) save(dir string) error {
 }
 
 func readSmall(path, magic string, into any) error {
-	const fix = "restore the file from a backup, " + orStopped
+	const fix = "restore the file from a backup, " + exit.OrLeaveStopped
 	version, payload, err := disk.ReadSealed(path, magic, smallFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err != nil {
-		return refuse(fix, "%w", err)
+		return exit.Refused(fix, "%w", err)
 	}
 	if version > metaFormat {
-		return refuse("start the newer version again", "%s has format %d, this version knows up to %d", path, version, metaFormat)
+		return exit.Refused("start the newer version again", "%s has format %d, this version knows up to %d", path, version, metaFormat)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {
-		return refuse(fix, "%s: %w", path, err)
+		return exit.Refused(fix, "%s: %w", path, err)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/active"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -38,7 +39,7 @@ type Node struct {
 	waits  atomic.Pointer[grpc.Server]
 	saves  chan struct{} // a slot for each snapshot that is being sent
 
-	fatal chan *StopError // capacity 1: the first is the one that counts
+	fatal chan *exit.Error // capacity 1: the first is the one that counts
 	wiped atomic.Pointer[wipedDisk]
 
 	wg      sync.WaitGroup
@@ -85,7 +86,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 		change:      make(chan struct{}, 1),
 		staging:     newStaging(),
 		saves:       make(chan struct{}, savesMax),
-		fatal:       make(chan *StopError, 1),
+		fatal:       make(chan *exit.Error, 1),
 		stopping:    make(chan struct{}),
 	}
 	n.book.Registered = n.registeredAddress
@@ -96,7 +97,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 	}
 	n.wg.Go(func() {
 		if err := n.mux.Serve(); err != nil {
-			n.fail(broken("", "the quorum's listener failed: %w", err))
+			n.fail(exit.Broken("", "the quorum's listener failed: %w", err))
 		}
 	})
 	n.wg.Go(func() { n.watchPlaces(lock) })
@@ -185,7 +186,7 @@ func ignoreClosed(err error) error {
 }
 
 // fail asks Run to stop the node. Only the first cause counts.
-func (n *Node) fail(stop *StopError) {
+func (n *Node) fail(stop *exit.Error) {
 	select {
 	case n.fatal <- stop:
 	default:

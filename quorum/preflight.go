@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -48,8 +49,8 @@ func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, 
 	return ground{snapshot: *base, lastIndex: max(last, base.Index)}, nil
 }
 
-func cannotStart(self transport.PeerID, format string, args ...any) *StopError {
-	return refuse(transport.LostDisk(self.NodeID), format, args...)
+func cannotStart(self transport.PeerID, format string, args ...any) *exit.Error {
+	return exit.Refused(transport.LostDisk(self.NodeID), format, args...)
 }
 
 func logBounds(logs raft.LogStore) (first, last uint64, err error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -43,8 +44,8 @@ func TestPreflightTakesWhatIsWhole(t *testing.T) {
 func TestPreflightSaysWhatIsMissing(t *testing.T) {
 	refused := func(name string, err error, words ...string) {
 		t.Helper()
-		var stop *StopError
-		if !errors.As(err, &stop) || stop.Code != ExitRefused {
+		var stop *exit.Error
+		if !errors.As(err, &stop) || stop.Code != exit.CodeRefused {
 			t.Fatalf("%s: %v, want exit code 78", name, err)
 		}
 		for _, w := range append(words, transport.LostDisk(101)) {

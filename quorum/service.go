@@ -16,6 +16,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -80,8 +81,8 @@ func (n *Node) commit(planID string) (refusal string, err error) {
 		}
 	}
 	if err != nil {
-		stop := broken("", "init was not completed and goes on at the next start: %w", err)
-		var refused *StopError
+		stop := exit.Broken("", "init was not completed and goes on at the next start: %w", err)
+		var refused *exit.Error
 		if errors.As(err, &refused) {
 			stop = refused
 		}

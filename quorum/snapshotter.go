@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // snapshotRetry is the least time between two attempts, so that one that fails is not repeated at every append.
@@ -133,7 +135,7 @@ func (m *member) snapshotCompleted(index, term uint64) error {
 	if err := m.store.DeleteRange(first, last); err != nil {
 		return err
 	}
-	stop := broken("", "the log disagreed with the leader's snapshot at index %d; entries %d to %d, which were never committed, were removed", index, first, last)
+	stop := exit.Broken("", "the log disagreed with the leader's snapshot at index %d; entries %d to %d, which were never committed, were removed", index, first, last)
 	m.node.fail(stop)
 	return stop
 }

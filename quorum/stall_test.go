@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -39,8 +40,8 @@ func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
 			defer cancel()
 			answered <- register(ctx, loop, 7)
 		}()
-		var stop *quorum.StopError
-		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != quorum.ExitBroken {
+		var stop *exit.Error
+		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 			t.Fatalf("ended with %v, want exit code 70", err)
 		}
 		if !strings.Contains(stop.Cause, "a write of entries") || !strings.Contains(stop.Fix, leader.Dir) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -38,8 +39,8 @@ func lineageInFile(id fsm.LineageID) planLineage {
 }
 
 // stop is the refusal of a directory that was superseded.
-func (s *superseded) stop(dir string, self transport.PeerID) *StopError {
-	return refuse("keep the directory as a witness or move it away, and do not start it again; "+transport.LostDisk(self.NodeID),
+func (s *superseded) stop(dir string, self transport.PeerID) *exit.Error {
+	return exit.Refused("keep the directory as a witness or move it away, and do not start it again; "+transport.LostDisk(self.NodeID),
 		"%s: lineage %d/%s of cluster %s was superseded by lineage %d/%s, which continues it from metadata offset %d (this directory has it up to %d); node %s said so at %s",
 		filepath.Join(dir, supersededFile), s.Lineage.Number, s.Lineage.UUID, s.ClusterID, s.By.Number, s.By.UUID, s.ForkOffset, s.NextOffset-1, s.Peer, s.At)
 }

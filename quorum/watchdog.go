@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // A leader whose disk hangs goes on with its heartbeats, so nobody elects another, and nothing is committed for ever
@@ -65,7 +67,7 @@ func (m *member) stalled(op operation) {
 			"leading", m.raft.State() == raft.Leader, "stacks", stacks())
 	}
 	if m.raft.State() == raft.Leader {
-		m.node.fail(broken("look at the disk under "+m.cfg.DataDir+"; the node may be started again once it answers",
+		m.node.fail(exit.Broken("look at the disk under "+m.cfg.DataDir+"; the node may be started again once it answers",
 			"this node leads, and %s in its raft store has not returned for %d ticks of %s", op.what, stallTicks, stallTick))
 	}
 }

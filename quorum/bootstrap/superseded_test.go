@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -28,8 +28,8 @@ func emptied(t *testing.T, c *quorumtest.Cluster) (old []string) {
 
 func wantSuperseded(t *testing.T, err error, lineages ...fsm.LineageID) {
 	t.Helper()
-	var stop *quorum.StopError
-	if !errors.As(err, &stop) || stop.Code != quorum.ExitRefused || !strings.Contains(stop.Fix, "cannot be replaced") {
+	var stop *exit.Error
+	if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || !strings.Contains(stop.Fix, "cannot be replaced") {
 		t.Fatalf("%v, want exit code 78 with the next step", err)
 	}
 	for _, id := range lineages {

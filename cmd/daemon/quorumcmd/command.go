@@ -21,6 +21,7 @@ import (
 	"github.com/skiffmq/skiff/privatefiles"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 // Command returns the command quorumd. Its errors carry exit codes.
@@ -166,7 +167,7 @@ func topicPolicy(p config.TopicPolicy) controller.CreateTopicPolicy {
 
 // exitError gives the code of the node's own end to the process.
 func exitError(err error) error {
-	var stop *quorum.StopError
+	var stop *exit.Error
 	switch {
 	case errors.As(err, &stop):
 		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}

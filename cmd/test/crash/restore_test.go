@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 func init() {
@@ -86,7 +87,7 @@ func startNode(t testing.TB, dir, name string) *quorum.Node {
 		return node
 	case err := <-ended:
 		ended <- nil
-		var refused *quorum.StopError
+		var refused *exit.Error
 		errors.As(err, &refused)
 		t.Fatalf("node %s does not start after the kill: %v (%+v)", name, err, refused)
 		return nil
