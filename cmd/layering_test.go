@@ -38,7 +38,7 @@ var layers = []string{
 	"quorum/bootstrap",
 	"quorum/archive",
 	"quorum/exit",
-	"quorum/boltfile",
+	"quorum/raftstore",
 	"quorum",
 	"quorum/quorumtest",
 
@@ -159,7 +159,7 @@ func TestLayersNameNoPackageTwice(t *testing.T) {
 
 // forbiddenImport returns why pkg may not import a package, or "" if it may. Paths of this module are given without its prefix.
 func forbiddenImport(pkg, imported string, inTest bool) string {
-	raftMayBeIn := []string{"quorum", "quorum/transport", "quorum/quorumtest"}
+	raftMayBeIn := []string{"quorum", "quorum/raftstore", "quorum/transport", "quorum/quorumtest"}
 	switch {
 	case strings.HasPrefix(imported, "github.com/hashicorp/raft") && !slices.Contains(raftMayBeIn, pkg):
 		return "only the quorum may use Raft"

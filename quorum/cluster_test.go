@@ -19,6 +19,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // register writes a broker's registration through the active controller: a small change of the metadata.
@@ -153,7 +154,7 @@ func lateEntry(t *testing.T, img *fsm.Image) []byte {
 // TestLaggingNodeIsSentASnapshot: a follower whose next entry is compacted away gets the snapshot, and then equals the
 // others (I1, I5).
 func TestLaggingNodeIsSentASnapshot(t *testing.T) {
-	for _, store := range []quorum.StoreKind{quorum.StoreBolt, quorum.StoreWAL} {
+	for _, store := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
 		t.Run(string(store), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes, cfg.LogStore = 1, store })

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/feed"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -71,7 +72,7 @@ type Config struct {
 	// Bootstrap are host:port of quorum nodes, asked when nothing else tells where a peer is.
 	Bootstrap []string
 	// LogStore is the kind of the raft store; empty for bolt. It is fixed when the node is initialised.
-	LogStore StoreKind
+	LogStore raftstore.Kind
 	// Multiplier on Raft's timeouts, at least 1.
 	Multiplier int
 	// SnapshotBytes of log after which a snapshot is taken; 0 for the default.
@@ -106,7 +107,7 @@ type Config struct {
 	Panics *loglimit.Panics
 
 	// disk stands between the node and its store; nil but in tests.
-	disk func(engine) engine
+	disk func(raftstore.Engine) raftstore.Engine
 	// log stands between the active controller and Raft, and hint before each look at who leads; nil but in tests.
 	log  func(active.Log) active.Log
 	hint func()
@@ -122,7 +123,7 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.LogStore == "" {
-		c.LogStore = StoreBolt
+		c.LogStore = raftstore.Bolt
 	}
 	c.Multiplier = max(c.Multiplier, 1)
 	if c.SnapshotBytes <= 0 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // placeTick is the pause between two looks at the data directory.
@@ -25,7 +26,7 @@ func (n *Node) watchPlaces(lock disk.Place) {
 		}
 		m, err := n.member.Load(), lock.Check()
 		if err == nil && m != nil {
-			err = m.storePlace.Check()
+			err = m.store.CheckPlace()
 		}
 		if !errors.Is(err, disk.ErrGone) {
 			continue // a disk that does not answer is for the watchdog of the store
@@ -41,5 +42,5 @@ func (n *Node) watchPlaces(lock disk.Place) {
 
 // lockPlace is where the lock of the data directory is.
 func (id *identity) lockPlace() (disk.Place, error) {
-	return disk.FindPlace(filepath.Join(id.cfg.DataDir, lockFile))
+	return disk.FindPlace(filepath.Join(id.cfg.DataDir, raftstore.LockFile))
 }

@@ -108,12 +108,12 @@ func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earl
 // outlook looks at Raft now.
 func (m *member) outlook() *outlook {
 	leader, _ := m.leader()
-	voted, err := m.store.vote.term()
+	voted, err := m.store.VotedTerm()
 	return &outlook{
 		self: m.self, voters: m.voters(),
 		state: m.raft.State(), term: m.raft.CurrentTerm(), leader: leader,
 		heard: m.network.Heard(), voted: voted, refused: m.network.RefusedTerm(),
-		unfit: m.machine.fault.Load() != nil || m.stall.Load() != nil || err != nil && !isNotFound(err),
+		unfit: m.machine.fault.Load() != nil || m.stall.Load() != nil || err != nil,
 	}
 }
 

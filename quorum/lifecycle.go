@@ -11,6 +11,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/privatefiles"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
+	"github.com/skiffmq/skiff/quorum/transport"
 )
 
 // identity is the node's directory and what stands in it. One goroutine uses it at a time: the one that opens the
@@ -29,12 +31,12 @@ func openIdentity(cfg Config) (*identity, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("make the data directory: %w", err)
 	}
-	lock, err := lockDirectory(cfg.DataDir)
+	lock, err := raftstore.Lock(cfg.DataDir)
 	if err != nil {
 		return nil, err
 	}
 	privatefiles.Correct(cfg.Logger, cfg.DataDir,
-		metaFile, planFile, lockFile, supersededFile, stagingFile, stagedPrefix+"*", ballastFile, raftDirName, historyDir, "*.tmp")
+		metaFile, planFile, raftstore.LockFile, supersededFile, stagingFile, stagedPrefix+"*", ballastFile, raftstore.DirName, historyDir, "*.tmp")
 	id := &identity{cfg: cfg, lock: lock}
 	if err := id.load(); err != nil {
 		lock.Close()
@@ -98,8 +100,8 @@ func (id *identity) check() error {
 		return exit.Refused(fmt.Sprintf("set raft.log.store=%s; the kind of a store cannot be changed in place", have),
 			"%s pins a raft store of kind %s, but raft.log.store is %s", path, have, want)
 	}
-	if have := id.meta.Store.Format; have > storeFormat {
-		return exit.Refused("start the newer version again", "%s pins a raft store of format %d, this version knows up to %d", path, have, storeFormat)
+	if have := id.meta.Store.Format; have > raftstore.Format {
+		return exit.Refused("start the newer version again", "%s pins a raft store of format %d, this version knows up to %d", path, have, raftstore.Format)
 	}
 	return nil
 }
@@ -181,13 +183,13 @@ func (id *identity) soundToCommit() error {
 // complete carries out a plan whose commit has begun: store and first snapshot, then meta, then the plan's end. Each
 // step may have been done before.
 func (id *identity) complete() error {
-	pin := storePin{Kind: id.cfg.LogStore, UUID: newUUID(), Format: storeFormat}
+	pin := raftstore.Pin{Kind: id.cfg.LogStore, UUID: newUUID(), Format: raftstore.Format}
 	if err := id.meta.accepts(&id.plan.Plan); err != nil {
 		return exit.Refused("mount the volume that belongs to this node", "plan %s: %w", id.plan.Plan.ID, err)
 	}
-	if err := installGenesis(id.cfg.DataDir, &id.plan.Plan, pin, quietly(id.cfg.Logger)); err != nil {
+	if err := id.plan.Plan.createStore(id.cfg.DataDir, pin, quietly(id.cfg.Logger)); err != nil {
 		if errors.Is(err, disk.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
-			return cannotStart(id.meta.self(), "plan %s cannot be completed: %w", id.plan.Plan.ID, err)
+			return exit.Refused(transport.LostDisk(id.meta.NodeID), "plan %s cannot be completed: %w", id.plan.Plan.ID, err)
 		}
 		return err
 	}
@@ -208,7 +210,5 @@ func (id *identity) finish() error {
 	}
 	return id.dropStaged()
 }
-
-func (id *identity) raftDir() string { return filepath.Join(id.cfg.DataDir, raftDirName) }
 
 func (id *identity) close() error { return id.lock.Close() }

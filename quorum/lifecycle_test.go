@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 func testConfig(dir string) Config { return Config{NodeID: 101, DataDir: dir}.withDefaults() }
@@ -51,7 +52,7 @@ func TestDirectoryKeepsItsUUID(t *testing.T) {
 func TestDirectoryHasOneOwner(t *testing.T) {
 	dir := t.TempDir()
 	openIdentityIn(t, dir)
-	if _, err := openIdentity(testConfig(dir)); !errors.Is(err, ErrDirectoryInUse) {
+	if _, err := openIdentity(testConfig(dir)); !errors.Is(err, raftstore.ErrDirectoryInUse) {
 		t.Errorf("%v", err)
 	}
 }
@@ -61,21 +62,22 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 	crashes := map[string]func(id *identity) error{
 		"plan marked": func(*identity) error { return nil },
 		"raft directory half made": func(id *identity) error {
-			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), boltFile), []byte("torn"), 0o600))
+			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
 		},
 		"store made": func(id *identity) error {
-			pin := storePin{Kind: StoreBolt, UUID: newUUID(), Format: storeFormat}
-			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), makeStore(id.raftDir(), pin, hclog.NewNullLogger()))
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
+			return errors.Join(id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()),
+				os.RemoveAll(filepath.Join(id.raftDir(), "snapshots")))
 		},
 		"snapshot made": func(id *identity) error {
-			pin := storePin{Kind: StoreBolt, UUID: newUUID(), Format: storeFormat}
-			return installGenesis(id.cfg.DataDir, &id.plan.Plan, pin, hclog.NewNullLogger())
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
+			return id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger())
 		},
 		"meta written": func(id *identity) error {
-			pin := storePin{Kind: StoreBolt, UUID: newUUID(), Format: storeFormat}
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
 			m := id.meta
 			m.Plan, m.Store = &id.plan.Plan, pin
-			return errors.Join(installGenesis(id.cfg.DataDir, m.Plan, pin, hclog.NewNullLogger()), m.save(id.cfg.DataDir))
+			return errors.Join(m.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()), m.save(id.cfg.DataDir))
 		},
 	}
 	for name, crash := range crashes {
@@ -97,28 +99,25 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(dir, planFile)); !os.IsNotExist(err) {
 				t.Errorf("the plan file is still there: %v", err)
 			}
-			checkGround(t, again)
+			checkStore(t, again)
 		})
 	}
 }
 
-func checkGround(t *testing.T, id *identity) {
+func checkStore(t *testing.T, id *identity) {
 	t.Helper()
-	e, err := openEngine(id.meta.Store.Kind, id.raftDir(), false, hclog.NewNullLogger())
+	logger := hclog.NewNullLogger()
+	store, err := raftstore.Open(raftstore.Options{DataDir: id.cfg.DataDir, Pin: id.meta.Store, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.Close()
-	if err := id.meta.Store.check(e, "store"); err != nil {
-		t.Error(err)
-	}
-	snaps, err := newSnapshotStore(id.raftDir(), hclog.NewNullLogger())
+	defer store.Close()
+	snaps, err := raftstore.OpenSnapshots(id.cfg.DataDir, logger)
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := preflight(e, snaps, &logSize{}, id.meta.self(), hclog.NewNullLogger())
-	if err != nil || g.lastIndex != genesisIndex {
-		t.Errorf("%+v, %v", g, err)
+	if state, err := store.Preflight(snaps, id.meta.self(), logger); err != nil || state.LastIndex != 1 {
+		t.Errorf("%+v, %v", state, err)
 	}
 }
 
@@ -174,7 +173,7 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 	}{
 		"another node's volume": {func(_ *testing.T, c *Config) { c.NodeID = 102 }, []string{"meta", "101", "102"}},
 		"another cluster":       {func(_ *testing.T, c *Config) { c.ClusterID = other }, []string{"meta", other}},
-		"another kind of store": {func(_ *testing.T, c *Config) { c.LogStore = StoreWAL }, []string{"meta", "bolt", "wal"}},
+		"another kind of store": {func(_ *testing.T, c *Config) { c.LogStore = raftstore.WAL }, []string{"meta", "bolt", "wal"}},
 		"no meta": {func(t *testing.T, c *Config) {
 			if err := os.Remove(filepath.Join(c.DataDir, metaFile)); err != nil {
 				t.Fatal(err)
@@ -231,5 +230,16 @@ func TestNodeIDMayBeCorrectedBeforeInit(t *testing.T) {
 	again.close()
 	if _, err := openIdentity(testConfig(dir)); err == nil {
 		t.Error("a plan counts on node 102, and node 101 took its directory")
+	}
+}
+
+func (id *identity) raftDir() string { return filepath.Join(id.cfg.DataDir, raftstore.DirName) }
+
+func testPlan() *plan {
+	directory := newUUID()
+	return &plan{
+		ID: newUUID().String(), ClusterID: newUUID().String(),
+		Lineage: planLineage{Number: 1, UUID: newUUID().String()},
+		Voters:  []planVoter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // TestFollowerComesBackAfterItsDiskWasFull: a follower whose appends fail ends with 70 each time it is started. When its
@@ -116,7 +117,7 @@ func TestLogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
 		c.AwaitSame()
 		snapshot := old.Status().SnapshotIndex
 		c.Crash(old)
-		err := quorum.ReadLog(old.Dir, 0, func(e quorum.LogEntry) error {
+		err := raftstore.ReadLog(old.Dir, 0, func(e raftstore.LogEntry) error {
 			if e.Index <= snapshot {
 				t.Errorf("entry %d of term %d is still in the log, behind the snapshot at %d", e.Index, e.Term, snapshot)
 			}

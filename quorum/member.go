@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/loglimit"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
@@ -26,13 +25,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/rpc"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
-
-// entriesInFlight is how many entries the active controller has in the log and not yet applied. ReadDisk tells by it what is
-// certainly committed; a log that was written with more must not be read with less.
-const entriesInFlight = 1
 
 // member is an initialised node: Raft, the fold, the active controller and who serves them.
 type member struct {
@@ -42,25 +38,22 @@ type member struct {
 	self   transport.PeerID
 	plan   *plan
 
-	store   *guard
-	entries raft.LogStore // the log in store, behind a cache of the newest entries; Raft's and ours
-	size    *logSize
-	// storePlace is where the store was when it was opened.
-	storePlace disk.Place
-	machine    *machine
-	acked      *transport.Acknowledged
-	layer      *transport.Layer
-	network    *transport.Network
-	raft       *raft.Raft
-	ending     raft.Future // set by disconnect
-	registrar  *registrar
-	feed       *feed.Feed
-	loop       *active.Loop
-	proposer   *proposer
-	snaps      *snapshotter
-	archive    *archive.Archive  // nil if none is kept
-	history    *history.Recorder // nil if none is kept
-	filler     *filler
+	store     *raftstore.Store
+	entries   raft.LogStore // the log in store, behind a cache of the newest entries; Raft's and ours
+	machine   *machine
+	acked     *transport.Acknowledged
+	layer     *transport.Layer
+	network   *transport.Network
+	raft      *raft.Raft
+	ending    raft.Future // set by disconnect
+	registrar *registrar
+	feed      *feed.Feed
+	loop      *active.Loop
+	proposer  *proposer
+	snaps     *snapshotter
+	archive   *archive.Archive  // nil if none is kept
+	history   *history.Recorder // nil if none is kept
+	filler    *filler
 	// observers notes how far the brokers are.
 	observers *rpc.Observers
 	server    *grpc.Server
@@ -78,7 +71,7 @@ type member struct {
 	// unconfirmed bounds the log lines about successors at addresses that only the metadata has.
 	unconfirmed loglimit.Limiter
 	// stall is the operation of the store that takes too long; nil while the disk answers.
-	stall atomic.Pointer[operation]
+	stall atomic.Pointer[raftstore.Operation]
 	// room on the disk.
 	room room
 
@@ -96,7 +89,7 @@ func openMember(n *Node) (*member, error) {
 	id := n.identity
 	m := &member{
 		node: n, cfg: n.cfg, logger: n.logger, self: id.meta.self(), plan: id.meta.Plan,
-		size: &logSize{}, metrics: n.metrics, acked: transport.NewAcknowledged(),
+		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1), leaderLost: make(signal, 1),
 		successorHint: make(signal, 1),
 	}
@@ -106,11 +99,11 @@ func openMember(n *Node) (*member, error) {
 	m.loop = active.New(m.loopConfig())
 	m.archive = m.newArchive()
 	m.history, m.filler, m.observers = m.newHistory(), newFiller(m), rpc.NewObservers()
-	if err := m.openStore(id); err != nil {
+	if err := m.openStore(id.meta.Store); err != nil {
 		m.cancel()
 		return nil, err
 	}
-	if err := m.openRaft(id.raftDir()); err != nil {
+	if err := m.openRaft(); err != nil {
 		m.cancel()
 		if m.network != nil {
 			m.network.Close()
@@ -140,7 +133,7 @@ func (m *member) newMachine() *machine {
 func (m *member) loopConfig() active.Config {
 	return active.Config{
 		NodeID: m.self.NodeID, DirectoryID: m.self.Directory, IncarnationID: m.node.incarnation,
-		Log: m.log(), Depth: max(m.cfg.depth, entriesInFlight), Image: m.machine.image.Load, Env: m.env,
+		Log: m.log(), Depth: max(m.cfg.depth, raftstore.EntriesInFlight), Image: m.machine.image.Load, Env: m.env,
 		Registration:   m.registrar.own,
 		SessionTimeout: m.cfg.SessionTimeout,
 		Dial:           m.dialBroker,
@@ -171,39 +164,30 @@ func (m *member) env() *controller.Env {
 	}
 }
 
-func (m *member) openStore(id *identity) error {
-	inner, err := openEngine(id.meta.Store.Kind, id.raftDir(), false, quietly(m.logger.Named("store")))
-	if err != nil {
-		return err
-	}
-	if err := id.meta.Store.check(inner, enginePath(id.meta.Store.Kind, id.raftDir())); err != nil {
-		return errors.Join(err, inner.Close())
-	}
-	if m.storePlace, err = disk.FindPlace(enginePath(id.meta.Store.Kind, id.raftDir())); err != nil {
-		return errors.Join(err, inner.Close())
-	}
-	if m.cfg.disk != nil {
-		inner = m.cfg.disk(inner)
-	}
-	m.store = newGuard(inner, m.size, func(err error) {
-		m.node.fail(diskFailed(err))
+func (m *member) openStore(pin raftstore.Pin) (err error) {
+	m.store, err = raftstore.Open(raftstore.Options{
+		DataDir: m.cfg.DataDir, Pin: pin, Wrap: m.cfg.disk, Logger: quietly(m.logger.Named("store")),
+		OnFailure: func(err error) { m.node.fail(diskFailed(err)) },
 	})
-	return nil
+	return err
 }
 
-func (m *member) openRaft(dir string) error {
-	snapshots, err := newSnapshotStore(dir, quietly(m.logger.Named("snapshot")))
+func (m *member) openRaft() error {
+	snapshots, err := raftstore.OpenSnapshots(m.cfg.DataDir, quietly(m.logger.Named("snapshot")))
 	if err != nil {
 		return err
 	}
-	ground, err := preflight(m.store, snapshots, m.size, m.self, m.logger)
+	state, err := m.store.Preflight(snapshots, m.self, m.logger)
 	if err != nil {
 		return err
 	}
-	m.lastIndex = ground.lastIndex
-	m.snaps = newSnapshotter(m, ground.snapshot)
-	snapshots.completed = m.snapshotCompleted
-	m.store.observe, m.store.appended = m.metrics.appended, m.snaps.wake
+	m.lastIndex = state.LastIndex
+	m.snaps = newSnapshotter(m, state.Snapshot)
+	snapshots.Completed = m.snapshotCompleted
+	m.store.OnAppend = func(took time.Duration, bytes int) {
+		m.metrics.appended(took, bytes)
+		m.snaps.wake()
+	}
 	if m.entries, err = raft.NewLogCache(logCacheEntries, m.store); err != nil {
 		return fmt.Errorf("make the log cache: %w", err)
 	}
@@ -223,7 +207,7 @@ func (m *member) connect() {
 	m.layer.OnSuperseded(m.supersede)
 	m.layer.OnSuccessorHint(m.successorHint.set)
 	m.layer.OnLost(m.connectionLost)
-	m.store.silence = m.layer.Silence
+	m.store.Silence = m.layer.Silence
 	m.network = transport.NewNetwork(m.layer, quietly(m.logger.Named("raft")))
 	m.network.OnStuck(m.snaps.behind.set)
 }
@@ -238,8 +222,8 @@ func (m *member) startRaft(snapshots raft.SnapshotStore) (err error) {
 		m.raft, err = raft.NewRaft(config, m.machine, m.entries, m.store, snapshots, m.network)
 	}()
 	<-done
-	if failed := m.store.failed.Load(); failed != nil {
-		return diskFailed(*failed)
+	if failed := m.store.Err(); failed != nil {
+		return diskFailed(failed)
 	}
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -46,13 +48,13 @@ type meta struct {
 	// Plan is what init made of the node; nil before.
 	Plan *plan `json:"plan,omitempty"`
 	// Store pins the raft store; its zero value before init.
-	Store storePin `json:"-"`
+	Store raftstore.Pin `json:"-"`
 
 	// The forms of the uuids in the file.
-	DirectoryText string    `json:"directory_id"`
-	StoreKind     StoreKind `json:"store_kind,omitempty"`
-	StoreText     string    `json:"store_id,omitempty"`
-	StoreFormat   byte      `json:"store_format,omitempty"`
+	DirectoryText string         `json:"directory_id"`
+	StoreKind     raftstore.Kind `json:"store_kind,omitempty"`
+	StoreText     string         `json:"store_id,omitempty"`
+	StoreFormat   byte           `json:"store_format,omitempty"`
 }
 
 // formatted tells that the node has been initialised.
@@ -109,7 +111,7 @@ func loadMeta(dir string) (*meta, error) {
 
 // refuseOrphans refuses a directory that has a node's data and no identity.
 func refuseOrphans(dir string) error {
-	for _, name := range []string{raftDirName, planFile} {
+	for _, name := range []string{raftstore.DirName, planFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return exit.Refused("mount the volume that has the file, "+exit.OrLeaveStopped,
 				"%s is missing but %s exists: the directory has lost its identity", filepath.Join(dir, metaFile), filepath.Join(dir, name))
@@ -129,7 +131,7 @@ func (m *meta) parse() (err error) {
 	if err := m.Plan.check(); err != nil {
 		return err
 	}
-	m.Store = storePin{Kind: m.StoreKind, Format: m.StoreFormat}
+	m.Store = raftstore.Pin{Kind: m.StoreKind, Format: m.StoreFormat}
 	if m.Store.UUID, err = fsm.ParseUUID(m.StoreText); err != nil {
 		return fmt.Errorf("store_id: %w", err)
 	}
@@ -257,4 +259,12 @@ func uuidBytes(text string) []byte {
 		return nil
 	}
 	return uuid.Bytes()
+}
+
+// newUUID gives a random uuid (RFC 9562 version 4).
+func newUUID() (u fsm.UUID) {
+	rand.Read(u[:]) // never fails: crypto/rand ends the process instead
+	u[6] = u[6]&0x0f | 0x40
+	u[8] = u[8]&0x3f | 0x80
+	return u
 }

@@ -2,13 +2,15 @@ package quorum
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"slices"
 
-	"github.com/hashicorp/raft"
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -104,14 +106,13 @@ func (p *plan) addresses() map[transport.PeerID]string {
 	return out
 }
 
-// configuration is what Raft's snapshot at index 1 says about the members.
-func (p *plan) configuration() raft.Configuration {
-	var c raft.Configuration
+// createStore creates the Raft store in dir, with the plan's voters and first image.
+func (p *plan) createStore(dir string, pin raftstore.Pin, logger hclog.Logger) error {
+	first := raftstore.Genesis{WriteImage: func(w io.Writer) error { return p.writeFirstImage(dir, w) }}
 	for _, v := range p.Voters {
-		peer := v.peer()
-		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: peer.ServerID(), Address: peer.ServerAddress()})
+		first.Voters = append(first.Voters, v.peer())
 	}
-	return c
+	return raftstore.Create(dir, pin, first, logger)
 }
 
 // genesis is the image that every voter of a plan without a snapshot begins with.
@@ -138,4 +139,16 @@ func (m *meta) accepts(p *plan) error {
 		return fmt.Errorf("the plan means directory %s for node %d, this node's is %s", voter.DirectoryID, m.NodeID, m.Directory)
 	}
 	return nil
+}
+
+// writeFirstImage writes the image that every voter begins with: the plan's own snapshot, or that of an empty cluster.
+func (p *plan) writeFirstImage(dir string, to io.Writer) error {
+	if p.Snapshot != nil {
+		return copyStaged(dir, p, to)
+	}
+	img, err := p.genesis()
+	if err != nil {
+		return err
+	}
+	return fsm.WriteSnapshot(img, to)
 }

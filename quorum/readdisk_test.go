@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // contents are the hashes of all files of a directory, with their times.
@@ -54,26 +55,26 @@ func sameContents(t *testing.T, before, after map[string]string) {
 }
 
 func TestDiskOfAStoppedNodeIsRead(t *testing.T) {
-	for _, kind := range []quorum.StoreKind{quorum.StoreBolt, quorum.StoreWAL} {
+	for _, kind := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
 		t.Run(string(kind), func(t *testing.T) { bubble(t, func(t *testing.T) { readStoppedNode(t, kind) }) })
 	}
 }
 
-func readStoppedNode(t *testing.T, kind quorum.StoreKind) {
+func readStoppedNode(t *testing.T, kind raftstore.Kind) {
 	c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.LogStore = kind })
 	for broker := int32(1); broker <= 5; broker++ {
 		mustRegister(t, c, broker)
 	}
 	n := c.Nodes[0]
 	img := n.Image()
-	if _, err := quorum.ReadDisk(n.Dir); !errors.Is(err, quorum.ErrDirectoryInUse) {
+	if _, err := raftstore.ReadDisk(n.Dir); !errors.Is(err, raftstore.ErrDirectoryInUse) {
 		t.Errorf("while the node runs: %v", err)
 	}
 	if err := c.Terminate(n); err != nil {
 		t.Fatal(err)
 	}
 	before := contents(t, n.Dir)
-	d, err := quorum.ReadDisk(n.Dir)
+	d, err := raftstore.ReadDisk(n.Dir)
 	if err != nil || d.Trouble != nil {
 		t.Fatal(err, d)
 	}
@@ -100,13 +101,13 @@ func TestDiskWithoutASnapshotOrALog(t *testing.T) {
 		if err := os.Remove(filepath.Join(n.Dir, "raft", "raft.db")); err != nil {
 			t.Fatal(err)
 		}
-		if d, err := quorum.ReadDisk(n.Dir); err != nil || !errors.Is(d.Trouble, quorum.ErrNoRaftLog) || d.Image.AppliedOffset() != 0 {
+		if d, err := raftstore.ReadDisk(n.Dir); err != nil || !errors.Is(d.Trouble, raftstore.ErrNoRaftLog) || d.Image.AppliedOffset() != 0 {
 			t.Errorf("without a log: %+v, %v", d, err)
 		}
 		if err := os.RemoveAll(filepath.Join(n.Dir, "raft", "snapshots")); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := quorum.ReadDisk(n.Dir); err == nil {
+		if _, err := raftstore.ReadDisk(n.Dir); err == nil {
 			t.Error("a disk without a snapshot was read")
 		}
 	})

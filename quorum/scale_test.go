@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/feed"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // BenchmarkApplyBesideSnapshot folds a thousand ISR changes a second into a million partitions, as Raft's FSM goroutine does,
@@ -24,7 +25,7 @@ import (
 // garbage collector did meanwhile.
 func BenchmarkApplyBesideSnapshot(b *testing.B) {
 	m := millionPartitions(b)
-	store, err := newSnapshotStore(b.TempDir(), hclog.NewNullLogger())
+	store, err := raftstore.OpenSnapshots(b.TempDir(), hclog.NewNullLogger())
 	if err != nil {
 		b.Fatal(err)
 	}

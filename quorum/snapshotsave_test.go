@@ -12,11 +12,11 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // toolOf is a client on a host of its own.
@@ -200,7 +200,7 @@ func frozenNodesSaveNothing(t *testing.T, c *quorumtest.Cluster, nodes []*quorum
 // diskIsReadUpTo an image: what follows it does not fold.
 func diskIsReadUpTo(t *testing.T, dir string, img *fsm.Image) {
 	t.Helper()
-	d, err := quorum.ReadDisk(dir)
+	d, err := raftstore.ReadDisk(dir)
 	if err != nil || d.Trouble == nil || !strings.Contains(d.Trouble.Error(), "does not fold") || d.Image.Digest() != img.Digest() {
 		t.Errorf("the disk: %+v, %v", d, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // snapshotRetry is the least time between two attempts, so that one that fails is not repeated at every append.
@@ -42,7 +43,7 @@ func (s *snapshotter) wake() {
 }
 
 // bytes of log since the last snapshot.
-func (s *snapshotter) bytes() int64 { return int64(s.m.size.since(s.index.Load())) }
+func (s *snapshotter) bytes() int64 { return int64(s.m.store.BytesSince(s.index.Load())) }
 
 // run takes snapshots until the member stops.
 func (s *snapshotter) run() {
@@ -106,7 +107,7 @@ func (s *snapshotter) take(reason string) {
 
 func (s *snapshotter) snapshot() error {
 	reload := s.m.raft.ReloadableConfig()
-	reload.TrailingLogs = s.m.size.trailing(uint64(s.m.cfg.TrailingBytes))
+	reload.TrailingLogs = s.m.store.TrailingEntries(uint64(s.m.cfg.TrailingBytes))
 	if err := s.m.raft.ReloadConfig(reload); err != nil {
 		return fmt.Errorf("set the trailing logs: %w", err)
 	}
@@ -120,11 +121,11 @@ func (s *snapshotter) snapshot() error {
 // snapshotCompleted is called when a snapshot, our own or a leader's, is on disk. A log that disagrees with it is
 // thrown away and the node starts again, because Raft would go on with what it remembers of that log.
 func (m *member) snapshotCompleted(index, term uint64) error {
-	differs, err := diverged(m.store, index, term)
+	differs, err := raftstore.Diverged(m.store, index, term)
 	if err != nil {
 		return err
 	}
-	first, last, err := logBounds(m.store)
+	first, last, err := raftstore.LogBounds(m.store)
 	if err != nil {
 		return err
 	}

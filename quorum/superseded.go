@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -60,7 +61,7 @@ func (id *identity) refuseSuperseded() error {
 // storedOffset is the metadata offset that comes next in the directory. A node that has just started, and has no leader any
 // more, has applied next to nothing of its log: what the directory is worth as a witness is on its disk.
 func (m *member) storedOffset(img *fsm.Image) int64 {
-	d, err := readDisk(m.cfg.DataDir)
+	d, err := raftstore.ReadOwnDisk(m.cfg.DataDir)
 	if err != nil {
 		m.logger.Warn("how far the directory goes could not be read", "error", err)
 		return img.NextOffset()

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // A leader whose disk hangs goes on with its heartbeats, so nobody elects another, and nothing is committed for ever
@@ -51,7 +52,7 @@ func (m *member) watchStore() {
 			return
 		}
 		m.keepPace()
-		id, op := m.store.ops.oldest()
+		id, op := m.store.Oldest()
 		if !dog.tick(id) {
 			m.recovered()
 			continue
@@ -61,20 +62,20 @@ func (m *member) watchStore() {
 }
 
 // stalled is called at every tick of a stall.
-func (m *member) stalled(op operation) {
+func (m *member) stalled(op raftstore.Operation) {
 	if m.stall.Swap(&op) == nil {
-		m.logger.Error("the raft store does not answer", "operation", op.what, "since", op.since.UTC().Format(time.RFC3339Nano),
+		m.logger.Error("the raft store does not answer", "operation", op.What, "since", op.Since.UTC().Format(time.RFC3339Nano),
 			"leading", m.raft.State() == raft.Leader, "stacks", stacks())
 	}
 	if m.raft.State() == raft.Leader {
 		m.node.fail(exit.Broken("look at the disk under "+m.cfg.DataDir+"; the node may be started again once it answers",
-			"this node leads, and %s in its raft store has not returned for %d ticks of %s", op.what, stallTicks, stallTick))
+			"this node leads, and %s in its raft store has not returned for %d ticks of %s", op.What, stallTicks, stallTick))
 	}
 }
 
 func (m *member) recovered() {
 	if op := m.stall.Swap(nil); op != nil {
-		m.logger.Info("the raft store answers again", "operation", op.what, "took", time.Since(op.since).String())
+		m.logger.Info("the raft store answers again", "operation", op.What, "took", time.Since(op.Since).String())
 	}
 }
 
@@ -84,7 +85,7 @@ func (m *member) stallReason() string {
 	if op == nil {
 		return ""
 	}
-	return fmt.Sprintf("disk: %s in the raft store has not returned for %s", op.what, time.Since(op.since).Round(stallTick))
+	return fmt.Sprintf("disk: %s in the raft store has not returned for %s", op.What, time.Since(op.Since).Round(stallTick))
 }
 
 // stacks are those of the goroutines of the process, as many as the log shall hold.

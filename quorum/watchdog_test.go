@@ -5,8 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 func TestWatchdogCountsTicksOfOneOperation(t *testing.T) {
@@ -56,65 +54,4 @@ func TestPauseOfTheProcessIsNoStall(t *testing.T) {
 			t.Errorf("%d ticks in a pause", dog.ticks)
 		}
 	})
-}
-
-func TestOldestOperation(t *testing.T) {
-	var ops operations
-	first, second := ops.begin("a"), ops.begin("b")
-	if id, op := ops.oldest(); id != 1 || op.what != "a" {
-		t.Errorf("%d %q", id, op.what)
-	}
-	first()
-	if id, op := ops.oldest(); id != 2 || op.what != "b" {
-		t.Errorf("%d %q", id, op.what)
-	}
-	second()
-	if id, _ := ops.oldest(); id != 0 || len(ops.running) != 0 {
-		t.Errorf("%d, %d run", id, len(ops.running))
-	}
-}
-
-// deletions remembers the ranges that were deleted in one write each.
-type deletions struct {
-	*crashingEngine
-	ranges [][2]uint64
-}
-
-func (d *deletions) DeleteRange(first, last uint64) error {
-	d.ranges = append(d.ranges, [2]uint64{first, last})
-	return d.InmemStore.DeleteRange(first, last)
-}
-
-// TestCompactionDoesNotHoldUpAppends: the head of the log goes piece by piece, its tail and all of it in one write.
-func TestCompactionDoesNotHoldUpAppends(t *testing.T) {
-	const entries = 3 * deleteMax
-	cases := map[string]struct {
-		first, last uint64
-		want        [][2]uint64
-	}{
-		"a short head": {1, 10, [][2]uint64{{1, 10}}},
-		"a long head":  {1, 2*deleteMax + 1, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}, {2*deleteMax + 1, 2*deleteMax + 1}}},
-		"whole pieces": {1, 2 * deleteMax, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}}},
-		"the tail":     {5, entries, [][2]uint64{{5, entries}}},
-		"all of it":    {1, entries, [][2]uint64{{1, entries}}},
-	}
-	for name, c := range cases {
-		t.Run(name, func(t *testing.T) {
-			d := &deletions{crashingEngine: &crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}}
-			g := newGuard(d, &logSize{}, func(err error) { t.Error(err) })
-			var logs []*raft.Log
-			for i := range uint64(entries) {
-				logs = append(logs, &raft.Log{Index: i + 1})
-			}
-			if err := g.StoreLogs(logs); err != nil {
-				t.Fatal(err)
-			}
-			if err := g.DeleteRange(c.first, c.last); err != nil {
-				t.Fatal(err)
-			}
-			if !slices.Equal(d.ranges, c.want) {
-				t.Errorf("%v, want %v", d.ranges, c.want)
-			}
-		})
-	}
 }

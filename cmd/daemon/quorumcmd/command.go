@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // Command returns the command quorumd. Its errors carry exit codes.
@@ -117,7 +118,7 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 		Advertised:       quorum.Endpoint{Name: cfg.Advertised.Name, Host: cfg.Advertised.Host, Port: cfg.Advertised.Port, HostGuessed: cfg.Advertised.Guessed},
 		Peers:            cfg.Peers,
 		Bootstrap:        cfg.BootstrapServers,
-		LogStore:         quorum.StoreKind(cfg.LogStore),
+		LogStore:         raftstore.Kind(cfg.LogStore),
 		Multiplier:       cfg.Multiplier,
 		SnapshotBytes:    cfg.SnapshotBytes,
 		SnapshotInterval: cfg.SnapshotInterval,
@@ -171,7 +172,7 @@ func exitError(err error) error {
 	switch {
 	case errors.As(err, &stop):
 		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}
-	case errors.Is(err, quorum.ErrDirectoryInUse):
+	case errors.Is(err, raftstore.ErrDirectoryInUse):
 		return config.Failed("stop the other process, or give this one another directory", "%v", err)
 	case err == nil:
 		return nil

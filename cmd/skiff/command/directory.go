@@ -8,7 +8,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
-	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // stored is the metadata that a data directory holds.
@@ -47,9 +47,9 @@ func readDirectory(dir string) (*stored, error) {
 }
 
 func readQuorumDirectory(dir string) (*stored, error) {
-	d, err := quorum.ReadDisk(dir)
+	d, err := raftstore.ReadDisk(dir)
 	switch {
-	case errors.Is(err, quorum.ErrDirectoryInUse):
+	case errors.Is(err, raftstore.ErrDirectoryInUse):
 		return nil, &config.ExitError{
 			Code: config.ExitFailed, Cause: fmt.Sprintf("a node runs in %s: %v", dir, err), Err: err,
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 func logCommand() *cobra.Command {
@@ -106,8 +106,8 @@ func (d *dump) directory(dir string) error {
 	if !isDirectory(dir) {
 		return config.Usage("name a node (c1, b1) or its data directory", "%s is no directory", dir)
 	}
-	err := quorum.ReadLog(dir, 0, d.raftEntry)
-	if !errors.Is(err, quorum.ErrNoRaftLog) {
+	err := raftstore.ReadLog(dir, 0, d.raftEntry)
+	if !errors.Is(err, raftstore.ErrNoRaftLog) {
 		return d.verdict(err)
 	}
 	for _, sub := range []string{"metadata", "."} {
@@ -139,7 +139,7 @@ type dumped struct {
 	batches         []*metadatav1.Batch
 }
 
-func (d *dump) raftEntry(e quorum.LogEntry) error {
+func (d *dump) raftEntry(e raftstore.LogEntry) error {
 	out := dumped{Index: e.Index, Term: e.Term, Kind: e.Kind}
 	if !e.AppendedAt.IsZero() {
 		out.Time = e.AppendedAt.UTC().Format(time.RFC3339Nano)

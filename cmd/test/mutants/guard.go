@@ -37,7 +37,7 @@ var node = Suite{
 	Name: "node", Package: "./quorum",
 	Edits: []Edit{
 		{
-			File: "quorum/vote.go",
+			File: "quorum/raftstore/vote.go",
 			Old:  "\tv.held, v.holding = term, true\n",
 			New: "\tv.held, v.holding = term, true\n\tif mutated(\"vote\") {\n\t\t_, candidate, _ := v.read()\n" +
 				"\t\t_ = v.store(voteKey, append(binary.BigEndian.AppendUint64(nil, term), candidate...))\n\t}\n",

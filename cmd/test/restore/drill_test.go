@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // refusal is the timeout for a process that must refuse to start.
@@ -125,7 +125,7 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 			t.Errorf("exit %d, want 78 and the reason:\n%s", code, output)
 		}
 	}
-	disk, err := quorum.ReadDisk(filepath.Join(old, back.Name))
+	disk, err := raftstore.ReadDisk(filepath.Join(old, back.Name))
 	if err != nil {
 		t.Fatal(err)
 	}

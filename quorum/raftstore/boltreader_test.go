@@ -1,4 +1,4 @@
-package boltfile
+package raftstore
 
 import (
 	"bytes"
@@ -15,20 +15,20 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
+func boltKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// value of a key: it names the key at its start and its end, and its size differs from its neighbours'.
-func value(n uint64) []byte {
-	b := number(n)
+// boltValue of a key: it names the key at its start and its end, and its size differs from its neighbours'.
+func boltValue(n uint64) []byte {
+	b := boltKey(n)
 	b = append(b, bytes.Repeat([]byte{byte(n)}, int(n*37%3000))...)
 	if n%501 == 0 {
 		b = append(b, make([]byte, 200_000)...)
 	}
-	return append(b, number(n)...)
+	return append(b, boltKey(n)...)
 }
 
-// database opens a bbolt as hashicorp's raft-boltdb is opened.
-func database(t testing.TB, path string) *bbolt.DB {
+// openBoltDB opens a bbolt as hashicorp's raft-boltdb is opened.
+func openBoltDB(t testing.TB, path string) *bbolt.DB {
 	t.Helper()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoSync: true})
 	if err != nil {
@@ -38,15 +38,15 @@ func database(t testing.TB, path string) *bbolt.DB {
 	return db
 }
 
-// store writes the keys from, …, to-1 in one transaction.
-func store(db *bbolt.DB, from, to uint64) error {
+// putKeys writes the keys from, …, to-1 in one transaction.
+func putKeys(db *bbolt.DB, from, to uint64) error {
 	return db.Update(func(tx *bbolt.Tx) error {
 		b, err := tx.CreateBucketIfNotExists([]byte("logs"))
 		if err != nil {
 			return err
 		}
 		for n := from; n < to; n++ {
-			if err := b.Put(number(n), value(n)); err != nil {
+			if err := b.Put(boltKey(n), boltValue(n)); err != nil {
 				return err
 			}
 		}
@@ -54,14 +54,14 @@ func store(db *bbolt.DB, from, to uint64) error {
 		if err != nil {
 			return err
 		}
-		return small.Put([]byte("term"), number(to))
+		return small.Put([]byte("term"), boltKey(to))
 	})
 }
 
-func remove(db *bbolt.DB, from, to uint64) error {
+func deleteKeys(db *bbolt.DB, from, to uint64) error {
 	return db.Update(func(tx *bbolt.Tx) error {
 		for n := from; n < to; n++ {
-			if err := tx.Bucket([]byte("logs")).Delete(number(n)); err != nil {
+			if err := tx.Bucket([]byte("logs")).Delete(boltKey(n)); err != nil {
 				return err
 			}
 		}
@@ -69,9 +69,9 @@ func remove(db *bbolt.DB, from, to uint64) error {
 	})
 }
 
-func open(t testing.TB, path string) *File {
+func mustOpenReader(t testing.TB, path string) *boltReader {
 	t.Helper()
-	f, err := Open(path)
+	f, err := openBoltReader(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,10 +79,10 @@ func open(t testing.TB, path string) *File {
 	return f
 }
 
-// scan reads the keys from one on and checks each value; it returns the first and the number of keys, which are dense.
-func scan(t testing.TB, f *File, from uint64) (first, n uint64) {
+// scanKeys reads the keys from one on and checks each value; it returns the first and the number of keys, which are dense.
+func scanKeys(t testing.TB, f *boltReader, from uint64) (first, n uint64) {
 	t.Helper()
-	err := f.Each("logs", number(from), func(k, v []byte) error {
+	err := f.Each("logs", boltKey(from), func(k, v []byte) error {
 		key := binary.BigEndian.Uint64(k)
 		if n == 0 {
 			first = key
@@ -90,7 +90,7 @@ func scan(t testing.TB, f *File, from uint64) (first, n uint64) {
 		if key != first+n {
 			return fmt.Errorf("key %d after %d", key, first+n-1)
 		}
-		if !bytes.Equal(v, value(key)) {
+		if !bytes.Equal(v, boltValue(key)) {
 			return fmt.Errorf("key %d has the value of another", key)
 		}
 		n++
@@ -104,27 +104,27 @@ func scan(t testing.TB, f *File, from uint64) (first, n uint64) {
 
 func TestFileIsReadWhileItIsLockedByItsOwner(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	db := database(t, path)
-	if err := store(db, 1, 3000); err != nil {
+	db := openBoltDB(t, path)
+	if err := putKeys(db, 1, 3000); err != nil {
 		t.Fatal(err)
 	}
-	f := open(t, path)
-	if first, n := scan(t, f, 0); first != 1 || n != 2999 {
+	f := mustOpenReader(t, path)
+	if first, n := scanKeys(t, f, 0); first != 1 || n != 2999 {
 		t.Errorf("from 0: %d keys from %d", n, first)
 	}
-	if first, n := scan(t, f, 1500); first != 1500 || n != 1500 {
+	if first, n := scanKeys(t, f, 1500); first != 1500 || n != 1500 {
 		t.Errorf("from 1500: %d keys from %d", n, first)
 	}
-	if _, n := scan(t, f, 3000); n != 0 {
+	if _, n := scanKeys(t, f, 3000); n != 0 {
 		t.Errorf("beyond the end: %d keys", n)
 	}
-	if v, err := f.Get("conf", []byte("term")); err != nil || !bytes.Equal(v, number(3000)) {
+	if v, err := f.Get("conf", []byte("term")); err != nil || !bytes.Equal(v, boltKey(3000)) {
 		t.Errorf("a small bucket: %v, %v", v, err)
 	}
 	if v, err := f.Get("conf", []byte("nothing")); err != nil || v != nil {
 		t.Errorf("a key that is not there: %v, %v", v, err)
 	}
-	if _, err := f.Get("nothing", nil); !errors.Is(err, ErrNoBucket) {
+	if _, err := f.Get("nothing", nil); !errors.Is(err, errNoBucket) {
 		t.Errorf("a bucket that is not there: %v", err)
 	}
 	want := errors.New("enough")
@@ -137,8 +137,8 @@ func TestFileIsReadWhileItIsLockedByItsOwner(t *testing.T) {
 // value that is read is the one that was written, and no key is missing.
 func TestReaderBesideABusyWriter(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
-	db := database(t, path)
-	if err := store(db, 1, 500); err != nil {
+	db := openBoltDB(t, path)
+	if err := putKeys(db, 1, 500); err != nil {
 		t.Fatal(err)
 	}
 	var stop atomic.Bool
@@ -146,13 +146,13 @@ func TestReaderBesideABusyWriter(t *testing.T) {
 	go func() {
 		var err error
 		for n := uint64(500); err == nil && !stop.Load(); n += 3 {
-			if err = store(db, n, n+3); err == nil && n%60 == 20 {
-				err = remove(db, max(n, 900)-900, n-400)
+			if err = putKeys(db, n, n+3); err == nil && n%60 == 20 {
+				err = deleteKeys(db, max(n, 900)-900, n-400)
 			}
 		}
 		wrote <- err
 	}()
-	f := open(t, path)
+	f := mustOpenReader(t, path)
 	scans := 0
 	for deadline := time.Now().Add(500 * time.Millisecond); time.Now().Before(deadline); scans++ {
 		scanGrowing(t, f)
@@ -165,7 +165,7 @@ func TestReaderBesideABusyWriter(t *testing.T) {
 }
 
 // scanGrowing reads all keys; the head may be cut away under it, so only the order and the values are certain.
-func scanGrowing(t *testing.T, f *File) {
+func scanGrowing(t *testing.T, f *boltReader) {
 	t.Helper()
 	last := uint64(0)
 	err := f.Each("logs", nil, func(k, v []byte) error {
@@ -173,13 +173,13 @@ func scanGrowing(t *testing.T, f *File) {
 		if key <= last {
 			return fmt.Errorf("key %d after %d", key, last)
 		}
-		if !bytes.Equal(v, value(key)) {
+		if !bytes.Equal(v, boltValue(key)) {
 			return fmt.Errorf("key %d has the value of another", key)
 		}
 		last = key
 		return nil
 	})
-	if err != nil && !errors.Is(err, ErrBusy) {
+	if err != nil && !errors.Is(err, errBoltBusy) {
 		t.Fatal(err)
 	}
 }
@@ -189,8 +189,8 @@ func scanGrowing(t *testing.T, f *File) {
 func TestDamageIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "db")
-	db := database(t, path)
-	if err := store(db, 1, 60); err != nil {
+	db := openBoltDB(t, path)
+	if err := putKeys(db, 1, 60); err != nil {
 		t.Fatal(err)
 	}
 	if err := db.Close(); err != nil {
@@ -204,7 +204,7 @@ func TestDamageIsAnError(t *testing.T) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		f, err := Open(path)
+		f, err := openBoltReader(path)
 		if err != nil {
 			return err
 		}
@@ -235,12 +235,12 @@ func TestDamageIsAnError(t *testing.T) {
 	both := bytes.Clone(sound)
 	both[20] ^= 1
 	both[4096+20] ^= 1
-	if err := read(both); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
+	if err := read(both); !errors.Is(err, errBoltDamaged) || !strings.Contains(err.Error(), path) {
 		t.Errorf("both meta pages: %v", err)
 	}
 	one := bytes.Clone(sound)
 	one[20] ^= 1
-	if err := read(one); err != nil && !errors.Is(err, ErrNoBucket) {
+	if err := read(one); err != nil && !errors.Is(err, errNoBucket) {
 		t.Errorf("one meta page: %v", err)
 	}
 }
@@ -248,8 +248,8 @@ func TestDamageIsAnError(t *testing.T) {
 // FuzzOpen: whatever the bytes are, it ends with an error or without.
 func FuzzOpen(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "db")
-	db := database(f, path)
-	if err := store(db, 1, 4); err != nil {
+	db := openBoltDB(f, path)
+	if err := putKeys(db, 1, 4); err != nil {
 		f.Fatal(err)
 	}
 	if err := db.Close(); err != nil {
@@ -269,7 +269,7 @@ func FuzzOpen(f *testing.F) {
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		file, err := Open(path)
+		file, err := openBoltReader(path)
 		if err != nil {
 			return
 		}

@@ -1,14 +1,4 @@
-// Package boltfile reads a bbolt file beside the process that writes it: without its lock, without a write, without a wait on
-// either side. It is for people who look at a node that runs, and for disks that bbolt itself would repair.
-//
-// bbolt never overwrites a page that its last committed state reaches. It writes the changed pages of a transaction elsewhere,
-// then one of two meta pages, and only the transaction after that may use the pages which became free. So what is read of a state
-// is that state if the meta pages say before and after the reading that it is still the last. The file is read a leaf at a time,
-// each so: a leaf is exact, and a reader that is overtaken by a commit reads that one leaf again. What a scan gives as a whole is
-// exact as far as the writer only appends meanwhile.
-//
-// A File is used by one goroutine.
-package boltfile
+package raftstore
 
 import (
 	"bytes"
@@ -34,8 +24,8 @@ const (
 
 	bucketElement = 0x01
 
-	magic   = 0xED0CDAED
-	version = 2
+	boltMagic   = 0xED0CDAED
+	boltVersion = 2
 )
 
 // Bounds (I20): a damaged file must not cost memory or time.
@@ -50,27 +40,36 @@ const (
 
 // Errors of this package.
 var (
-	// ErrDamaged is returned when the file is no whole bbolt file.
-	ErrDamaged = errors.New("the file is damaged")
-	// ErrNoBucket is returned when the file has no such bucket.
-	ErrNoBucket = errors.New("no such bucket")
-	// ErrBusy is returned when the writer commits so fast that nothing can be read between.
-	ErrBusy = errors.New("the file changes too fast to be read")
+	// errBoltDamaged is returned when the file is no whole bbolt file.
+	errBoltDamaged = errors.New("the file is damaged")
+	// errNoBucket is returned when the file has no such bucket.
+	errNoBucket = errors.New("no such bucket")
+	// errBoltBusy is returned when the writer commits so fast that nothing can be read between.
+	errBoltBusy = errors.New("the file changes too fast to be read")
 )
 
-// File is a bbolt file that is only looked at.
-type File struct {
+// boltReader reads a bbolt file beside the process that writes it: without its lock, without a write, without a wait on
+// either side. It is for people who look at a node that runs, and for disks that bbolt itself would repair.
+//
+// bbolt never overwrites a page that its last committed state reaches. It writes the changed pages of a transaction elsewhere,
+// then one of two meta pages, and only the transaction after that may use the pages which became free. So what is read of a state
+// is that state if the meta pages say before and after the reading that it is still the last. The file is read a leaf at a time,
+// each so: a leaf is exact, and a reader that is overtaken by a commit reads that one leaf again. What a scan gives as a whole is
+// exact as far as the writer only appends meanwhile.
+//
+// A File is used by one goroutine.
+type boltReader struct {
 	f        *os.File
 	pageSize int64
 }
 
-// Open opens a file for reading.
-func Open(path string) (*File, error) {
+// openBoltReader opens a file for reading.
+func openBoltReader(path string) (*boltReader, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	b := &File{f: f}
+	b := &boltReader{f: f}
 	if err := b.findPageSize(); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
 	}
@@ -78,29 +77,29 @@ func Open(path string) (*File, error) {
 }
 
 // Close closes the file.
-func (b *File) Close() error { return b.f.Close() }
+func (b *boltReader) Close() error { return b.f.Close() }
 
-// meta is what a meta page says.
-type meta struct {
+// boltMeta is what a meta page says.
+type boltMeta struct {
 	root uint64 // page of the root bucket
 	tx   uint64 // transaction that wrote it
 }
 
 // findPageSize reads it from the first meta page, or looks for the second, which lies one page further.
-func (b *File) findPageSize() error {
+func (b *boltReader) findPageSize() error {
 	for _, at := range []int64{0, 1 << 10, 1 << 11, 1 << 12, 1 << 13, 1 << 14, 1 << 15, 1 << 16} {
 		if _, size, err := b.metaAt(at); err == nil && (at == 0 || at == size) {
 			b.pageSize = size
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: neither of its meta pages can be read", ErrDamaged)
+	return fmt.Errorf("%w: neither of its meta pages can be read", errBoltDamaged)
 }
 
-func (b *File) metaAt(at int64) (meta, int64, error) {
+func (b *boltReader) metaAt(at int64) (boltMeta, int64, error) {
 	var page [pageHeaderBytes + metaBytes]byte
 	if _, err := b.f.ReadAt(page[:], at); err != nil {
-		return meta{}, 0, err
+		return boltMeta{}, 0, err
 	}
 	m := page[pageHeaderBytes:]
 	sum := fnv.New64a()
@@ -108,21 +107,21 @@ func (b *File) metaAt(at int64) (meta, int64, error) {
 	order := binary.NativeEndian
 	size := int64(order.Uint32(m[8:]))
 	switch {
-	case order.Uint16(page[8:])&metaPage == 0, order.Uint32(m) != magic, order.Uint32(m[4:]) != version, order.Uint64(m[56:]) != sum.Sum64():
-		return meta{}, 0, fmt.Errorf("%w: meta page at byte %d", ErrDamaged, at)
+	case order.Uint16(page[8:])&metaPage == 0, order.Uint32(m) != boltMagic, order.Uint32(m[4:]) != boltVersion, order.Uint64(m[56:]) != sum.Sum64():
+		return boltMeta{}, 0, fmt.Errorf("%w: meta page at byte %d", errBoltDamaged, at)
 	case size < 512 || size > 1<<16 || size&(size-1) != 0:
-		return meta{}, 0, fmt.Errorf("%w: pages of %d bytes", ErrDamaged, size)
+		return boltMeta{}, 0, fmt.Errorf("%w: pages of %d bytes", errBoltDamaged, size)
 	}
-	return meta{root: order.Uint64(m[16:]), tx: order.Uint64(m[48:])}, size, nil
+	return boltMeta{root: order.Uint64(m[16:]), tx: order.Uint64(m[48:])}, size, nil
 }
 
 // last is the last state that was committed.
-func (b *File) last() (meta, error) {
+func (b *boltReader) last() (boltMeta, error) {
 	first, _, errFirst := b.metaAt(0)
 	second, _, errSecond := b.metaAt(b.pageSize)
 	switch {
 	case errFirst != nil && errSecond != nil:
-		return meta{}, errFirst
+		return boltMeta{}, errFirst
 	case errFirst != nil || errSecond == nil && second.tx > first.tx:
 		return second, nil
 	}
@@ -130,7 +129,7 @@ func (b *File) last() (meta, error) {
 }
 
 // Each visits the keys of a bucket from one on, in order. Key and value may be kept. The bucket is one of the file's root.
-func (b *File) Each(bucket string, from []byte, visit func(key, value []byte) error) error {
+func (b *boltReader) Each(bucket string, from []byte, visit func(key, value []byte) error) error {
 	for {
 		l, err := b.stableLeaf(bucket, from)
 		if err != nil {
@@ -145,14 +144,14 @@ func (b *File) Each(bucket string, from []byte, visit func(key, value []byte) er
 			return nil
 		}
 		if bytes.Compare(l.next, from) <= 0 {
-			return fmt.Errorf("%w: a branch leads back", ErrDamaged)
+			return fmt.Errorf("%w: a branch leads back", errBoltDamaged)
 		}
 		from = l.next
 	}
 }
 
 // Get returns the value of a key, nil if there is none.
-func (b *File) Get(bucket string, key []byte) ([]byte, error) {
+func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
 	l, err := b.stableLeaf(bucket, key)
 	if err != nil {
 		return nil, err
@@ -164,11 +163,11 @@ func (b *File) Get(bucket string, key []byte) ([]byte, error) {
 }
 
 // stableLeaf reads the leaf in which a key belongs, from that key on, as it is in one committed state.
-func (b *File) stableLeaf(bucket string, from []byte) (leaf, error) {
+func (b *boltReader) stableLeaf(bucket string, from []byte) (boltLeaf, error) {
 	before, err := b.last()
 	for range maxOvertakes {
 		if err != nil {
-			return leaf{}, err
+			return boltLeaf{}, err
 		}
 		l, readErr := b.leafFrom(before, bucket, from)
 		now, metaErr := b.last()
@@ -178,13 +177,13 @@ func (b *File) stableLeaf(bucket string, from []byte) (leaf, error) {
 		before, err = now, metaErr
 		runtime.Gosched()
 	}
-	return leaf{}, ErrBusy
+	return boltLeaf{}, errBoltBusy
 }
 
 // readPage reads a page with its overflow and checks that it is the page that was asked for.
-func (b *File) readPage(id uint64) ([]byte, error) {
+func (b *boltReader) readPage(id uint64) ([]byte, error) {
 	if id > uint64(1<<62)/uint64(b.pageSize) {
-		return nil, fmt.Errorf("%w: page %d cannot be", ErrDamaged, id)
+		return nil, fmt.Errorf("%w: page %d cannot be", errBoltDamaged, id)
 	}
 	at := int64(id) * b.pageSize
 	page := make([]byte, b.pageSize)
@@ -192,23 +191,23 @@ func (b *File) readPage(id uint64) ([]byte, error) {
 		return nil, err
 	}
 	if got := binary.NativeEndian.Uint64(page); got != id {
-		return nil, fmt.Errorf("%w: page %d says that it is %d", ErrDamaged, id, got)
+		return nil, fmt.Errorf("%w: page %d says that it is %d", errBoltDamaged, id, got)
 	}
 	overflow := int64(binary.NativeEndian.Uint32(page[12:]))
 	if overflow == 0 {
 		return page, nil
 	}
 	if overflow > maxPageBytes/b.pageSize {
-		return nil, fmt.Errorf("%w: page %d has %d pages of overflow", ErrDamaged, id, overflow)
+		return nil, fmt.Errorf("%w: page %d has %d pages of overflow", errBoltDamaged, id, overflow)
 	}
 	whole := make([]byte, (overflow+1)*b.pageSize)
 	return whole, b.readAt(whole, at)
 }
 
-func (b *File) readAt(p []byte, at int64) error {
+func (b *boltReader) readAt(p []byte, at int64) error {
 	_, err := b.f.ReadAt(p, at)
 	if errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: it ends before byte %d", ErrDamaged, at+int64(len(p)))
+		return fmt.Errorf("%w: it ends before byte %d", errBoltDamaged, at+int64(len(p)))
 	}
 	return err
 }

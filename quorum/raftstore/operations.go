@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"sync"
@@ -9,13 +9,13 @@ import (
 type operations struct {
 	mu      sync.Mutex
 	last    uint64               // id of the operation that began last; guarded by mu
-	running map[uint64]operation // by id; guarded by mu. As many as goroutines of Raft use the store at once: a handful
+	running map[uint64]Operation // by id; guarded by mu. As many as goroutines of Raft use the store at once: a handful
 }
 
-// operation is one of them.
-type operation struct {
-	what  string
-	since time.Time
+// Operation is one of them.
+type Operation struct {
+	What  string
+	Since time.Time
 }
 
 // begin notes an operation until the function that it returns is called.
@@ -25,9 +25,9 @@ func (o *operations) begin(what string) (end func()) {
 	o.last++
 	id := o.last
 	if o.running == nil {
-		o.running = make(map[uint64]operation)
+		o.running = make(map[uint64]Operation)
 	}
-	o.running[id] = operation{what: what, since: time.Now()}
+	o.running[id] = Operation{What: what, Since: time.Now()}
 	return func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
@@ -36,7 +36,7 @@ func (o *operations) begin(what string) (end func()) {
 }
 
 // oldest gives the operation that began first and its id; 0 if none is running.
-func (o *operations) oldest() (id uint64, op operation) {
+func (o *operations) oldest() (id uint64, op Operation) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for i, running := range o.running {
@@ -46,3 +46,6 @@ func (o *operations) oldest() (id uint64, op operation) {
 	}
 	return id, op
 }
+
+// Oldest returns the longest-running operation and its id. The id is 0 if the store is idle.
+func (s *Store) Oldest() (id uint64, op Operation) { return s.ops.oldest() }

@@ -1,19 +1,20 @@
-package quorum
+package raftstore
 
 import (
 	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/skiffmq/skiff/fsm"
 )
+
+// EntriesInFlight is how many entries the active controller has in the log and not yet applied. ReadDisk tells by it what is
+// certainly committed; a log that was written with more must not be read with less.
+const EntriesInFlight = 1
 
 // DiskState is what the disk of a stopped quorum node holds.
 type DiskState struct {
@@ -41,37 +42,18 @@ func ReadDisk(dir string) (*DiskState, error) {
 		return nil, err
 	}
 	defer unlock()
-	return readDisk(dir)
+	return ReadOwnDisk(dir)
 }
 
-// readDisk reads the metadata from a directory that is this process's own, or that nobody runs in.
-func readDisk(dir string) (*DiskState, error) {
-	d, err := readNewestSnapshot(filepath.Join(dir, raftDirName, "snapshots"))
+// ReadOwnDisk reads the metadata from a directory that is this process's own, or that nobody runs in.
+func ReadOwnDisk(dir string) (*DiskState, error) {
+	d, err := readNewestSnapshot(filepath.Join(dir, DirName, "snapshots"))
 	if err != nil {
 		return nil, err
 	}
 	r := &diskReader{DiskState: d, next: d.SnapshotIndex + 1}
 	d.Trouble = errors.Join(d.Trouble, ReadLog(dir, r.next, r.entry))
 	return d, nil
-}
-
-// holdStopped makes sure that no process owns the directory, by a lock that any number of readers may have.
-func holdStopped(dir string) (unlock func(), err error) {
-	f, err := os.Open(filepath.Join(dir, lockFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return func() {}, nil // a copy of a directory has none
-	}
-	if err != nil {
-		return nil, fmt.Errorf("lock the data directory: %w", err)
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB); err != nil {
-		f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: %s is locked", ErrDirectoryInUse, f.Name())
-		}
-		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
-	}
-	return func() { f.Close() }, nil
 }
 
 // snapshotDir is the directory of one of Raft's snapshots: <term>-<index>-<milliseconds>.
@@ -174,10 +156,10 @@ func (r *diskReader) fold(e LogEntry) error {
 		r.latest = r.latest[:0]
 	}
 	r.latest = append(r.latest, r.Image)
-	if len(r.latest) > entriesInFlight {
-		r.Committed = r.latest[len(r.latest)-1-entriesInFlight]
-		r.Unknown = entriesInFlight
-		r.latest = slices.Delete(r.latest, 0, len(r.latest)-entriesInFlight)
+	if len(r.latest) > EntriesInFlight {
+		r.Committed = r.latest[len(r.latest)-1-EntriesInFlight]
+		r.Unknown = EntriesInFlight
+		r.latest = slices.Delete(r.latest, 0, len(r.latest)-EntriesInFlight)
 	}
 	return nil
 }

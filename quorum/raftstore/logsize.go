@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"cmp"
@@ -105,3 +105,9 @@ func (s *logSize) trailing(limit uint64) uint64 {
 	}
 	return 0
 }
+
+// BytesSince returns the size of the entries after index. It may overestimate by about 1 MiB.
+func (s *Store) BytesSince(index uint64) uint64 { return s.size.since(index) }
+
+// TrailingEntries returns how many of the newest entries fit in limit bytes.
+func (s *Store) TrailingEntries(limit uint64) uint64 { return s.size.trailing(limit) }

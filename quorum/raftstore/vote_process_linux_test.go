@@ -1,9 +1,10 @@
-package quorum
+package raftstore_test
 
 import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -23,8 +24,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 var everyWrite = flag.Bool("vote.every", false, "kill at every write of a vote, not only at some")
@@ -51,8 +54,8 @@ func runNode(spec string) error {
 	if err != nil {
 		return err
 	}
-	node, err := Open(Config{
-		NodeID: int32(id), DataDir: part[1], Advertised: Endpoint{Host: "127.0.0.1"}, Defaults: controller.KafkaDefaults(),
+	node, err := quorum.Open(quorum.Config{
+		NodeID: int32(id), DataDir: part[1], Advertised: quorum.Endpoint{Host: "127.0.0.1"}, Defaults: controller.KafkaDefaults(),
 		Logger: hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: os.Stderr}),
 	}, listener)
 	if err != nil {
@@ -305,18 +308,18 @@ type ballot struct {
 
 func readBallot(dir string) (b ballot, err error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
-		Path:        enginePath(StoreBolt, filepath.Join(dir, raftDirName)),
-		BoltOptions: &bbolt.Options{Timeout: boltLockTimeout, ReadOnly: true},
+		Path:        raftstore.EnginePath(raftstore.Bolt, filepath.Join(dir, raftstore.DirName)),
+		BoltOptions: &bbolt.Options{Timeout: 2 * time.Second, ReadOnly: true},
 	})
 	if err != nil {
 		return b, err
 	}
 	defer store.Close()
-	if b.current, err = store.GetUint64(keyCurrentTerm); err != nil {
+	if b.current, err = store.GetUint64(raftstore.KeyCurrentTerm); err != nil {
 		return b, err
 	}
-	vote, err := store.Get(voteKey)
-	if isNotFound(err) {
+	vote, err := store.Get(raftstore.VoteKey)
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return b, nil
 	}
 	if err == nil && len(vote) < 8 {

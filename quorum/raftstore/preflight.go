@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"errors"
@@ -13,47 +13,52 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// ground is what a node's disk holds when it starts.
-type ground struct {
-	// snapshot is the newest one that can be read back.
-	snapshot raft.SnapshotMeta
-	// lastIndex is the index of the last entry, or of the snapshot.
-	lastIndex uint64
+// StartState is what a node's disk holds when it starts.
+type StartState struct {
+	// Snapshot is the newest one that can be read back.
+	Snapshot raft.SnapshotMeta
+	// LastIndex is the index of the last entry, or of the snapshot.
+	LastIndex uint64
 }
 
-// preflight looks at log and snapshots before Raft does, which panics on a missing entry. It counts the log's bytes
-// into size. What it refuses, no restart can heal.
-func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, self transport.PeerID, logger hclog.Logger) (ground, error) {
-	first, last, err := logBounds(logs)
+// Preflight checks that the log and the snapshots have no gap, and measures the log. Call it before starting Raft,
+// which panics on a missing entry. A gap is an *exit.Error, because a restart cannot repair it.
+func (s *Store) Preflight(snapshots *Snapshots, self transport.PeerID, logger hclog.Logger) (StartState, error) {
+	return preflight(s, snapshots, &s.size, self, logger)
+}
+
+func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, self transport.PeerID, logger hclog.Logger) (StartState, error) {
+	first, last, err := LogBounds(logs)
 	if err != nil {
-		return ground{}, err
+		return StartState{}, err
 	}
 	base, newest, err := newestReadable(snapshots, logger)
 	if err != nil {
-		return ground{}, cannotStart(self, "%w", err)
+		return StartState{}, cannotStart(self, "%w", err)
 	}
 	if base.Index != newest && last < newest {
-		return ground{}, cannotStart(self, "missing [%d,%d]: the snapshot that held them cannot be read, and the log ends before it", last+1, newest)
+		return StartState{}, cannotStart(self, "missing [%d,%d]: the snapshot that held them cannot be read, and the log ends before it", last+1, newest)
 	}
 	if last > base.Index {
 		if first > base.Index+1 {
-			return ground{}, cannotStart(self, "missing [%d,%d]: the log begins after the last snapshot's end", base.Index+1, first-1)
+			return StartState{}, cannotStart(self, "missing [%d,%d]: the log begins after the last snapshot's end", base.Index+1, first-1)
 		}
 		if err := checkLog(logs, base.Index+1, last, self); err != nil {
-			return ground{}, err
+			return StartState{}, err
 		}
 	}
 	if err := measureLog(logs, size, first, last); err != nil {
-		return ground{}, err
+		return StartState{}, err
 	}
-	return ground{snapshot: *base, lastIndex: max(last, base.Index)}, nil
+	return StartState{Snapshot: *base, LastIndex: max(last, base.Index)}, nil
 }
 
 func cannotStart(self transport.PeerID, format string, args ...any) *exit.Error {
 	return exit.Refused(transport.LostDisk(self.NodeID), format, args...)
 }
 
-func logBounds(logs raft.LogStore) (first, last uint64, err error) {
+// LogBounds returns the first and last index of the log. Both are 0 if it is empty.
+func LogBounds(logs raft.LogStore) (first, last uint64, err error) {
 	if first, err = logs.FirstIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read the first index of the log: %w", err)
 	}
@@ -147,9 +152,9 @@ func runStart(logs raft.LogStore, first, last uint64) (uint64, error) {
 	return first, nil
 }
 
-// diverged tells whether the log holds another entry where a snapshot ends. Raft would go on with the rest of that
+// Diverged tells whether the log holds another entry where a snapshot ends. Raft would go on with the rest of that
 // log and could never agree with its leader (hashicorp/raft#697).
-func diverged(logs raft.LogStore, index, term uint64) (bool, error) {
+func Diverged(logs raft.LogStore, index, term uint64) (bool, error) {
 	var entry raft.Log
 	err := logs.GetLog(index, &entry)
 	if errors.Is(err, raft.ErrLogNotFound) {

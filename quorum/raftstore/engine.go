@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"bytes"
@@ -21,22 +21,22 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
-// StoreKind names the store that holds Raft's log, its term and its vote.
-type StoreKind string
+// Kind names the store that holds Raft's log, its term and its vote.
+type Kind string
 
 // Kinds of store.
 const (
-	// StoreBolt is raft-boltdb/v2: the default.
-	StoreBolt StoreKind = "bolt"
-	// StoreWAL is raft-wal: half the commit latency, experimental by its own word.
-	StoreWAL StoreKind = "wal"
+	// Bolt is raft-boltdb/v2: the default.
+	Bolt Kind = "bolt"
+	// WAL is raft-wal: half the commit latency, experimental by its own word.
+	WAL Kind = "wal"
 )
 
 // boltLockTimeout is how long another process may hold the file's lock before opening fails.
 const boltLockTimeout = 2 * time.Second
 
-// engine is a store as its library gives it: raft-boltdb or raft-wal, or a test's.
-type engine interface {
+// Engine is a store as its library gives it: raft-boltdb or raft-wal, or a test's.
+type Engine interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
@@ -44,14 +44,14 @@ type engine interface {
 
 // raftDir, and the files in it. docs/formats/raft-store.md describes them.
 const (
-	raftDirName = "raft"
-	boltFile    = "raft.db"
-	walDirName  = "wal"
+	DirName      = "raft"
+	boltFileName = "raft.db"
+	walDirName   = "wal"
 )
 
 // openEngine opens the store of that kind in dir, creating it if create is set. A file that is locked by another
 // process, missing or unreadable is refused.
-func openEngine(kind StoreKind, dir string, create bool, logger hclog.Logger) (engine, error) {
+func openEngine(kind Kind, dir string, create bool, logger hclog.Logger) (Engine, error) {
 	path := enginePath(kind, dir)
 	if !create {
 		if _, err := os.Stat(path); err != nil {
@@ -60,23 +60,23 @@ func openEngine(kind StoreKind, dir string, create bool, logger hclog.Logger) (e
 		}
 	}
 	switch kind {
-	case StoreBolt:
+	case Bolt:
 		return openBolt(path)
-	case StoreWAL:
+	case WAL:
 		return openWAL(path, logger)
 	}
 	return nil, exit.Refused("set raft.log.store to bolt or wal", "raft.log.store is %q", kind)
 }
 
-func enginePath(kind StoreKind, dir string) string {
-	if kind == StoreWAL {
+func enginePath(kind Kind, dir string) string {
+	if kind == WAL {
 		return filepath.Join(dir, walDirName)
 	}
-	return filepath.Join(dir, boltFile)
+	return filepath.Join(dir, boltFileName)
 }
 
 // openBolt opens raft-boltdb. Without the freelist on disk a commit does not grow with the free pages of the file.
-func openBolt(path string) (engine, error) {
+func openBolt(path string) (Engine, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
 		BoltOptions: &bbolt.Options{
@@ -94,7 +94,7 @@ func openBolt(path string) (engine, error) {
 	return store, nil
 }
 
-func openWAL(path string, logger hclog.Logger) (engine, error) {
+func openWAL(path string, logger hclog.Logger) (Engine, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("make raft store %s: %w", path, err)
 	}
@@ -115,25 +115,25 @@ type walEngine struct {
 // Close closes the log, then the stable values.
 func (e walEngine) Close() error { return errors.Join(e.WAL.Close(), e.meta.Close()) }
 
-// storePin is what identifies a store: `meta` holds its twin. A store that was swapped for another is found so.
-type storePin struct {
-	Kind   StoreKind
+// Pin is what identifies a store: `meta` holds its twin. A store that was swapped for another is found so.
+type Pin struct {
+	Kind   Kind
 	UUID   fsm.UUID
 	Format byte
 }
 
-// storeFormat is the version of what this package keeps in a store.
-const storeFormat = 1
+// Format is the version of what this package keeps in a store.
+const Format = 1
 
 // pinKey holds the format (one byte) and the uuid (16 bytes) of the store.
 var pinKey = []byte("skiff-store")
 
-func (p storePin) write(e engine) error {
+func (p Pin) write(e Engine) error {
 	return e.Set(pinKey, append([]byte{p.Format}, p.UUID[:]...))
 }
 
 // check compares the pin with what the store holds.
-func (p storePin) check(e engine, path string) error {
+func (p Pin) check(e Engine, path string) error {
 	const fix = "restore the directory that belongs to this node, " + exit.OrLeaveStopped
 	value, err := e.Get(pinKey)
 	if err != nil && !isNotFound(err) {
@@ -142,8 +142,8 @@ func (p storePin) check(e engine, path string) error {
 	if len(value) == 0 {
 		return exit.Refused(fix, "raft store %s holds no store id; meta expects %s", path, p.UUID)
 	}
-	if value[0] > storeFormat {
-		return exit.Refused("start the newer version again", "raft store %s has format %d, this version knows up to %d", path, value[0], storeFormat)
+	if value[0] > Format {
+		return exit.Refused("start the newer version again", "raft store %s has format %d, this version knows up to %d", path, value[0], Format)
 	}
 	if !bytes.Equal(value[1:], p.UUID[:]) {
 		found, err := fsm.UUIDFromBytes(value[1:])

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // Disk is a disk under a node's store that a test can slow down, stop and fill up.
@@ -18,7 +20,7 @@ type Disk struct {
 
 // Under puts the disk under a node's store.
 func (d *Disk) Under(cfg *Config) {
-	cfg.disk = func(e engine) engine { return &diskEngine{engine: e, disk: d} }
+	cfg.disk = func(e raftstore.Engine) raftstore.Engine { return &diskEngine{Engine: e, disk: d} }
 }
 
 // Slow makes each write take that long, in the clock of the test.
@@ -67,26 +69,26 @@ func (d *Disk) write(do func() error) error {
 
 // diskEngine is a store on a Disk.
 type diskEngine struct {
-	engine
+	raftstore.Engine
 	disk *Disk
 }
 
 func (e *diskEngine) StoreLog(l *raft.Log) error {
-	return e.disk.append(func() error { return e.engine.StoreLog(l) })
+	return e.disk.append(func() error { return e.Engine.StoreLog(l) })
 }
 
 func (e *diskEngine) StoreLogs(l []*raft.Log) error {
-	return e.disk.append(func() error { return e.engine.StoreLogs(l) })
+	return e.disk.append(func() error { return e.Engine.StoreLogs(l) })
 }
 
 func (e *diskEngine) DeleteRange(first, last uint64) error {
-	return e.disk.write(func() error { return e.engine.DeleteRange(first, last) })
+	return e.disk.write(func() error { return e.Engine.DeleteRange(first, last) })
 }
 
 func (e *diskEngine) Set(k, v []byte) error {
-	return e.disk.write(func() error { return e.engine.Set(k, v) })
+	return e.disk.write(func() error { return e.Engine.Set(k, v) })
 }
 
 func (e *diskEngine) SetUint64(k []byte, v uint64) error {
-	return e.disk.write(func() error { return e.engine.SetUint64(k, v) })
+	return e.disk.write(func() error { return e.Engine.SetUint64(k, v) })
 }

@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"encoding/binary"
@@ -10,8 +10,6 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
-
-	"github.com/skiffmq/skiff/quorum/boltfile"
 )
 
 // ErrNoRaftLog is returned by ReadLog where a directory holds no log that it can read.
@@ -34,17 +32,17 @@ type LogEntry struct {
 // running node appends or removes meanwhile may be among what is read or not. Entries come in order; an index that is missing
 // in the log is passed over.
 func ReadLog(dir string, from uint64, each func(LogEntry) error) error {
-	raftDir := filepath.Join(dir, raftDirName)
+	raftDir := filepath.Join(dir, DirName)
 	decode := func(entry *raft.Log) error {
 		return each(LogEntry{Index: entry.Index, Term: entry.Term, Kind: entry.Type.String(), AppendedAt: entry.AppendedAt, Data: entry.Data})
 	}
-	if path := enginePath(StoreBolt, raftDir); exists(path) {
+	if path := enginePath(Bolt, raftDir); exists(path) {
 		return readBoltLog(path, from, decode)
 	}
-	if path := enginePath(StoreWAL, raftDir); exists(path) {
+	if path := enginePath(WAL, raftDir); exists(path) {
 		return readWAL(path, from, decode)
 	}
-	return fmt.Errorf("%w in %s: neither %s nor %s is there", ErrNoRaftLog, dir, enginePath(StoreBolt, raftDir), enginePath(StoreWAL, raftDir))
+	return fmt.Errorf("%w in %s: neither %s nor %s is there", ErrNoRaftLog, dir, enginePath(Bolt, raftDir), enginePath(WAL, raftDir))
 }
 
 func exists(path string) bool {
@@ -56,7 +54,7 @@ func exists(path string) bool {
 const boltLogs = "logs"
 
 func readBoltLog(path string, from uint64, each func(*raft.Log) error) error {
-	file, err := boltfile.Open(path)
+	file, err := openBoltReader(path)
 	if err != nil {
 		return fmt.Errorf("open raft store: %w", err)
 	}

@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"encoding/binary"
@@ -68,4 +68,13 @@ func (v *vote) read() (term uint64, candidate []byte, err error) {
 		return 0, nil, fmt.Errorf("read the vote: %d bytes where at least 8 are expected", len(value))
 	}
 	return binary.BigEndian.Uint64(value), value[8:], nil
+}
+
+// VotedTerm returns the term of this node's last vote, or 0 if it has never voted.
+func (s *Store) VotedTerm() (uint64, error) {
+	term, err := s.vote.term()
+	if isNotFound(err) {
+		return 0, nil
+	}
+	return term, err
 }

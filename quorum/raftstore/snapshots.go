@@ -1,9 +1,10 @@
-package quorum
+package raftstore
 
 import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -15,25 +16,27 @@ import (
 // snapshotsKept is how many snapshots stay on disk: the newest, and one to fall back to.
 const snapshotsKept = 2
 
-// snapshotStore is raft's file store whose sinks verify what they are given while it is written, so that a snapshot
+// Snapshots is raft's file store whose sinks verify what they are given while it is written, so that a snapshot
 // that cannot be read back is never counted as one.
-type snapshotStore struct {
+type Snapshots struct {
 	raft.SnapshotStore
-	// completed is called when a snapshot is on disk, before Raft learns of it; an error takes it back from Raft, not
+	// Completed is called when a snapshot is on disk, before Raft learns of it; an error takes it back from Raft, not
 	// from the disk. It may be nil.
-	completed func(index, term uint64) error
+	Completed func(index, term uint64) error
 }
 
-func newSnapshotStore(dir string, logger hclog.Logger) (*snapshotStore, error) {
+// OpenSnapshots opens the snapshots in a data directory.
+func OpenSnapshots(dataDir string, logger hclog.Logger) (*Snapshots, error) {
+	dir := filepath.Join(dataDir, DirName)
 	files, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, logger)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots in %s: %w", dir, err)
 	}
-	return &snapshotStore{SnapshotStore: files}, nil
+	return &Snapshots{SnapshotStore: files}, nil
 }
 
 // Create opens a sink that verifies.
-func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
+func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	inner, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
@@ -41,8 +44,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		return nil, err
 	}
 	sink := &verifyingSink{inner: inner, verifier: fsm.NewSnapshotVerifier()}
-	if s.completed != nil {
-		sink.completed = func() error { return s.completed(index, term) }
+	if s.Completed != nil {
+		sink.completed = func() error { return s.Completed(index, term) }
 	}
 	return sink, nil
 }

@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/quorum/transport"
 )
 
 // Where every history begins: a snapshot of the first image, at the first index of the first term.
@@ -22,10 +22,26 @@ const (
 // keyCurrentTerm is where hashicorp/raft keeps its term.
 var keyCurrentTerm = []byte("CurrentTerm")
 
-// installGenesis makes the raft store that the plan says, from nothing: whatever an interrupted attempt left in the
+// Genesis is the content of a new store's first snapshot.
+type Genesis struct {
+	// Voters form Raft's first configuration.
+	Voters []transport.PeerID
+	// WriteImage writes the first image in snapshot format.
+	WriteImage func(io.Writer) error
+}
+
+func (g Genesis) configuration() raft.Configuration {
+	var c raft.Configuration
+	for _, peer := range g.Voters {
+		c.Servers = append(c.Servers, raft.Server{Suffrage: raft.Voter, ID: peer.ServerID(), Address: peer.ServerAddress()})
+	}
+	return c
+}
+
+// Create makes the raft store that the plan says, from nothing: whatever an interrupted attempt left in the
 // directory is removed first. It must not be called once meta says that the node is formatted.
-func installGenesis(dir string, p *plan, pin storePin, logger hclog.Logger) error {
-	raftDir := filepath.Join(dir, raftDirName)
+func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
+	raftDir := filepath.Join(dir, DirName)
 	if err := os.RemoveAll(raftDir); err != nil {
 		return fmt.Errorf("clear %s: %w", raftDir, err)
 	}
@@ -35,7 +51,7 @@ func installGenesis(dir string, p *plan, pin storePin, logger hclog.Logger) erro
 	if err := makeStore(raftDir, pin, logger); err != nil {
 		return err
 	}
-	if err := writeGenesisSnapshot(dir, p, logger); err != nil {
+	if err := writeGenesisSnapshot(dir, first, logger); err != nil {
 		return err
 	}
 	for _, d := range []string{raftDir, dir} {
@@ -47,7 +63,7 @@ func installGenesis(dir string, p *plan, pin storePin, logger hclog.Logger) erro
 }
 
 // makeStore makes an empty store that carries its pin and Raft's first term.
-func makeStore(raftDir string, pin storePin, logger hclog.Logger) (err error) {
+func makeStore(raftDir string, pin Pin, logger hclog.Logger) (err error) {
 	store, err := openEngine(pin.Kind, raftDir, true, logger)
 	if err != nil {
 		return err
@@ -67,17 +83,17 @@ func makeStore(raftDir string, pin storePin, logger hclog.Logger) (err error) {
 }
 
 // writeGenesisSnapshot writes the snapshot of the plan's first image, which names the voters.
-func writeGenesisSnapshot(dir string, p *plan, logger hclog.Logger) error {
-	snapshots, err := newSnapshotStore(filepath.Join(dir, raftDirName), logger)
+func writeGenesisSnapshot(dir string, first Genesis, logger hclog.Logger) error {
+	snapshots, err := OpenSnapshots(dir, logger)
 	if err != nil {
 		return err
 	}
 	_, encoder := raft.NewInmemTransport("") // only its encoding of peers is asked
-	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, genesisTerm, p.configuration(), genesisIndex, encoder)
+	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, genesisTerm, first.configuration(), genesisIndex, encoder)
 	if err != nil {
 		return fmt.Errorf("create the first snapshot: %w", err)
 	}
-	if err := p.writeFirstImage(dir, sink); err != nil {
+	if err := first.WriteImage(sink); err != nil {
 		sink.Cancel() //nolint:errcheck // the fault that matters is returned
 		return fmt.Errorf("write the first snapshot: %w", err)
 	}
@@ -85,16 +101,4 @@ func writeGenesisSnapshot(dir string, p *plan, logger hclog.Logger) error {
 		return fmt.Errorf("complete the first snapshot: %w", err)
 	}
 	return nil
-}
-
-// writeFirstImage writes the image that every voter begins with: the plan's own snapshot, or that of an empty cluster.
-func (p *plan) writeFirstImage(dir string, to io.Writer) error {
-	if p.Snapshot != nil {
-		return copyStaged(dir, p, to)
-	}
-	img, err := p.genesis()
-	if err != nil {
-		return err
-	}
-	return fsm.WriteSnapshot(img, to)
 }

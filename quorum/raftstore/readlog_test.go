@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 )
 
 // storeLogs appends entries from one index up to another, as a leader of term 2.
-func storeLogs(t *testing.T, store engine, from, to uint64, bytes int) {
+func storeLogs(t *testing.T, store Engine, from, to uint64, bytes int) {
 	t.Helper()
 	var logs []*raft.Log
 	for index := from; index < to; index++ {
@@ -48,10 +48,10 @@ func upTo(from, to uint64) (list []uint64) {
 
 // TestReadLogReadsAStoreThatIsHeld: the store stays open, and locked, as in a node that runs.
 func TestReadLogReadsAStoreThatIsHeld(t *testing.T) {
-	for _, kind := range []StoreKind{StoreBolt, StoreWAL} {
+	for _, kind := range []Kind{Bolt, WAL} {
 		t.Run(string(kind), func(t *testing.T) {
 			dir := t.TempDir()
-			raftDir := filepath.Join(dir, raftDirName)
+			raftDir := filepath.Join(dir, DirName)
 			if err := os.Mkdir(raftDir, 0o755); err != nil {
 				t.Fatal(err)
 			}
@@ -97,9 +97,9 @@ func TestReadLogReadsAStoreThatIsHeld(t *testing.T) {
 
 // TestReadLogOfADamagedStore ends with an error that names the file.
 func TestReadLogOfADamagedStore(t *testing.T) {
-	for _, kind := range []StoreKind{StoreBolt, StoreWAL} {
+	for _, kind := range []Kind{Bolt, WAL} {
 		dir := t.TempDir()
-		raftDir := filepath.Join(dir, raftDirName)
+		raftDir := filepath.Join(dir, DirName)
 		if err := os.Mkdir(raftDir, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -111,8 +111,8 @@ func TestReadLogOfADamagedStore(t *testing.T) {
 		if err := store.Close(); err != nil {
 			t.Fatal(err)
 		}
-		path := filepath.Join(raftDir, boltFile)
-		if kind == StoreWAL {
+		path := filepath.Join(raftDir, boltFileName)
+		if kind == WAL {
 			files, err := filepath.Glob(filepath.Join(raftDir, walDirName, "*.wal"))
 			if err != nil || len(files) != 1 {
 				t.Fatal(files, err)

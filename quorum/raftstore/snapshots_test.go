@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"bytes"
@@ -10,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/transport"
 )
 
 // recordingSink remembers how it ended.
@@ -32,18 +34,15 @@ func (s *recordingSink) Write(p []byte) (int, error) {
 func (s *recordingSink) Close() error  { s.closed++; return s.failClose }
 func (s *recordingSink) Cancel() error { s.cancelled++; return nil }
 
-func testPlan() *plan {
-	directory := newUUID()
-	return &plan{
-		ID: newUUID().String(), ClusterID: newUUID().String(),
-		Lineage: planLineage{Number: 1, UUID: newUUID().String()},
-		Voters:  []planVoter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
-	}
+func emptyImage() (*fsm.Image, error) {
+	return fsm.Genesis(&metadatav1.LineageStarted{
+		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,
+	})
 }
 
 func encodedSnapshot(t *testing.T) []byte {
 	t.Helper()
-	img, err := testPlan().genesis()
+	img, err := emptyImage()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,12 +108,12 @@ func TestCancelledSinkStaysCancelled(t *testing.T) {
 
 // snapshotsIn is a store whose files a test can damage.
 type snapshotsIn struct {
-	*snapshotStore
+	*Snapshots
 	dir string
 }
 
-// groundWith makes a log and snapshots for preflight.
-func groundWith(t *testing.T, first, last uint64, snapshots ...uint64) (raft.LogStore, *snapshotsIn) {
+// logAndSnapshots makes a log and snapshots for preflight.
+func logAndSnapshots(t *testing.T, first, last uint64, snapshots ...uint64) (raft.LogStore, *snapshotsIn) {
 	t.Helper()
 	logs := raft.NewInmemStore()
 	for i := first; i <= last && last > 0; i++ {
@@ -123,18 +122,18 @@ func groundWith(t *testing.T, first, last uint64, snapshots ...uint64) (raft.Log
 		}
 	}
 	dir := t.TempDir()
-	store, err := newSnapshotStore(dir, hclog.NewNullLogger())
+	store, err := OpenSnapshots(dir, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := testPlan()
+	p := Genesis{Voters: []transport.PeerID{testSelf}}
 	for _, index := range snapshots {
 		_, trans := raft.NewInmemTransport("")
 		sink, err := store.Create(raft.SnapshotVersionMax, index, 1, p.configuration(), 1, trans)
 		if err != nil {
 			t.Fatal(err)
 		}
-		img, err := p.genesis()
+		img, err := emptyImage()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,5 +141,5 @@ func groundWith(t *testing.T, first, last uint64, snapshots ...uint64) (raft.Log
 			t.Fatal(err)
 		}
 	}
-	return logs, &snapshotsIn{snapshotStore: store, dir: filepath.Join(dir, "snapshots")}
+	return logs, &snapshotsIn{Snapshots: store, dir: filepath.Join(dir, DirName, "snapshots")}
 }

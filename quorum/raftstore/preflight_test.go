@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 
 var testSelf = transport.PeerID{NodeID: 101}
 
-func runPreflight(logs raft.LogStore, snaps raft.SnapshotStore) (ground, error) {
+func runPreflight(logs raft.LogStore, snaps raft.SnapshotStore) (StartState, error) {
 	return preflight(logs, snaps, &logSize{}, testSelf, hclog.NewNullLogger())
 }
 
@@ -33,9 +33,9 @@ func TestPreflightTakesWhatIsWhole(t *testing.T) {
 		"two snapshots":          {3, 9, []uint64{5, 7}, 9},
 	}
 	for name, c := range cases {
-		logs, snaps := groundWith(t, c.first, c.last, c.snapshots...)
+		logs, snaps := logAndSnapshots(t, c.first, c.last, c.snapshots...)
 		g, err := runPreflight(logs, snaps)
-		if err != nil || g.lastIndex != c.wantLast || g.snapshot.Index != c.snapshots[len(c.snapshots)-1] {
+		if err != nil || g.LastIndex != c.wantLast || g.Snapshot.Index != c.snapshots[len(c.snapshots)-1] {
 			t.Errorf("%s: %+v, %v", name, g, err)
 		}
 	}
@@ -54,15 +54,15 @@ func TestPreflightSaysWhatIsMissing(t *testing.T) {
 			}
 		}
 	}
-	logs, snaps := groundWith(t, 8, 9, 5)
+	logs, snaps := logAndSnapshots(t, 8, 9, 5)
 	_, err := runPreflight(logs, snaps)
 	refused("gap behind the snapshot", err, "[6,7]")
 
-	logs, snaps = groundWith(t, 2, 9)
+	logs, snaps = logAndSnapshots(t, 2, 9)
 	_, err = runPreflight(logs, snaps)
 	refused("no snapshot", err, "no snapshot")
 
-	logs, snaps = groundWith(t, 2, 9, 1)
+	logs, snaps = logAndSnapshots(t, 2, 9, 1)
 	if err := logs.DeleteRange(5, 5); err != nil {
 		t.Fatal(err)
 	}
@@ -88,19 +88,19 @@ func damage(t *testing.T, snaps *snapshotsIn, index uint64, n int64) {
 
 // TestDamagedSnapshotFallsBackOnlyIfTheLogCoversTheGap: data is never given up for a snapshot that cannot be read (I22).
 func TestDamagedSnapshotFallsBackOnlyIfTheLogCoversTheGap(t *testing.T) {
-	logs, snaps := groundWith(t, 3, 12, 5, 9)
+	logs, snaps := logAndSnapshots(t, 3, 12, 5, 9)
 	damage(t, snaps, 9, 10)
-	if g, err := runPreflight(logs, snaps); err != nil || g.snapshot.Index != 5 || g.lastIndex != 12 {
+	if g, err := runPreflight(logs, snaps); err != nil || g.Snapshot.Index != 5 || g.LastIndex != 12 {
 		t.Errorf("%+v, %v; want the older snapshot", g, err)
 	}
 	for name, bounds := range map[string][2]uint64{"log begins too late": {7, 12}, "log ends too early": {3, 8}} {
-		logs, snaps := groundWith(t, bounds[0], bounds[1], 5, 9)
+		logs, snaps := logAndSnapshots(t, bounds[0], bounds[1], 5, 9)
 		damage(t, snaps, 9, 10)
 		if _, err := runPreflight(logs, snaps); err == nil {
 			t.Errorf("%s: started", name)
 		}
 	}
-	logs, snaps = groundWith(t, 2, 12, 1)
+	logs, snaps = logAndSnapshots(t, 2, 12, 1)
 	damage(t, snaps, 1, 0)
 	if _, err := runPreflight(logs, snaps); err == nil {
 		t.Error("started without any snapshot that can be read")

@@ -1,15 +1,18 @@
-package quorum
+package raftstore
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
@@ -49,7 +52,7 @@ func noFatal(error) {}
 
 // castVote does what hashicorp/raft does when it votes: new term, then the vote in two steps. SetUint64 ends its
 // goroutine when the write fails, so it runs in one of its own.
-func castVote(g *guard, term uint64, candidate string) {
+func castVote(g *Store, term uint64, candidate string) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -66,11 +69,11 @@ func TestVoteIsAtomic(t *testing.T) {
 	votes := []string{1: "a", 2: "b", 3: "a", 4: "c"}
 	for left := range 12 {
 		disk := raft.NewInmemStore()
-		g := newGuard(&crashingEngine{InmemStore: disk, left: left}, &logSize{}, noFatal)
+		g := newStore(&crashingEngine{InmemStore: disk, left: left}, noFatal)
 		for term := 1; term < len(votes); term++ {
 			castVote(g, uint64(term), votes[term])
 		}
-		again := newGuard(&crashingEngine{InmemStore: disk}, &logSize{}, noFatal)
+		again := newStore(&crashingEngine{InmemStore: disk}, noFatal)
 		term, err := again.GetUint64(keyLastVoteTerm)
 		candidate, err2 := again.Get(keyLastVoteCand)
 		if fmt.Sprint(err) != fmt.Sprint(err2) {
@@ -90,7 +93,7 @@ func TestVoteIsAtomic(t *testing.T) {
 
 // TestHeldTermIsNotAVote: until its candidate comes, both keys say what was before.
 func TestHeldTermIsNotAVote(t *testing.T) {
-	g := newGuard(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, &logSize{}, noFatal)
+	g := newStore(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, noFatal)
 	castVote(g, 3, "a")
 	if err := g.SetUint64(keyLastVoteTerm, 4); err != nil {
 		t.Fatal(err)
@@ -101,7 +104,7 @@ func TestHeldTermIsNotAVote(t *testing.T) {
 	if candidate, err := g.Get(keyLastVoteCand); string(candidate) != "a" || err != nil {
 		t.Errorf("candidate %q, %v", candidate, err)
 	}
-	if err := newGuard(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, &logSize{}, noFatal).Set(keyLastVoteCand, []byte("x")); err == nil {
+	if err := newStore(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, noFatal).Set(keyLastVoteCand, []byte("x")); err == nil {
 		t.Error("a candidate without a term was written")
 	}
 }
@@ -109,7 +112,7 @@ func TestHeldTermIsNotAVote(t *testing.T) {
 func TestFirstFailedWriteIsTheLast(t *testing.T) {
 	var fatal []error
 	e := &crashingEngine{InmemStore: raft.NewInmemStore()}
-	g := newGuard(e, &logSize{}, func(err error) { fatal = append(fatal, err) })
+	g := newStore(e, func(err error) { fatal = append(fatal, err) })
 	if err := g.Set([]byte("k"), []byte("v")); !errors.Is(err, errPower) {
 		t.Fatalf("%v", err)
 	}
@@ -126,10 +129,10 @@ func TestFirstFailedWriteIsTheLast(t *testing.T) {
 }
 
 func TestStoresKeepTheirContract(t *testing.T) {
-	for _, kind := range []StoreKind{StoreBolt, StoreWAL} {
+	for _, kind := range []Kind{Bolt, WAL} {
 		t.Run(string(kind), func(t *testing.T) {
 			dir := t.TempDir()
-			pin := storePin{Kind: kind, UUID: newUUID(), Format: storeFormat}
+			pin := Pin{Kind: kind, UUID: fsm.UUID{1}, Format: Format}
 			if err := makeStore(dir, pin, hclog.NewNullLogger()); err != nil {
 				t.Fatal(err)
 			}
@@ -138,8 +141,8 @@ func TestStoresKeepTheirContract(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer e.Close()
-			g := newGuard(e, &logSize{}, func(err error) { t.Error(err) })
-			if got := g.IsMonotonic(); got != (kind == StoreWAL) {
+			g := newStore(e, func(err error) { t.Error(err) })
+			if got := g.IsMonotonic(); got != (kind == WAL) {
 				t.Errorf("monotonic %t", got)
 			}
 			for _, key := range [][]byte{keyLastVoteCand, []byte("never written")} {
@@ -166,11 +169,11 @@ func TestStoresKeepTheirContract(t *testing.T) {
 
 func TestPinFindsAnotherStore(t *testing.T) {
 	dir := t.TempDir()
-	pin := storePin{Kind: StoreBolt, UUID: newUUID(), Format: storeFormat}
+	pin := Pin{Kind: Bolt, UUID: fsm.UUID{1}, Format: Format}
 	if err := makeStore(dir, pin, hclog.NewNullLogger()); err != nil {
 		t.Fatal(err)
 	}
-	e, err := openEngine(StoreBolt, dir, false, hclog.NewNullLogger())
+	e, err := openEngine(Bolt, dir, false, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,12 +185,12 @@ func TestPinFindsAnotherStore(t *testing.T) {
 			t.Errorf("%s: %v, want exit code 78 with a fix", name, err)
 		}
 	}
-	refused("another uuid", storePin{UUID: newUUID()}.check(e, "x"))
-	if err := e.Set(pinKey, append([]byte{storeFormat + 1}, pin.UUID[:]...)); err != nil {
+	refused("another uuid", Pin{UUID: fsm.UUID{2}}.check(e, "x"))
+	if err := e.Set(pinKey, append([]byte{Format + 1}, pin.UUID[:]...)); err != nil {
 		t.Fatal(err)
 	}
 	refused("a newer format", pin.check(e, "x"))
-	_, err = openEngine(StoreBolt, filepath.Join(dir, "elsewhere"), false, hclog.NewNullLogger())
+	_, err = openEngine(Bolt, filepath.Join(dir, "elsewhere"), false, hclog.NewNullLogger())
 	refused("a missing store", err)
 	_, err = openEngine("rocks", dir, true, hclog.NewNullLogger())
 	refused("an unknown kind", err)
@@ -222,5 +225,84 @@ func TestLogSizeCountsAndForgets(t *testing.T) {
 	s.append([]*raft.Log{{Index: 18_001, Data: make([]byte, 10)}})
 	if len(s.marks) > 40 {
 		t.Errorf("%d marks", len(s.marks))
+	}
+}
+
+func TestPaceForgets(t *testing.T) {
+	var p writeLatency
+	start := time.Now()
+	at := func(d time.Duration) time.Time { return start.Add(d) }
+	p.record(time.Second, at(0))
+	p.record(time.Millisecond, at(latencyWindow/2))
+	p.record(2*time.Millisecond, at(latencyWindow+time.Second))
+	if got := p.slowest(at(latencyWindow + 2*time.Second)); got != time.Second {
+		t.Errorf("%s: forgotten too early", got)
+	}
+	if got := p.slowest(at(2*latencyWindow + 2*time.Second)); got != 2*time.Millisecond {
+		t.Errorf("%s, want the slowest of the last span", got)
+	}
+	if got := p.slowest(at(9 * latencyWindow)); got != 0 {
+		t.Errorf("%s after a silence", got)
+	}
+}
+
+func TestOldestOperation(t *testing.T) {
+	var ops operations
+	first, second := ops.begin("a"), ops.begin("b")
+	if id, op := ops.oldest(); id != 1 || op.What != "a" {
+		t.Errorf("%d %q", id, op.What)
+	}
+	first()
+	if id, op := ops.oldest(); id != 2 || op.What != "b" {
+		t.Errorf("%d %q", id, op.What)
+	}
+	second()
+	if id, _ := ops.oldest(); id != 0 || len(ops.running) != 0 {
+		t.Errorf("%d, %d run", id, len(ops.running))
+	}
+}
+
+// deletions remembers the ranges that were deleted in one write each.
+type deletions struct {
+	*crashingEngine
+	ranges [][2]uint64
+}
+
+func (d *deletions) DeleteRange(first, last uint64) error {
+	d.ranges = append(d.ranges, [2]uint64{first, last})
+	return d.InmemStore.DeleteRange(first, last)
+}
+
+// TestCompactionDoesNotHoldUpAppends: the head of the log goes piece by piece, its tail and all of it in one write.
+func TestCompactionDoesNotHoldUpAppends(t *testing.T) {
+	const entries = 3 * deleteMax
+	cases := map[string]struct {
+		first, last uint64
+		want        [][2]uint64
+	}{
+		"a short head": {1, 10, [][2]uint64{{1, 10}}},
+		"a long head":  {1, 2*deleteMax + 1, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}, {2*deleteMax + 1, 2*deleteMax + 1}}},
+		"whole pieces": {1, 2 * deleteMax, [][2]uint64{{1, deleteMax}, {deleteMax + 1, 2 * deleteMax}}},
+		"the tail":     {5, entries, [][2]uint64{{5, entries}}},
+		"all of it":    {1, entries, [][2]uint64{{1, entries}}},
+	}
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			d := &deletions{crashingEngine: &crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}}
+			g := newStore(d, func(err error) { t.Error(err) })
+			var logs []*raft.Log
+			for i := range uint64(entries) {
+				logs = append(logs, &raft.Log{Index: i + 1})
+			}
+			if err := g.StoreLogs(logs); err != nil {
+				t.Fatal(err)
+			}
+			if err := g.DeleteRange(c.first, c.last); err != nil {
+				t.Fatal(err)
+			}
+			if !slices.Equal(d.ranges, c.want) {
+				t.Errorf("%v, want %v", d.ranges, c.want)
+			}
+		})
 	}
 }

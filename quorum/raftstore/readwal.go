@@ -1,4 +1,4 @@
-package quorum
+package raftstore
 
 import (
 	"cmp"
@@ -15,8 +15,6 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
-
-	"github.com/skiffmq/skiff/quorum/boltfile"
 )
 
 // walReader reads a raft-wal beside the process that writes it: the list of segments from its meta database, and the segments'
@@ -61,7 +59,7 @@ func (r *walReader) all(segments []types.SegmentInfo) error {
 
 // segments are those that the log consists of, in order.
 func (r *walReader) segments() ([]types.SegmentInfo, error) {
-	file, err := boltfile.Open(filepath.Join(r.dir, metadb.FileName))
+	file, err := openBoltReader(filepath.Join(r.dir, metadb.FileName))
 	if err != nil {
 		return nil, fmt.Errorf("open raft store: %w", err)
 	}
