@@ -39,6 +39,7 @@ var layers = []string{
 	"quorum/archive",
 	"quorum/exit",
 	"quorum/raftstore",
+	"quorum/identity",
 	"quorum",
 	"quorum/quorumtest",
 

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/feed"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -156,6 +157,13 @@ func (c Config) withDefaults() Config {
 
 // timeout is Raft's heartbeat, election and lease timeout.
 func (c Config) timeout() time.Duration { return baseTimeout * time.Duration(c.Multiplier) }
+
+func (c Config) identityConfig() identity.Config {
+	return identity.Config{
+		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID, LogStore: c.LogStore,
+		OtherFiles: []string{ballastFile, historyDir}, Logger: c.Logger, StoreLogger: quietly(c.Logger),
+	}
+}
 
 // raftConfig is how Raft is run.
 func (c Config) raftConfig(self transport.PeerID, logger hclog.Logger) *raft.Config {

@@ -2,12 +2,10 @@ package quorum
 
 import (
 	"errors"
-	"path/filepath"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/quorum/exit"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // placeTick is the pause between two looks at the data directory.
@@ -38,9 +36,4 @@ func (n *Node) watchPlaces(lock disk.Place) {
 			"the data directory %s of quorum node %d is gone: %w", n.cfg.DataDir, n.cfg.NodeID, err))
 		return
 	}
-}
-
-// lockPlace is where the lock of the data directory is.
-func (id *identity) lockPlace() (disk.Place, error) {
-	return disk.FindPlace(filepath.Join(id.cfg.DataDir, raftstore.LockFile))
 }

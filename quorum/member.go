@@ -25,6 +25,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/rpc"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -36,7 +37,7 @@ type member struct {
 	cfg    Config
 	logger hclog.Logger
 	self   transport.PeerID
-	plan   *plan
+	plan   *identity.Plan
 
 	store     *raftstore.Store
 	entries   raft.LogStore // the log in store, behind a cache of the newest entries; Raft's and ours
@@ -88,7 +89,7 @@ type member struct {
 func openMember(n *Node) (*member, error) {
 	id := n.identity
 	m := &member{
-		node: n, cfg: n.cfg, logger: n.logger, self: id.meta.self(), plan: id.meta.Plan,
+		node: n, cfg: n.cfg, logger: n.logger, self: id.Self(), plan: id.Plan(),
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1), leaderLost: make(signal, 1),
 		successorHint: make(signal, 1),
@@ -99,7 +100,7 @@ func openMember(n *Node) (*member, error) {
 	m.loop = active.New(m.loopConfig())
 	m.archive = m.newArchive()
 	m.history, m.filler, m.observers = m.newHistory(), newFiller(m), rpc.NewObservers()
-	if err := m.openStore(id.meta.Store); err != nil {
+	if err := m.openStore(id.StorePin()); err != nil {
 		m.cancel()
 		return nil, err
 	}
@@ -118,7 +119,7 @@ func (m *member) newMachine() *machine {
 	return &machine{
 		logger:    m.logger,
 		clusterID: m.plan.ClusterID,
-		lineage:   m.plan.lineage(),
+		lineage:   m.plan.LineageID(),
 		published: m.feed.Publish,
 		observed:  func(r fsm.Result, e *metadatav1.Envelope) { m.loop.Observe(r, e) },
 		restored: func(img *fsm.Image) {
@@ -259,7 +260,7 @@ func (m *member) run() {
 	m.serving.Store(true)
 	m.node.mux.HandleRaft(m.layer.Admit)
 	m.logger.Info("this node is a member of the quorum", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,
-		"lineage", m.plan.lineage().String(), "address", m.node.mux.Addr().String(), "metadata_offset", m.machine.image.Load().AppliedOffset())
+		"lineage", m.plan.LineageID().String(), "address", m.node.mux.Addr().String(), "metadata_offset", m.machine.image.Load().AppliedOffset())
 }
 
 func (m *member) serve(listener net.Listener) {
@@ -296,14 +297,14 @@ func (m *member) judgeRefusals(problems map[transport.PeerID]transport.Problem) 
 		if voters-n < voters/2+1 {
 			m.node.fail(exit.Refused("correct the addresses of the other voters (--peer), or mount the volume that belongs to their cluster",
 				"%s says that this node belongs to cluster %s, but %d of its %d voters are reached at nodes of cluster %s",
-				filepath.Join(m.cfg.DataDir, metaFile), m.plan.ClusterID, n, voters, other))
+				filepath.Join(m.cfg.DataDir, identity.MetaFile), m.plan.ClusterID, n, voters, other))
 		}
 	}
 }
 
 // standing is what this node says of itself in a handshake.
 func (m *member) standing() (transport.Standing, bool) {
-	s := transport.Standing{ClusterID: m.plan.ClusterID, Lineage: m.plan.lineage(), LastIndex: m.lastIndex}
+	s := transport.Standing{ClusterID: m.plan.ClusterID, Lineage: m.plan.LineageID(), LastIndex: m.lastIndex}
 	if img := m.machine.image.Load(); img != nil {
 		lineage := img.Lineage()
 		s.Lineage, s.Ancestors, s.Claimed = lineage.ID, lineage.Ancestors, img.ClaimOffset() >= 0

@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -30,7 +31,7 @@ type Node struct {
 	// change is held by who changes the identity or starts the member: a slot, not a mutex, because its holder writes
 	// to disk.
 	change   chan struct{}
-	identity *identity // guarded by change
+	identity *identity.Directory // guarded by change
 	// staging is the one call that may bring a snapshot.
 	staging staging
 
@@ -60,7 +61,7 @@ const wipedMax = time.Minute
 // view is what the node shows of its identity. It is immutable.
 type view struct {
 	self      transport.PeerID
-	plan      *plan
+	plan      *identity.Plan
 	formatted bool
 }
 
@@ -69,18 +70,18 @@ type view struct {
 // directory is not this node's, or cannot be used without losing data.
 func Open(cfg Config, listener net.Listener) (*Node, error) {
 	cfg = cfg.withDefaults()
-	id, err := openIdentity(cfg)
+	id, err := identity.Open(cfg.identityConfig())
 	if err != nil {
 		listener.Close()
 		return nil, err
 	}
-	lock, err := id.lockPlace()
+	lock, err := id.LockPlace()
 	if err != nil {
-		return nil, errors.Join(err, listener.Close(), id.close())
+		return nil, errors.Join(err, listener.Close(), id.Close())
 	}
 	n := &Node{
 		cfg: cfg, logger: cfg.Logger, identity: id,
-		incarnation: newUUID(),
+		incarnation: identity.NewUUID(),
 		mux:         transport.NewMux(listener, cfg.Logger.Named("mux")),
 		book:        &transport.AddressBook{Overrides: cfg.Peers, Bootstrap: cfg.Bootstrap},
 		change:      make(chan struct{}, 1),
@@ -109,11 +110,11 @@ func (n *Node) begin() (err error) {
 	if n.metrics, err = newMetrics(n); err != nil {
 		return fmt.Errorf("register the node's metrics: %w", err)
 	}
-	if n.identity.meta.formatted() {
+	if n.identity.Formatted() {
 		return n.startMember()
 	}
 	n.logger.Info("this node is not initialised; it waits for skiff quorum init",
-		"directory_id", n.identity.meta.Directory.String(), "address", n.mux.Addr().String())
+		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.mux.HandleRaft(n.refuseRaft)
 	n.waits.Store(n.serveUnformatted())
 	return nil
@@ -174,7 +175,7 @@ func (n *Node) shutdown(handOver bool) error {
 	if m := n.member.Load(); m != nil {
 		errs = append(errs, m.stop())
 	}
-	errs = append(errs, n.identity.close())
+	errs = append(errs, n.identity.Close())
 	return errors.Join(errs...)
 }
 
@@ -209,9 +210,9 @@ func (n *Node) exclusively(ctx context.Context, do func() error) error {
 // publish shows the identity as it is now.
 func (n *Node) publish() {
 	id := n.identity
-	n.view.Store(&view{self: id.meta.self(), plan: id.held(), formatted: id.meta.formatted()})
-	if id.meta.formatted() {
-		n.book.SetInitial(id.meta.Plan.addresses())
+	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted()})
+	if id.Formatted() {
+		n.book.SetInitial(id.Plan().Addresses())
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/identity"
 )
 
 // Pace of the registration.
@@ -121,7 +122,7 @@ func (r *registrar) candidates(local string) []string {
 		return []string{configured}
 	}
 	var all []string
-	if v, ok := r.m.plan.voter(r.m.self.NodeID); ok && v.peer() == r.m.self {
+	if v, ok := r.m.plan.Voter(r.m.self.NodeID); ok && v.Peer() == r.m.self {
 		if _, planned := splitAddress(v.Address); planned == port {
 			all = append(all, v.Address)
 		}
@@ -231,7 +232,7 @@ func (r *registrar) recordOwn() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, registerTimeout)
 	defer cancel()
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController"}
-	_, offset, err := active.DoPrompt(ctx, r.m.loop, controller.RegisterController, r.own(), cause, newUUID())
+	_, offset, err := active.DoPrompt(ctx, r.m.loop, controller.RegisterController, r.own(), cause, identity.NewUUID())
 	if err == nil {
 		r.recordedAt = offset
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/identity"
 )
 
 // stageStream is a call of StageSnapshot.
@@ -31,7 +32,7 @@ func (s *service) StageSnapshot(stream stageStream) error {
 	if err != nil {
 		return status.Errorf(codes.InvalidArgument, "plan id: %v", err)
 	}
-	want, err := planSnapshotFromProto(first.GetSnapshot())
+	want, err := identity.SnapshotFromProto(first.GetSnapshot())
 	if err != nil || want == nil {
 		return status.Errorf(codes.InvalidArgument, "snapshot of plan %s: %v", id, err)
 	}
@@ -77,31 +78,27 @@ func (s *staging) leave() { <-s.slot }
 var errNewerRestore = status.Error(codes.Aborted, "another restore brings a snapshot to this node now")
 
 // stage receives the snapshot unless it is here already.
-func (n *Node) stage(stream stageStream, planID string, want planSnapshot) (refusal string, err error) {
+func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) (refusal string, err error) {
 	ctx := stream.Context()
 	older, err := n.staging.enter(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer n.staging.leave()
-	held := false
+	needed := false
 	if err := n.exclusively(ctx, func() error {
-		if n.identity.committed() != nil {
-			held, refusal = true, n.identity.begunWith(planID, want)
-			return nil
-		}
-		held = n.identity.holdsSound(planID, want)
+		needed, refusal = n.identity.NeedsSnapshot(planID, want)
 		return nil
-	}); err != nil || held || refusal != "" {
+	}); err != nil || !needed {
 		return refusal, err
 	}
 	// What was received is renamed when it is accepted. Else it would fill the disk until the next restore.
-	defer os.Remove(filepath.Join(n.cfg.DataDir, stagingFile))
+	defer os.Remove(filepath.Join(n.cfg.DataDir, identity.StagingFile))
 	if refusal, err = n.receiveSnapshot(stream, older, want.SizeBytes); err != nil || refusal != "" {
 		return refusal, err
 	}
 	if err = n.exclusively(ctx, func() (err error) {
-		refusal, err = n.identity.accept(planID, want)
+		refusal, err = n.identity.AcceptSnapshot(planID, want)
 		return err
 	}); err != nil {
 		return "", status.Errorf(codes.Internal, "take over the snapshot: %v", err)
@@ -111,7 +108,7 @@ func (n *Node) stage(stream stageStream, planID string, want planSnapshot) (refu
 
 // receiveSnapshot writes the stream to disk and syncs it.
 func (n *Node) receiveSnapshot(stream stageStream, older <-chan struct{}, size int64) (refusal string, err error) {
-	path := filepath.Join(n.cfg.DataDir, stagingFile)
+	path := filepath.Join(n.cfg.DataDir, identity.StagingFile)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return "", status.Errorf(codes.Internal, "receive the snapshot: %v", err)

@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -37,13 +38,13 @@ func (s *service) Status(_ context.Context, req *quorumv1.StatusRequest) (*quoru
 
 // Prepare writes a plan of init.
 func (s *service) Prepare(ctx context.Context, req *quorumv1.PrepareRequest) (*quorumv1.PrepareResponse, error) {
-	p, err := planFromProto(req.GetPlan())
+	p, err := identity.PlanFromProto(req.GetPlan())
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "plan: %v", err)
 	}
 	var refused string
 	err = s.node.exclusively(ctx, func() (err error) {
-		refused, err = s.node.identity.prepare(p)
+		refused, err = s.node.identity.Prepare(p)
 		return err
 	})
 	if err != nil {
@@ -73,7 +74,7 @@ func (s *service) Commit(ctx context.Context, req *quorumv1.CommitRequest) (*quo
 // commit carries out the prepared plan and starts the member. change is held. What fails after the first write of
 // the commit ends the process: its next start completes the commit.
 func (n *Node) commit(planID string) (refusal string, err error) {
-	refusal, err = n.identity.commit(planID)
+	refusal, err = n.identity.Commit(planID)
 	if err == nil && refusal == "" && n.member.Load() == nil {
 		if err = n.startMember(); err == nil {
 			n.drain(n.waits.Swap(nil))
@@ -171,7 +172,7 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 		return nil, err
 	}
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController", ClientAddress: callerOf(ctx)}
-	_, offset, err := active.DoPrompt(ctx, m.loop, controller.RegisterController, registration, cause, newUUID())
+	_, offset, err := active.DoPrompt(ctx, m.loop, controller.RegisterController, registration, cause, identity.NewUUID())
 	if err != nil {
 		return nil, m.refusalOf(err)
 	}

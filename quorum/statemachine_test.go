@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/identity"
 )
 
 // machineUnderTest is a fold with its subscribers counted.
@@ -23,14 +24,14 @@ type machineUnderTest struct {
 
 func newTestMachine(t testing.TB) *machineUnderTest {
 	t.Helper()
-	p := testPlan()
-	img, err := p.genesis()
+	clusterID, lineage := identity.NewUUID().String(), fsm.LineageID{Number: 1, UUID: identity.NewUUID()}
+	img, err := fsm.Genesis(&metadatav1.LineageStarted{ClusterId: clusterID, Lineage: lineage.Proto(), NextMetadataOffset: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	m := &machineUnderTest{next: 2}
 	m.machine = &machine{
-		logger: hclog.NewNullLogger(), clusterID: p.ClusterID, lineage: p.lineage(),
+		logger: hclog.NewNullLogger(), clusterID: clusterID, lineage: lineage,
 		published: func(*controllerv1.EntryApplied, *fsm.Image) { m.published++ },
 		observed:  func(fsm.Result, *metadatav1.Envelope) { m.observed++ },
 		restored:  func(*fsm.Image) { m.restores++ },

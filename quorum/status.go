@@ -135,7 +135,7 @@ func (m *member) peerProblems() string {
 func (n *Node) statusProto() *quorumv1.StatusResponse {
 	v, s := n.view.Load(), n.Status()
 	out := &quorumv1.StatusResponse{
-		NodeId: s.NodeID, DirectoryId: s.DirectoryID.Bytes(), State: v.state(), Plan: v.plan.toProto(),
+		NodeId: s.NodeID, DirectoryId: s.DirectoryID.Bytes(), State: v.state(), Plan: v.plan.Proto(),
 		RaftState: s.RaftState, Term: s.Term, LeaderId: s.LeaderID,
 		LastLogIndex: s.LastIndex, CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, SnapshotIndex: s.SnapshotIndex,
 		Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,

@@ -1,4 +1,4 @@
-package quorum
+package identity
 
 import (
 	"errors"
@@ -13,28 +13,31 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-func testConfig(dir string) Config { return Config{NodeID: 101, DataDir: dir}.withDefaults() }
+func testConfig(dir string) Config {
+	logger := hclog.NewNullLogger()
+	return Config{NodeID: 101, DataDir: dir, LogStore: raftstore.Bolt, Logger: logger, StoreLogger: logger}
+}
 
-func openIdentityIn(t *testing.T, dir string) *identity {
+func openIdentityIn(t *testing.T, dir string) *Directory {
 	t.Helper()
-	id, err := openIdentity(testConfig(dir))
+	id, err := Open(testConfig(dir))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { id.close() })
+	t.Cleanup(func() { id.Close() })
 	return id
 }
 
 // planFor is a plan in which the directory votes.
-func planFor(id *identity) plan {
+func planFor(id *Directory) Plan {
 	p := testPlan()
-	p.Voters[0] = planVoter{NodeID: id.meta.NodeID, DirectoryID: id.meta.Directory.String(), Address: "a:9093"}
+	p.Voters[0] = Voter{NodeID: id.meta.NodeID, DirectoryID: id.meta.Directory.String(), Address: "a:9093"}
 	return *p
 }
 
-func prepareOn(t *testing.T, id *identity, p plan) {
+func prepareOn(t *testing.T, id *Directory, p Plan) {
 	t.Helper()
-	if refusal, err := id.prepare(p); refusal != "" || err != nil {
+	if refusal, err := id.Prepare(p); refusal != "" || err != nil {
 		t.Fatalf("prepare: %q, %v", refusal, err)
 	}
 }
@@ -43,7 +46,7 @@ func TestDirectoryKeepsItsUUID(t *testing.T) {
 	dir := t.TempDir()
 	id := openIdentityIn(t, dir)
 	first := id.meta.Directory
-	id.close()
+	id.Close()
 	if again := openIdentityIn(t, dir); again.meta.Directory != first || again.meta.formatted() {
 		t.Errorf("directory %s, then %s", first, again.meta.Directory)
 	}
@@ -52,29 +55,29 @@ func TestDirectoryKeepsItsUUID(t *testing.T) {
 func TestDirectoryHasOneOwner(t *testing.T) {
 	dir := t.TempDir()
 	openIdentityIn(t, dir)
-	if _, err := openIdentity(testConfig(dir)); !errors.Is(err, raftstore.ErrDirectoryInUse) {
+	if _, err := Open(testConfig(dir)); !errors.Is(err, raftstore.ErrDirectoryInUse) {
 		t.Errorf("%v", err)
 	}
 }
 
 // TestCommitIsCompletedFromEveryCrashPoint: once the commit has begun, the next start ends it, whatever was done.
 func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
-	crashes := map[string]func(id *identity) error{
-		"plan marked": func(*identity) error { return nil },
-		"raft directory half made": func(id *identity) error {
+	crashes := map[string]func(id *Directory) error{
+		"plan marked": func(*Directory) error { return nil },
+		"raft directory half made": func(id *Directory) error {
 			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
 		},
-		"store made": func(id *identity) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
+		"store made": func(id *Directory) error {
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
 			return errors.Join(id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()),
 				os.RemoveAll(filepath.Join(id.raftDir(), "snapshots")))
 		},
-		"snapshot made": func(id *identity) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
+		"snapshot made": func(id *Directory) error {
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
 			return id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger())
 		},
-		"meta written": func(id *identity) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: newUUID(), Format: raftstore.Format}
+		"meta written": func(id *Directory) error {
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
 			m := id.meta
 			m.Plan, m.Store = &id.plan.Plan, pin
 			return errors.Join(m.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()), m.save(id.cfg.DataDir))
@@ -90,7 +93,7 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 			if err := errors.Join(id.plan.save(dir), crash(id)); err != nil {
 				t.Fatal(err)
 			}
-			id.close()
+			id.Close()
 
 			again := openIdentityIn(t, dir)
 			if !again.meta.formatted() || !again.meta.Plan.equal(&p) {
@@ -104,7 +107,7 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 	}
 }
 
-func checkStore(t *testing.T, id *identity) {
+func checkStore(t *testing.T, id *Directory) {
 	t.Helper()
 	logger := hclog.NewNullLogger()
 	store, err := raftstore.Open(raftstore.Options{DataDir: id.cfg.DataDir, Pin: id.meta.Store, Logger: logger})
@@ -126,17 +129,17 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 	first, second := planFor(id), planFor(id)
 	prepareOn(t, id, first)
 	prepareOn(t, id, second)
-	if refusal, err := id.commit(first.ID); refusal == "" || err != nil {
+	if refusal, err := id.Commit(first.ID); refusal == "" || err != nil {
 		t.Errorf("a plan that was replaced was committed: %v", err)
 	}
-	if refusal, err := id.commit(second.ID); refusal != "" || err != nil {
+	if refusal, err := id.Commit(second.ID); refusal != "" || err != nil {
 		t.Fatalf("%q, %v", refusal, err)
 	}
 	prepareOn(t, id, second) // the same again is no contradiction
-	if refusal, err := id.prepare(first); !strings.Contains(refusal, first.ID) || !strings.Contains(refusal, second.ID) || err != nil {
+	if refusal, err := id.Prepare(first); !strings.Contains(refusal, first.ID) || !strings.Contains(refusal, second.ID) || err != nil {
 		t.Errorf("%q, %v; want both plans named", refusal, err)
 	}
-	if refusal, err := id.commit(second.ID); refusal != "" || err != nil {
+	if refusal, err := id.Commit(second.ID); refusal != "" || err != nil {
 		t.Errorf("%q, %v", refusal, err)
 	}
 }
@@ -144,29 +147,29 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 func TestPlanForSomebodyElseIsRefused(t *testing.T) {
 	id := openIdentityIn(t, t.TempDir())
 	p := planFor(id)
-	p.Voters[0].DirectoryID = newUUID().String()
-	if refusal, err := id.prepare(p); !strings.Contains(refusal, id.meta.Directory.String()) || err != nil {
+	p.Voters[0].DirectoryID = NewUUID().String()
+	if refusal, err := id.Prepare(p); !strings.Contains(refusal, id.meta.Directory.String()) || err != nil {
 		t.Errorf("%q, %v", refusal, err)
 	}
-	if refusal, err := id.commit(p.ID); refusal == "" || err != nil {
+	if refusal, err := id.Commit(p.ID); refusal == "" || err != nil {
 		t.Errorf("%q, %v", refusal, err)
 	}
 }
 
 // TestWrongDirectoryIsRefusedWithBothValues: exit code 78, the file, what was expected and what is there, the next step.
 func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
-	formatted := func(t *testing.T) (string, plan) {
+	formatted := func(t *testing.T) (string, Plan) {
 		dir := t.TempDir()
 		id := openIdentityIn(t, dir)
 		p := planFor(id)
 		prepareOn(t, id, p)
-		if refusal, err := id.commit(p.ID); refusal != "" || err != nil {
+		if refusal, err := id.Commit(p.ID); refusal != "" || err != nil {
 			t.Fatalf("%q, %v", refusal, err)
 		}
-		id.close()
+		id.Close()
 		return dir, p
 	}
-	other := newUUID().String()
+	other := NewUUID().String()
 	cases := map[string]struct {
 		change func(t *testing.T, cfg *Config)
 		says   []string
@@ -175,17 +178,17 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 		"another cluster":       {func(_ *testing.T, c *Config) { c.ClusterID = other }, []string{"meta", other}},
 		"another kind of store": {func(_ *testing.T, c *Config) { c.LogStore = raftstore.WAL }, []string{"meta", "bolt", "wal"}},
 		"no meta": {func(t *testing.T, c *Config) {
-			if err := os.Remove(filepath.Join(c.DataDir, metaFile)); err != nil {
+			if err := os.Remove(filepath.Join(c.DataDir, MetaFile)); err != nil {
 				t.Fatal(err)
 			}
 		}, []string{"meta", "raft"}},
 		"damaged meta": {func(t *testing.T, c *Config) {
-			if err := os.Truncate(filepath.Join(c.DataDir, metaFile), 40); err != nil {
+			if err := os.Truncate(filepath.Join(c.DataDir, MetaFile), 40); err != nil {
 				t.Fatal(err)
 			}
 		}, []string{"meta"}},
 		"empty meta": {func(t *testing.T, c *Config) {
-			if err := os.Truncate(filepath.Join(c.DataDir, metaFile), 0); err != nil {
+			if err := os.Truncate(filepath.Join(c.DataDir, MetaFile), 0); err != nil {
 				t.Fatal(err)
 			}
 		}, []string{"meta"}},
@@ -195,8 +198,8 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 			dir, p := formatted(t)
 			cfg := testConfig(dir)
 			c.change(t, &cfg)
-			before, _ := os.ReadFile(filepath.Join(dir, metaFile))
-			_, err := openIdentity(cfg)
+			before, _ := os.ReadFile(filepath.Join(dir, MetaFile))
+			_, err := Open(cfg)
 			var stop *exit.Error
 			if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || stop.Fix == "" {
 				t.Fatalf("%v, want exit code 78 with a fix", err)
@@ -209,7 +212,7 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 					t.Errorf("%q does not say %q", stop.Cause, w)
 				}
 			}
-			if after, _ := os.ReadFile(filepath.Join(dir, metaFile)); string(after) != string(before) {
+			if after, _ := os.ReadFile(filepath.Join(dir, MetaFile)); string(after) != string(before) {
 				t.Error("the refusal changed the file")
 			}
 		})
@@ -219,27 +222,29 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 func TestNodeIDMayBeCorrectedBeforeInit(t *testing.T) {
 	dir := t.TempDir()
 	id := openIdentityIn(t, dir)
-	id.close()
+	id.Close()
 	cfg := testConfig(dir)
 	cfg.NodeID = 102
-	again, err := openIdentity(cfg)
+	again, err := Open(cfg)
 	if err != nil || again.meta.NodeID != 102 || again.meta.Directory != id.meta.Directory {
 		t.Fatalf("%v", err)
 	}
 	prepareOn(t, again, planFor(again))
-	again.close()
-	if _, err := openIdentity(testConfig(dir)); err == nil {
+	again.Close()
+	if _, err := Open(testConfig(dir)); err == nil {
 		t.Error("a plan counts on node 102, and node 101 took its directory")
 	}
 }
 
-func (id *identity) raftDir() string { return filepath.Join(id.cfg.DataDir, raftstore.DirName) }
+func (d *Directory) raftDir() string {
+	return filepath.Join(d.cfg.DataDir, raftstore.DirName)
+}
 
-func testPlan() *plan {
-	directory := newUUID()
-	return &plan{
-		ID: newUUID().String(), ClusterID: newUUID().String(),
-		Lineage: planLineage{Number: 1, UUID: newUUID().String()},
-		Voters:  []planVoter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
+func testPlan() *Plan {
+	directory := NewUUID()
+	return &Plan{
+		ID: NewUUID().String(), ClusterID: NewUUID().String(),
+		Lineage: Lineage{Number: 1, UUID: NewUUID().String()},
+		Voters:  []Voter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
 	}
 }

@@ -1,4 +1,4 @@
-package quorum
+package identity
 
 import (
 	"bufio"
@@ -23,16 +23,16 @@ import (
 const (
 	// stagedPrefix and a plan id name a snapshot that is on disk, whole and verified.
 	stagedPrefix = "staged-"
-	// stagingFile is one that is being received. What a crash leaves of it is overwritten.
-	stagingFile = "staging.tmp"
+	// StagingFile is one that is being received. What a crash leaves of it is overwritten.
+	StagingFile = "staging.tmp"
 	// stagedBytesMax bounds a staged snapshot: some hundred million partitions.
 	stagedBytesMax = 16 << 30
 	// stagedBufferBytes is how much of one is read from the disk at a time.
 	stagedBufferBytes = 256 << 10
 )
 
-// planSnapshot says what the lineage of a plan begins with. Two plans with the same one begin with the same bytes.
-type planSnapshot struct {
+// Snapshot says what the lineage of a plan begins with. Two plans with the same one begin with the same bytes.
+type Snapshot struct {
 	// Digest of the image, hexadecimal.
 	Digest string `json:"digest"`
 	// SizeBytes of the stream.
@@ -47,20 +47,20 @@ type planSnapshot struct {
 	KnownNextOffset int64 `json:"known_next_metadata_offset"`
 	KnownEpoch      int64 `json:"known_controller_epoch"`
 	// Replaced are the lineages whose place the new one takes besides those that the snapshot continues.
-	Replaced []replacedLineage `json:"replaced,omitempty"`
+	Replaced []ReplacedLineage `json:"replaced,omitempty"`
 }
 
-// replacedLineage is one of them.
-type replacedLineage struct {
+// ReplacedLineage is one of them.
+type ReplacedLineage struct {
 	UUID       string `json:"uuid"`
 	ForkOffset int64  `json:"fork_offset"`
 }
 
 // equal tells whether two plans begin with the same.
-func (s *planSnapshot) equal(o planSnapshot) bool { return reflect.DeepEqual(*s, o) }
+func (s *Snapshot) equal(o Snapshot) bool { return reflect.DeepEqual(*s, o) }
 
 // check tells whether the description can be of any snapshot.
-func (s *planSnapshot) check() error {
+func (s *Snapshot) check() error {
 	for what, hexed := range map[string]string{"digest": s.Digest, "source digest": s.SourceDigest} {
 		if raw, err := hex.DecodeString(hexed); err != nil || len(raw) != len(fsm.Digest{}) {
 			return fmt.Errorf("%s %q is none", what, hexed)
@@ -83,12 +83,12 @@ func (s *planSnapshot) check() error {
 	return nil
 }
 
-// planSnapshotFromProto reads the description from the wire; nil for an absent one.
-func planSnapshotFromProto(p *quorumv1.PlanSnapshot) (*planSnapshot, error) {
+// SnapshotFromProto reads the description from the wire; nil for an absent one.
+func SnapshotFromProto(p *quorumv1.PlanSnapshot) (*Snapshot, error) {
 	if p == nil {
 		return nil, nil
 	}
-	s := &planSnapshot{
+	s := &Snapshot{
 		Digest: hex.EncodeToString(p.GetDigest()), SizeBytes: p.GetSizeBytes(), Checksum: hex.EncodeToString(p.GetChecksum()),
 		NextOffset: p.GetNextMetadataOffset(), SourceDigest: hex.EncodeToString(p.GetSourceDigest()),
 		KnownNextOffset: p.GetKnownNextMetadataOffset(), KnownEpoch: p.GetKnownControllerEpoch(),
@@ -98,13 +98,13 @@ func planSnapshotFromProto(p *quorumv1.PlanSnapshot) (*planSnapshot, error) {
 		return nil, err
 	}
 	for _, a := range replaced {
-		s.Replaced = append(s.Replaced, replacedLineage{UUID: a.UUID.String(), ForkOffset: a.ForkOffset})
+		s.Replaced = append(s.Replaced, ReplacedLineage{UUID: a.UUID.String(), ForkOffset: a.ForkOffset})
 	}
 	return s, s.check()
 }
 
 // toProto writes the description to the wire. It has passed check.
-func (s *planSnapshot) toProto() *quorumv1.PlanSnapshot {
+func (s *Snapshot) toProto() *quorumv1.PlanSnapshot {
 	if s == nil {
 		return nil
 	}
@@ -132,7 +132,7 @@ func hexBytes(text string) []byte {
 // staged is a snapshot on this node's disk that was read back and is what its plan says.
 type staged struct {
 	planID    string
-	snapshot  planSnapshot
+	snapshot  Snapshot
 	clusterID string
 	lineage   fsm.LineageID
 }
@@ -140,7 +140,7 @@ type staged struct {
 func stagedPath(dir, planID string) string { return filepath.Join(dir, stagedPrefix+planID) }
 
 // readStaged reads a snapshot as a whole: its bytes must be those that the plan means, and every invariant must hold.
-func readStaged(path, planID string, want planSnapshot) (*staged, error) {
+func readStaged(path, planID string, want Snapshot) (*staged, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -161,7 +161,7 @@ func readStaged(path, planID string, want planSnapshot) (*staged, error) {
 }
 
 // copyStaged copies the plan's snapshot and tells whether the bytes are still those that were verified.
-func copyStaged(dir string, p *plan, to io.Writer) error {
+func copyStaged(dir string, p *Plan, to io.Writer) error {
 	path := stagedPath(dir, p.ID)
 	f, err := os.Open(path)
 	if err != nil {
@@ -178,86 +178,90 @@ func copyStaged(dir string, p *plan, to io.Writer) error {
 	return nil
 }
 
-// accept makes what was received into stagingFile the staged snapshot of a plan. A refusal is a sentence for the tool.
+// AcceptSnapshot makes what was received into stagingFile the staged snapshot of a plan. A refusal is a sentence for the tool.
 // It takes as long as reading the snapshot; other plans' snapshots go, but for that of the plan the node holds.
-func (id *identity) accept(planID string, want planSnapshot) (refusal string, err error) {
-	if id.committed() != nil {
-		return id.begunWith(planID, want), nil
+func (d *Directory) AcceptSnapshot(planID string, want Snapshot) (refusal string, err error) {
+	if d.committed() != nil {
+		return d.checkCommitted(planID, want), nil
 	}
-	temp := filepath.Join(id.cfg.DataDir, stagingFile)
+	temp := filepath.Join(d.cfg.DataDir, StagingFile)
 	found, err := readStaged(temp, planID, want)
 	if err != nil {
 		return err.Error(), nil
 	}
-	if err := os.Rename(temp, stagedPath(id.cfg.DataDir, planID)); err != nil {
+	if err := os.Rename(temp, stagedPath(d.cfg.DataDir, planID)); err != nil {
 		return "", err
 	}
-	if err := disk.SyncDir(id.cfg.DataDir); err != nil {
+	if err := disk.SyncDir(d.cfg.DataDir); err != nil {
 		return "", err
 	}
-	id.staged = found
+	d.staged = found
 	keep := []string{planID}
-	if id.plan != nil {
-		keep = append(keep, id.plan.Plan.ID)
+	if d.plan != nil {
+		keep = append(keep, d.plan.Plan.ID)
 	}
-	return "", id.dropStaged(keep...)
+	return "", d.dropStaged(keep...)
 }
 
-// begunWith is empty if the node's committed plan begins with that very snapshot, else the refusal.
-func (id *identity) begunWith(planID string, want planSnapshot) (refusal string) {
-	p := id.committed()
+// checkCommitted is empty if the node's committed plan begins with that very snapshot, else the refusal.
+func (d *Directory) checkCommitted(planID string, want Snapshot) (refusal string) {
+	p := d.committed()
 	if p.ID == planID && p.Snapshot != nil && p.Snapshot.equal(want) {
 		return ""
 	}
-	return fmt.Sprintf("node %d is initialised by plan %s for cluster %s", id.meta.NodeID, p.ID, p.ClusterID)
+	return fmt.Sprintf("node %d is initialised by plan %s for cluster %s", d.meta.NodeID, p.ID, p.ClusterID)
 }
 
-// holds tells whether the plan's snapshot is on the disk, reading it if this process has not done so yet.
-func (id *identity) holds(planID string, want planSnapshot) (bool, error) {
-	if s := id.staged; s != nil && s.planID == planID && s.snapshot.equal(want) {
+// isStaged tells whether the plan's snapshot is on the disk, reading it if this process has not done so yet.
+func (d *Directory) isStaged(planID string, want Snapshot) (bool, error) {
+	if s := d.staged; s != nil && s.planID == planID && s.snapshot.equal(want) {
 		return true, nil
 	}
-	found, err := readStaged(stagedPath(id.cfg.DataDir, planID), planID, want)
+	found, err := readStaged(stagedPath(d.cfg.DataDir, planID), planID, want)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	id.staged = found
+	d.staged = found
 	return true, nil
 }
 
-// holdsSound is holds for a caller who can bring the snapshot again: one that cannot be read is as good as none.
-func (id *identity) holdsSound(planID string, want planSnapshot) bool {
-	held, err := id.holds(planID, want)
-	if err != nil {
-		id.cfg.Logger.Warn("a staged snapshot cannot be read and is brought again", "plan", planID, "error", err)
+// NeedsSnapshot reports whether the plan's snapshot has to be uploaded. A staged copy that cannot be read counts as
+// missing. If the node is committed to a different plan, NeedsSnapshot returns a refusal.
+func (d *Directory) NeedsSnapshot(planID string, want Snapshot) (needed bool, refusal string) {
+	if d.committed() != nil {
+		return false, d.checkCommitted(planID, want)
 	}
-	return held && err == nil
+	found, err := d.isStaged(planID, want)
+	if err != nil {
+		d.cfg.Logger.Warn("staged snapshot is unreadable; requesting it again", "plan", planID, "error", err)
+	}
+	return !found, ""
 }
 
 // checkStaged refuses a plan whose snapshot is not here or does not belong to its lineage.
-func (id *identity) checkStaged(p *plan) (refusal string) {
+func (d *Directory) checkStaged(p *Plan) (refusal string) {
 	if p.Snapshot == nil {
 		return ""
 	}
-	held, err := id.holds(p.ID, *p.Snapshot)
+	held, err := d.isStaged(p.ID, *p.Snapshot)
 	switch {
 	case err != nil:
 		return err.Error()
 	case !held:
-		return fmt.Sprintf("node %d does not hold the snapshot of plan %s", id.meta.NodeID, p.ID)
-	case id.staged.clusterID != p.ClusterID || id.staged.lineage != p.lineage():
+		return fmt.Sprintf("node %d does not hold the snapshot of plan %s", d.meta.NodeID, p.ID)
+	case d.staged.clusterID != p.ClusterID || d.staged.lineage != p.LineageID():
 		return fmt.Sprintf("the snapshot of plan %s is of cluster %s, lineage %s; the plan is of cluster %s, lineage %s",
-			p.ID, id.staged.clusterID, id.staged.lineage, p.ClusterID, p.lineage())
+			p.ID, d.staged.clusterID, d.staged.lineage, p.ClusterID, p.LineageID())
 	}
 	return ""
 }
 
 // dropStaged removes the staged snapshots of all plans but those named, and what was being received.
-func (id *identity) dropStaged(keep ...string) error {
-	entries, err := os.ReadDir(id.cfg.DataDir)
+func (d *Directory) dropStaged(keep ...string) error {
+	entries, err := os.ReadDir(d.cfg.DataDir)
 	if err != nil {
 		return fmt.Errorf("look for staged snapshots: %w", err)
 	}
@@ -268,10 +272,10 @@ func (id *identity) dropStaged(keep ...string) error {
 	var errs []error
 	for _, e := range entries {
 		name := e.Name()
-		if name != stagingFile && (!strings.HasPrefix(name, stagedPrefix) || kept[name]) {
+		if name != StagingFile && (!strings.HasPrefix(name, stagedPrefix) || kept[name]) {
 			continue
 		}
-		if err := os.Remove(filepath.Join(id.cfg.DataDir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(d.cfg.DataDir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("remove a staged snapshot: %w", err))
 		}
 	}

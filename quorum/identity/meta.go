@@ -1,4 +1,4 @@
-package quorum
+package identity
 
 import (
 	"bytes"
@@ -10,12 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -23,13 +19,13 @@ import (
 
 // Files of a node's directory. docs/formats/quorum-meta.md describes meta and plan.
 const (
-	metaFile = "meta"
+	MetaFile = "meta"
 	planFile = "plan"
 	// metaFormat is the newest version of both files; a reader that meets a newer one refuses. Version 2 knows plans
 	// with a snapshot, and a file without one is still written as version 1.
 	metaFormat = 2
-	// smallFileMax bounds both files: a plan of 100 voters has some 20 KiB.
-	smallFileMax = 256 << 10
+	// fileBytesMax bounds both files: a plan of 100 voters has some 20 KiB.
+	fileBytesMax = 256 << 10
 )
 
 // Kinds of small file, as their envelope names them.
@@ -46,7 +42,7 @@ type meta struct {
 	// Directory is made at the first start.
 	Directory fsm.UUID `json:"-"`
 	// Plan is what init made of the node; nil before.
-	Plan *plan `json:"plan,omitempty"`
+	Plan *Plan `json:"plan,omitempty"`
 	// Store pins the raft store; its zero value before init.
 	Store raftstore.Pin `json:"-"`
 
@@ -65,39 +61,18 @@ func (m *meta) self() transport.PeerID {
 	return transport.PeerID{NodeID: m.NodeID, Directory: m.Directory}
 }
 
-// plan is what init makes of the nodes.
-type plan struct {
-	ID        string      `json:"plan_id"`
-	ClusterID string      `json:"cluster_id"`
-	Lineage   planLineage `json:"lineage"`
-	Voters    []planVoter `json:"voters"`
-	// Snapshot that the lineage begins with; nil for init, whose lineage begins empty.
-	Snapshot *planSnapshot `json:"snapshot,omitempty"`
-}
-
-type planLineage struct {
-	Number uint64 `json:"number"`
-	UUID   string `json:"uuid"`
-}
-
-type planVoter struct {
-	NodeID      int32  `json:"node_id"`
-	DirectoryID string `json:"directory_id"`
-	Address     string `json:"address"`
-}
-
 // prepared is the content of the plan file.
 type prepared struct {
-	Plan plan `json:"plan"`
+	Plan Plan `json:"plan"`
 	// Committing is set when the commit has begun: from then on it is completed at every start until meta is written.
 	Committing bool `json:"committing"`
 }
 
 // loadMeta reads the meta file of dir; nil if there is none. What else is in a directory without one is refused.
 func loadMeta(dir string) (*meta, error) {
-	path := filepath.Join(dir, metaFile)
+	path := filepath.Join(dir, MetaFile)
 	m := new(meta)
-	switch err := readSmall(path, metaMagic, m); {
+	switch err := readJSON(path, metaMagic, m); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, refuseOrphans(dir)
 	case err != nil:
@@ -114,7 +89,7 @@ func refuseOrphans(dir string) error {
 	for _, name := range []string{raftstore.DirName, planFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return exit.Refused("mount the volume that has the file, "+exit.OrLeaveStopped,
-				"%s is missing but %s exists: the directory has lost its identity", filepath.Join(dir, metaFile), filepath.Join(dir, name))
+				"%s is missing but %s exists: the directory has lost its identity", filepath.Join(dir, MetaFile), filepath.Join(dir, name))
 		}
 	}
 	return nil
@@ -143,14 +118,14 @@ func (m *meta) save(dir string) error {
 	if m.formatted() {
 		m.StoreKind, m.StoreText, m.StoreFormat = m.Store.Kind, m.Store.UUID.String(), m.Store.Format
 	}
-	return writeSmall(filepath.Join(dir, metaFile), metaMagic, m.Plan.format(), m)
+	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.Plan.format(), m)
 }
 
 // loadPlan reads the plan file of dir; nil if there is none.
 func loadPlan(dir string) (*prepared, error) {
 	path := filepath.Join(dir, planFile)
 	p := new(prepared)
-	switch err := readSmall(path, planMagic, p); {
+	switch err := readJSON(path, planMagic, p); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
 	case err != nil:
@@ -163,12 +138,12 @@ func loadPlan(dir string) (*prepared, error) {
 }
 
 func (p *prepared) save(dir string) error {
-	return writeSmall(filepath.Join(dir, planFile), planMagic, p.Plan.format(), p)
+	return writeJSON(filepath.Join(dir, planFile), planMagic, p.Plan.format(), p)
 }
 
-func readSmall(path, magic string, into any) error {
+func readJSON(path, magic string, into any) error {
 	const fix = "restore the file from a backup, " + exit.OrLeaveStopped
-	version, payload, err := disk.ReadSealed(path, magic, smallFileMax)
+	version, payload, err := disk.ReadSealed(path, magic, fileBytesMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -187,14 +162,14 @@ func readSmall(path, magic string, into any) error {
 }
 
 // format is the version of a file that holds the plan, or none.
-func (p *plan) format() uint32 {
+func (p *Plan) format() uint32 {
 	if p != nil && p.Snapshot != nil {
 		return metaFormat
 	}
 	return 1
 }
 
-func writeSmall(path, magic string, version uint32, from any) error {
+func writeJSON(path, magic string, version uint32, from any) error {
 	payload, err := json.MarshalIndent(from, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
@@ -202,67 +177,8 @@ func writeSmall(path, magic string, version uint32, from any) error {
 	return disk.WriteSealed(path, magic, version, append(payload, '\n'))
 }
 
-// planBytesMax bounds a plan on the wire. Its JSON is at most six times as long, so that the files meta and plan, which
-// hold it, stay below smallFileMax: a larger file would be refused at every later start.
-const planBytesMax = 32 << 10
-
-// planFromProto reads a plan from the wire.
-func planFromProto(p *quorumv1.Plan) (plan, error) {
-	if size := proto.Size(p); size > planBytesMax {
-		return plan{}, fmt.Errorf("it has %d bytes, at most %d are allowed", size, planBytesMax)
-	}
-	id, err := fsm.UUIDFromBytes(p.GetPlanId())
-	if err != nil {
-		return plan{}, fmt.Errorf("plan id: %w", err)
-	}
-	lineage, err := fsm.UUIDFromBytes(p.GetLineage().GetUuid())
-	if err != nil {
-		return plan{}, fmt.Errorf("lineage: %w", err)
-	}
-	out := plan{
-		ID: id.String(), ClusterID: p.GetClusterId(),
-		Lineage: planLineage{Number: p.GetLineage().GetNumber(), UUID: lineage.String()},
-	}
-	for _, v := range p.GetVoters() {
-		directory, err := fsm.UUIDFromBytes(v.GetDirectoryId())
-		if err != nil {
-			return plan{}, fmt.Errorf("directory id of voter %d: %w", v.GetNodeId(), err)
-		}
-		out.Voters = append(out.Voters, planVoter{NodeID: v.GetNodeId(), DirectoryID: directory.String(), Address: v.GetAddress()})
-	}
-	if out.Snapshot, err = planSnapshotFromProto(p.GetSnapshot()); err != nil {
-		return plan{}, err
-	}
-	return out, out.check()
-}
-
-// toProto writes the plan to the wire. The plan has passed check.
-func (p *plan) toProto() *quorumv1.Plan {
-	if p == nil {
-		return nil
-	}
-	out := &quorumv1.Plan{PlanId: uuidBytes(p.ID), ClusterId: p.ClusterID, Lineage: p.lineageProto(), Snapshot: p.Snapshot.toProto()}
-	for _, v := range p.Voters {
-		out.Voters = append(out.Voters, &quorumv1.Voter{NodeId: v.NodeID, DirectoryId: uuidBytes(v.DirectoryID), Address: v.Address})
-	}
-	return out
-}
-
-func (p *plan) lineageProto() *metadatav1.LineageID {
-	return &metadatav1.LineageID{Number: p.Lineage.Number, Uuid: uuidBytes(p.Lineage.UUID)}
-}
-
-// uuidBytes gives the bytes of a uuid that has passed check.
-func uuidBytes(text string) []byte {
-	uuid, err := fsm.ParseUUID(text)
-	if err != nil {
-		return nil
-	}
-	return uuid.Bytes()
-}
-
-// newUUID gives a random uuid (RFC 9562 version 4).
-func newUUID() (u fsm.UUID) {
+// NewUUID gives a random uuid (RFC 9562 version 4).
+func NewUUID() (u fsm.UUID) {
 	rand.Read(u[:]) // never fails: crypto/rand ends the process instead
 	u[6] = u[6]&0x0f | 0x40
 	u[8] = u[8]&0x3f | 0x80
