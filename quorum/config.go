@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/feed"
+	"github.com/skiffmq/skiff/quorum/history"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -116,8 +117,8 @@ type Config struct {
 	depth int
 	// feed bounds what is kept for those who follow, where a test wants less.
 	feed feed.Options
-	// fillLook is how often holes of the history are looked for, where a test wants it otherwise.
-	fillLook time.Duration
+	// backfillInterval is how often holes of the history are looked for, where a test wants it otherwise.
+	backfillInterval time.Duration
 	// space tells the free and the whole size of a directory's file system; nil for the system's word but in tests.
 	space func(dir string) (free, total int64, err error)
 }
@@ -140,8 +141,8 @@ func (c Config) withDefaults() Config {
 	if c.space == nil {
 		c.space = space
 	}
-	if c.fillLook <= 0 {
-		c.fillLook = fillLook
+	if c.backfillInterval <= 0 {
+		c.backfillInterval = history.DefaultBackfillInterval
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()

@@ -62,7 +62,7 @@ func (m *member) watchRoom() {
 	}
 	for {
 		m.lookAtRoom()
-		if !m.rest(roomTick) {
+		if !m.sleep(roomTick) {
 			return
 		}
 	}

@@ -32,13 +32,13 @@ func (n *Node) HandOverTo(other *Node) error {
 }
 
 // HistoryLog is the node's history on disk.
-func (n *Node) HistoryLog() *history.Log { return n.member.Load().history.Log() }
+func (n *Node) HistoryLog() *history.Log { return n.member.Load().history.log() }
 
 // HoleReason is what the node says of a hole in its history.
-func (n *Node) HoleReason(h history.Hole) string { return n.member.Load().filler.reason(h) }
+func (n *Node) HoleReason(h history.Hole) string { return n.member.Load().history.backfill.Reason(h) }
 
 // SmallFeed has a node keep few entries for those who follow.
 func SmallFeed(cfg *Config, entries int) { cfg.feed.MaxEntries = entries }
 
 // NeverFills has a node leave the holes of its history.
-func NeverFills(cfg *Config) { cfg.fillLook = never }
+func NeverFills(cfg *Config) { cfg.backfillInterval = never }

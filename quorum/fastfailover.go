@@ -117,17 +117,6 @@ func (m *member) outlook() *outlook {
 	}
 }
 
-// voters are the voters of the latest configuration.
-func (m *member) voters() []transport.PeerID {
-	var out []transport.PeerID
-	for _, s := range m.servers() {
-		if p, err := transport.ParsePeerID(string(s.ID)); err == nil && s.Suffrage == raft.Voter {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
 // connectionLost is told by the transport of each connection that a peer has ended.
 func (m *member) connectionLost(peer transport.PeerID) {
 	if peer == m.network.Heard().Leader {
@@ -158,7 +147,7 @@ func (m *member) locateLeader() {
 			return
 		}
 		for leader := m.network.Heard(); leader == m.network.Heard() && m.layer.Locate(m.ctx, leader.Leader) != nil; {
-			if !m.rest(locateRetry) {
+			if !m.sleep(locateRetry) {
 				return
 			}
 		}
@@ -183,7 +172,7 @@ func (m *member) looksGone(s *suspicion) bool {
 		if m.isGone(s, lookPatience*pause) {
 			return true
 		}
-		if !m.rest(pause) || !s.holds(m.outlook()) {
+		if !m.sleep(pause) || !s.holds(m.outlook()) {
 			return false
 		}
 		pause *= 2
@@ -216,16 +205,6 @@ func (m *member) awaitTurn(s *suspicion) bool {
 		case <-m.ctx.Done():
 			return false
 		}
-	}
-}
-
-// rest pauses; false means that the member stops.
-func (m *member) rest(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-m.ctx.Done():
-		return false
 	}
 }
 

@@ -2,24 +2,19 @@ package quorum
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
 
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc"
 
-	"github.com/skiffmq/skiff/fsm"
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
 const (
 	// historyDir is the directory of the history in the node's.
 	historyDir = "history"
-	// historySyncTimeout is how long a snapshot, or a reader, waits for the history to be written.
-	historySyncTimeout = 10 * time.Second
 	// historyPatience is how many times the log may become larger than it is when a snapshot is due, while snapshots wait for
 	// the history.
 	historyPatience = 4
@@ -43,136 +38,110 @@ type HistoryStatus struct {
 	Fault error
 }
 
-func (m *member) historyStatus() *HistoryStatus {
-	if m.history == nil {
+// nodeHistory records, backfills and serves the metadata history of one node.
+type nodeHistory struct {
+	m        *member
+	recorder *history.Recorder // nil if the node keeps no history
+	backfill *history.Backfiller
+	service  *rpc.HistoryService
+}
+
+func newNodeHistory(m *member) *nodeHistory {
+	h := &nodeHistory{m: m}
+	h.recorder = h.open()
+	h.backfill = history.NewBackfiller(history.BackfillConfig{
+		Recorder: h.recorder, Interval: m.cfg.backfillInterval, Fault: m.machine.err, Peers: h.peers, Logger: m.logger,
+	})
+	h.service = rpc.NewHistoryService(rpc.HistoryDeps{
+		NodeID: m.self.NodeID, Recorder: h.recorder, Image: m.machine.image.Load, Fault: m.machine.err, HoleReason: h.backfill.Reason,
+	})
+	return h
+}
+
+func (h *nodeHistory) peers() []history.Peer {
+	var peers []history.Peer
+	for _, p := range h.m.otherServers() {
+		dial := func(ctx context.Context) (*grpc.ClientConn, error) {
+			found, err := h.m.find(ctx, p)
+			if err != nil {
+				return nil, err
+			}
+			return h.m.dialQuorum(found.address)
+		}
+		peers = append(peers, history.Peer{NodeID: p.NodeID, Name: p.String(), Dial: dial})
+	}
+	return peers
+}
+
+func (h *nodeHistory) status() *HistoryStatus {
+	if h.recorder == nil {
 		return nil
 	}
-	s := &HistoryStatus{Holes: m.history.Log().Holes(), Fault: m.history.Fault()}
-	if spans := m.history.Log().Spans(); len(spans) > 0 {
+	s := &HistoryStatus{Holes: h.recorder.Log().Holes(), Fault: h.recorder.Fault()}
+	if spans := h.recorder.Log().Spans(); len(spans) > 0 {
 		s.First, s.Next = spans[0].First, spans[len(spans)-1].Next
 	}
 	return s
 }
 
-// newHistory opens the history. A node works without one, and says why it has none.
-func (m *member) newHistory() *history.Recorder {
-	if m.cfg.History.MaxBytes < 0 {
+// open opens the history. A node works without one, and says why it has none.
+func (h *nodeHistory) open() *history.Recorder {
+	if h.m.cfg.History.MaxBytes < 0 {
 		return nil
 	}
-	logger := m.logger.Named("history")
+	logger := h.m.logger.Named("history")
 	l, err := history.Open(history.Options{
-		Dir: filepath.Join(m.cfg.DataDir, historyDir), MaxBytes: m.cfg.History.MaxBytes, MaxAge: m.cfg.History.MaxAge, Logger: logger,
+		Dir: filepath.Join(h.m.cfg.DataDir, historyDir), MaxBytes: h.m.cfg.History.MaxBytes, MaxAge: h.m.cfg.History.MaxAge, Logger: logger,
 	})
 	if err != nil {
 		logger.Error("this node keeps no history of the metadata", "error", err)
 		return nil
 	}
-	return history.NewRecorder(l, m.feed, logger)
+	return history.NewRecorder(l, h.m.feed, logger)
 }
 
-// historyLog is what is on disk, nil if none is kept.
-func (m *member) historyLog() *history.Log {
-	if m.history == nil {
+// log is what is on disk, nil if none is kept.
+func (h *nodeHistory) log() *history.Log {
+	if h.recorder == nil {
 		return nil
 	}
-	return m.history.Log()
+	return h.recorder.Log()
 }
 
-// runHistory records, and fills the holes.
-func (m *member) runHistory() {
-	if m.history != nil {
-		m.wg.Go(m.recordHistory)
-		m.wg.Go(m.filler.run)
+// start records, and fills the holes.
+func (h *nodeHistory) start() {
+	if h.recorder != nil {
+		h.m.wg.Go(h.record)
+		h.m.wg.Go(func() { h.backfill.Run(h.m.ctx) })
 	}
 }
 
-func (m *member) recordHistory() {
-	if err := m.history.Run(m.ctx); err != nil {
-		m.logger.Error("the end of the history could not be written", "error", err)
+func (h *nodeHistory) record() {
+	if err := h.recorder.Run(h.m.ctx); err != nil {
+		h.m.logger.Error("the end of the history could not be written", "error", err)
 	}
 }
 
-// awaitHistory waits until what the node has applied is in its history on disk, so that a log that is cut behind a snapshot
+// syncBeforeSnapshot waits until what the node has applied is in its history on disk, so that a log that is cut behind a snapshot
 // takes nothing with it. A history that cannot be written delays snapshots until there is so much log, or so little room, that
 // they go on without it: it is evidence, and the log is not to grow for ever for its sake.
-func (m *member) awaitHistory() error {
-	if m.history == nil {
+func (h *nodeHistory) syncBeforeSnapshot() error {
+	if h.recorder == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, historySyncTimeout)
+	ctx, cancel := context.WithTimeout(h.m.ctx, history.SyncTimeout)
 	defer cancel()
-	err := m.history.Sync(ctx)
+	err := h.recorder.Sync(ctx)
 	if err == nil {
 		return nil
 	}
-	if m.ctx.Err() != nil {
-		return context.Cause(m.ctx)
+	if h.m.ctx.Err() != nil {
+		return context.Cause(h.m.ctx)
 	}
-	if m.snaps.bytes() < historyPatience*m.cfg.SnapshotBytes && !m.room.low.Load() {
+	if h.m.snaps.bytes() < historyPatience*h.m.cfg.SnapshotBytes && !h.m.room.low.Load() {
 		return fmt.Errorf("wait for the history, which does not hold yet what would be cut from the log: %w", err)
 	}
-	m.metrics.withoutHistory.Inc()
-	m.logger.Error("a snapshot is taken although the history is not on disk; what is cut from the log may be missing in it", "error", err)
+	h.m.metrics.withoutHistory.Inc()
+	h.m.logger.Error("a snapshot is taken although the history is not on disk; what is cut from the log may be missing in it", "error", err)
 	return nil
-}
-
-// readHistory returns the history with all that is applied in it.
-func (m *member) readHistory(ctx context.Context) (*history.Log, error) {
-	if m.history == nil {
-		return nil, refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("node %d keeps no history: set metadata.history.retention.bytes", m.self.NodeID), "")
-	}
-	ctx, cancel := context.WithTimeout(ctx, historySyncTimeout)
-	defer cancel()
-	if err := m.history.Sync(ctx); err != nil {
-		return nil, refusal(codes.Unavailable, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
-			fmt.Sprintf("the history of node %d is not written: %v", m.self.NodeID, err), "")
-	}
-	return m.history.Log(), nil
-}
-
-// imageAsOf returns the image at a moment; the present one without a moment.
-func (m *member) imageAsOf(ctx context.Context, at *quorumv1.AsOf) (*fsm.Image, error) {
-	if at == nil {
-		return m.machine.image.Load(), nil
-	}
-	l, err := m.readHistory(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if newest := m.machine.image.Load().AppliedOffset(); at.GetMetadataOffset() > newest {
-		return nil, refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("metadata offset %d is not there yet: the newest is %d", at.GetMetadataOffset(), newest), "")
-	}
-	next, err := nextOffset(ctx, l, at)
-	if err != nil {
-		return nil, m.historyRefusal(err)
-	}
-	img, err := l.At(ctx, next)
-	if err != nil {
-		return nil, m.historyRefusal(err)
-	}
-	return img, nil
-}
-
-// nextOffset is the metadata offset behind a moment.
-func nextOffset(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, error) {
-	if t, ok := at.GetMoment().(*quorumv1.AsOf_TimeMs); ok {
-		return l.OffsetAt(ctx, t.TimeMs)
-	}
-	return at.GetMetadataOffset() + 1, nil
-}
-
-// historyRefusal words why a moment cannot be told.
-func (m *member) historyRefusal(err error) error {
-	if errors.Is(err, history.ErrBeforeRestore) {
-		return refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("node %d: %v, and no node knows more; `skiff snapshot inspect FILE` shows what a snapshot of that time has", m.self.NodeID, err), "")
-	}
-	if errors.Is(err, history.ErrNotKept) {
-		return refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("node %d: %v; ask another node, or raise metadata.history.retention.bytes", m.self.NodeID, err), "")
-	}
-	return refusal(codes.Internal, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
-		fmt.Sprintf("the history of node %d cannot be read: %v", m.self.NodeID, err), "")
 }

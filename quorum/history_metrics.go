@@ -14,7 +14,7 @@ func (g *gauges) addHistory() {
 		return float64(missing)
 	}))
 	g.count("skiff_history_refused_total", "Answers of other nodes that were not the entries that are missing.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return float64(m.filler.refused.Load()) })
+		return memberValue(n, func(m *member) float64 { return float64(m.history.backfill.Refused()) })
 	})
 }
 

@@ -161,3 +161,25 @@ func (m *member) leaderAddress() string {
 	}
 	return m.node.book.Public(peer)
 }
+
+// otherServers are the members of Raft's configuration but this one.
+func (m *member) otherServers() []transport.PeerID {
+	var others []transport.PeerID
+	for _, s := range m.servers() {
+		if p, err := transport.ParsePeerID(string(s.ID)); err == nil && p != m.self {
+			others = append(others, p)
+		}
+	}
+	return others
+}
+
+// voters are the voters of the latest configuration.
+func (m *member) voters() []transport.PeerID {
+	var out []transport.PeerID
+	for _, s := range m.servers() {
+		if p, err := transport.ParsePeerID(string(s.ID)); err == nil && s.Suffrage == raft.Voter {
+			out = append(out, p)
+		}
+	}
+	return out
+}

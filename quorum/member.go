@@ -24,7 +24,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/feed"
-	"github.com/skiffmq/skiff/quorum/history"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/rpc"
@@ -52,9 +51,8 @@ type member struct {
 	loop      *active.Loop
 	proposer  *proposer
 	snaps     *snapshotter
-	archive   *archive.Archive  // nil if none is kept
-	history   *history.Recorder // nil if none is kept
-	filler    *filler
+	archive   *archive.Archive // nil if none is kept
+	history   *nodeHistory
 	// observers notes how far the brokers are.
 	observers *rpc.Observers
 	server    *grpc.Server
@@ -99,7 +97,7 @@ func openMember(n *Node) (*member, error) {
 	m.registrar = newRegistrar(m)
 	m.loop = active.New(m.loopConfig())
 	m.archive = m.newArchive()
-	m.history, m.filler, m.observers = m.newHistory(), newFiller(m), rpc.NewObservers()
+	m.history, m.observers = newNodeHistory(m), rpc.NewObservers()
 	if err := m.openStore(id.StorePin()); err != nil {
 		m.cancel()
 		return nil, err
@@ -127,7 +125,7 @@ func (m *member) newMachine() *machine {
 			m.loop.Restored()
 		},
 		froze:    m.frozen.set,
-		recorded: m.awaitHistory,
+		recorded: func() error { return m.history.syncBeforeSnapshot() },
 	}
 }
 
@@ -256,7 +254,7 @@ func (m *member) run() {
 	if m.archive != nil {
 		m.wg.Go(func() { m.archive.Run(m.ctx) })
 	}
-	m.runHistory()
+	m.history.start()
 	m.serving.Store(true)
 	m.node.mux.HandleRaft(m.layer.Admit)
 	m.logger.Info("this node is a member of the quorum", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,
@@ -369,5 +367,15 @@ func (m *member) stop() error {
 		return err
 	case <-time.After(timeout):
 		return fmt.Errorf("raft did not stop within %s; its store is still open", timeout)
+	}
+}
+
+// sleep pauses; false means that the member stops.
+func (m *member) sleep(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-m.ctx.Done():
+		return false
 	}
 }

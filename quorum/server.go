@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -26,26 +25,16 @@ func (n *Node) serveUnformatted() *grpc.Server {
 }
 
 func answerUnformatted(any, grpc.ServerStream) error {
-	return refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this quorum node is not initialised", "")
-}
-
-// refusal is a gRPC status with the controller's error as its detail.
-func refusal(code codes.Code, reason controllerv1.ErrorCode, message, activeController string) error {
-	s := status.New(code, message)
-	detailed, err := s.WithDetails(&controllerv1.Error{Code: reason, Message: message, ActiveController: activeController})
-	if err != nil {
-		return s.Err()
-	}
-	return detailed.Err()
+	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this quorum node is not initialised", "")
 }
 
 // newServer serves a member: the quorum's own service and those of the active controller and the feed.
 func (m *member) newServer() *grpc.Server {
 	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics)...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
-	quorumv1.RegisterHistoryServiceServer(server, newHistoryService(m))
+	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
 	rpc.RegisterServices(server, rpc.Deps{
-		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: edgeView{m}, Scarcity: m.scarcity, History: m.historyLog(), Observers: m.observers, Logger: m.logger.Named("rpc"),
+		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: edgeView{m}, Scarcity: m.scarcity, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, Panics: m.cfg.Panics,
 	})
 	return server

@@ -18,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
+	"github.com/skiffmq/skiff/quorum/rpc"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -132,7 +133,7 @@ func (s *service) leading() (*member, error) {
 		return nil, answerUnformatted(nil, nil)
 	}
 	if leader, ok := m.leader(); !ok || leader != m.self {
-		return nil, refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
+		return nil, rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
 			fmt.Sprintf("node %d does not lead", m.self.NodeID), m.leaderAddress())
 	}
 	return m, nil
@@ -191,7 +192,7 @@ func (m *member) checkVoter(r *metadatav1.ControllerRegistered) (transport.PeerI
 			return who, nil
 		}
 	}
-	return who, refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+	return who, rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 		fmt.Sprintf("%s is no member of this quorum", who), "")
 }
 
@@ -199,7 +200,7 @@ func (m *member) checkVoter(r *metadatav1.ControllerRegistered) (transport.PeerI
 func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *metadatav1.ControllerRegistered) error {
 	listeners, err := fsm.ListenersFromProto(r.GetListeners())
 	if err != nil || len(listeners) == 0 {
-		return refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+		return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("the registration of node %d names no address: %v", who.NodeID, err), "")
 	}
 	address := listeners[0].Address()
@@ -207,7 +208,7 @@ func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *me
 		return err
 	}
 	if err := m.layer.Verify(ctx, who, address); err != nil {
-		return refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("node %d does not reach node %d at %s: %v; set advertised.listeners of node %d to an address that the other quorum nodes reach",
 				m.self.NodeID, who.NodeID, address, err, who.NodeID), "")
 	}
@@ -226,7 +227,7 @@ func (m *member) checkMove(ctx context.Context, who transport.PeerID, address st
 		return nil //nolint:nilerr // the member has left its earlier address
 	}
 	if named := found.names(who); found.address != address && named != address {
-		return refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
+		return rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("node %d is running at %s and advertises %s, not %s; if two processes use copies of one data directory, stop one of them",
 				who.NodeID, found.address, named, address), "")
 	}
@@ -236,7 +237,7 @@ func (m *member) checkMove(ctx context.Context, who transport.PeerID, address st
 func (m *member) refusalOf(err error) error {
 	var refused *controller.Refusal
 	if errors.As(err, &refused) {
-		return refusal(codes.Unavailable, refused.Code, refused.Message, m.leaderAddress())
+		return rpc.Refusal(codes.Unavailable, refused.Code, refused.Message, m.leaderAddress())
 	}
 	return status.FromContextError(err).Err()
 }

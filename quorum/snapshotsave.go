@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
 // Bounds of SaveSnapshot (I20). What a node holds for a receiver is one piece and the pointer to an image.
@@ -35,17 +36,17 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 		return answerUnformatted(nil, nil)
 	}
 	if f := m.machine.fault.Load(); f != nil {
-		return refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
+		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
 			fmt.Sprintf("node %d saves no image that is not to be trusted: %v", m.self.NodeID, f), m.leaderAddress())
 	}
 	select {
 	case s.node.saves <- struct{}{}:
 		defer func() { <-s.node.saves }()
 	default:
-		return refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+		return rpc.Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
 			fmt.Sprintf("node %d sends %d snapshots already", m.self.NodeID, savesMax), "")
 	}
-	img, err := m.imageAsOf(stream.Context(), req.GetAsOf())
+	img, err := m.history.service.ImageAsOf(stream.Context(), req.GetAsOf())
 	if err != nil {
 		return err
 	}

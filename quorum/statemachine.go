@@ -49,6 +49,14 @@ type fault struct {
 // Error says what is wrong.
 func (f *fault) Error() string { return f.err.Error() }
 
+// err returns why the image cannot be trusted, or nil.
+func (m *machine) err() error {
+	if f := m.fault.Load(); f != nil {
+		return f
+	}
+	return nil
+}
+
 var _ raft.BatchingFSM = (*machine)(nil)
 
 // ApplyBatch folds committed entries in order. The answer to an entry is its fsm.Result.

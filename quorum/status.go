@@ -79,7 +79,7 @@ func (m *member) fillStatus(s *Status) {
 		archived := m.archive.Status()
 		s.Archive = &archived
 	}
-	s.History = m.historyStatus()
+	s.History = m.history.status()
 	if f := m.machine.fault.Load(); f != nil {
 		s.Frozen = f.Error()
 	}

@@ -59,7 +59,7 @@ func (m *member) confirmSuccessor() {
 			return
 		}
 		m.layer.Inquire(m.ctx)
-		if !m.rest(inquiryPause) {
+		if !m.sleep(inquiryPause) {
 			return
 		}
 	}

@@ -23,6 +23,9 @@ const (
 	retryInterval = 10 * time.Second
 )
 
+// SyncTimeout is how long a snapshot or a reader should wait in Recorder.Sync.
+const SyncTimeout = 10 * time.Second
+
 // Recorder writes what a node's feed publishes into a Log. A fault of the disk ends neither it nor the node: it is
 // logged, what is missed becomes a gap, and recording begins anew after a while.
 type Recorder struct {

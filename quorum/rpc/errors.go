@@ -65,3 +65,13 @@ func grpcCode(code controllerv1.ErrorCode) codes.Code {
 	}
 	return codes.FailedPrecondition
 }
+
+// Refusal is a gRPC status with the controller's error as its detail.
+func Refusal(code codes.Code, reason controllerv1.ErrorCode, message, activeController string) error {
+	s := status.New(code, message)
+	detailed, err := s.WithDetails(&controllerv1.Error{Code: reason, Message: message, ActiveController: activeController})
+	if err != nil {
+		return s.Err()
+	}
+	return detailed.Err()
+}

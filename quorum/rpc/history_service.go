@@ -1,4 +1,4 @@
-package quorum
+package rpc
 
 import (
 	"context"
@@ -17,8 +17,8 @@ import (
 const (
 	// historyReadersMax is how many requests are read for at a time: each folds entries anew.
 	historyReadersMax = 2
-	// historyGiversMax is how many nodes are given entries at a time; nothing is folded for them.
-	historyGiversMax = 4
+	// historySendersMax is how many nodes are given entries at a time; nothing is folded for them.
+	historySendersMax = 4
 	// historyEventsMax and historyBytesMax bound the events of an answer; the newest are kept.
 	historyEventsMax = 10_000
 	historyBytesMax  = 16 << 20
@@ -26,44 +26,58 @@ const (
 	historyChangesMax = 1000
 )
 
-// historyService answers out of the node's own history.
-type historyService struct {
-	quorumv1.UnimplementedHistoryServiceServer
-	m *member
-	// readers and givers hold one token for each request.
-	readers, givers chan struct{}
+// HistoryDeps connects a HistoryService to its node.
+type HistoryDeps struct {
+	NodeID int32
+	// Recorder is nil if the node keeps no history.
+	Recorder *history.Recorder
+	// Image returns the node's current image.
+	Image func() *fsm.Image
+	// Fault returns why the image cannot be trusted, or nil.
+	Fault func() error
+	// HoleReason explains why a hole has not been filled.
+	HoleReason func(history.Hole) string
 }
 
-func newHistoryService(m *member) *historyService {
-	return &historyService{m: m, readers: make(chan struct{}, historyReadersMax), givers: make(chan struct{}, historyGiversMax)}
+// HistoryService answers out of the node's own history.
+type HistoryService struct {
+	quorumv1.UnimplementedHistoryServiceServer
+	deps HistoryDeps
+	// readers and givers hold one token for each request.
+	readers, senders chan struct{}
+}
+
+// NewHistoryService returns the service for one node.
+func NewHistoryService(deps HistoryDeps) *HistoryService {
+	return &HistoryService{deps: deps, readers: make(chan struct{}, historyReadersMax), senders: make(chan struct{}, historySendersMax)}
 }
 
 // History reads from the moment that is asked for to the end, and sends the newest events of those that are asked for.
-func (s *historyService) History(req *quorumv1.HistoryRequest, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
-	release, err := s.place(s.readers)
+func (s *HistoryService) History(req *quorumv1.HistoryRequest, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
+	release, err := s.acquire(s.readers)
 	if err != nil {
 		return err
 	}
 	defer release()
 	ctx := stream.Context()
-	l, err := s.m.readHistory(ctx)
+	l, err := s.syncedLog(ctx)
 	if err != nil {
 		return err
 	}
-	a, err := newHistoryAnswer(ctx, l, req)
+	a, err := newHistoryQuery(ctx, l, req)
 	if err != nil {
-		return s.m.historyRefusal(err)
+		return s.statusOf(err)
 	}
 	if err := l.Walk(ctx, a.from, a.visit); err != nil {
-		return s.m.historyRefusal(err)
+		return s.statusOf(err)
 	}
-	a.known = a.known || a.filter.Knows(s.m.machine.image.Load())
-	a.findGaps(l, s.m.filler.reason)
-	return a.send(s.m.self.NodeID, l, stream)
+	a.known = a.known || a.filter.Knows(s.deps.Image())
+	a.findGaps(l, s.deps.HoleReason)
+	return a.send(s.deps.NodeID, l, stream)
 }
 
-// historyAnswer gathers the newest events of a request.
-type historyAnswer struct {
+// historyQuery gathers the newest events of a request.
+type historyQuery struct {
 	filter      history.Filter
 	from, until int64 // metadata offsets; until is the next one
 	newest      int
@@ -77,8 +91,8 @@ type historyAnswer struct {
 	first, last *fsm.Image // before the first entry that was looked at, and after the last; nil if there was none
 }
 
-func newHistoryAnswer(ctx context.Context, l *history.Log, req *quorumv1.HistoryRequest) (*historyAnswer, error) {
-	a := &historyAnswer{until: 1<<63 - 1, newest: historyEventsMax, filter: filterOf(req)}
+func newHistoryQuery(ctx context.Context, l *history.Log, req *quorumv1.HistoryRequest) (*historyQuery, error) {
+	a := &historyQuery{until: 1<<63 - 1, newest: historyEventsMax, filter: filterOf(req)}
 	if n := int(req.GetNewest()); n > 0 {
 		a.newest = min(n, a.newest)
 	}
@@ -122,7 +136,7 @@ func filterOf(req *quorumv1.HistoryRequest) history.Filter {
 }
 
 // visit takes the events of an entry.
-func (a *historyAnswer) visit(before, after *fsm.Image, e *controllerv1.EntryApplied) error {
+func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryApplied) error {
 	if before.NextOffset() >= a.until {
 		return history.ErrStop
 	}
@@ -147,7 +161,7 @@ func (a *historyAnswer) visit(before, after *fsm.Image, e *controllerv1.EntryApp
 }
 
 // add keeps an event, and drops the oldest beyond the bounds.
-func (a *historyAnswer) add(event *quorumv1.HistoryEvent) {
+func (a *historyQuery) add(event *quorumv1.HistoryEvent) {
 	a.known = true
 	a.events = append(a.events, event)
 	a.bytes += proto.Size(event)
@@ -159,7 +173,7 @@ func (a *historyAnswer) add(event *quorumv1.HistoryEvent) {
 }
 
 // findGaps names the holes within what was asked for.
-func (a *historyAnswer) findGaps(l *history.Log, reason func(history.Hole) string) {
+func (a *historyQuery) findGaps(l *history.Log, reason func(history.Hole) string) {
 	for _, h := range l.Holes() {
 		if from, next := max(h.From, a.from), min(h.Next, a.until); from < next {
 			a.gaps = append(a.gaps, &quorumv1.HistoryGap{From: from, Next: next, Reason: reason(h)})
@@ -168,7 +182,7 @@ func (a *historyAnswer) findGaps(l *history.Log, reason func(history.Hole) strin
 }
 
 // send sends events and gaps as they follow one another.
-func (a *historyAnswer) send(node int32, l *history.Log, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
+func (a *historyQuery) send(node int32, l *history.Log, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
 	gaps := a.gaps
 	sendGaps := func(before int64) error {
 		for ; len(gaps) > 0 && gaps[0].GetFrom() < before; gaps = gaps[1:] {
@@ -193,7 +207,7 @@ func (a *historyAnswer) send(node int32, l *history.Log, stream grpc.ServerStrea
 }
 
 // end says what was looked at.
-func (a *historyAnswer) end(node int32, spans []history.Span) *quorumv1.HistoryEnd {
+func (a *historyQuery) end(node int32, spans []history.Span) *quorumv1.HistoryEnd {
 	end := &quorumv1.HistoryEnd{NodeId: node, LeftOut: a.leftOut, Known: a.known}
 	if len(spans) > 0 {
 		first, last := spans[0], spans[len(spans)-1]

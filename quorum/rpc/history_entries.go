@@ -1,4 +1,4 @@
-package quorum
+package rpc
 
 import (
 	"context"
@@ -15,21 +15,21 @@ import (
 )
 
 // Entries sends what this node has of a span, for the history of another node. It folds nothing, and holds one piece at a time.
-func (s *historyService) Entries(req *quorumv1.EntriesRequest, stream grpc.ServerStreamingServer[quorumv1.EntriesResponse]) error {
+func (s *HistoryService) Entries(req *quorumv1.EntriesRequest, stream grpc.ServerStreamingServer[quorumv1.EntriesResponse]) error {
 	uuid, err := fsm.UUIDFromBytes(req.GetLineage().GetUuid())
 	if err != nil || req.GetFrom() < 0 || req.GetNext() <= req.GetFrom() {
 		return status.Errorf(codes.InvalidArgument, "entries from metadata offset %d to %d of lineage %x", req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
 	}
-	if f := s.m.machine.fault.Load(); f != nil {
-		return refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
-			fmt.Sprintf("node %d gives no entries: %v", s.m.self.NodeID, f), "")
+	if f := s.deps.Fault(); f != nil {
+		return Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
+			fmt.Sprintf("node %d gives no entries: %v", s.deps.NodeID, f), "")
 	}
-	release, err := s.place(s.givers)
+	release, err := s.acquire(s.senders)
 	if err != nil {
 		return err
 	}
 	defer release()
-	l, err := s.m.readHistory(stream.Context())
+	l, err := s.syncedLog(stream.Context())
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (s *historyService) Entries(req *quorumv1.EntriesRequest, stream grpc.Serve
 	return s.sendPieces(stream.Context(), l, lineage, req, stream)
 }
 
-func (s *historyService) sendPieces(ctx context.Context, l *history.Log, lineage fsm.LineageID, req *quorumv1.EntriesRequest,
+func (s *HistoryService) sendPieces(ctx context.Context, l *history.Log, lineage fsm.LineageID, req *quorumv1.EntriesRequest,
 	stream grpc.ServerStreamingServer[quorumv1.EntriesResponse],
 ) error {
 	err := l.Pieces(ctx, lineage, req.GetFrom(), func(p history.Piece) error {
@@ -50,18 +50,18 @@ func (s *historyService) sendPieces(ctx context.Context, l *history.Log, lineage
 		return nil
 	})
 	if err != nil {
-		return s.m.historyRefusal(err)
+		return s.statusOf(err)
 	}
 	return nil
 }
 
-// place takes one of those that read the history; release gives it back.
-func (s *historyService) place(among chan struct{}) (release func(), err error) {
+// acquire takes one of those that read the history; release gives it back.
+func (s *HistoryService) acquire(among chan struct{}) (release func(), err error) {
 	select {
 	case among <- struct{}{}:
 		return func() { <-among }, nil
 	default:
-		return nil, refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
-			fmt.Sprintf("node %d reads its history for %d callers already", s.m.self.NodeID, cap(among)), "")
+		return nil, Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
+			fmt.Sprintf("node %d reads its history for %d callers already", s.deps.NodeID, cap(among)), "")
 	}
 }

@@ -1,4 +1,4 @@
-package quorum
+package rpc
 
 import (
 	"testing"
@@ -9,23 +9,23 @@ import (
 
 // TestHistoryIsReadForFewAtATime (I20): operators and nodes have places of their own, and who finds none is told so at once.
 func TestHistoryIsReadForFewAtATime(t *testing.T) {
-	s := newHistoryService(&member{})
-	for _, among := range []chan struct{}{s.readers, s.givers} {
+	s := NewHistoryService(HistoryDeps{})
+	for _, among := range []chan struct{}{s.readers, s.senders} {
 		var releases []func()
 		for range cap(among) {
-			release, err := s.place(among)
+			release, err := s.acquire(among)
 			if err != nil {
 				t.Fatal(err)
 			}
 			releases = append(releases, release)
 		}
-		if _, err := s.place(among); status.Code(err) != codes.ResourceExhausted {
+		if _, err := s.acquire(among); status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("one more than %d: %v", cap(among), err)
 		}
 		for _, release := range releases {
 			release()
 		}
-		if _, err := s.place(among); err != nil {
+		if _, err := s.acquire(among); err != nil {
 			t.Error(err)
 		}
 	}
