@@ -30,8 +30,9 @@ const (
 	ballastFile = "ballast"
 )
 
-// room is what is known of the disk under a node.
-type room struct {
+// diskSpace is what is known of the disk under a node.
+type diskSpace struct {
+	m *member
 	// low: the node should not lead. It ends when twice as much is free as where it began.
 	low atomic.Bool
 	// scarce: the node leads all the same, because no voter has more.
@@ -55,83 +56,83 @@ func roomLow(configured, total int64) int64 { return min(configured, total/lowSh
 // isLow tells whether a disk counts as nearly full, given whether it did.
 func isLow(was bool, free, low int64) bool { return free < low || was && free < 2*low }
 
-// watchRoom looks at the disk until the member stops.
-func (m *member) watchRoom() {
-	if m.cfg.FreeBytesLow <= 0 {
+// run looks at the disk until the member stops.
+func (d *diskSpace) run() {
+	if d.m.cfg.FreeBytesLow <= 0 {
 		return
 	}
 	for {
-		m.lookAtRoom()
-		if !m.sleep(roomTick) {
+		d.check()
+		if !d.m.sleep(roomTick) {
 			return
 		}
 	}
 }
 
-func (m *member) lookAtRoom() {
-	free, total, err := m.cfg.space(m.cfg.DataDir)
+func (d *diskSpace) check() {
+	free, total, err := d.m.cfg.space(d.m.cfg.DataDir)
 	if err != nil {
-		if !m.room.unknown {
-			m.logger.Error("the free space is not known", "error", err)
+		if !d.unknown {
+			d.m.logger.Error("the free space is not known", "error", err)
 		}
-		m.room.unknown = true
+		d.unknown = true
 		return
 	}
-	m.room.unknown = false
-	low := roomLow(m.cfg.FreeBytesLow, total)
-	is := isLow(m.room.low.Load(), free, low)
-	if m.room.low.Swap(is) != is {
-		m.logger.Warn("the free space under the node's data has changed", "low", is, "free_bytes", free, "low_below", low, "directory", m.cfg.DataDir)
+	d.unknown = false
+	low := roomLow(d.m.cfg.FreeBytesLow, total)
+	is := isLow(d.low.Load(), free, low)
+	if d.low.Swap(is) != is {
+		d.m.logger.Warn("the free space under the node's data has changed", "low", is, "free_bytes", free, "low_below", low, "directory", d.m.cfg.DataDir)
 	}
 	switch {
 	case !is:
-		m.room.scarce.Store(false)
-		m.keepBallast(min(ballastBytesMax, low/2))
-	case m.raft.State() == raft.Leader:
-		m.makeRoom()
+		d.scarce.Store(false)
+		d.ensureReserve(min(ballastBytesMax, low/2))
+	case d.m.raft.State() == raft.Leader:
+		d.relieveLeader()
 	default:
-		m.room.scarce.Store(false)
+		d.scarce.Store(false)
 	}
 }
 
-// makeRoom hands over to a voter that has room, or throws the ballast out.
-func (m *member) makeRoom() {
-	to, ok := m.roomiest()
+// relieveLeader hands over to a voter that has room, or throws the ballast out.
+func (d *diskSpace) relieveLeader() {
+	to, ok := d.voterWithSpace()
 	if ok {
-		if err := m.transfer(&to); err != nil {
-			m.logger.Warn("the disk is nearly full, and leadership was not handed over", "to", to.NodeID, "error", err)
+		if err := d.m.transfer(&to); err != nil {
+			d.m.logger.Warn("the disk is nearly full, and leadership was not handed over", "to", to.NodeID, "error", err)
 			return
 		}
-		m.logger.Info("the disk is nearly full: leadership was handed over", "to", to.NodeID)
+		d.m.logger.Info("the disk is nearly full: leadership was handed over", "to", to.NodeID)
 		return
 	}
-	if m.room.scarce.Swap(true) {
+	if d.scarce.Swap(true) {
 		return
 	}
-	m.logger.Error("the disk is nearly full and no voter has more room: this node goes on and takes only what makes room",
-		"directory", m.cfg.DataDir, "fix", "free space on the disks of the quorum, or delete topics")
-	if err := os.Remove(m.ballast()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		m.logger.Error("the ballast stays", "error", err)
+	d.m.logger.Error("the disk is nearly full and no voter has more room: this node goes on and takes only what makes room",
+		"directory", d.m.cfg.DataDir, "fix", "free space on the disks of the quorum, or delete topics")
+	if err := os.Remove(d.reservePath()); err != nil && !errors.Is(err, os.ErrNotExist) {
+		d.m.logger.Error("the ballast stays", "error", err)
 	}
 }
 
-// scarcity is why this node refuses what takes room, empty if it does not.
-func (m *member) scarcity() string {
-	if !m.room.scarce.Load() {
+// refusal is why this node refuses what takes room, empty if it does not.
+func (d *diskSpace) refusal() string {
+	if !d.scarce.Load() {
 		return ""
 	}
-	return fmt.Sprintf("the disk of quorum node %d is nearly full, and so are the others: only what makes room is taken; free space, or delete topics and let go of what brokers keep of them: skiff broker purge", m.self.NodeID)
+	return fmt.Sprintf("the disk of quorum node %d is nearly full, and so are the others: only what makes room is taken; free space, or delete topics and let go of what brokers keep of them: skiff broker purge", d.m.self.NodeID)
 }
 
-func (m *member) ballast() string { return filepath.Join(m.cfg.DataDir, ballastFile) }
+func (d *diskSpace) reservePath() string { return filepath.Join(d.m.cfg.DataDir, ballastFile) }
 
-// keepBallast writes the ballast unless it is there. It is worth a try at every look, and no more than that.
-func (m *member) keepBallast(size int64) {
-	if info, err := os.Stat(m.ballast()); err == nil && info.Size() > 0 {
+// ensureReserve writes the ballast unless it is there. It is worth a try at every look, and no more than that.
+func (d *diskSpace) ensureReserve(size int64) {
+	if info, err := os.Stat(d.reservePath()); err == nil && info.Size() > 0 {
 		return
 	}
-	if err := writeBallast(m.ballast(), size); err != nil {
-		m.logger.Debug("the ballast was not written", "error", err)
+	if err := writeBallast(d.reservePath(), size); err != nil {
+		d.m.logger.Debug("the ballast was not written", "error", err)
 	}
 }
 
@@ -153,14 +154,14 @@ func writeBallast(path string, size int64) (err error) {
 	return nil
 }
 
-// roomiest is the most caught up of the other voters that have room and serve.
-func (m *member) roomiest() (best transport.PeerID, ok bool) {
+// voterWithSpace is the most caught up of the other voters that have room and serve.
+func (d *diskSpace) voterWithSpace() (best transport.PeerID, ok bool) {
 	var bestIndex uint64
-	for _, peer := range m.voters() {
-		if peer == m.self {
+	for _, peer := range d.m.voters() {
+		if peer == d.m.self {
 			continue
 		}
-		found, err := m.find(m.ctx, peer)
+		found, err := d.m.find(d.m.ctx, peer)
 		if s := found.status; err != nil || s.GetDiskLow() || !s.GetReady() {
 			continue
 		}

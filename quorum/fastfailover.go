@@ -105,74 +105,85 @@ func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earl
 	return earlier, votes
 }
 
+// fastFailover starts an election as soon as the leader's process has exited.
+type fastFailover struct {
+	m *member
+	// leaderLost wakes run when the leader closes a connection.
+	leaderLost signal
+}
+
+func newFastFailover(m *member) *fastFailover {
+	return &fastFailover{m: m, leaderLost: make(signal, 1)}
+}
+
 // outlook looks at Raft now.
-func (m *member) outlook() *outlook {
-	leader, _ := m.leader()
-	voted, err := m.store.VotedTerm()
+func (f *fastFailover) outlook() *outlook {
+	leader, _ := f.m.leader()
+	voted, err := f.m.store.VotedTerm()
 	return &outlook{
-		self: m.self, voters: m.voters(),
-		state: m.raft.State(), term: m.raft.CurrentTerm(), leader: leader,
-		heard: m.network.Heard(), voted: voted, refused: m.network.RefusedTerm(),
-		unfit: m.machine.fault.Load() != nil || m.stall.Load() != nil || err != nil,
+		self: f.m.self, voters: f.m.voters(),
+		state: f.m.raft.State(), term: f.m.raft.CurrentTerm(), leader: leader,
+		heard: f.m.network.Heard(), voted: voted, refused: f.m.network.RefusedTerm(),
+		unfit: f.m.machine.fault.Load() != nil || f.m.stall.Load() != nil || err != nil,
 	}
 }
 
 // connectionLost is told by the transport of each connection that a peer has ended.
-func (m *member) connectionLost(peer transport.PeerID) {
-	if peer == m.network.Heard().Leader {
-		m.leaderLost.set()
+func (f *fastFailover) connectionLost(peer transport.PeerID) {
+	if peer == f.m.network.Heard().Leader {
+		f.leaderLost.set()
 	}
 }
 
-// watchLeader takes over from a leader whose process is gone.
-func (m *member) watchLeader() {
+// run takes over from a leader whose process is gone.
+func (f *fastFailover) run() {
 	for {
 		select {
-		case <-m.leaderLost:
-		case <-m.network.Refusals():
-		case <-m.ctx.Done():
+		case <-f.leaderLost:
+		case <-f.m.network.Refusals():
+		case <-f.m.ctx.Done():
 			return
 		}
-		m.takeOver()
+		f.takeOver()
 	}
 }
 
 // locateLeader finds out where each new leader answers, so that the end of its process can be seen at that address alone: an
 // earlier address of the leader may refuse although it lives, or answer although it is gone.
-func (m *member) locateLeader() {
+func (f *fastFailover) locateLeader() {
 	for {
 		select {
-		case <-m.network.NewLeaders():
-		case <-m.ctx.Done():
+		case <-f.m.network.NewLeaders():
+		case <-f.m.ctx.Done():
 			return
 		}
-		for leader := m.network.Heard(); leader == m.network.Heard() && m.layer.Locate(m.ctx, leader.Leader) != nil; {
-			if !m.sleep(locateRetry) {
+		for leader := f.m.network.Heard(); leader == f.m.network.Heard() && f.m.layer.Locate(f.m.ctx, leader.Leader) != nil; {
+			if !f.m.sleep(locateRetry) {
 				return
 			}
 		}
-		m.registrar.wake.set()
+		f.m.registrar.wake.set()
 	}
 }
 
 // takeOver makes sure, waits for this node's turn, makes sure again, and stands for election. It looks before it waits:
 // connections end for other reasons too, and a turn that began with one of those would come at a moment of no meaning.
-func (m *member) takeOver() {
-	s, ok := m.outlook().suspect()
-	if !ok || !m.looksGone(&s) || !m.awaitTurn(&s) {
+func (f *fastFailover) takeOver() {
+	s, ok := f.outlook().suspect()
+	if !ok || !f.confirmGone(&s) || !f.awaitTurn(&s) {
 		return
 	}
-	m.campaign(&s)
+	f.campaign(&s)
 }
 
-// looksGone looks more than once, if need be.
-func (m *member) looksGone(s *suspicion) bool {
+// confirmGone looks more than once, if need be.
+func (f *fastFailover) confirmGone(s *suspicion) bool {
 	pause := lookPause
 	for range looksMax {
-		if m.isGone(s, lookPatience*pause) {
+		if f.isGone(s, lookPatience*pause) {
 			return true
 		}
-		if !m.sleep(pause) || !s.holds(m.outlook()) {
+		if !f.m.sleep(pause) || !s.holds(f.outlook()) {
 			return false
 		}
 		pause *= 2
@@ -181,58 +192,58 @@ func (m *member) looksGone(s *suspicion) bool {
 }
 
 // isGone tells whether the leader's port refuses, and whether that still matters then.
-func (m *member) isGone(s *suspicion, patience time.Duration) bool {
-	return s.holds(m.outlook()) && m.refuses(s.Leader, patience) && s.holds(m.outlook())
+func (f *fastFailover) isGone(s *suspicion, patience time.Duration) bool {
+	return s.holds(f.outlook()) && f.refuses(s.Leader, patience) && s.holds(f.outlook())
 }
 
 // awaitTurn lets the earlier voters go first, and tells whether this node is still needed then. A voter whose process is
 // gone too is not waited for.
-func (m *member) awaitTurn(s *suspicion) bool {
-	s.earlier = slices.DeleteFunc(s.earlier, func(p transport.PeerID) bool { return m.refuses(p, refusalTimeout) })
-	if s.free(m.outlook()) {
-		return s.holds(m.outlook())
+func (f *fastFailover) awaitTurn(s *suspicion) bool {
+	s.earlier = slices.DeleteFunc(s.earlier, func(p transport.PeerID) bool { return f.refuses(p, refusalTimeout) })
+	if s.free(f.outlook()) {
+		return s.holds(f.outlook())
 	}
 	turn := time.NewTimer(time.Duration(len(s.earlier)) * takeoverStep)
 	defer turn.Stop()
 	for {
 		select {
 		case <-turn.C:
-			return m.isGone(s, refusalTimeout)
-		case <-m.network.Refusals():
-			if s.free(m.outlook()) {
-				return m.isGone(s, refusalTimeout)
+			return f.isGone(s, refusalTimeout)
+		case <-f.m.network.Refusals():
+			if s.free(f.outlook()) {
+				return f.isGone(s, refusalTimeout)
 			}
-		case <-m.ctx.Done():
+		case <-f.m.ctx.Done():
 			return false
 		}
 	}
 }
 
 // refuses asks whether anybody listens at a peer's address. Whoever does not answer in time is not a process that is gone.
-func (m *member) refuses(peer transport.PeerID, within time.Duration) bool {
-	ctx, cancel := context.WithTimeout(m.ctx, within)
+func (f *fastFailover) refuses(peer transport.PeerID, within time.Duration) bool {
+	ctx, cancel := context.WithTimeout(f.m.ctx, within)
 	defer cancel()
-	return m.layer.Refuses(ctx, peer)
+	return f.m.layer.Refuses(ctx, peer)
 }
 
 // campaign asks Raft to stand for election until it takes the request or somebody else has gone on.
-func (m *member) campaign(s *suspicion) {
+func (f *fastFailover) campaign(s *suspicion) {
 	var err error
 	for range campaignsMax {
-		if !s.holds(m.outlook()) {
+		if !s.holds(f.outlook()) {
 			return
 		}
-		if err = m.campaignOnce(); err == nil {
-			m.logger.Info("the leader's process is gone: its connections ended and its port refuses; this node stands for election",
+		if err = f.campaignOnce(); err == nil {
+			f.m.logger.Info("the leader's process is gone: its connections ended and its port refuses; this node stands for election",
 				"leader", s.Leader.NodeID, "term", s.Term, "before_it", len(s.earlier))
 			return
 		}
 	}
-	m.logger.Warn("the leader's process is gone, and Raft does not take the request to stand for election", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
+	f.m.logger.Warn("the leader's process is gone, and Raft does not take the request to stand for election", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
 }
 
-func (m *member) campaignOnce() error {
-	ctx, cancel := context.WithTimeout(m.ctx, campaignTimeout)
+func (f *fastFailover) campaignOnce() error {
+	ctx, cancel := context.WithTimeout(f.m.ctx, campaignTimeout)
 	defer cancel()
-	return m.network.Campaign(ctx, m.self)
+	return f.m.network.Campaign(ctx, f.m.self)
 }

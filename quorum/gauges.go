@@ -44,7 +44,7 @@ func newGauges(n *Node) *gauges {
 		return memberValue(n, func(m *member) float64 { return number(m.stall.Load() != nil) })
 	})
 	g.add("skiff_disk_low", "1 while so little of the disk is free that this node should not lead.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return number(m.room.low.Load()) })
+		return memberValue(n, func(m *member) float64 { return number(m.space.low.Load()) })
 	})
 	g.addArchive()
 	g.addHistory()

@@ -138,7 +138,7 @@ func (h *nodeHistory) syncBeforeSnapshot() error {
 	if h.m.ctx.Err() != nil {
 		return context.Cause(h.m.ctx)
 	}
-	if h.m.snaps.bytes() < historyPatience*h.m.cfg.SnapshotBytes && !h.m.room.low.Load() {
+	if h.m.snaps.bytes() < historyPatience*h.m.cfg.SnapshotBytes && !h.m.space.low.Load() {
 		return fmt.Errorf("wait for the history, which does not hold yet what would be cut from the log: %w", err)
 	}
 	h.m.metrics.withoutHistory.Inc()

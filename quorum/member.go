@@ -53,6 +53,8 @@ type member struct {
 	snaps     *snapshotter
 	archive   *archive.Archive // nil if none is kept
 	history   *nodeHistory
+	failover  *fastFailover
+	space     *diskSpace
 	// observers notes how far the brokers are.
 	observers *rpc.Observers
 	server    *grpc.Server
@@ -61,8 +63,6 @@ type member struct {
 	hints atomic.Pointer[map[transport.PeerID]loggedAddress]
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
-	// leaderLost wakes watchLeader when the leader has ended a connection.
-	leaderLost signal
 	// ended is set when a lineage that replaced this node's was confirmed.
 	ended atomic.Bool
 	// successorHint wakes confirmSuccessor.
@@ -71,8 +71,6 @@ type member struct {
 	unconfirmed loglimit.Limiter
 	// stall is the operation of the store that takes too long; nil while the disk answers.
 	stall atomic.Pointer[raftstore.Operation]
-	// room on the disk.
-	room room
 
 	// serving is set while Raft messages can be taken; lastIndex stands for Raft's before it runs.
 	serving   atomic.Bool
@@ -89,12 +87,13 @@ func openMember(n *Node) (*member, error) {
 	m := &member{
 		node: n, cfg: n.cfg, logger: n.logger, self: id.Self(), plan: id.Plan(),
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
-		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1), leaderLost: make(signal, 1),
+		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1),
 		successorHint: make(signal, 1),
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.machine = m.newMachine()
 	m.registrar = newRegistrar(m)
+	m.failover, m.space = newFastFailover(m), &diskSpace{m: m}
 	m.loop = active.New(m.loopConfig())
 	m.archive = m.newArchive()
 	m.history, m.observers = newNodeHistory(m), rpc.NewObservers()
@@ -205,7 +204,7 @@ func (m *member) connect() {
 	m.layer.OnRefused(m.judgeRefusals)
 	m.layer.OnSuperseded(m.supersede)
 	m.layer.OnSuccessorHint(m.successorHint.set)
-	m.layer.OnLost(m.connectionLost)
+	m.layer.OnLost(m.failover.connectionLost)
 	m.store.Silence = m.layer.Silence
 	m.network = transport.NewNetwork(m.layer, quietly(m.logger.Named("raft")))
 	m.network.OnStuck(m.snaps.behind.set)
@@ -244,12 +243,12 @@ func (m *member) run() {
 	m.wg.Go(func() { m.serve(listener) })
 	m.wg.Go(m.decide)
 	m.wg.Go(m.followLeadership)
-	m.wg.Go(m.watchLeader)
+	m.wg.Go(m.failover.run)
 	m.wg.Go(m.confirmSuccessor)
 	m.wg.Go(m.watchStore)
-	m.wg.Go(m.watchRoom)
+	m.wg.Go(m.space.run)
 	m.wg.Go(m.registrar.run)
-	m.wg.Go(m.locateLeader)
+	m.wg.Go(m.failover.locateLeader)
 	m.wg.Go(m.snaps.run)
 	if m.archive != nil {
 		m.wg.Go(func() { m.archive.Run(m.ctx) })

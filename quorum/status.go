@@ -151,7 +151,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.Unconfirmed = !img.Confirmed()
 	}
 	if m := n.member.Load(); m != nil {
-		out.Voters, out.DiskLow = m.votersProto(), m.room.low.Load()
+		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
 	}
 	return out
 }
