@@ -113,7 +113,7 @@ func TestACompactedTopicKeepsTheLastValueOfEachKey(t *testing.T) {
 		for range 3 {
 			// Each round seals the previous segment, so that the cleaner processes the tombstones again.
 			time.Sleep(20 * time.Second)
-			w.write(0, "nobody")
+			w.write(0, "unused")
 		}
 		if n := cleanings(leader); n < before+3 || cleanings(other) < 3 {
 			t.Fatalf("the leader compacted %d times after %d, a follower %d times", n, before, cleanings(other))

@@ -167,7 +167,7 @@ func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
 		start := time.Now()
 		load(5)
 		if took := time.Since(start); took > 10*time.Second {
-			t.Errorf("thirty records took %s while the directory failed: somebody waited for what is gone", took)
+			t.Errorf("thirty records took %s while the directory failed: a leader waited for the failed replica", took)
 		}
 		for _, p := range lost {
 			j.AwaitISR(topic, p, 2, 3)
@@ -268,7 +268,7 @@ func TestABrokerEndsWithItsLastDirectory(t *testing.T) {
 
 // A broker exits if it cannot report a failed directory. Otherwise it would stay the leader of partitions that it
 // cannot serve.
-func TestABrokerEndsWhenNobodyHearsOfItsDirectory(t *testing.T) {
+func TestBrokerExitsIfItCannotReportAFailedDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newJBOD(t, func(cfg *brokerd.Config) { cfg.DirectoryFailureTimeout = 20 * time.Second })
 		j.CreateTopic("t", 4, 3, nil)

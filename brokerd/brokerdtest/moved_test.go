@@ -200,7 +200,7 @@ func TestAnAdoptedBrokerKnowsWhatWasMoved(t *testing.T) {
 
 // A partition moves away from a broker and back. The broker starts an empty log and leaves its stray untouched (I22).
 // Reusing the stray could truncate it, or match a leader epoch by accident.
-func TestWhoComesBackToALeaderBeginsEmpty(t *testing.T) {
+func TestReturningReplicaStartsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)
 		c.CreateTopic("t", 1, 1, nil)

@@ -69,7 +69,7 @@ func TestTheFirstAnswerOfARestartedBrokerIsNotOld(t *testing.T) {
 
 // Without a quorum, running brokers continue to serve. A restarted broker does not respond until it has current
 // metadata.
-func TestWithoutAQuorumOnlyWhoKnowsAnswers(t *testing.T) {
+func TestOnlyRunningBrokersServeWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)

@@ -61,7 +61,7 @@ func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
 		c.Isolate(b)
 		c.Crash(b)
 		if took := awaitFenced(c, b); took < 7*time.Second {
-			t.Fatalf("a broker that nobody could ask was fenced after %s", took)
+			t.Fatalf("an unreachable broker was fenced after %s", took)
 		}
 		if n := counts(c); n.Probes[controller.ProbeTimedOut] != 1 || n.Fencings[active.FencedSessionExpired] != 1 {
 			t.Fatalf("counts %+v", n)
@@ -84,7 +84,7 @@ func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
 }
 
 // The broker is alive and still accepts connections. It opens a new session.
-func TestALostConnectionFencesNobody(t *testing.T) {
+func TestLostConnectionFencesNoBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		b := c.Brokers[1]

@@ -372,12 +372,12 @@ func (b *broker) stopCleanly() {
 	if n := b.ctrl; n != nil && epoch >= 0 {
 		req := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantFence: true, WantShutDown: true, Goodbye: true}
 		l := b.linkTo(n)
-		nobody := func(*controllerv1.SessionResponse) {}
+		ignore := func(*controllerv1.SessionResponse) {}
 		if b.s.rnd.IntN(2) == 0 { // another heartbeat is still in flight
 			before := &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: epoch, MetadataOffset: b.img.AppliedOffset(), WantShutDown: true}
-			b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, before, nobody) })
+			b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, before, ignore) })
 		}
-		b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, req, nobody) })
+		b.s.net.send(&b.proc, &n.proc, func() { n.heartbeat(l, req, ignore) })
 	}
 	b.die(false)
 	b.previousEpoch = epoch

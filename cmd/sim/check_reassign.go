@@ -87,7 +87,7 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
 	if !lastKnown && !c.settings.now.unclean(c.topicNames[id.Topic]) {
-		c.s.fail(17, "%s: broker %d was elected uncleanly, and nobody allowed that: %s", c.name(id), t.leader, was)
+		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}
 	c.giveUp(t)
 }

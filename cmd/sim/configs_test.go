@@ -59,7 +59,7 @@ func TestALeaderBehindTheMetadataObeysAMinISRThatGrew(t *testing.T) {
 	}
 	leader.die(false)
 	if s.runFor(10 * time.Second); p.leader == leader.id || p.leader < 0 {
-		t.Fatalf("nobody took over: %s", p)
+		t.Fatalf("no new leader: %s", p)
 	}
 	s.heal()
 	s.recover()

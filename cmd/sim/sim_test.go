@@ -150,7 +150,7 @@ func TestAFailureIsMadeSmaller(t *testing.T) {
 }
 
 // The model must reject histories that are not linearizable, and accept those that are.
-func TestTheTopicModelTellsLies(t *testing.T) {
+func TestTopicModelRejectsWrongHistories(t *testing.T) {
 	a, b := fsm.UUID{1}, fsm.UUID{2}
 	const never = int64(1) << 62
 	op := func(call, ret int64, v verb, r result, id fsm.UUID) porcupine.Operation {

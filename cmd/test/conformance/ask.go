@@ -27,11 +27,11 @@ type Answer struct {
 	Answer any `json:"answer"`
 }
 
-// Settle waits until every broker knows what the last step changed.
-type Settle func(ctx context.Context) error
+// Waiter waits until every broker knows what the last step changed.
+type Waiter func(ctx context.Context) error
 
 // Ask sends the request of every step and returns the responses in order.
-func Ask(ctx context.Context, seeds []string, settle Settle) ([]Answer, error) {
+func Ask(ctx context.Context, seeds []string, settle Waiter) ([]Answer, error) {
 	versions := kversion.V4_1_0()
 	for _, key := range []int16{kmsg.OffsetCommit.Int16(), kmsg.OffsetFetch.Int16()} {
 		versions.SetMaxKeyVersion(key, 8) // later versions belong to KIP-848
@@ -105,8 +105,8 @@ func isDefault(c kmsg.CreateTopicsResponseTopicConfig) bool {
 // pollInterval is the pause between polls. Refused connections are retried, because a broker may still be starting.
 const pollInterval = 50 * time.Millisecond
 
-// Settled waits until all brokers answer the same metadata, in which every partition has a leader and a full ISR.
-func Settled(seeds []string) (Settle, func(), error) {
+// NewWaiter waits until all brokers answer the same metadata, in which every partition has a leader and a full ISR.
+func NewWaiter(seeds []string) (Waiter, func(), error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
 	if err != nil {
 		return nil, nil, err

@@ -32,7 +32,7 @@ func ask(t *testing.T, seeds []string) []conformance.Answer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	settle, end, err := conformance.Settled(seeds)
+	settle, end, err := conformance.NewWaiter(seeds)
 	if err != nil {
 		t.Fatal(err)
 	}

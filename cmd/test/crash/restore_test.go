@@ -181,7 +181,7 @@ func awaitClaim(ctx context.Context, t testing.TB, node *quorum.Node, done boots
 		}
 		select {
 		case <-ctx.Done():
-			t.Error("nobody leads")
+			t.Error("no leader")
 			return
 		case <-tick.C:
 		}

@@ -29,7 +29,7 @@ func TestAdministratorsToolsDoTheirWork(t *testing.T) {
 		name string
 		run  func(*testing.T, *administration)
 	}{
-		{"a rehearsal is kept", rehearsalIsKept}, // while nothing else happens
+		{"a dry run matches", dryRunMatches}, // while nothing else happens
 		{"configs take effect", configsTakeEffect},
 		{"configs of brokers", brokerConfigsTakeEffect},
 		{"partitions are added", partitionsAreAdded},
@@ -420,8 +420,8 @@ func saramaAdministers(t *testing.T, a *administration) {
 	}
 }
 
-// rehearsal holds the fields of `--dry-run -o json` that the tests use.
-type rehearsal struct {
+// dryRun holds the fields of `--dry-run -o json` that the tests use.
+type dryRun struct {
 	MetadataOffset int64 `json:"metadata_offset"`
 	Records        []struct{ Record string }
 	Partitions     []struct {
@@ -430,9 +430,9 @@ type rehearsal struct {
 	}
 }
 
-// rehearsalIsKept checks that a Kafka client creates exactly the topic that a dry run showed. A quorum node that
+// dryRunMatches checks that a Kafka client creates exactly the topic that a dry run showed. A quorum node that
 // registers in between changes the result, so the test retries in that case.
-func rehearsalIsKept(t *testing.T, a *administration) {
+func dryRunMatches(t *testing.T, a *administration) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	admin := a.admin(t)
@@ -440,7 +440,7 @@ func rehearsalIsKept(t *testing.T, a *administration) {
 	a.eventually(t, "a rehearsal is followed by nothing but its request", func() error {
 		attempt++
 		name := fmt.Sprint("rehearsed-", attempt)
-		view := rehearseCreate(t, a, name)
+		view := dryRunCreate(t, a, name)
 		before := a.AwaitAgreement(patience)
 		createTopic(t, a.Cluster, name, 5, 3)
 		awaitVisible(t, a.Cluster, name)
@@ -469,7 +469,7 @@ func rehearsalIsKept(t *testing.T, a *administration) {
 	}
 }
 
-func rehearseCreate(t *testing.T, a *administration, name string) (view rehearsal) {
+func dryRunCreate(t *testing.T, a *administration, name string) (view dryRun) {
 	t.Helper()
 	out, err := a.Skiff("topic", "create", name, "--partitions", "5", "--replication-factor", "3", "--dry-run", "-o", "json")
 	if err != nil {

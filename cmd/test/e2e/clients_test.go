@@ -70,12 +70,12 @@ func checkMessages(t *testing.T, all []found) {
 	if len(all) != keyedMessages {
 		t.Fatalf("read %d messages, want %d", len(all), keyedMessages)
 	}
-	if err := judgeMessages(all); err != nil {
+	if err := messageViolations(all); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func judgeMessages(all []found) error {
+func messageViolations(all []found) error {
 	sent := make(map[message]bool, keyedMessages)
 	for n := range keyedMessages {
 		sent[messageAt(n)] = true
@@ -106,7 +106,7 @@ func judgeMessages(all []found) error {
 }
 
 // This test corrupts a correct result, to show that checkMessages can fail.
-func TestTheJudgeOfMessagesFindsWhatIsWrong(t *testing.T) {
+func TestMessageCheckerFindsFaults(t *testing.T) {
 	right := func() []found {
 		next := map[int32]int64{}
 		var all []found
@@ -117,7 +117,7 @@ func TestTheJudgeOfMessagesFindsWhatIsWrong(t *testing.T) {
 		}
 		return all
 	}
-	if err := judgeMessages(right()); err != nil {
+	if err := messageViolations(right()); err != nil {
 		t.Fatalf("a right answer: %v", err)
 	}
 	for name, doctor := range map[string]func([]found) []found{
@@ -128,7 +128,7 @@ func TestTheJudgeOfMessagesFindsWhatIsWrong(t *testing.T) {
 		"key strayed":  func(a []found) []found { a[70].partition, a[70].offset = 5, 1<<40; return a },
 		"same offsets": func(a []found) []found { a[keys].offset = a[0].offset; return a },
 	} {
-		if judgeMessages(doctor(right())) == nil {
+		if messageViolations(doctor(right())) == nil {
 			t.Errorf("%s: not found", name)
 		}
 	}

@@ -64,7 +64,7 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 		}
 		return err
 	})
-	commits.Told(last, told)
+	commits.Fetched(last, told)
 	for _, v := range commits.Violations() {
 		t.Error(v)
 	}
@@ -101,7 +101,7 @@ func watchOffsets(ctx context.Context, admin *kadm.Client, topic, group string, 
 	for ctx.Err() == nil {
 		floor := commits.Floor()
 		if told, err := committed(ctx, admin, topic, group); err == nil {
-			commits.Told(floor, told)
+			commits.Fetched(floor, told)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func random(dice *rand.Rand, n int) []byte {
 
 // Each kind of port gets 1,000 hostile connections while a producer runs. The producer must see no error. No process
 // may exit, or leak memory or file descriptors.
-func TestHostileBytesOnEveryPortDisturbNobody(t *testing.T) {
+func TestHostileBytesOnEveryPortHaveNoEffect(t *testing.T) {
 	cluster := harness.Start(t, harness.Options{})
 	createTopic(t, cluster, "undisturbed", 6, 3)
 	producer, err := records.NewProducer(records.ProducerOptions{Seeds: cluster.BootstrapServers(), Topic: "undisturbed", InFlight: 64, PerSecond: 1000, ValueBytes: 100})

@@ -88,8 +88,8 @@ func (w *epochWatch) look(ctx context.Context, cluster *harness.Cluster, n local
 	}
 }
 
-// judge waits for the last poll and reports violations.
-func (w *epochWatch) judge(t *testing.T) {
+// check waits for the last poll and reports violations.
+func (w *epochWatch) check(t *testing.T) {
 	t.Helper()
 	w.running.Wait()
 	for _, v := range w.watch.Violations() {
@@ -236,7 +236,7 @@ func TestACutOffControllerAndLeaderAreReplacedAndComeBack(t *testing.T) {
 	if err := <-produced; err != nil {
 		t.Errorf("the producer was told of errors: %v", err)
 	}
-	watch.judge(t)
+	watch.check(t)
 	awaitFullISR(t, cluster, topic)
 	checkKept(t, cluster, topic, producer.Acked())
 	quiet := cluster.AwaitAgreement(patience)

@@ -34,7 +34,7 @@ const (
 
 // The active controller is frozen with unread requests, another one takes over, and the first resumes. A request may
 // take effect only if its response was success or "outcome unknown" (I21).
-func TestAControllerThatWasPausedTellsItsCallersTheTruth(t *testing.T) {
+func TestPausedControllerRespondsCorrectly(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{Brokers: 1})
 	first := cluster.ActiveController()

@@ -71,7 +71,7 @@ func continues(t *testing.T, end func(*harness.Cluster)) {
 
 // A topic is created and a leader moves while a broker is down. Its first response after the restart must show both
 // changes. Without a quorum it must not respond.
-func TestARestartedBrokerTellsNothingOld(t *testing.T) {
+func TestRestartedBrokerServesNoStaleMetadata(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Start(t, harness.Options{})
 	createTopic(t, cluster, "led", 1, 3)

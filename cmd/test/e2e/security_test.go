@@ -64,7 +64,7 @@ func justBefore(t *testing.T, a *administration, change string) string {
 			return fmt.Sprint(c.Offset - 1)
 		}
 	}
-	t.Fatalf("no change is told as %q: %v\n%s", change, err, out)
+	t.Fatalf("no history line contains %q: %v\n%s", change, err, out)
 	return ""
 }
 
@@ -74,7 +74,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 		t.Errorf("a rehearsal says\n%s", out)
 	}
 	if out := a.must(t, create...); !strings.Contains(out, "stored, not enforced") {
-		t.Errorf("nothing says that nobody obeys:\n%s", out)
+		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	const read = "allow User:ann from * to read topic literal orders"
 	if out := a.must(t, "acl", "list", "--name", "orders"); !strings.Contains(out, read) || !strings.Contains(out, "to write topic") {
@@ -98,7 +98,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 
 func scramsAreKept(t *testing.T, a *administration) {
 	if out := a.must(t, "scram", "set", "bob", "--mechanism", "SCRAM-SHA-512"); !strings.Contains(out, "not enforced") {
-		t.Errorf("nothing says that nobody obeys:\n%s", out)
+		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -56,8 +56,8 @@ func leaderEpochs(t *testing.T, c *harness.Cluster, topic string) map[int32]int3
 	return epochs
 }
 
-// wantNobodyFenced waits for longer than a session, and checks that the epochs are unchanged.
-func wantNobodyFenced(t *testing.T, c *harness.Cluster, topic string, before map[int32]int32) {
+// wantNoFencing waits for longer than a session, and checks that the epochs are unchanged.
+func wantNoFencing(t *testing.T, c *harness.Cluster, topic string, before map[int32]int32) {
 	t.Helper()
 	c.AwaitAgreement(patience)
 	if after := leaderEpochs(t, c, topic); !maps.Equal(before, after) {
@@ -67,7 +67,7 @@ func wantNobodyFenced(t *testing.T, c *harness.Cluster, topic string, before map
 
 // A paused controller must not count its own pause as missed heartbeats. The cases are a short pause, a pause until
 // another node leads, and a long pause of the only controller.
-func TestPausedControllerFencesNobody(t *testing.T) {
+func TestPausedControllerFencesNoBroker(t *testing.T) {
 	t.Parallel()
 	const topic = "unfenced"
 	t.Run("one of three", func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestPausedControllerFencesNobody(t *testing.T) {
 		c.Pause(first)
 		span(t, 300*time.Millisecond)
 		c.Resume(first)
-		wantNobodyFenced(t, c, topic, before)
+		wantNoFencing(t, c, topic, before)
 
 		first = c.ActiveController()
 		c.Pause(first)
@@ -90,7 +90,7 @@ func TestPausedControllerFencesNobody(t *testing.T) {
 		span(t, afterTheirTime)
 		c.Resume(first)
 		c.AwaitReady(first)
-		wantNobodyFenced(t, c, topic, before)
+		wantNoFencing(t, c, topic, before)
 	})
 	t.Run("the only one", func(t *testing.T) {
 		t.Parallel()
@@ -103,7 +103,7 @@ func TestPausedControllerFencesNobody(t *testing.T) {
 		span(t, afterTheirTime)
 		c.Resume(only)
 		span(t, localSession)
-		wantNobodyFenced(t, c, topic, before)
+		wantNoFencing(t, c, topic, before)
 	})
 }
 
@@ -140,7 +140,7 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 			return err
 		}
 		if strings.Contains(string(status), "TracerPid:\t0\n") {
-			return errors.New("nobody traces it")
+			return errors.New("strace has not attached")
 		}
 		return nil
 	})
@@ -149,7 +149,7 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 
 // Each sync of the three quorum nodes takes 200 ms, while topics are created for longer than a session. The controller
 // may lose its lease, so the client retries after an unknown outcome.
-func TestSlowDiskUnderTheQuorumFencesNobody(t *testing.T) {
+func TestSlowQuorumDiskFencesNoBroker(t *testing.T) {
 	const topic = "unfenced"
 	c := harness.Start(t, harness.Options{})
 	createTopic(t, c, topic, 6, 3)
@@ -165,7 +165,7 @@ func TestSlowDiskUnderTheQuorumFencesNobody(t *testing.T) {
 		createNext(t, c, fmt.Sprintf("slow-%d", created), 3)
 	}
 	t.Logf("%d topics in %s", created, afterTheirTime)
-	wantNobodyFenced(t, c, topic, before)
+	wantNoFencing(t, c, topic, before)
 }
 
 // createNext tries new topic names until a creation succeeds, and returns that name. Attempts during a failover have an
@@ -217,5 +217,5 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 		}
 	}
 	c.Restart(first)
-	wantNobodyFenced(t, c, topic, before)
+	wantNoFencing(t, c, topic, before)
 }

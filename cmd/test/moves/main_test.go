@@ -58,7 +58,7 @@ func sizes() size {
 
 // Under load, every node is restarted, and then a target broker of a reassignment dies. The history must show every
 // change, and no long period without a leader.
-func TestNobodyIsWithoutALeaderWhileEverythingMoves(t *testing.T) {
+func TestPartitionsKeepALeaderDuringRestartsAndMoves(t *testing.T) {
 	m := &moves{size: sizes(), report: newReport(t)}
 	m.Cluster = harness.Start(t, harness.Options{Brokers: m.size.brokers, Racks: []string{"a", "b", "c"}, Set: m.size.set})
 	m.seen = observe(t, m.Controllers())
@@ -157,8 +157,8 @@ func (m *moves) skiff(t *testing.T, args ...string) string {
 	return out
 }
 
-// judge fetches the topic's history and checks it.
-func (m *moves) judge(t *testing.T, topic string) {
+// checkHistory fetches the topic's history and checks it.
+func (m *moves) checkHistory(t *testing.T, topic string) {
 	t.Helper()
 	m.awaitQuorum(t)
 	known := Known{States: map[string]string{}, End: time.Now(), Failover: failover}
@@ -173,7 +173,7 @@ func (m *moves) judge(t *testing.T, topic string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := Judge(lines, known)
+	v := CheckHistory(lines, known)
 	for _, violation := range v.Violations {
 		t.Error(violation)
 	}

@@ -41,7 +41,7 @@ func reassignment(t *testing.T, m *moves) {
 	s.restart(t)
 	work.awaitProgress(t)
 	work.end(t, m.BootstrapServers(), m.report)
-	m.judge(t, movedTopic)
+	m.checkHistory(t, movedTopic)
 }
 
 // place returns the initial assignment. It uses the brokers that will be emptied, and rotates the preferred leader.
@@ -129,7 +129,7 @@ func (s *stuck) begin(t *testing.T) {
 			return nil
 		})
 	})
-	s.report.note("%d partitions move, and wait for nobody but %s after %s", s.size.moved, s.destination, since(began))
+	s.report.note("%d partitions move, and wait only for %s after %s", s.size.moved, s.destination, since(began))
 }
 
 // each looks at every partition.

@@ -43,7 +43,7 @@ func rollingRestart(t *testing.T, m *moves) {
 	m.report.note("leaders even and ISRs full %.2f s after the last restart: %s", took.Seconds(), words)
 	work.awaitProgress(t)
 	work.end(t, m.BootstrapServers(), m.report)
-	m.judge(t, topic)
+	m.checkHistory(t, topic)
 }
 
 // spread describes the distribution of leaders, and returns an error if it is unbalanced.

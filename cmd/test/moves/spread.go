@@ -16,7 +16,7 @@ func CheckSpread(what string, leaders map[string]int) []records.Violation {
 	for _, n := range leaders {
 		sum += n
 	}
-	var v Verdict
+	var v Result
 	for _, name := range slices.Sorted(maps.Keys(leaders)) {
 		// |n - sum/len| > tolerance/100 * sum/len, without fractions.
 		off := leaders[name]*len(leaders) - sum

@@ -43,9 +43,9 @@ func (c *Commits) Floor() map[int32]int64 {
 	return maps.Clone(c.reached)
 }
 
-// Told checks fetched offsets against the Floor from before the request. A missing partition counts as having no
+// Fetched checks fetched offsets against the Floor from before the request. A missing partition counts as having no
 // offset.
-func (c *Commits) Told(floor, offsets map[int32]int64) {
+func (c *Commits) Fetched(floor, offsets map[int32]int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for partition, want := range floor {

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// toldMax is how many errors a Tail keeps. The first ones usually show the cause.
-const toldMax = 100
+// errorsMax is how many errors a Tail keeps. The first ones usually show the cause.
+const errorsMax = 100
 
 // Tail consumes a topic continuously from the start, and remembers every record in order.
 type Tail struct {
@@ -46,7 +46,7 @@ func (t *Tail) keep(fetches kgo.Fetches) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fetches.EachError(func(_ string, partition int32, err error) {
-		if len(t.told) < toldMax {
+		if len(t.told) < errorsMax {
 			t.told = append(t.told, fmt.Errorf("partition %d: %w", partition, err))
 		}
 	})
@@ -67,8 +67,8 @@ func (t *Tail) Count() int {
 	return len(t.seen)
 }
 
-// Told returns the client's errors, for example a detected data loss.
-func (t *Tail) Told() []error {
+// Errors returns the client's errors, for example a detected data loss.
+func (t *Tail) Errors() []error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Clone(t.told)

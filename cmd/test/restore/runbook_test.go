@@ -128,7 +128,7 @@ func TestRunbook(t *testing.T) {
 		case "drill":
 			drill(t, b, file)
 		default:
-			t.Fatalf("%s:%d: nobody knows where to run %q", runbookFile, b.line, b.kind)
+			t.Fatalf("%s:%d: unknown kind of block %q", runbookFile, b.line, b.kind)
 		}
 	}
 	after := save(t, c, filepath.Join(c.Dir(), "after.snapshot"))

@@ -121,7 +121,7 @@ func create(ctx context.Context, c *client.Client, rc *controllerv1.RequestConte
 		return outcome(err), records.TopicID{}
 	}
 	t := resp.GetTopics()[0]
-	return judged(t.GetError()), records.TopicID(padded(t.GetTopicId()))
+	return topicOutcome(t.GetError()), records.TopicID(padded(t.GetTopicId()))
 }
 
 func remove(ctx context.Context, c *client.Client, rc *controllerv1.RequestContext, name string) records.Outcome {
@@ -129,7 +129,7 @@ func remove(ctx context.Context, c *client.Client, rc *controllerv1.RequestConte
 	if err != nil || len(resp.GetTopics()) != 1 {
 		return outcome(err)
 	}
-	return judged(resp.GetTopics()[0].GetError())
+	return topicOutcome(resp.GetTopics()[0].GetError())
 }
 
 // padded converts b to an id. A malformed id matches no real one.
@@ -147,8 +147,8 @@ func outcome(err error) records.Outcome {
 	return records.NotDone
 }
 
-// judged converts the error of one topic to an outcome.
-func judged(e *controllerv1.Error) records.Outcome {
+// topicOutcome converts the error of one topic to an outcome.
+func topicOutcome(e *controllerv1.Error) records.Outcome {
 	switch {
 	case e == nil:
 		return records.Done

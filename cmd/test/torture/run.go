@@ -186,12 +186,12 @@ func (r *run) torture() {
 	if told := r.work.drained(); told != nil && err == nil {
 		r.report.found(records.Violation{Kind: records.Told, Detail: fmt.Sprintf("a producer: %v", told)})
 	}
-	r.judge(ctx)
+	r.check(ctx)
 }
 
-// judge reads all records back and checks them. It reads as much as it can, so that a stalled run still shows data
+// check reads all records back and checks them. It reads as much as it can, so that a stalled run still shows data
 // loss.
-func (r *run) judge(ctx context.Context) {
+func (r *run) check(ctx context.Context) {
 	r.stalled(r.system.awaitFullISR(ctx))
 	acked := r.work.acked()
 	reading, cancel := context.WithTimeout(ctx, patience)
@@ -200,7 +200,7 @@ func (r *run) judge(ctx context.Context) {
 	r.stalled(err)
 	if err == nil {
 		r.report.found(records.Check(acked, read)...)
-		r.judgeTails(ctx, read)
+		r.checkTails(ctx, read)
 	}
 	r.stalled(await(ctx, "all nodes agree on the metadata", func(context.Context) error {
 		agreed, err := r.system.cluster.Agreement()
@@ -225,13 +225,13 @@ func (r *run) stalled(err error) {
 	}
 }
 
-// judgeTails checks what each consumer was given.
-func (r *run) judgeTails(ctx context.Context, read []records.Read) {
+// checkTails checks what each consumer was given.
+func (r *run) checkTails(ctx context.Context, read []records.Read) {
 	r.stalled(r.work.awaitRead(ctx, len(read)))
 	for i, t := range r.work.tails {
 		who := fmt.Sprintf("consumer %d", i)
 		r.report.found(records.CheckSeen(who, t.Seen(), read)...)
-		for _, err := range t.Told() {
+		for _, err := range t.Errors() {
 			r.report.found(records.Violation{Kind: records.Told, Detail: fmt.Sprintf("%s: %v", who, err)})
 		}
 	}

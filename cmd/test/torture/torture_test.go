@@ -73,7 +73,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 // would be elected again and nothing would be lost.
 func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
 	if testing.Short() {
-		t.Skip("builds skiff anew and runs a cluster")
+		t.Skip("builds skiff again and runs a cluster")
 	}
 	report := torture.Run(t, torture.Options{
 		Seed: 1, For: time.Minute, StepsMax: 3, Kinds: []torture.Kind{torture.Strand},

@@ -31,8 +31,8 @@ type Interval struct {
 // Length of the interval.
 func (i Interval) Length() time.Duration { return i.To.Sub(i.From) }
 
-// Verdict is the result of checking a topic's history.
-type Verdict struct {
+// Result is the result of checking a topic's history.
+type Result struct {
 	Violations []records.Violation
 	// Partitions counts all partitions, and Moved those with a leader change.
 	Partitions, Moved int
@@ -44,7 +44,7 @@ type Verdict struct {
 }
 
 // Longest is the longest time without a leader, 0 if there was none.
-func (v Verdict) Longest() time.Duration {
+func (v Result) Longest() time.Duration {
 	longest := time.Duration(0)
 	for _, i := range v.Leaderless {
 		longest = max(longest, i.Length())
@@ -62,9 +62,9 @@ type Known struct {
 	Failover time.Duration
 }
 
-// Judge checks the history of every partition. Each history must start with the partition's creation.
-func Judge(lines []Line, known Known) Verdict {
-	v := Verdict{ByCause: map[string]int{}}
+// CheckHistory checks the history of every partition. Each history must start with the partition's creation.
+func CheckHistory(lines []Line, known Known) Result {
+	v := Result{ByCause: map[string]int{}}
 	stories := map[string][]Line{}
 	for _, l := range lines {
 		if l.Kind == "partition" {
@@ -72,7 +72,7 @@ func Judge(lines []Line, known Known) Verdict {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(stories)) {
-		v.judge(name, stories[name], known)
+		v.checkPartition(name, stories[name], known)
 	}
 	for _, name := range slices.Sorted(maps.Keys(known.States)) {
 		if stories[name] == nil {
@@ -83,12 +83,12 @@ func Judge(lines []Line, known Known) Verdict {
 	return v
 }
 
-func (v *Verdict) found(kind records.Kind, format string, args ...any) {
+func (v *Result) found(kind records.Kind, format string, args ...any) {
 	v.Violations = append(v.Violations, records.Violation{Kind: kind, Detail: fmt.Sprintf(format, args...)})
 }
 
-// judge checks the history of one partition. Each change must start from the state that the previous one left.
-func (v *Verdict) judge(name string, story []Line, known Known) {
+// checkPartition checks the history of one partition. Each change must start from the state that the previous one left.
+func (v *Result) checkPartition(name string, story []Line, known Known) {
 	slices.SortStableFunc(story, func(a, b Line) int { return cmp.Compare(a.MetadataOffset, b.MetadataOffset) })
 	state, changes := "", v.LeaderChanges
 	var alone *Interval // the present time without a leader
@@ -126,7 +126,7 @@ func (v *Verdict) judge(name string, story []Line, known Known) {
 }
 
 // change parses the leadership before and after a line. A creation has no state before, and a deletion no state after.
-func (v *Verdict) change(l Line) (was, is leadership, err error) {
+func (v *Result) change(l Line) (was, is leadership, err error) {
 	if l.Before != "" {
 		if was, err = readLeadership(l.Before); err != nil {
 			return was, is, err
@@ -145,7 +145,7 @@ func (v *Verdict) change(l Line) (was, is leadership, err error) {
 }
 
 // moved counts a leader's change, which must have a cause.
-func (v *Verdict) moved(name string, l Line, was, is leadership) {
+func (v *Result) moved(name string, l Line, was, is leadership) {
 	v.LeaderChanges++
 	cause := cmp.Or(l.ReasonCode, l.Request)
 	v.ByCause[cause]++
@@ -155,7 +155,7 @@ func (v *Verdict) moved(name string, l Line, was, is leadership) {
 }
 
 // without notes a time without a leader.
-func (v *Verdict) without(i Interval, to time.Time, failover time.Duration) {
+func (v *Result) without(i Interval, to time.Time, failover time.Duration) {
 	i.To = to
 	v.Leaderless = append(v.Leaderless, i)
 	if i.Length() > failover {

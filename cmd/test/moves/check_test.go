@@ -44,7 +44,7 @@ func kinds(violations []records.Violation) []records.Kind {
 }
 
 func TestATrueHistoryIsAccepted(t *testing.T) {
-	v := Judge(told(), knownOf(told()))
+	v := CheckHistory(told(), knownOf(told()))
 	if len(v.Violations) > 0 || v.LeaderChanges != 2 || v.Moved != 1 || v.Longest() != 0 || v.ByCause["controlled_shutdown"] != 1 {
 		t.Errorf("%+v", v)
 	}
@@ -81,14 +81,14 @@ func TestDoctoredHistoriesAreFound(t *testing.T) {
 			l[1].Reason, l[1].ReasonCode, l[1].Request = "", "", ""
 			return l
 		}, nil, []records.Kind{Causeless}},
-		{"a partition of which nothing is told", func(l []Line) []Line { return l }, func(k *Known) { k.States["t-1"] = told()[0].After }, []records.Kind{Untold}},
+		{"a partition without a history", func(l []Line) []Line { return l }, func(k *Known) { k.States["t-1"] = told()[0].After }, []records.Kind{Untold}},
 	} {
 		lines := c.doctor(told())
 		known := knownOf(lines)
 		if c.known != nil {
 			c.known(&known)
 		}
-		if got := kinds(Judge(lines, known).Violations); !slices.Equal(got, c.want) {
+		if got := kinds(CheckHistory(lines, known).Violations); !slices.Equal(got, c.want) {
 			t.Errorf("%s: found %v, want %v", c.name, got, c.want)
 		}
 	}
@@ -100,7 +100,7 @@ func TestAShortTimeWithoutALeaderIsMeasured(t *testing.T) {
 	back := lines[1]
 	back.Before, back.After, back.Time, back.MetadataOffset = lines[1].After, state(1, 2, 2, "[1]"), lines[1].Time.Add(1200*time.Millisecond), 30
 	lines = append(lines, back)
-	v := Judge(lines, knownOf(lines))
+	v := CheckHistory(lines, knownOf(lines))
 	if len(v.Violations) > 0 || v.Longest() != 1200*time.Millisecond || len(v.Leaderless) != 1 {
 		t.Errorf("%+v", v)
 	}
