@@ -45,13 +45,13 @@ func (m *member) newArchive() *archive.Archive {
 	}
 	return archive.New(archive.Config{
 		Dir: c.Dir, NodeID: m.self.NodeID, Interval: c.Interval, RetentionCount: max(c.RetentionCount, 0), RetentionAge: c.RetentionAge,
-		Image: m.archived, Logger: m.logger.Named("archive"),
+		Image: m.imageToArchive, Logger: m.logger.Named("archive"),
 	})
 }
 
-// archived is the image that is worth keeping: none before a controller has claimed the lineage, and none that is not to be
+// imageToArchive is the image that is worth keeping: none before a controller has claimed the lineage, and none that is not to be
 // trusted.
-func (m *member) archived() (*fsm.Image, error) {
+func (m *member) imageToArchive() (*fsm.Image, error) {
 	if f := m.machine.fault.Load(); f != nil {
 		return nil, f
 	}
@@ -64,9 +64,9 @@ func (m *member) archived() (*fsm.Image, error) {
 
 // addArchive adds the gauges of the archive. Each is there, as a 0, when none is kept.
 func (g *gauges) addArchive() {
-	g.add("skiff_snapshot_archive_enabled", "1 when snapshots are archived.", func(_ *Node, s Status) float64 { return number(s.Archive != nil) })
+	g.add("skiff_snapshot_archive_enabled", "1 when snapshots are archived.", func(_ *Node, s Status) float64 { return boolValue(s.Archive != nil) })
 	g.add("skiff_snapshot_archive_failing", "1 when the last attempt to archive a snapshot failed.",
-		archiveValue(func(s *archive.Status) float64 { return number(s.Failing) }))
+		archiveValue(func(s *archive.Status) float64 { return boolValue(s.Failing) }))
 	g.add("skiff_snapshot_archive_last_success_timestamp_seconds", "When the archive last held all there was to hold; 0 if not since the start.",
 		archiveValue(func(s *archive.Status) float64 { return unixSeconds(s.LastSuccess) }))
 	g.add("skiff_snapshot_archive_last_error_timestamp_seconds", "When an attempt last failed; 0 if none has since the start.",

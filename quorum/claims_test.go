@@ -26,19 +26,19 @@ type stage struct {
 	*quorumtest.Cluster
 	t       *testing.T
 	history *quorumtest.History
-	sluices map[int32]*quorum.Sluice
+	gates   map[int32]*quorum.ProposalGate
 	next    atomic.Int32
 	callers sync.WaitGroup
 }
 
 func newStage(t *testing.T, change func(*quorum.Config)) *stage {
-	s := &stage{t: t, sluices: map[int32]*quorum.Sluice{}}
+	s := &stage{t: t, gates: map[int32]*quorum.ProposalGate{}}
 	s.next.Store(100)
 	s.Cluster = quorumtest.New(t, 3, func(cfg *quorum.Config) {
-		if s.sluices[cfg.NodeID] == nil {
-			s.sluices[cfg.NodeID] = &quorum.Sluice{}
+		if s.gates[cfg.NodeID] == nil {
+			s.gates[cfg.NodeID] = &quorum.ProposalGate{}
 		}
-		s.sluices[cfg.NodeID].Under(cfg)
+		s.gates[cfg.NodeID].Under(cfg)
 		if change != nil {
 			change(cfg)
 		}
@@ -84,17 +84,17 @@ func (s *stage) commit() {
 func (s *stage) settle() {
 	s.t.Helper()
 	s.callers.Wait()
-	s.Settle(s.history)
+	s.CheckHistory(s.history)
 }
 
-func (s *stage) sluice(n *quorumtest.Node) *quorum.Sluice { return s.sluices[n.ID] }
+func (s *stage) gate(n *quorumtest.Node) *quorum.ProposalGate { return s.gates[n.ID] }
 
 // hold begins a call whose entry is held back between its decision and Raft.
 func (s *stage) hold(n *quorumtest.Node) (broker int32, answer <-chan error) {
 	s.t.Helper()
-	s.sluice(n).Close()
+	s.gate(n).Close()
 	broker, answer = s.begin(n)
-	s.Await("the decision", func() bool { return s.sluice(n).Held() == 1 })
+	s.Await("the decision", func() bool { return s.gate(n).Held() == 1 })
 	return broker, answer
 }
 
@@ -129,9 +129,9 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			broker, answer := s.hold(old)
 			s.handOver(old, other)
 			s.commit()
-			s.sluice(old).Release(1)
+			s.gate(old).Release(1)
 			s.wantAbsent(broker, answer)
-			s.sluice(old).Open()
+			s.gate(old).Open()
 			s.commit()
 			s.settle()
 		})
@@ -143,10 +143,10 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			broker, answer := s.hold(old)
 			s.handOver(old, other)
 			s.commit()
-			s.sluice(old).Open()
+			s.gate(old).Open()
 			s.handOver(other, old)
 			s.commit()
-			s.sluice(old).Release(1)
+			s.gate(old).Release(1)
 			s.wantAbsent(broker, answer)
 			s.commit()
 			s.settle()
@@ -160,9 +160,9 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			s.handOver(old, other)
 			s.commit()
 			s.handOver(other, old)
-			s.Await("the claim", func() bool { return s.sluice(old).Held() >= 2 })
-			s.sluice(old).Open()
-			s.sluice(old).Release(s.sluice(old).Held())
+			s.Await("the claim", func() bool { return s.gate(old).Held() >= 2 })
+			s.gate(old).Open()
+			s.gate(old).Release(s.gate(old).Held())
 			s.wantAbsent(broker, answer)
 			s.commit()
 			s.settle()
@@ -180,24 +180,24 @@ func TestLeadershipLostAndWonAtOnce(t *testing.T) {
 				old, other := s.Active(), s.Others(s.Active())[0]
 				term := old.Status().Term
 				broker, answer := s.hold(old)
-				s.sluice(other).Close() // it leads, and its claim never comes into the log
+				s.gate(other).Close() // it leads, and its claim never comes into the log
 				release := func() {}
 				if coalesced {
-					release = s.sluice(old).HoldHints()
+					release = s.gate(old).HoldHints()
 				}
 				s.handOver(old, other)
 				s.handOver(other, old)
 				if got := old.Status().Term; got < term+2 {
 					t.Fatalf("term %d after term %d", got, term)
 				}
-				s.sluice(old).Release(1) // before any claim of the new term
+				s.gate(old).Release(1) // before any claim of the new term
 				s.Await("the entry to be dropped", func() bool { return old.Dropped() > 0 })
-				s.sluice(old).Open()
+				s.gate(old).Open()
 				release()
-				s.sluice(old).Release(s.sluice(old).Held())
+				s.gate(old).Release(s.gate(old).Held())
 				s.wantAbsent(broker, answer)
 				s.commit()
-				s.sluice(other).Open()
+				s.gate(other).Open()
 				s.settle()
 			})
 		})
@@ -208,12 +208,12 @@ func TestLeadershipLostAndWonAtOnce(t *testing.T) {
 func (s *stage) holdTwo(n *quorumtest.Node) (second int32, answer <-chan error) {
 	s.hold(n)
 	second, answer = s.begin(n)
-	s.Await("the second decision", func() bool { return s.sluice(n).Held() == 2 })
+	s.Await("the second decision", func() bool { return s.gate(n).Held() == 2 })
 	return second, answer
 }
 
 func newDeepStage(t *testing.T) *stage {
-	return newStage(t, func(cfg *quorum.Config) { quorum.Deepen(cfg, 4) })
+	return newStage(t, func(cfg *quorum.Config) { quorum.SetDepth(cfg, 4) })
 }
 
 // TestSecondEntryOfALostClaimIsDropped: the first of two entries in flight is lost and ends the claim; the next claim, in
@@ -225,13 +225,13 @@ func TestSecondEntryOfALostClaimIsDropped(t *testing.T) {
 		n := s.Active()
 		claim := n.Image().ClaimOffset()
 		second, answer := s.holdTwo(n)
-		s.sluice(n).Lose(1, false)
-		s.Await("the next claim", func() bool { return s.sluice(n).Held() == 2 })
-		s.sluice(n).Swap()
-		s.sluice(n).Release(1)
+		s.gate(n).Lose(1, false)
+		s.Await("the next claim", func() bool { return s.gate(n).Held() == 2 })
+		s.gate(n).Swap()
+		s.gate(n).Release(1)
 		s.Await("the next claim to be applied", func() bool { return n.Image().ClaimOffset() > claim })
-		s.sluice(n).Release(1)
-		s.sluice(n).Open()
+		s.gate(n).Release(1)
+		s.gate(n).Open()
 		s.Await("the entry to be dropped", func() bool { return n.Dropped() > 0 })
 		s.wantAbsent(second, answer)
 		s.commit()
@@ -246,11 +246,11 @@ func TestEntryAfterALostOneIsDropped(t *testing.T) {
 		s := newDeepStage(t)
 		n := s.Active()
 		second, answer := s.holdTwo(n)
-		s.sluice(n).Lose(1, true)
-		s.sluice(n).Release(1)
+		s.gate(n).Lose(1, true)
+		s.gate(n).Release(1)
 		s.Await("the entry to be dropped", func() bool { return n.Dropped() > 0 })
-		s.sluice(n).Open()
-		s.sluice(n).Release(s.sluice(n).Held())
+		s.gate(n).Open()
+		s.gate(n).Release(s.gate(n).Held())
 		s.wantAbsent(second, answer)
 		s.commit()
 		s.settle()
@@ -263,13 +263,13 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			s := newStage(t, nil)
 			first, second := s.Active(), s.Others(s.Active())[0]
-			s.sluice(second).Close()
+			s.gate(second).Close()
 			s.handOver(first, second)
-			s.Await("the claim", func() bool { return s.sluice(second).Held() == 1 })
+			s.Await("the claim", func() bool { return s.gate(second).Held() == 1 })
 			waiting, answer := s.begin(second)
 			s.Isolate(second)
-			s.sluice(second).Open()
-			s.sluice(second).Release(1)
+			s.gate(second).Open()
+			s.gate(second).Release(1)
 			s.Await("another claim", func() bool { a := s.Active(); return a != nil && a != second })
 			s.commit()
 			s.Heal(second)
@@ -281,17 +281,17 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			s := newStage(t, nil)
 			first, second := s.Active(), s.Others(s.Active())[0]
-			s.sluice(second).Close()
+			s.gate(second).Close()
 			s.handOver(first, second)
-			s.Await("the claim", func() bool { return s.sluice(second).Held() == 1 })
+			s.Await("the claim", func() bool { return s.gate(second).Held() == 1 })
 			waiting, answer := s.begin(second)
 			before := map[*quorumtest.Node]uint64{}
 			for _, n := range s.Others(second) {
 				before[n] = n.Status().LastIndex
 				s.Net.Cut(n.Name, second.Name) // what it sends arrives, and nobody's answer comes back
 			}
-			s.sluice(second).Open()
-			s.sluice(second).Release(1)
+			s.gate(second).Open()
+			s.gate(second).Release(1)
 			for n, last := range before {
 				s.Await("the claim in the log of "+n.Name, func() bool { return n.Status().LastIndex > last })
 			}

@@ -449,7 +449,7 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 		}
 		c.Start(old)
 		mustRegister(t, c, 40)
-		c.Settle(history)
+		c.CheckHistory(history)
 		if hasBroker(old, 7) {
 			t.Error("an entry that was never committed took effect")
 		}

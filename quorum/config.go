@@ -162,7 +162,7 @@ func (c Config) timeout() time.Duration { return baseTimeout * time.Duration(c.M
 func (c Config) identityConfig() identity.Config {
 	return identity.Config{
 		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID, LogStore: c.LogStore,
-		OtherFiles: []string{ballastFile, historyDir}, Logger: c.Logger, StoreLogger: quietly(c.Logger),
+		OtherFiles: []string{reserveFile, historyDir}, Logger: c.Logger, StoreLogger: libraryLogger(c.Logger),
 	}
 }
 

@@ -8,13 +8,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
-// placeTick is the pause between two looks at the data directory.
-const placeTick = time.Second
+// dataDirCheckInterval is the pause between two looks at the data directory.
+const dataDirCheckInterval = time.Second
 
-// watchPlaces ends the node when its data directory was deleted, moved or unmounted. The files that the process holds open can still
+// watchDataDir ends the node when its data directory was deleted, moved or unmounted. The files that the process holds open can still
 // be written, so the node would go on voting, and a majority could confirm what is on fewer disks than that.
-func (n *Node) watchPlaces(lock disk.Place) {
-	ticker := time.NewTicker(placeTick)
+func (n *Node) watchDataDir(lock disk.Place) {
+	ticker := time.NewTicker(dataDirCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {

@@ -18,16 +18,16 @@ import (
 // disk is nearly full hands over before that, to a voter that has room. If nobody has, it goes on, and takes only what
 // makes room: for that every node keeps a file of ballast that it can throw out.
 const (
-	// roomTick is the pause between two looks at the disk.
-	roomTick = time.Second
+	// spaceCheckInterval is the pause between two looks at the disk.
+	spaceCheckInterval = time.Second
 	// DefaultFreeBytesLow is the free space below which a node should not lead.
 	DefaultFreeBytesLow = 64 << 20
-	// lowShare bounds that on a small disk: a part of all of it.
-	lowShare = 16
-	// ballastBytesMax is the size of the ballast: the log of many thousand deletions. It is at most half of what is low.
-	ballastBytesMax = 8 << 20
-	// ballastFile lies in the node's directory.
-	ballastFile = "ballast"
+	// lowSpaceDivisor bounds that on a small disk: a part of all of it.
+	lowSpaceDivisor = 16
+	// reserveBytesMax is the size of the ballast: the log of many thousand deletions. It is at most half of what is low.
+	reserveBytesMax = 8 << 20
+	// reserveFile lies in the node's directory.
+	reserveFile = "ballast"
 )
 
 // diskSpace is what is known of the disk under a node.
@@ -36,7 +36,7 @@ type diskSpace struct {
 	// low: the node should not lead. It ends when twice as much is free as where it began.
 	low atomic.Bool
 	// scarce: the node leads all the same, because no voter has more.
-	scarce atomic.Bool
+	deletesOnly atomic.Bool
 	// unknown: the last look failed. Owned by watchRoom.
 	unknown bool
 }
@@ -50,8 +50,8 @@ func space(dir string) (free, total int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // types differ between systems
 }
 
-// roomLow is how many free bytes are too few on a disk of that size.
-func roomLow(configured, total int64) int64 { return min(configured, total/lowShare) }
+// lowThreshold is how many free bytes are too few on a disk of that size.
+func lowThreshold(configured, total int64) int64 { return min(configured, total/lowSpaceDivisor) }
 
 // isLow tells whether a disk counts as nearly full, given whether it did.
 func isLow(was bool, free, low int64) bool { return free < low || was && free < 2*low }
@@ -63,7 +63,7 @@ func (d *diskSpace) run() {
 	}
 	for {
 		d.check()
-		if !d.m.sleep(roomTick) {
+		if !d.m.sleep(spaceCheckInterval) {
 			return
 		}
 	}
@@ -79,19 +79,19 @@ func (d *diskSpace) check() {
 		return
 	}
 	d.unknown = false
-	low := roomLow(d.m.cfg.FreeBytesLow, total)
+	low := lowThreshold(d.m.cfg.FreeBytesLow, total)
 	is := isLow(d.low.Load(), free, low)
 	if d.low.Swap(is) != is {
 		d.m.logger.Warn("the free space under the node's data has changed", "low", is, "free_bytes", free, "low_below", low, "directory", d.m.cfg.DataDir)
 	}
 	switch {
 	case !is:
-		d.scarce.Store(false)
-		d.ensureReserve(min(ballastBytesMax, low/2))
+		d.deletesOnly.Store(false)
+		d.ensureReserve(min(reserveBytesMax, low/2))
 	case d.m.raft.State() == raft.Leader:
 		d.relieveLeader()
 	default:
-		d.scarce.Store(false)
+		d.deletesOnly.Store(false)
 	}
 }
 
@@ -106,7 +106,7 @@ func (d *diskSpace) relieveLeader() {
 		d.m.logger.Info("the disk is nearly full: leadership was handed over", "to", to.NodeID)
 		return
 	}
-	if d.scarce.Swap(true) {
+	if d.deletesOnly.Swap(true) {
 		return
 	}
 	d.m.logger.Error("the disk is nearly full and no voter has more room: this node goes on and takes only what makes room",
@@ -118,26 +118,26 @@ func (d *diskSpace) relieveLeader() {
 
 // refusal is why this node refuses what takes room, empty if it does not.
 func (d *diskSpace) refusal() string {
-	if !d.scarce.Load() {
+	if !d.deletesOnly.Load() {
 		return ""
 	}
 	return fmt.Sprintf("the disk of quorum node %d is nearly full, and so are the others: only what makes room is taken; free space, or delete topics and let go of what brokers keep of them: skiff broker purge", d.m.self.NodeID)
 }
 
-func (d *diskSpace) reservePath() string { return filepath.Join(d.m.cfg.DataDir, ballastFile) }
+func (d *diskSpace) reservePath() string { return filepath.Join(d.m.cfg.DataDir, reserveFile) }
 
 // ensureReserve writes the ballast unless it is there. It is worth a try at every look, and no more than that.
 func (d *diskSpace) ensureReserve(size int64) {
 	if info, err := os.Stat(d.reservePath()); err == nil && info.Size() > 0 {
 		return
 	}
-	if err := writeBallast(d.reservePath(), size); err != nil {
+	if err := writeReserve(d.reservePath(), size); err != nil {
 		d.m.logger.Debug("the ballast was not written", "error", err)
 	}
 }
 
-// writeBallast writes zeros: a hole in a file would be no room.
-func writeBallast(path string, size int64) (err error) {
+// writeReserve writes zeros: a hole in a file would be no room.
+func writeReserve(path string, size int64) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err

@@ -15,7 +15,7 @@ func TestLowHasAWidth(t *testing.T) {
 			t.Errorf("%+v: %t", c, got)
 		}
 	}
-	if got := roomLow(DefaultFreeBytesLow, 160<<20); got != 10<<20 {
+	if got := lowThreshold(DefaultFreeBytesLow, 160<<20); got != 10<<20 {
 		t.Errorf("on a disk of 160 MiB %d bytes are low", got)
 	}
 }

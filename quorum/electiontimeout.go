@@ -22,8 +22,8 @@ func electionTimeout(configured, slowest time.Duration) time.Duration {
 	return configured * max(1, steps)
 }
 
-// keepPace sets the clock after the disk.
-func (m *member) keepPace() {
+// adjustElectionTimeout sets the clock after the disk.
+func (m *member) adjustElectionTimeout() {
 	slowest := m.store.SlowestWrite()
 	settings := m.raft.ReloadableConfig()
 	want := electionTimeout(m.cfg.timeout(), slowest)
@@ -38,9 +38,9 @@ func (m *member) keepPace() {
 	}
 }
 
-// heldUp tells the present term, and whether the disk holds up a follower: a write has not returned, and the watchdog
+// blockedOnDisk tells the present term, and whether the disk holds up a follower: a write has not returned, and the watchdog
 // has not given it up yet.
-func (m *member) heldUp() (term uint64, held bool) {
+func (m *member) blockedOnDisk() (term uint64, held bool) {
 	held = m.store.Writing() && m.stall.Load() == nil && m.raft.State() == raft.Follower
 	return m.raft.CurrentTerm(), held
 }

@@ -16,18 +16,18 @@ import (
 
 // Times of a take-over.
 const (
-	// takeoverStep lies between the turns of two voters: enough for an election on a slow disk. An election that comes
+	// turnInterval lies between the turns of two voters: enough for an election on a slow disk. An election that comes
 	// into another's way splits the votes, and then Raft's timeouts decide. Nobody waits for a voter that is gone too, or
 	// that cannot win without this node.
-	takeoverStep = 300 * time.Millisecond
-	// lookPause follows the first look at the leader's port, and doubles with every look: the system closes what a process
+	turnInterval = 300 * time.Millisecond
+	// probePause follows the first look at the leader's port, and doubles with every look: the system closes what a process
 	// had open in an order of its own, so its listener may outlive its connections by a moment.
-	lookPause = 5 * time.Millisecond
-	// looksMax bounds the looks.
-	looksMax = 5
-	// lookPatience is how long a look waits for an answer, in the pauses after it: a port that is being closed may not
+	probePause = 5 * time.Millisecond
+	// probesMax bounds the looks.
+	probesMax = 5
+	// probeTimeoutFactor is how long a look waits for an answer, in the pauses after it: a port that is being closed may not
 	// answer at all, and one that is far away answers a later look.
-	lookPatience = 5
+	probeTimeoutFactor = 5
 	// locateRetry follows a search for the leader's address that found none.
 	locateRetry = time.Second
 	// refusalTimeout bounds a look at the port of another voter.
@@ -38,8 +38,8 @@ const (
 	campaignsMax = 5
 )
 
-// outlook is what this node sees of the quorum at one moment.
-type outlook struct {
+// electionView is what this node sees of the quorum at one moment.
+type electionView struct {
 	self   transport.PeerID
 	voters []transport.PeerID
 	// state, term and leader are Raft's; leader is zero if it knows none.
@@ -64,29 +64,29 @@ type suspicion struct {
 // suspect begins a suspicion when the leader's connections have ended. It returns false when this node is not one to
 // act on it. A candidate may have been quicker, and may have been refused by then: its question for a vote comes on a
 // connection of its own.
-func (o *outlook) suspect() (suspicion, bool) {
+func (o *electionView) suspect() (suspicion, bool) {
 	earlier, votes := earlierThan(o.voters, o.self, o.heard.Leader)
 	s := suspicion{Heard: o.heard, earlier: earlier}
 	return s, votes && s.holds(o)
 }
 
 // holds tells whether the suspicion is still worth acting on: nobody else leads or may be about to.
-func (s *suspicion) holds(o *outlook) bool {
+func (s *suspicion) holds(o *electionView) bool {
 	return o.state == raft.Follower && !o.unfit && o.heard == s.Heard && (s.unchanged(o) || s.refused(o))
 }
 
 // unchanged: this node still follows the leader in its term.
-func (s *suspicion) unchanged(o *outlook) bool { return o.term == s.Term && o.leader == s.Leader }
+func (s *suspicion) unchanged(o *electionView) bool { return o.term == s.Term && o.leader == s.Leader }
 
 // refused: the term has grown only by a candidate to whom this node, being ahead of it, refused its vote. Raft forgets
 // the leader then.
-func (s *suspicion) refused(o *outlook) bool {
+func (s *suspicion) refused(o *electionView) bool {
 	return o.term > s.Term && o.refused == o.term && o.voted < o.term && o.leader.IsZero()
 }
 
-// free tells that nobody has to be waited for: no turn comes earlier, or the candidate that was refused cannot win
+// maySkipWait tells that nobody has to be waited for: no turn comes earlier, or the candidate that was refused cannot win
 // without this node's vote, nor without the leader's that is gone.
-func (s *suspicion) free(o *outlook) bool {
+func (s *suspicion) maySkipWait(o *electionView) bool {
 	return len(s.earlier) == 0 || s.refused(o) && len(o.voters)-2 < len(o.voters)/2+1
 }
 
@@ -116,11 +116,11 @@ func newFastFailover(m *member) *fastFailover {
 	return &fastFailover{m: m, leaderLost: make(signal, 1)}
 }
 
-// outlook looks at Raft now.
-func (f *fastFailover) outlook() *outlook {
+// view looks at Raft now.
+func (f *fastFailover) view() *electionView {
 	leader, _ := f.m.leader()
 	voted, err := f.m.store.VotedTerm()
-	return &outlook{
+	return &electionView{
 		self: f.m.self, voters: f.m.voters(),
 		state: f.m.raft.State(), term: f.m.raft.CurrentTerm(), leader: leader,
 		heard: f.m.network.Heard(), voted: voted, refused: f.m.network.RefusedTerm(),
@@ -169,7 +169,7 @@ func (f *fastFailover) locateLeader() {
 // takeOver makes sure, waits for this node's turn, makes sure again, and stands for election. It looks before it waits:
 // connections end for other reasons too, and a turn that began with one of those would come at a moment of no meaning.
 func (f *fastFailover) takeOver() {
-	s, ok := f.outlook().suspect()
+	s, ok := f.view().suspect()
 	if !ok || !f.confirmGone(&s) || !f.awaitTurn(&s) {
 		return
 	}
@@ -178,12 +178,12 @@ func (f *fastFailover) takeOver() {
 
 // confirmGone looks more than once, if need be.
 func (f *fastFailover) confirmGone(s *suspicion) bool {
-	pause := lookPause
-	for range looksMax {
-		if f.isGone(s, lookPatience*pause) {
+	pause := probePause
+	for range probesMax {
+		if f.isGone(s, probeTimeoutFactor*pause) {
 			return true
 		}
-		if !f.m.sleep(pause) || !s.holds(f.outlook()) {
+		if !f.m.sleep(pause) || !s.holds(f.view()) {
 			return false
 		}
 		pause *= 2
@@ -193,24 +193,24 @@ func (f *fastFailover) confirmGone(s *suspicion) bool {
 
 // isGone tells whether the leader's port refuses, and whether that still matters then.
 func (f *fastFailover) isGone(s *suspicion, patience time.Duration) bool {
-	return s.holds(f.outlook()) && f.refuses(s.Leader, patience) && s.holds(f.outlook())
+	return s.holds(f.view()) && f.refuses(s.Leader, patience) && s.holds(f.view())
 }
 
 // awaitTurn lets the earlier voters go first, and tells whether this node is still needed then. A voter whose process is
 // gone too is not waited for.
 func (f *fastFailover) awaitTurn(s *suspicion) bool {
 	s.earlier = slices.DeleteFunc(s.earlier, func(p transport.PeerID) bool { return f.refuses(p, refusalTimeout) })
-	if s.free(f.outlook()) {
-		return s.holds(f.outlook())
+	if s.maySkipWait(f.view()) {
+		return s.holds(f.view())
 	}
-	turn := time.NewTimer(time.Duration(len(s.earlier)) * takeoverStep)
+	turn := time.NewTimer(time.Duration(len(s.earlier)) * turnInterval)
 	defer turn.Stop()
 	for {
 		select {
 		case <-turn.C:
 			return f.isGone(s, refusalTimeout)
 		case <-f.m.network.Refusals():
-			if s.free(f.outlook()) {
+			if s.maySkipWait(f.view()) {
 				return f.isGone(s, refusalTimeout)
 			}
 		case <-f.m.ctx.Done():
@@ -230,7 +230,7 @@ func (f *fastFailover) refuses(peer transport.PeerID, within time.Duration) bool
 func (f *fastFailover) campaign(s *suspicion) {
 	var err error
 	for range campaignsMax {
-		if !s.holds(f.outlook()) {
+		if !s.holds(f.view()) {
 			return
 		}
 		if err = f.campaignOnce(); err == nil {

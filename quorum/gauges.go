@@ -23,9 +23,9 @@ type gauge struct {
 func newGauges(n *Node) *gauges {
 	g := &gauges{node: n}
 	const kafka = "kafka_controller_kafkacontroller_"
-	g.add("skiff_ready", "1 when the node serves.", func(_ *Node, s Status) float64 { return number(s.Ready) })
-	g.add("skiff_raft_leader_known", "1 when a leader is known.", func(_ *Node, s Status) float64 { return number(s.LeaderID >= 0) })
-	g.add("skiff_raft_leader", "1 when this node is Raft's leader.", func(_ *Node, s Status) float64 { return number(s.LeaderID == s.NodeID) })
+	g.add("skiff_ready", "1 when the node serves.", func(_ *Node, s Status) float64 { return boolValue(s.Ready) })
+	g.add("skiff_raft_leader_known", "1 when a leader is known.", func(_ *Node, s Status) float64 { return boolValue(s.LeaderID >= 0) })
+	g.add("skiff_raft_leader", "1 when this node is Raft's leader.", func(_ *Node, s Status) float64 { return boolValue(s.LeaderID == s.NodeID) })
 	g.add("skiff_raft_term", "Raft's term.", func(_ *Node, s Status) float64 { return float64(s.Term) })
 	g.add("skiff_raft_last_index", "Index of the last entry.", func(_ *Node, s Status) float64 { return float64(s.LastIndex) })
 	g.add("skiff_raft_commit_index", "Index of the last committed entry.", func(_ *Node, s Status) float64 { return float64(s.CommitIndex) })
@@ -35,16 +35,16 @@ func newGauges(n *Node) *gauges {
 		return memberValue(n, func(m *member) float64 { return float64(m.snaps.bytes()) })
 	})
 	g.add("skiff_raft_leader_contact_seconds", "Time since the leader was heard; 0 on the leader, -1 if never.", contactSeconds)
-	g.add("skiff_image_fault", "1 when the image is frozen or its digest differs.", func(_ *Node, s Status) float64 { return number(s.Frozen != "") })
+	g.add("skiff_image_fault", "1 when the image is frozen or its digest differs.", func(_ *Node, s Status) float64 { return boolValue(s.Frozen != "") })
 	g.add("skiff_lineage_unconfirmed", "1 while a restored lineage refuses its users' changes.",
-		imageValue(func(i *fsm.Image) float64 { return number(!i.Confirmed()) }))
+		imageValue(func(i *fsm.Image) float64 { return boolValue(!i.Confirmed()) }))
 	g.add("skiff_partitions_awaiting", "Partitions without a leader until their replicas have reported their logs.",
 		imageValue(func(i *fsm.Image) float64 { return float64(i.NumAwaiting()) }))
 	g.add("skiff_raft_store_stalled", "1 while an operation of the raft store takes too long.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return number(m.stall.Load() != nil) })
+		return memberValue(n, func(m *member) float64 { return boolValue(m.stall.Load() != nil) })
 	})
 	g.add("skiff_disk_low", "1 while so little of the disk is free that this node should not lead.", func(n *Node, _ Status) float64 {
-		return memberValue(n, func(m *member) float64 { return number(m.space.low.Load()) })
+		return memberValue(n, func(m *member) float64 { return boolValue(m.space.low.Load()) })
 	})
 	g.addArchive()
 	g.addHistory()
@@ -52,7 +52,7 @@ func newGauges(n *Node) *gauges {
 		return memberValue(n, func(m *member) float64 { return float64(m.machine.dropped.Load()) })
 	})
 	g.add("skiff_controller_epoch", "Controller epoch of the image.", imageValue(func(i *fsm.Image) float64 { return float64(i.ControllerEpoch()) }))
-	g.add(kafka+"activecontrollercount", "1 on the active controller.", func(_ *Node, s Status) float64 { return number(s.Active) })
+	g.add(kafka+"activecontrollercount", "1 on the active controller.", func(_ *Node, s Status) float64 { return boolValue(s.Active) })
 	g.add(kafka+"lastappliedrecordoffset", "Metadata offset of the image.", imageValue(func(i *fsm.Image) float64 { return float64(i.AppliedOffset()) }))
 	g.add(kafka+"globaltopiccount", "Topics.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumTopics()) }))
 	g.add(kafka+"globalpartitioncount", "Partitions.", imageValue(func(i *fsm.Image) float64 { return float64(i.NumPartitions()) }))
@@ -87,7 +87,7 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func number(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}

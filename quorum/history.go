@@ -15,9 +15,9 @@ import (
 const (
 	// historyDir is the directory of the history in the node's.
 	historyDir = "history"
-	// historyPatience is how many times the log may become larger than it is when a snapshot is due, while snapshots wait for
+	// historyLogFactor is how many times the log may become larger than it is when a snapshot is due, while snapshots wait for
 	// the history.
-	historyPatience = 4
+	historyLogFactor = 4
 )
 
 // HistoryConfig bounds the history that a node keeps.
@@ -138,7 +138,7 @@ func (h *nodeHistory) syncBeforeSnapshot() error {
 	if h.m.ctx.Err() != nil {
 		return context.Cause(h.m.ctx)
 	}
-	if h.m.snaps.bytes() < historyPatience*h.m.cfg.SnapshotBytes && !h.m.space.low.Load() {
+	if h.m.snaps.bytes() < historyLogFactor*h.m.cfg.SnapshotBytes && !h.m.space.low.Load() {
 		return fmt.Errorf("wait for the history, which does not hold yet what would be cut from the log: %w", err)
 	}
 	h.m.metrics.withoutHistory.Inc()

@@ -219,7 +219,7 @@ func TestFalseEntriesAreRefused(t *testing.T) {
 			c.AwaitSame()
 			c.Await("a refusal", func() bool {
 				holes := behind.HistoryLog().Holes()
-				return len(holes) == 1 && strings.Contains(behind.HoleReason(holes[0]), history.ErrFalse.Error())
+				return len(holes) == 1 && strings.Contains(behind.HoleReason(holes[0]), history.ErrMismatch.Error())
 			})
 			c.Start(honest)
 			c.Await("no hole", func() bool { return len(behind.HistoryLog().Holes()) == 0 })

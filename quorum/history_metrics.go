@@ -3,7 +3,7 @@ package quorum
 // addHistory adds the gauges of the history. Each is there, as a 0, when none is kept.
 func (g *gauges) addHistory() {
 	g.add("skiff_history_failing", "1 while the history of the metadata cannot be written; snapshots wait for it, within a bound.",
-		historyValue(func(s *HistoryStatus) float64 { return number(s.Fault != nil) }))
+		historyValue(func(s *HistoryStatus) float64 { return boolValue(s.Fault != nil) }))
 	g.add("skiff_history_holes", "Holes in the history that no other node has filled yet.",
 		historyValue(func(s *HistoryStatus) float64 { return float64(len(s.Holes)) }))
 	g.add("skiff_history_missing_records", "Records of the metadata in these holes.", historyValue(func(s *HistoryStatus) float64 {

@@ -108,7 +108,7 @@ func (m *member) awaitTransfer(future raft.Future) error {
 	over := make(chan struct{})
 	timer := time.AfterFunc(transferTimeout, func() { close(over) })
 	defer timer.Stop()
-	giveUpOn(future, over)
+	cancelWaitOn(future, over)
 	return future.Error()
 }
 

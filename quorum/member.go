@@ -40,7 +40,7 @@ type member struct {
 
 	store     *raftstore.Store
 	entries   raft.LogStore // the log in store, behind a cache of the newest entries; Raft's and ours
-	machine   *machine
+	machine   *stateMachine
 	acked     *transport.Acknowledged
 	layer     *transport.Layer
 	network   *transport.Network
@@ -63,8 +63,8 @@ type member struct {
 	hints atomic.Pointer[map[transport.PeerID]loggedAddress]
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
-	// ended is set when a lineage that replaced this node's was confirmed.
-	ended atomic.Bool
+	// superseded is set when a lineage that replaced this node's was confirmed.
+	superseded atomic.Bool
 	// successorHint wakes confirmSuccessor.
 	successorHint signal
 	// unconfirmed bounds the log lines about successors at addresses that only the metadata has.
@@ -112,8 +112,8 @@ func openMember(n *Node) (*member, error) {
 	return m, nil
 }
 
-func (m *member) newMachine() *machine {
-	return &machine{
+func (m *member) newMachine() *stateMachine {
+	return &stateMachine{
 		logger:    m.logger,
 		clusterID: m.plan.ClusterID,
 		lineage:   m.plan.LineageID(),
@@ -123,8 +123,8 @@ func (m *member) newMachine() *machine {
 			m.feed.Reset(img)
 			m.loop.Restored()
 		},
-		froze:    m.frozen.set,
-		recorded: func() error { return m.history.syncBeforeSnapshot() },
+		froze:          m.frozen.set,
+		beforeSnapshot: func() error { return m.history.syncBeforeSnapshot() },
 	}
 }
 
@@ -164,14 +164,14 @@ func (m *member) env() *controller.Env {
 
 func (m *member) openStore(pin raftstore.Pin) (err error) {
 	m.store, err = raftstore.Open(raftstore.Options{
-		DataDir: m.cfg.DataDir, Pin: pin, Wrap: m.cfg.disk, Logger: quietly(m.logger.Named("store")),
+		DataDir: m.cfg.DataDir, Pin: pin, Wrap: m.cfg.disk, Logger: libraryLogger(m.logger.Named("store")),
 		OnFailure: func(err error) { m.node.fail(diskFailed(err)) },
 	})
 	return err
 }
 
 func (m *member) openRaft() error {
-	snapshots, err := raftstore.OpenSnapshots(m.cfg.DataDir, quietly(m.logger.Named("snapshot")))
+	snapshots, err := raftstore.OpenSnapshots(m.cfg.DataDir, libraryLogger(m.logger.Named("snapshot")))
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (m *member) openRaft() error {
 	if err := m.startRaft(snapshots); err != nil {
 		return err
 	}
-	m.network.WhenHeldUp(m.heldUp)
+	m.network.WhenHeldUp(m.blockedOnDisk)
 	return nil
 }
 
@@ -201,12 +201,12 @@ func (m *member) openRaft() error {
 func (m *member) connect() {
 	gate := &transport.Gate{Self: m.self, Standing: m.standing, Acked: m.acked, Members: m.members}
 	m.layer = transport.NewLayer(gate, m.node.book, m.cfg.Dial)
-	m.layer.OnRefused(m.judgeRefusals)
+	m.layer.OnRefused(m.exitIfWrongCluster)
 	m.layer.OnSuperseded(m.supersede)
 	m.layer.OnSuccessorHint(m.successorHint.set)
 	m.layer.OnLost(m.failover.connectionLost)
 	m.store.Silence = m.layer.Silence
-	m.network = transport.NewNetwork(m.layer, quietly(m.logger.Named("raft")))
+	m.network = transport.NewNetwork(m.layer, libraryLogger(m.logger.Named("raft")))
 	m.network.OnStuck(m.snaps.behind.set)
 }
 
@@ -216,7 +216,7 @@ func (m *member) startRaft(snapshots raft.SnapshotStore) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		config := m.cfg.raftConfig(m.self, quietly(m.logger.Named("raft")))
+		config := m.cfg.raftConfig(m.self, libraryLogger(m.logger.Named("raft")))
 		m.raft, err = raft.NewRaft(config, m.machine, m.entries, m.store, snapshots, m.network)
 	}()
 	<-done
@@ -241,7 +241,7 @@ func (m *member) run() {
 	m.server = m.newServer()
 	listener := m.node.mux.GRPC()
 	m.wg.Go(func() { m.serve(listener) })
-	m.wg.Go(m.decide)
+	m.wg.Go(m.runController)
 	m.wg.Go(m.followLeadership)
 	m.wg.Go(m.failover.run)
 	m.wg.Go(m.confirmSuccessor)
@@ -266,17 +266,17 @@ func (m *member) serve(listener net.Listener) {
 	}
 }
 
-// decide runs the active controller's loop. It ends early only when a committed entry does not fold here (I3).
-func (m *member) decide() {
+// runController runs the active controller's loop. It ends early only when a committed entry does not fold here (I3).
+func (m *member) runController() {
 	if err := m.loop.Run(m.ctx); err != nil {
 		m.node.fail(exit.Broken("the image is kept as it is; `skiff log dump DIRECTORY` shows the entry", "this node cannot lead: %w", err))
 	}
 }
 
-// judgeRefusals ends the node when so many voters belong to one other cluster that no quorum of this one can ever be:
+// exitIfWrongCluster ends the node when so many voters belong to one other cluster that no quorum of this one can ever be:
 // this node was given their addresses, or the volume of another cluster. As long as a quorum is possible the strangers
 // may be the ones in the wrong place, and the node goes on.
-func (m *member) judgeRefusals(problems map[transport.PeerID]transport.Problem) {
+func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Problem) {
 	strangers := map[string]int{}
 	voters := 0
 	for _, s := range m.servers() {

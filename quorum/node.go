@@ -35,10 +35,10 @@ type Node struct {
 	// staging is the one call that may bring a snapshot.
 	staging staging
 
-	view   atomic.Pointer[view]
-	member atomic.Pointer[member] // nil before init
-	waits  atomic.Pointer[grpc.Server]
-	saves  chan struct{} // a slot for each snapshot that is being sent
+	view       atomic.Pointer[view]
+	member     atomic.Pointer[member] // nil before init
+	initServer atomic.Pointer[grpc.Server]
+	saves      chan struct{} // a slot for each snapshot that is being sent
 
 	fatal chan *exit.Error // capacity 1: the first is the one that counts
 	wiped atomic.Pointer[wipedDisk]
@@ -52,11 +52,11 @@ type Node struct {
 // wipedDisk is what a caller says about an empty node: that the quorum knows it by another directory.
 type wipedDisk struct {
 	directory string
-	said      time.Time
+	reported  time.Time
 }
 
-// wipedMax is how long that counts. The members of a quorum repeat it every few seconds; a stranger's word passes.
-const wipedMax = time.Minute
+// wipedReportTTL is how long that counts. The members of a quorum repeat it every few seconds; a stranger's word passes.
+const wipedReportTTL = time.Minute
 
 // view is what the node shows of its identity. It is immutable.
 type view struct {
@@ -101,7 +101,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 			n.fail(exit.Broken("", "the quorum's listener failed: %w", err))
 		}
 	})
-	n.wg.Go(func() { n.watchPlaces(lock) })
+	n.wg.Go(func() { n.watchDataDir(lock) })
 	return n, nil
 }
 
@@ -116,7 +116,7 @@ func (n *Node) begin() (err error) {
 	n.logger.Info("this node is not initialised; it waits for skiff quorum init",
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.mux.HandleRaft(n.refuseRaft)
-	n.waits.Store(n.serveUnformatted())
+	n.initServer.Store(n.serveUnformatted())
 	return nil
 }
 
@@ -167,7 +167,7 @@ func (n *Node) shutdown(handOver bool) error {
 		}
 		m.disconnect()
 	}
-	if server := n.waits.Load(); server != nil {
+	if server := n.initServer.Load(); server != nil {
 		server.Stop()
 	}
 	errs = append(errs, ignoreClosed(n.mux.Close()))
@@ -240,7 +240,7 @@ func (n *Node) refuseRaft(conn net.Conn) error {
 // not exit: starting it again would find the same.
 func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 	known := n.wipedDirectory()
-	n.wiped.Store(&wipedDisk{directory: p.To.Directory.String(), said: time.Now()})
+	n.wiped.Store(&wipedDisk{directory: p.To.Directory.String(), reported: time.Now()})
 	if known != "" {
 		return
 	}
@@ -252,14 +252,14 @@ func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 
 // wipedDirectory returns the directory by which the quorum knows this empty node, or an empty string.
 func (n *Node) wipedDirectory() string {
-	if w := n.wiped.Load(); w != nil && time.Since(w.said) < wipedMax {
+	if w := n.wiped.Load(); w != nil && time.Since(w.reported) < wipedReportTTL {
 		return w.directory
 	}
 	return ""
 }
 
-// waiting is why a node that is not initialised does not serve.
-func (n *Node) waiting() string {
+// unformattedReason is why a node that is not initialised does not serve.
+func (n *Node) unformattedReason() string {
 	if known := n.wipedDirectory(); known != "" {
 		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
 	}

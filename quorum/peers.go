@@ -26,18 +26,18 @@ const (
 	statusTimeout = time.Second
 	// roundsMax bounds the rounds of askAround: the first answers name the others.
 	roundsMax = 3
-	// askedMax bounds the addresses that are asked.
-	askedMax = 64
+	// addressesMax bounds the addresses that are asked.
+	addressesMax = 64
 )
 
-// answering is a quorum node that answered, and where.
-type answering struct {
+// peerStatus is a quorum node that answered, and where.
+type peerStatus struct {
 	address string
 	status  *quorumv1.StatusResponse
 }
 
 // leads is 1 if the node says that it is the active controller or the leader, else 0.
-func (a answering) leads() int {
+func (a peerStatus) leads() int {
 	if a.status.GetActive() || a.status.GetRaftState() == raft.Leader.String() {
 		return 1
 	}
@@ -45,7 +45,7 @@ func (a answering) leads() int {
 }
 
 // peer is the node's identity.
-func (a answering) peer() transport.PeerID {
+func (a peerStatus) peer() transport.PeerID {
 	directory, err := fsm.UUIDFromBytes(a.status.GetDirectoryId())
 	if err != nil {
 		return transport.PeerID{}
@@ -53,8 +53,8 @@ func (a answering) peer() transport.PeerID {
 	return transport.PeerID{NodeID: a.status.GetNodeId(), Directory: directory}
 }
 
-// names returns the address that the node names for a voter, empty if it names none.
-func (a answering) names(who transport.PeerID) string {
+// addressOf returns the address that the node names for a voter, empty if it names none.
+func (a peerStatus) addressOf(who transport.PeerID) string {
 	for _, v := range a.status.GetVoters() {
 		if v.GetNodeId() == who.NodeID && bytes.Equal(v.GetDirectoryId(), who.Directory.Bytes()) {
 			return v.GetAddress()
@@ -63,9 +63,9 @@ func (a answering) names(who transport.PeerID) string {
 	return ""
 }
 
-// askAround asks for the status at every address that another member may have, then at those that the answers name, and notes
+// discoverPeers asks for the status at every address that another member may have, then at those that the answers name, and notes
 // where each member answers. It returns one answer of each member, and why other addresses gave none.
-func (m *member) askAround() (found []answering, failures []error) {
+func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	others := m.otherServers()
 	var next []string
 	for _, p := range others {
@@ -76,16 +76,16 @@ func (m *member) askAround() (found []answering, failures []error) {
 	for range roundsMax {
 		var round []string
 		for _, address := range next {
-			if address != "" && !slices.Contains(asked, address) && len(asked) < askedMax {
+			if address != "" && !slices.Contains(asked, address) && len(asked) < addressesMax {
 				asked, round = append(asked, address), append(round, address)
 			}
 		}
 		next = nil
-		answers, errs := m.askEach(round)
+		answers, errs := m.fetchStatuses(round)
 		failures = append(failures, errs...)
 		for _, a := range answers {
 			peer := a.peer()
-			if !slices.Contains(others, peer) || slices.ContainsFunc(found, func(f answering) bool { return f.peer() == peer }) {
+			if !slices.Contains(others, peer) || slices.ContainsFunc(found, func(f peerStatus) bool { return f.peer() == peer }) {
 				continue
 			}
 			found = append(found, a)
@@ -99,18 +99,18 @@ func (m *member) askAround() (found []answering, failures []error) {
 	return found, failures
 }
 
-// askEach asks several addresses at once.
-func (m *member) askEach(addresses []string) (answers []answering, failures []error) {
+// fetchStatuses asks several addresses at once.
+func (m *member) fetchStatuses(addresses []string) (answers []peerStatus, failures []error) {
 	type answer struct {
-		answering
+		peerStatus
 		err error
 	}
 	all := make([]answer, len(addresses))
 	var asking sync.WaitGroup
 	for i, address := range addresses {
 		asking.Go(func() {
-			s, err := m.askStatusAt(m.ctx, address)
-			all[i] = answer{answering{address: address, status: s}, err}
+			s, err := m.fetchStatus(m.ctx, address)
+			all[i] = answer{peerStatus{address: address, status: s}, err}
 		})
 	}
 	asking.Wait()
@@ -119,28 +119,28 @@ func (m *member) askEach(addresses []string) (answers []answering, failures []er
 			failures = append(failures, fmt.Errorf("%s: %s", a.address, status.Convert(a.err).Message()))
 			continue
 		}
-		answers = append(answers, a.answering)
+		answers = append(answers, a.peerStatus)
 	}
 	return answers, failures
 }
 
 // find returns the status of a peer and the address at which it answers, of all that are known.
-func (m *member) find(ctx context.Context, peer transport.PeerID) (answering, error) {
+func (m *member) find(ctx context.Context, peer transport.PeerID) (peerStatus, error) {
 	addresses := m.node.book.Lookup(peer)
 	if len(addresses) == 0 {
-		return answering{}, fmt.Errorf("no address of node %d is known", peer.NodeID)
+		return peerStatus{}, fmt.Errorf("no address of node %d is known", peer.NodeID)
 	}
-	return transport.FirstOf(ctx, addresses, func(ctx context.Context, address string) (answering, error) {
-		s, err := m.askStatusAt(ctx, address)
-		a := answering{address: address, status: s}
+	return transport.FirstOf(ctx, addresses, func(ctx context.Context, address string) (peerStatus, error) {
+		s, err := m.fetchStatus(ctx, address)
+		a := peerStatus{address: address, status: s}
 		if err == nil && a.peer() != peer {
 			err = fmt.Errorf("node %s answers there, not %s", a.peer(), peer)
 		}
 		return a, err
-	}, func(answering) {})
+	}, func(peerStatus) {})
 }
 
-func (m *member) askStatusAt(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
+func (m *member) fetchStatus(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	conn, err := m.dialQuorum(address)

@@ -45,22 +45,22 @@ type proposal struct {
 	deadline time.Time
 	answer   chan active.Answer // capacity 1
 	once     sync.Once
-	// over is closed when the proposal is answered: nobody waits for Raft any longer.
-	over chan struct{}
+	// done is closed when the proposal is answered: nobody waits for Raft any longer.
+	done chan struct{}
 
-	// seized is set by whoever comes first: run, which gives the entry to Raft, or giveUp, which takes it back.
-	seized atomic.Bool
+	// owned is set by whoever comes first: run, which gives the entry to Raft, or giveUp, which takes it back.
+	owned atomic.Bool
 }
 
-// seize tells whether the caller came first.
-func (pr *proposal) seize() bool { return pr.seized.CompareAndSwap(false, true) }
+// tryOwn tells whether the caller came first.
+func (pr *proposal) tryOwn() bool { return pr.owned.CompareAndSwap(false, true) }
 
 // Propose queues the entry. See active.Log.
 func (p *proposer) Propose(entry []byte, timeout time.Duration) <-chan active.Answer {
-	pr := &proposal{entry: entry, deadline: time.Now().Add(timeout), answer: make(chan active.Answer, 1), over: make(chan struct{})}
+	pr := &proposal{entry: entry, deadline: time.Now().Add(timeout), answer: make(chan active.Answer, 1), done: make(chan struct{})}
 	select {
 	case <-p.stop:
-		pr.settle(active.Answer{Err: fmt.Errorf("%w: the node is stopping", active.ErrNotAppended)})
+		pr.complete(active.Answer{Err: fmt.Errorf("%w: the node is stopping", active.ErrNotAppended)})
 		return pr.answer
 	default:
 	}
@@ -68,7 +68,7 @@ func (p *proposer) Propose(entry []byte, timeout time.Duration) <-chan active.An
 	case p.queue <- pr:
 		p.wg.Go(func() { p.watch(pr, timeout) })
 	default:
-		pr.settle(active.Answer{Err: fmt.Errorf("%w: %d proposals wait already", active.ErrNotAppended, proposalsMax)})
+		pr.complete(active.Answer{Err: fmt.Errorf("%w: %d proposals wait already", active.ErrNotAppended, proposalsMax)})
 	}
 	return pr.answer
 }
@@ -78,7 +78,7 @@ func (p *proposer) watch(pr *proposal, timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
-	case <-pr.over:
+	case <-pr.done:
 	case <-timer.C:
 		pr.giveUp("its deadline passed")
 	case <-p.stop:
@@ -89,16 +89,16 @@ func (p *proposer) watch(pr *proposal, timeout time.Duration) {
 // giveUp answers without Raft: what Raft was not given yet is certainly not in the log.
 func (pr *proposal) giveUp(why string) {
 	err := active.ErrUnknown
-	if pr.seize() {
+	if pr.tryOwn() {
 		err = active.ErrNotAppended
 	}
-	pr.settle(active.Answer{Err: fmt.Errorf("%w: %s", err, why)})
+	pr.complete(active.Answer{Err: fmt.Errorf("%w: %s", err, why)})
 }
 
-func (pr *proposal) settle(a active.Answer) {
+func (pr *proposal) complete(a active.Answer) {
 	pr.once.Do(func() {
 		pr.answer <- a
-		close(pr.over)
+		close(pr.done)
 	})
 }
 
@@ -107,27 +107,27 @@ func (p *proposer) run() {
 	for {
 		select {
 		case pr := <-p.queue:
-			p.hand(pr)
+			p.submit(pr)
 		case <-p.stop:
 			return
 		}
 	}
 }
 
-func (p *proposer) hand(pr *proposal) {
+func (p *proposer) submit(pr *proposal) {
 	left := time.Until(pr.deadline)
-	if left <= 0 || !pr.seize() {
+	if left <= 0 || !pr.tryOwn() {
 		return // watch answers it
 	}
 	future := p.raft.Apply(pr.entry, left)
-	giveUpOn(future, pr.over)
-	p.wg.Go(func() { pr.settle(answerOf(future)) })
+	cancelWaitOn(future, pr.done)
+	p.wg.Go(func() { pr.complete(answerOf(future)) })
 }
 
-// giveUpOn makes future.Error return when over is closed. Raft never answers some of the futures that are on their
+// cancelWaitOn makes future.Error return when over is closed. Raft never answers some of the futures that are on their
 // way when it shuts down (hashicorp/raft#498), and who waits for one would wait for ever. The channel that would end
 // the wait is an exported field of the future, which Raft leaves empty; a test fails if that ever changes.
-func giveUpOn(future raft.Future, over chan struct{}) {
+func cancelWaitOn(future raft.Future, over chan struct{}) {
 	v := reflect.ValueOf(future)
 	if v.Kind() != reflect.Pointer {
 		return // an answer that is there already

@@ -23,14 +23,14 @@ import (
 
 // Pace of the registration.
 const (
-	// registerLook is the pause between two looks at the image, which cost nothing.
-	registerLook = time.Second
+	// registerInterval is the pause between two looks at the image, which cost nothing.
+	registerInterval = time.Second
 	// registerRetryMax bounds the pause after a failed attempt, which doubles from registerLook.
 	registerRetryMax = 5 * time.Second
 	// registerTimeout bounds one request. The node that is asked dials back within it.
 	registerTimeout = 5 * time.Second
-	// registerPatience is how long attempts may fail before the operator hears of it.
-	registerPatience = 30 * time.Second
+	// registerWarnAfter is how long attempts may fail before the operator hears of it.
+	registerWarnAfter = 30 * time.Second
 	// leaderlessAfter is how long a node hears no leader before it tells the others where it is reached: its address may
 	// have changed, and then no candidate reaches it.
 	leaderlessAfter = 2 * time.Second
@@ -48,8 +48,8 @@ type registrar struct {
 	// tried is the address that the node asks to register; nil before the first attempt. Others ask for it, so that no stranger
 	// can register an address for this node.
 	tried atomic.Pointer[string]
-	// trouble is why the registration fails, nil while it does not.
-	trouble atomic.Pointer[registrationTrouble]
+	// failure is why the registration fails, nil while it does not.
+	failure atomic.Pointer[registrationFailure]
 
 	// The following are owned by run.
 
@@ -61,8 +61,8 @@ type registrar struct {
 	heard time.Time
 }
 
-// registrationTrouble is why attempts fail, and since when.
-type registrationTrouble struct {
+// registrationFailure is why attempts fail, and since when.
+type registrationFailure struct {
 	since time.Time
 	err   error
 }
@@ -71,8 +71,8 @@ func newRegistrar(m *member) *registrar {
 	return &registrar{m: m, wake: make(signal, 1), recordedAt: -1, heard: time.Now()}
 }
 
-// at is what the metadata should say about this node if it is reached at an address.
-func (r *registrar) at(address string) *metadatav1.ControllerRegistered {
+// recordFor is what the metadata should say about this node if it is reached at an address.
+func (r *registrar) recordFor(address string) *metadatav1.ControllerRegistered {
 	m := r.m
 	return &metadatav1.ControllerRegistered{
 		NodeId:        m.self.NodeID,
@@ -86,7 +86,7 @@ func (r *registrar) at(address string) *metadatav1.ControllerRegistered {
 // own is what this node records about itself with its claim; nil while no other node has reached it.
 func (r *registrar) own() *metadatav1.ControllerRegistered {
 	if address := r.address.Load(); address != nil {
-		return r.at(*address)
+		return r.recordFor(*address)
 	}
 	return nil
 }
@@ -136,14 +136,14 @@ func (r *registrar) candidates(local string) []string {
 
 // run looks after the registration until the member stops.
 func (r *registrar) run() {
-	pause := registerLook
-	for r.rest(pause) {
+	pause := registerInterval
+	for r.sleep(pause) {
 		registered, leaderless := r.isRegistered(), r.isLeaderless()
 		if registered {
 			r.resolved()
 		}
 		if registered && !leaderless {
-			pause = registerLook
+			pause = registerInterval
 			continue
 		}
 		if leaderless && r.m.hints.Load() == nil {
@@ -152,7 +152,7 @@ func (r *registrar) run() {
 		switch err := r.attempt(); {
 		case err == nil:
 			r.resolved()
-			pause = registerLook
+			pause = registerInterval
 		default:
 			if !registered {
 				r.failed(err)
@@ -162,8 +162,8 @@ func (r *registrar) run() {
 	}
 }
 
-// rest pauses until the time is over or there is a new leader; false means that the member stops.
-func (r *registrar) rest(d time.Duration) bool {
+// sleep pauses until the time is over or there is a new leader; false means that the member stops.
+func (r *registrar) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -210,11 +210,11 @@ func (r *registrar) attempt() error {
 		r.address.Store(&alone)
 		return r.recordOwn()
 	}
-	found, failures := r.m.askAround()
+	found, failures := r.m.discoverPeers()
 	if len(found) == 0 {
 		return fmt.Errorf("no other quorum node answers: %w", errors.Join(failures...))
 	}
-	slices.SortStableFunc(found, func(a, b answering) int { return b.leads() - a.leads() })
+	slices.SortStableFunc(found, func(a, b peerStatus) int { return b.leads() - a.leads() })
 	local := ""
 	if r.m.cfg.Advertised.HostGuessed && r.candidate > 0 {
 		local = r.m.localHost(found[0].address)
@@ -240,11 +240,11 @@ func (r *registrar) recordOwn() error {
 }
 
 // propose sends the registration at an address to each node in turn until one records it.
-func (r *registrar) propose(found []answering, address string) error {
+func (r *registrar) propose(found []peerStatus, address string) error {
 	r.tried.Store(&address)
 	var failures []error
 	for _, f := range found {
-		offset, err := r.m.requestRegistration(f.address, r.at(address))
+		offset, err := r.m.requestRegistration(f.address, r.recordFor(address))
 		switch refusalCode(err) {
 		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // it reaches this node, and records nothing
 			r.address.Store(&address)
@@ -268,13 +268,13 @@ func (r *registrar) propose(found []answering, address string) error {
 
 // failed notes a failed attempt, and warns once when attempts have failed for a while.
 func (r *registrar) failed(err error) {
-	was := r.trouble.Load()
-	now := &registrationTrouble{since: time.Now(), err: err}
+	was := r.failure.Load()
+	now := &registrationFailure{since: time.Now(), err: err}
 	if was != nil {
 		now.since = was.since
 	}
-	r.trouble.Store(now)
-	if !now.lasts() || was != nil && was.lasts() {
+	r.failure.Store(now)
+	if !now.persistent() || was != nil && was.persistent() {
 		r.m.logger.Debug("registration failed", "error", err)
 		return
 	}
@@ -283,19 +283,19 @@ func (r *registrar) failed(err error) {
 }
 
 func (r *registrar) resolved() {
-	if was := r.trouble.Swap(nil); was != nil && was.lasts() {
+	if was := r.failure.Swap(nil); was != nil && was.persistent() {
 		r.m.logger.Info("registered with the active controller", "address", r.advertised())
 	}
 }
 
-// lasts reports whether the trouble is worth a warning: a quorum without a leader, or one that has just started, records
+// persistent reports whether the trouble is worth a warning: a quorum without a leader, or one that has just started, records
 // nothing for a moment.
-func (t *registrationTrouble) lasts() bool { return time.Since(t.since) >= registerPatience }
+func (t *registrationFailure) persistent() bool { return time.Since(t.since) >= registerWarnAfter }
 
 // reason why the node is not registered, empty if it is or has not tried for long.
 func (r *registrar) reason() string {
-	t := r.trouble.Load()
-	if t == nil || !t.lasts() {
+	t := r.failure.Load()
+	if t == nil || !t.persistent() {
 		return ""
 	}
 	return fmt.Sprintf("not registered with the active controller at %s: %v", r.advertised(), t.err)

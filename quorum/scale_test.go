@@ -114,7 +114,7 @@ func millionPartitions(b *testing.B) *machineUnderTest {
 	b.Helper()
 	m, entries := newTestMachine(b), feed.New(feed.Options{})
 	entries.Reset(m.image.Load())
-	m.machine.published = entries.Publish
+	m.stateMachine.published = entries.Publish
 	m.claim(b)
 	for id := range int32(3) {
 		epoch := m.image.Load().NextOffset()

@@ -34,25 +34,25 @@ func (m *member) newServer() *grpc.Server {
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
 	rpc.RegisterServices(server, rpc.Deps{
-		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: edgeView{m}, Scarcity: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
+		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, Scarcity: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, Panics: m.cfg.Panics,
 	})
 	return server
 }
 
-// edgeView is what the gRPC edge sees of the member.
-type edgeView struct{ m *member }
+// rpcView is what the gRPC edge sees of the member.
+type rpcView struct{ m *member }
 
-var _ rpc.NodeView = edgeView{}
+var _ rpc.NodeView = rpcView{}
 
 // LeaderContactAge since the leader was heard.
-func (v edgeView) LeaderContactAge() time.Duration { return v.m.leaderContactAge() }
+func (v rpcView) LeaderContactAge() time.Duration { return v.m.leaderContactAge() }
 
 // ActiveController is where the leader is reached.
-func (v edgeView) ActiveController() string { return v.m.leaderAddress() }
+func (v rpcView) ActiveController() string { return v.m.leaderAddress() }
 
 // Fault tells why the image is not to be trusted.
-func (v edgeView) Fault() string {
+func (v rpcView) Fault() string {
 	if f := v.m.machine.fault.Load(); f != nil {
 		return f.Error()
 	}

@@ -78,7 +78,7 @@ func (n *Node) commit(planID string) (refusal string, err error) {
 	refusal, err = n.identity.Commit(planID)
 	if err == nil && refusal == "" && n.member.Load() == nil {
 		if err = n.startMember(); err == nil {
-			n.drain(n.waits.Swap(nil))
+			n.drain(n.initServer.Swap(nil))
 			return "", nil
 		}
 	}
@@ -226,7 +226,7 @@ func (m *member) checkMove(ctx context.Context, who transport.PeerID, address st
 	if err != nil {
 		return nil //nolint:nilerr // the member has left its earlier address
 	}
-	if named := found.names(who); found.address != address && named != address {
+	if named := found.addressOf(who); found.address != address && named != address {
 		return rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("node %d is running at %s and advertises %s, not %s; if two processes use copies of one data directory, stop one of them",
 				who.NodeID, found.address, named, address), "")

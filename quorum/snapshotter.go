@@ -68,7 +68,7 @@ func (s *snapshotter) run() {
 			}
 			reason = "age"
 		}
-		s.take(reason)
+		s.snapshotAndLog(reason)
 		age.Reset(s.interval())
 		if !s.pause() {
 			return
@@ -92,8 +92,8 @@ func (s *snapshotter) pause() bool {
 	}
 }
 
-// take takes one snapshot. The log behind it is kept as far as it fits the bound.
-func (s *snapshotter) take(reason string) {
+// snapshotAndLog takes one snapshot. The log behind it is kept as far as it fits the bound.
+func (s *snapshotter) snapshotAndLog(reason string) {
 	start, offset := time.Now(), s.m.machine.image.Load().NextOffset()
 	err := s.snapshot()
 	s.m.metrics.snapshotTaken(time.Since(start), err)

@@ -13,10 +13,10 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// machine is what Raft sees of the fold. Its methods but image, fault and their like run on Raft's FSM goroutine (and,
+// stateMachine is what Raft sees of the fold. Its methods but image, fault and their like run on Raft's FSM goroutine (and,
 // before Raft starts, on the goroutine that opens the node), one at a time. Nothing in them waits: a fold that blocks
 // would block Raft's main goroutine behind it, while heartbeats go on.
-type machine struct {
+type stateMachine struct {
 	logger hclog.Logger
 	// clusterID and lineage are the node's; a snapshot of another is not restored.
 	clusterID string
@@ -28,9 +28,9 @@ type machine struct {
 	restored  func(*fsm.Image)
 	// froze is called once when the image freezes.
 	froze func()
-	// recorded waits until what is applied may be cut from the log; it may wait, and an error keeps the snapshot from being
+	// beforeSnapshot waits until what is applied may be cut from the log; it may wait, and an error keeps the snapshot from being
 	// taken. It is called by whoever writes a snapshot, never on Raft's FSM goroutine. It may be nil.
-	recorded func() error
+	beforeSnapshot func() error
 
 	image   atomic.Pointer[fsm.Image] // never nil once Raft has started
 	fault   atomic.Pointer[fault]     // nil while the image is sound
@@ -50,17 +50,17 @@ type fault struct {
 func (f *fault) Error() string { return f.err.Error() }
 
 // err returns why the image cannot be trusted, or nil.
-func (m *machine) err() error {
+func (m *stateMachine) err() error {
 	if f := m.fault.Load(); f != nil {
 		return f
 	}
 	return nil
 }
 
-var _ raft.BatchingFSM = (*machine)(nil)
+var _ raft.BatchingFSM = (*stateMachine)(nil)
 
 // ApplyBatch folds committed entries in order. The answer to an entry is its fsm.Result.
-func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	for i, log := range logs {
 		answers[i] = m.Apply(log)
@@ -69,7 +69,7 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 }
 
 // Apply folds one committed entry. Raft calls it when it recovers a cluster, ApplyBatch otherwise.
-func (m *machine) Apply(log *raft.Log) any {
+func (m *stateMachine) Apply(log *raft.Log) any {
 	m.index.Store(log.Index)
 	if log.Type != raft.LogCommand {
 		return nil
@@ -83,12 +83,12 @@ func (m *machine) Apply(log *raft.Log) any {
 		return m.freeze(log, fsm.Result{Outcome: fsm.Broken, Image: img, Err: err})
 	}
 	result := fsm.Apply(img, fsm.Entry{Envelope: envelope, ControllerEpoch: img.EpochBase() + int64(log.Term)})
-	m.settle(log, envelope, &result)
+	m.storeResult(log, envelope, &result)
 	return result
 }
 
-// settle makes the outcome of a fold the node's.
-func (m *machine) settle(log *raft.Log, envelope *metadatav1.Envelope, result *fsm.Result) {
+// storeResult makes the outcome of a fold the node's.
+func (m *stateMachine) storeResult(log *raft.Log, envelope *metadatav1.Envelope, result *fsm.Result) {
 	switch result.Outcome {
 	case fsm.Applied:
 		m.image.Store(result.Image)
@@ -111,7 +111,7 @@ func (m *machine) settle(log *raft.Log, envelope *metadatav1.Envelope, result *f
 }
 
 // freeze keeps the image as it is for good; entries are consumed without it.
-func (m *machine) freeze(log *raft.Log, result fsm.Result) fsm.Result {
+func (m *stateMachine) freeze(log *raft.Log, result fsm.Result) fsm.Result {
 	result.Err = fmt.Errorf("I3: entry %d of term %d passed the guard and does not fold: %w", log.Index, log.Term, result.Err)
 	m.fault.Store(&fault{frozen: true, err: result.Err})
 	m.logger.Error("the image is frozen: this node serves no metadata any more", "error", result.Err,
@@ -121,7 +121,7 @@ func (m *machine) freeze(log *raft.Log, result fsm.Result) fsm.Result {
 }
 
 // alarm is raised once; the fold goes on, so that the node's digest can be compared with the others'.
-func (m *machine) alarm(log *raft.Log, mismatch *fsm.Mismatch) {
+func (m *stateMachine) alarm(log *raft.Log, mismatch *fsm.Mismatch) {
 	err := fmt.Errorf("I1: the digest before entry %d of term %d: %w", log.Index, log.Term, mismatch)
 	if m.fault.CompareAndSwap(nil, &fault{err: err}) {
 		m.logger.Error("this node's image is not the controller's: it serves no metadata any more", "error", err,
@@ -131,15 +131,15 @@ func (m *machine) alarm(log *raft.Log, mismatch *fsm.Mismatch) {
 
 // Snapshot takes the image as it is: a pointer. It is refused while the image is not to be trusted, so that a fault
 // never becomes the state that everybody starts from.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	if f := m.fault.Load(); f != nil {
 		return nil, fmt.Errorf("no snapshot of an image that is not to be trusted: %w", f)
 	}
-	return &imageSnapshot{image: m.image.Load(), recorded: m.recorded}, nil
+	return &imageSnapshot{image: m.image.Load(), beforeSnapshot: m.beforeSnapshot}, nil
 }
 
 // Restore reads a snapshot aside and then puts it in the image's place.
-func (m *machine) Restore(r io.ReadCloser) error {
+func (m *stateMachine) Restore(r io.ReadCloser) error {
 	img, err := fsm.ReadSnapshot(r)
 	if err != nil {
 		return fmt.Errorf("read the snapshot: %w", err)
@@ -161,14 +161,14 @@ func (m *machine) Restore(r io.ReadCloser) error {
 
 // imageSnapshot is a snapshot that is about to be written: an image never changes, so it is only a pointer.
 type imageSnapshot struct {
-	image    *fsm.Image
-	recorded func() error // see machine
+	image          *fsm.Image
+	beforeSnapshot func() error // see machine
 }
 
 // Persist writes the image; raft closes the sink, or cancels it when this fails.
 func (s *imageSnapshot) Persist(sink raft.SnapshotSink) error {
-	if s.recorded != nil {
-		if err := s.recorded(); err != nil {
+	if s.beforeSnapshot != nil {
+		if err := s.beforeSnapshot(); err != nil {
 			return err
 		}
 	}

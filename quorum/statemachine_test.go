@@ -17,7 +17,7 @@ import (
 
 // machineUnderTest is a fold with its subscribers counted.
 type machineUnderTest struct {
-	*machine
+	*stateMachine
 	published, observed, restores, froze int
 	next                                 uint64
 }
@@ -30,7 +30,7 @@ func newTestMachine(t testing.TB) *machineUnderTest {
 		t.Fatal(err)
 	}
 	m := &machineUnderTest{next: 2}
-	m.machine = &machine{
+	m.stateMachine = &stateMachine{
 		logger: hclog.NewNullLogger(), clusterID: clusterID, lineage: lineage,
 		published: func(*controllerv1.EntryApplied, *fsm.Image) { m.published++ },
 		observed:  func(fsm.Result, *metadatav1.Envelope) { m.observed++ },

@@ -60,7 +60,7 @@ func (n *Node) Status() Status {
 	s := Status{NodeID: v.self.NodeID, DirectoryID: v.self.Directory, LeaderID: -1, LeaderContactAge: -1}
 	m := n.member.Load()
 	if m == nil {
-		s.NotReady = n.waiting()
+		s.NotReady = n.unformattedReason()
 		return s
 	}
 	s.Formatted, s.ClusterID = true, m.plan.ClusterID

@@ -34,7 +34,7 @@ func (m *member) supersede(by transport.Successor) {
 		}
 		return
 	}
-	if !m.ended.CompareAndSwap(false, true) {
+	if !m.superseded.CompareAndSwap(false, true) {
 		return
 	}
 	img := m.machine.image.Load()

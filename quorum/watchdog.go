@@ -51,7 +51,7 @@ func (m *member) watchStore() {
 		case <-m.ctx.Done():
 			return
 		}
-		m.keepPace()
+		m.adjustElectionTimeout()
 		id, op := m.store.Oldest()
 		if !dog.tick(id) {
 			m.recovered()

@@ -89,7 +89,7 @@ func (a *Archive) Status() Status {
 	return a.status
 }
 
-func (a *Archive) note(change func(*Status)) {
+func (a *Archive) updateStatus(change func(*Status)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(&a.status)
@@ -121,28 +121,28 @@ func (a *Archive) firstWait(now time.Time) time.Duration {
 
 // attempt makes one attempt and returns how long to wait for the next.
 func (a *Archive) attempt(now time.Time) time.Duration {
-	err := a.Keep(now)
+	err := a.RunOnce(now)
 	switch {
 	case errors.Is(err, errNotReady):
 		return min(notReadyWait, a.cfg.Interval)
 	case err != nil:
-		a.note(func(s *Status) {
+		a.updateStatus(func(s *Status) {
 			s.LastError, s.LastErrorAt, s.Failing = err.Error(), now, true
 			s.Failures++
 		})
 		a.cfg.Logger.Error("the archive of snapshots was not kept", "dir", a.cfg.Dir, "error", err)
 		return min(retryWait, a.cfg.Interval)
 	}
-	a.note(func(s *Status) { s.LastSuccess, s.Failing = now, false })
+	a.updateStatus(func(s *Status) { s.LastSuccess, s.Failing = now, false })
 	return a.cfg.Interval
 }
 
 // errNotReady is returned while there is no image to keep.
 var errNotReady = errors.New("there is no metadata to keep yet")
 
-// Keep writes the image if it moved and removes what is no longer kept. It may be interrupted anywhere: what it leaves, the
+// RunOnce writes the image if it moved and removes what is no longer kept. It may be interrupted anywhere: what it leaves, the
 // next one completes.
-func (a *Archive) Keep(now time.Time) error {
+func (a *Archive) RunOnce(now time.Time) error {
 	img, err := a.cfg.Image()
 	if err != nil {
 		return err
@@ -153,14 +153,14 @@ func (a *Archive) Keep(now time.Time) error {
 	if err := a.prepare(); err != nil {
 		return err
 	}
-	if err := a.keepImage(img, now); err != nil {
+	if err := a.writeIfNew(img, now); err != nil {
 		return err
 	}
 	return a.retain(img.Lineage().ID, now)
 }
 
-// keepImage writes the image unless the archive has it, or something later of its lineage.
-func (a *Archive) keepImage(img *fsm.Image, now time.Time) error {
+// writeIfNew writes the image unless the archive has it, or something later of its lineage.
+func (a *Archive) writeIfNew(img *fsm.Image, now time.Time) error {
 	own := nameOf(img)
 	files, err := list(a.cfg.Dir)
 	if err != nil {
@@ -169,7 +169,7 @@ func (a *Archive) keepImage(img *fsm.Image, now time.Time) error {
 	if newest := newestOf(files, own.lineage); newest != nil && newest.offset >= own.offset {
 		faulty := verify(a.path(newest.name))
 		if faulty == nil || newest.offset > own.offset {
-			a.keeps(newest.name)
+			a.setNewest(newest.name)
 			return nil
 		}
 		a.cfg.Logger.Warn("a file of the archive is damaged and written anew", "file", newest.String(), "error", faulty)
@@ -177,8 +177,8 @@ func (a *Archive) keepImage(img *fsm.Image, now time.Time) error {
 	if err := a.write(img, own); err != nil {
 		return fmt.Errorf("archive %s: %w", own, err)
 	}
-	a.keeps(own)
-	a.note(func(s *Status) {
+	a.setNewest(own)
+	a.updateStatus(func(s *Status) {
 		s.LastWritten = now
 		s.Written++
 	})
@@ -186,7 +186,7 @@ func (a *Archive) keepImage(img *fsm.Image, now time.Time) error {
 	return nil
 }
 
-// keeps notes which file is the newest.
-func (a *Archive) keeps(n name) {
-	a.note(func(s *Status) { s.LastFile, s.LastOffset = n.String(), n.offset })
+// setNewest notes which file is the newest.
+func (a *Archive) setNewest(n name) {
+	a.updateStatus(func(s *Status) { s.LastFile, s.LastOffset = n.String(), n.offset })
 }

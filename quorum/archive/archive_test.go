@@ -53,7 +53,7 @@ func newWorld(t *testing.T, cfg Config) *world {
 func (w *world) keep(lineage byte, offset int64) []string {
 	w.t.Helper()
 	w.img = imageAt(w.t, lineage, offset)
-	if err := w.Keep(w.now); err != nil {
+	if err := w.RunOnce(w.now); err != nil {
 		w.t.Fatal(err)
 	}
 	return w.entries()

@@ -182,7 +182,7 @@ func (f *Backfiller) fillFrom(ctx context.Context, h Hole, peers []Peer) (err er
 	for last := int64(-1); !g.complete() && g.next() > last; {
 		last = g.next()
 		for _, p := range peers {
-			if err = g.fetch(ctx, p); errors.Is(err, ErrFalse) {
+			if err = g.fetch(ctx, p); errors.Is(err, ErrMismatch) {
 				return f.refuse(peers, err)
 			}
 			if g.complete() {
@@ -193,7 +193,7 @@ func (f *Backfiller) fillFrom(ctx context.Context, h Hole, peers []Peer) (err er
 	if !g.complete() {
 		return errors.Join(err, fmt.Errorf("it has metadata offset %d no more", g.next()))
 	}
-	if err = g.fill.Verify(); errors.Is(err, ErrFalse) {
+	if err = g.fill.Verify(); errors.Is(err, ErrMismatch) {
 		return f.refuse(peers, err)
 	}
 	if err != nil {
@@ -229,7 +229,7 @@ func (g *download) discard() error {
 func (g *download) add(ctx context.Context, frame []byte) error {
 	piece, err := PieceOf(frame)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrFalse, err)
+		return fmt.Errorf("%w: %w", ErrMismatch, err)
 	}
 	if g.fill == nil {
 		if g.fill, err = g.cfg.Recorder.Log().Fill(ctx, g.hole); err != nil {

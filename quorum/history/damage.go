@@ -19,12 +19,12 @@ func (e *damagedError) Error() string { return e.err.Error() }
 // Unwrap gives what was found.
 func (e *damagedError) Unwrap() error { return e.err }
 
-// wounds are the segments that a reader found damaged, by path, with the metadata offset behind what is sound of each; -1 for one
+// damageMap are the segments that a reader found damaged, by path, with the metadata offset behind what is sound of each; -1 for one
 // without an image. What is not sound is a hole like any other. They are not written down: the next process finds them again.
-type wounds map[string]int64
+type damageMap map[string]int64
 
 // apply returns copies of segments that end where they are sound; those without an image are left out.
-func (w wounds) apply(segments []segment) []segment {
+func (w damageMap) apply(segments []segment) []segment {
 	sound := make([]segment, 0, len(segments))
 	for _, s := range segments {
 		next, damaged := w[s.path]

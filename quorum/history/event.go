@@ -24,8 +24,8 @@ type Filter struct {
 // all reports whether everything is asked for.
 func (f Filter) all() bool { return f.Topic == "" && len(f.Brokers) == 0 }
 
-// Knows reports whether what is asked for is there in an image.
-func (f Filter) Knows(img *fsm.Image) bool {
+// ExistsIn reports whether what is asked for is there in an image.
+func (f Filter) ExistsIn(img *fsm.Image) bool {
 	if f.all() {
 		return true
 	}
@@ -109,7 +109,7 @@ func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.His
 }
 
 func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
-	c := &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Before: wordBroker(b.Old), After: wordBroker(b.New)}
+	c := &quorumv1.HistoryChange{Kind: "broker", Subject: fmt.Sprint(b.ID), Before: formatBroker(b.Old), After: formatBroker(b.New)}
 	switch {
 	case b.Old == nil:
 		c.Text = fmt.Sprintf("broker %d registered, %s", b.ID, c.GetAfter())
@@ -128,8 +128,8 @@ func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
 	return c
 }
 
-// wordBroker is a registration in a few words.
-func wordBroker(b *fsm.Broker) string {
+// formatBroker is a registration in a few words.
+func formatBroker(b *fsm.Broker) string {
 	if b == nil {
 		return ""
 	}
@@ -220,13 +220,13 @@ func partitionChange(topic string, p fsm.PartitionDelta) *quorumv1.HistoryChange
 	case p.New == nil:
 		c.Text = c.GetSubject() + " was deleted"
 	default:
-		c.Text = c.GetSubject() + ": " + wordPartitionChange(p.Old, p.New)
+		c.Text = c.GetSubject() + ": " + formatPartitionChange(p.Old, p.New)
 	}
 	return c
 }
 
 func configChange(r fsm.ConfigResource, before, after *fsm.Image) *quorumv1.HistoryChange {
-	c := &quorumv1.HistoryChange{Kind: "config", Subject: r.String(), Before: wordConfigs(before.Configs(r)), After: wordConfigs(after.Configs(r))}
+	c := &quorumv1.HistoryChange{Kind: "config", Subject: r.String(), Before: formatConfigs(before.Configs(r)), After: formatConfigs(after.Configs(r))}
 	c.Text = fmt.Sprintf("config of %s: %s -> %s", r, orNone(c.GetBefore()), orNone(c.GetAfter()))
 	return c
 }

@@ -15,11 +15,11 @@ import (
 
 // Errors of a Fill.
 var (
-	// ErrFalse is returned for entries that are not those of this history: what they lead to is not what is behind the hole,
+	// ErrMismatch is returned for entries that are not those of this history: what they lead to is not what is behind the hole,
 	// or they do not follow one another.
-	ErrFalse = errors.New("these are not the entries that are missing")
-	// ErrNoRoom is returned when what is filled in would be removed at once, because the bounds leave no room for it.
-	ErrNoRoom = errors.New("the history's bound leaves no room for the entries that are missing")
+	ErrMismatch = errors.New("these are not the entries that are missing")
+	// ErrOverLimit is returned when what is filled in would be removed at once, because the bounds leave no room for it.
+	ErrOverLimit = errors.New("the history's bound leaves no room for the entries that are missing")
 )
 
 // fillSuffix marks a segment that is not verified yet. What is left of one after a crash is removed at the next start.
@@ -28,22 +28,22 @@ const fillSuffix = ".fill" + tempSuffix
 // Fill gathers the entries of a hole beside the history. They become a part of it all at once, when they lead from the image
 // before the hole to the image behind it. One goroutine uses it; nothing that readers or the writer see changes before Install.
 type Fill struct {
-	log    *Log
-	hole   Hole
-	image  *fsm.Image // after the last entry that was added
-	behind fsm.Digest // of the image behind the hole
-	room   int64      // bytes that may still be written
-	done   []segment  // complete, each at its path with fillSuffix
-	file   *os.File   // of the last of them; nil when none is open
+	log        *Log
+	hole       Hole
+	image      *fsm.Image // after the last entry that was added
+	wantDigest fsm.Digest // of the image after the hole
+	remaining  int64      // bytes that may still be written
+	done       []segment  // complete, each at its path with fillSuffix
+	file       *os.File   // of the last of them; nil when none is open
 }
 
 // Fill begins to fill a hole. Discard or Install ends it.
 func (l *Log) Fill(ctx context.Context, h Hole) (*Fill, error) {
-	room, err := l.roomBefore(h)
+	remaining, err := l.bytesAvailable(h)
 	if err != nil {
 		return nil, err
 	}
-	behind, err := l.At(ctx, h.Next)
+	after, err := l.At(ctx, h.Next)
 	if err != nil {
 		return nil, err
 	}
@@ -51,24 +51,24 @@ func (l *Log) Fill(ctx context.Context, h Hole) (*Fill, error) {
 	if err != nil {
 		return nil, err
 	}
-	if before.Lineage().ID != h.Lineage || behind.Lineage().ID != h.Lineage {
+	if before.Lineage().ID != h.Lineage || after.Lineage().ID != h.Lineage {
 		return nil, fmt.Errorf("%s: %w", h, ErrNotKept)
 	}
-	return &Fill{log: l, hole: h, image: before, behind: behind.Digest(), room: room}, nil
+	return &Fill{log: l, hole: h, image: before, wantDigest: after.Digest(), remaining: remaining}, nil
 }
 
-// roomBefore is how much the bound leaves for what is before a hole's end.
-func (l *Log) roomBefore(h Hole) (int64, error) {
-	room := l.o.MaxBytes
+// bytesAvailable is how much the bound leaves for what is before a hole's end.
+func (l *Log) bytesAvailable(h Hole) (int64, error) {
+	remaining := l.o.MaxBytes
 	for _, s := range l.copySegments() {
 		if s.First >= h.Next {
-			room -= s.Bytes
+			remaining -= s.Bytes
 		}
 	}
-	if room <= 0 {
-		return 0, ErrNoRoom
+	if remaining <= 0 {
+		return 0, ErrOverLimit
 	}
-	return room, nil
+	return remaining, nil
 }
 
 // Next is the metadata offset of the first entry that is still missing.
@@ -80,11 +80,11 @@ func (f *Fill) Complete() bool { return f.Next() == f.hole.Next }
 // Add takes a piece that holds the next entry. Entries before it and behind the hole are left out.
 func (f *Fill) Add(p Piece) error {
 	if p.First > f.Next() || p.Next <= f.Next() {
-		return fmt.Errorf("%w: a piece from metadata offset %d to %d, want one with %d", ErrFalse, p.First, p.Next-1, f.Next())
+		return fmt.Errorf("%w: a piece from metadata offset %d to %d, want one with %d", ErrMismatch, p.First, p.Next-1, f.Next())
 	}
 	entries, err := p.Entries()
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrFalse, err)
+		return fmt.Errorf("%w: %w", ErrMismatch, err)
 	}
 	b := block{}
 	for _, e := range entries {
@@ -105,17 +105,17 @@ func (f *Fill) Add(p Piece) error {
 func (f *Fill) fold(b *block, e *controllerv1.EntryApplied) error {
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
-		return fmt.Errorf("%w: entry at metadata offset %d: %w", ErrFalse, e.GetFirstMetadataOffset(), err)
+		return fmt.Errorf("%w: entry at metadata offset %d: %w", ErrMismatch, e.GetFirstMetadataOffset(), err)
 	}
 	r, err := followEnvelope(f.image, envelope, e)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrFalse, err)
+		return fmt.Errorf("%w: %w", ErrMismatch, err)
 	case r.Alarm != nil:
-		return fmt.Errorf("%w: before the entry at metadata offset %d: %w", ErrFalse, e.GetFirstMetadataOffset(), r.Alarm)
+		return fmt.Errorf("%w: before the entry at metadata offset %d: %w", ErrMismatch, e.GetFirstMetadataOffset(), r.Alarm)
 	case r.Image.NextOffset() > f.hole.Next:
 		return fmt.Errorf("%w: the entry at metadata offset %d reaches to %d, the hole ends at %d",
-			ErrFalse, e.GetFirstMetadataOffset(), r.Image.NextOffset()-1, f.hole.Next-1)
+			ErrMismatch, e.GetFirstMetadataOffset(), r.Image.NextOffset()-1, f.hole.Next-1)
 	}
 	if err := b.add(e, r.Image.NextOffset(), r.Image.LastBatchTimeMs()); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (f *Fill) begin() error {
 		return errors.Join(err, removeIfThere(path+fillSuffix))
 	}
 	f.done = append(f.done, segment{path: path, Span: headOf(f.image).span(size)})
-	f.room -= size
+	f.remaining -= size
 	f.file, err = os.OpenFile(path+fillSuffix, os.O_WRONLY|os.O_APPEND, 0)
 	return err
 }
@@ -148,8 +148,8 @@ func (f *Fill) write(b block) error {
 		return nil
 	}
 	frame := appendFrame(nil, frameBlock, b.payload(f.log.encoder))
-	if f.room -= int64(len(frame)); f.room < 0 {
-		return ErrNoRoom
+	if f.remaining -= int64(len(frame)); f.remaining < 0 {
+		return ErrOverLimit
 	}
 	if _, err := f.file.Write(frame); err != nil {
 		return err
@@ -178,10 +178,10 @@ func (f *Fill) Verify() error {
 		return err
 	}
 	if !f.Complete() {
-		return fmt.Errorf("%w: they end before metadata offset %d, the hole ends at %d", ErrFalse, f.Next(), f.hole.Next-1)
+		return fmt.Errorf("%w: they end before metadata offset %d, the hole ends at %d", ErrMismatch, f.Next(), f.hole.Next-1)
 	}
-	if got := f.image.Digest(); got != f.behind {
-		return fmt.Errorf("%w: they lead to digest %s at metadata offset %d, the image behind the hole has %s", ErrFalse, got, f.hole.Next, f.behind)
+	if got := f.image.Digest(); got != f.wantDigest {
+		return fmt.Errorf("%w: they lead to digest %s at metadata offset %d, the image behind the hole has %s", ErrMismatch, got, f.hole.Next, f.wantDigest)
 	}
 	return nil
 }

@@ -170,7 +170,7 @@ func TestFalsePiecesFillNothing(t *testing.T) {
 		"no entry at the start": good[1:],
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
-			if err := h.fill(t, pieces); !errors.Is(err, ErrFalse) {
+			if err := h.fill(t, pieces); !errors.Is(err, ErrMismatch) {
 				t.Errorf("%v, want a refusal", err)
 			}
 			if holes := h.lack.Holes(); len(holes) != 1 || holes[0] != h.hole {
@@ -217,7 +217,7 @@ func TestNothingIsFilledThatTheBoundWouldRemove(t *testing.T) {
 			err = f.Add(p)
 		}
 	}
-	if !errors.Is(err, ErrNoRoom) {
+	if !errors.Is(err, ErrOverLimit) {
 		t.Errorf("%v, want no room", err)
 	}
 }

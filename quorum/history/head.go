@@ -93,7 +93,7 @@ func (s *segment) skimFrames(f *os.File) error {
 			return nil
 		}
 		if frameKind(start[0]) == frameImageEnd {
-			at, err := baseBytes(f, r.Buffered())
+			at, err := readPosition(f, r.Buffered())
 			if err != nil {
 				return err
 			}
@@ -109,7 +109,7 @@ func (s *segment) skimFrames(f *os.File) error {
 			}
 			length -= blockHeadBytes
 		}
-		at, err := baseBytes(f, r.Buffered())
+		at, err := readPosition(f, r.Buffered())
 		if err != nil {
 			return err
 		}

@@ -23,9 +23,9 @@ func (l *Log) Holes() []Hole {
 	var holes []Hole
 	segments := l.copySegments()
 	for i := 1; i < len(segments); i++ {
-		before, behind := segments[i-1], segments[i]
-		if before.Lineage == behind.Lineage && before.Next < behind.First {
-			holes = append(holes, Hole{From: before.Next, Next: behind.First, Lineage: before.Lineage})
+		before, after := segments[i-1], segments[i]
+		if before.Lineage == after.Lineage && before.Next < after.First {
+			holes = append(holes, Hole{From: before.Next, Next: after.First, Lineage: before.Lineage})
 		}
 	}
 	return holes

@@ -73,7 +73,7 @@ type Log struct {
 	// segments by metadata offset, as far as they are written.
 	segments []segment
 	// damage says of a segment that a reader found damaged how far it is sound: see wounds.
-	damage wounds
+	damage damageMap
 }
 
 // Open opens the history in a directory and reads its last segment. What a crash left unfinished at its end is cut off; an
@@ -87,7 +87,7 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{o: o, encoder: encoder, damage: wounds{}}
+	l := &Log{o: o, encoder: encoder, damage: damageMap{}}
 	if err := l.load(); err != nil {
 		return nil, fmt.Errorf("open the history in %s: %w", o.Dir, err)
 	}

@@ -59,7 +59,7 @@ func (p Piece) Entries() ([]*controllerv1.EntryApplied, error) {
 // without a gap; what is damaged is one. The first one may begin before the offset. Nothing is folded, and one piece is in memory at a time; visit
 // may keep it. ErrStop ends it without an error.
 func (l *Log) Pieces(ctx context.Context, lineage fsm.LineageID, from int64, visit func(Piece) error) error {
-	for _, s := range l.run(lineage, from) {
+	for _, s := range l.contiguous(lineage, from) {
 		err := s.pieces(ctx, from, visit)
 		if errors.Is(err, ErrStop) || l.noteDamage(s, err) {
 			return nil
@@ -71,8 +71,8 @@ func (l *Log) Pieces(ctx context.Context, lineage fsm.LineageID, from int64, vis
 	return nil
 }
 
-// run returns the segments of a lineage that follow one another without a gap, the first of which holds the entry at from.
-func (l *Log) run(lineage fsm.LineageID, from int64) []segment {
+// contiguous returns the segments of a lineage that follow one another without a gap, the first of which holds the entry at from.
+func (l *Log) contiguous(lineage fsm.LineageID, from int64) []segment {
 	segments := l.copySegments()
 	at := sort.Search(len(segments), func(i int) bool { return segments[i].First > from }) - 1
 	if at < 0 || from >= segments[at].Next || segments[at].Lineage != lineage {
@@ -88,7 +88,7 @@ func (l *Log) run(lineage fsm.LineageID, from int64) []segment {
 // Cost tells how many bytes the entries of a lineage from a metadata offset to the end have, uncompressed. It looks no further
 // than limit. It is false when the entry at the offset is not there, or a hole is behind it.
 func (l *Log) Cost(ctx context.Context, lineage fsm.LineageID, from, limit int64) (int64, bool, error) {
-	run := l.run(lineage, from)
+	run := l.contiguous(lineage, from)
 	if len(run) == 0 {
 		return 0, false, nil
 	}
@@ -97,7 +97,7 @@ func (l *Log) Cost(ctx context.Context, lineage fsm.LineageID, from, limit int64
 	}
 	bytes := int64(0)
 	for _, s := range run {
-		err := s.frames(ctx, from, func(_ *frames, b block, _ int64) error {
+		err := s.frames(ctx, from, func(_ *frameCursor, b block, _ int64) error {
 			if bytes += b.raw; bytes > limit {
 				return ErrStop
 			}
@@ -118,8 +118,8 @@ func (l *Log) Cost(ctx context.Context, lineage fsm.LineageID, from, limit int64
 
 // pieces reads the blocks of a segment that end behind a metadata offset.
 func (s segment) pieces(ctx context.Context, from int64, visit func(Piece) error) error {
-	return s.frames(ctx, from, func(f *frames, b block, length int64) error {
-		frame, err := f.whole(length)
+	return s.frames(ctx, from, func(f *frameCursor, b block, length int64) error {
+		frame, err := f.read(length)
 		if err != nil {
 			return damagedAt(b.first, "%w", err)
 		}
@@ -128,7 +128,7 @@ func (s segment) pieces(ctx context.Context, from int64, visit func(Piece) error
 }
 
 // frames tells visit of the blocks that end behind a metadata offset, up to where the segment was written when it was copied.
-func (s segment) frames(ctx context.Context, from int64, visit func(f *frames, b block, length int64) error) error {
+func (s segment) frames(ctx context.Context, from int64, visit func(f *frameCursor, b block, length int64) error) error {
 	file, err := os.Open(s.path)
 	if err != nil {
 		return err
@@ -137,12 +137,12 @@ func (s segment) frames(ctx context.Context, from int64, visit func(f *frames, b
 	if _, err := file.Seek(s.Base, io.SeekStart); err != nil {
 		return err
 	}
-	f := &frames{file: file, r: bufio.NewReaderSize(file, lookBytes), at: s.Base}
+	f := &frameCursor{file: file, r: bufio.NewReaderSize(file, peekBytes), at: s.Base}
 	for next := s.First; next < s.Next; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		b, length, err := f.look()
+		b, length, err := f.peek()
 		if err != nil {
 			return damagedAt(next, "%w", err)
 		}
@@ -161,19 +161,19 @@ func (s segment) frames(ctx context.Context, from int64, visit func(f *frames, b
 	return nil
 }
 
-// frames stands at the beginning of a block's frame in a file.
-type frames struct {
+// frameCursor stands at the beginning of a block's frame in a file.
+type frameCursor struct {
 	file *os.File
 	r    *bufio.Reader
 	at   int64
 }
 
-// lookBytes are enough to tell of a block what it is, and its size before it was compressed.
-const lookBytes = frameHeadBytes + blockHeadBytes + zstd.HeaderMaxSize
+// peekBytes are enough to tell of a block what it is, and its size before it was compressed.
+const peekBytes = frameHeadBytes + blockHeadBytes + zstd.HeaderMaxSize
 
-// look reads what the block is and how long its frame is, and stays where it is.
-func (f *frames) look() (b block, length int64, err error) {
-	start, err := f.r.Peek(lookBytes)
+// peek reads what the block is and how long its frame is, and stays where it is.
+func (f *frameCursor) peek() (b block, length int64, err error) {
+	start, err := f.r.Peek(peekBytes)
 	if len(start) < frameHeadBytes+blockHeadBytes {
 		return block{}, 0, torn(err)
 	}
@@ -190,8 +190,8 @@ func (f *frames) look() (b block, length int64, err error) {
 	return b, frameHeadBytes + int64(size), err
 }
 
-// whole reads the frame and checks it, and stays where it is.
-func (f *frames) whole(length int64) ([]byte, error) {
+// read reads the frame and checks it, and stays where it is.
+func (f *frameCursor) read(length int64) ([]byte, error) {
 	frame := make([]byte, length)
 	if _, err := f.file.ReadAt(frame, f.at); err != nil {
 		return nil, torn(err)
@@ -200,7 +200,7 @@ func (f *frames) whole(length int64) ([]byte, error) {
 	return frame, err
 }
 
-func (f *frames) skip(length int64) error {
+func (f *frameCursor) skip(length int64) error {
 	f.at += length
 	if _, err := f.file.Seek(f.at, io.SeekStart); err != nil {
 		return err

@@ -38,7 +38,7 @@ func (l *Log) At(ctx context.Context, next int64) (*fsm.Image, error) {
 		return nil, tooOld(fmt.Sprintf("metadata offset %d", next-1), segments)
 	}
 	if next > segments[i].Next {
-		return nil, fmt.Errorf("metadata offset %d is %w, which has %s", next-1, ErrNotKept, wordSpans(segments))
+		return nil, fmt.Errorf("metadata offset %d is %w, which has %s", next-1, ErrNotKept, formatSpans(segments))
 	}
 	image, err := segments[i].at(ctx, next)
 	if err != nil && l.noteDamage(segments[i], err) {
@@ -111,7 +111,7 @@ func (l *Log) Walk(ctx context.Context, from int64, visit Visit) error {
 // tooOld refuses what is older than all of the history. The first image of a restored lineage, which nobody has claimed yet, has
 // nothing before it anywhere.
 func tooOld(what string, segments []segment) error {
-	err := fmt.Errorf("%s is %w, which has %s", what, ErrNotKept, wordSpans(segments))
+	err := fmt.Errorf("%s is %w, which has %s", what, ErrNotKept, formatSpans(segments))
 	if len(segments) == 0 {
 		return err
 	}
@@ -122,8 +122,8 @@ func tooOld(what string, segments []segment) error {
 	return fmt.Errorf("%w: %w", err, ErrBeforeRestore)
 }
 
-// wordSpans says of which moments there is an image: the last metadata offset that each of them has.
-func wordSpans(segments []segment) string {
+// formatSpans says of which moments there is an image: the last metadata offset that each of them has.
+func formatSpans(segments []segment) string {
 	if len(segments) == 0 {
 		return "nothing"
 	}

@@ -32,8 +32,8 @@ type Recorder struct {
 	log    *Log
 	feed   *feed.Feed
 	logger hclog.Logger
-	// asked receives the channel of a caller that waits until everything published so far is synced.
-	asked chan chan<- error
+	// syncRequests receives the channel of a caller that waits until everything published so far is synced.
+	syncRequests chan chan<- error
 	// verified receives what shall become a part of the log.
 	verified chan installation
 	// fault of the disk, nil while the history is written.
@@ -51,7 +51,7 @@ func NewRecorder(l *Log, f *feed.Feed, logger hclog.Logger) *Recorder {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
 	}
-	return &Recorder{log: l, feed: f, logger: logger, asked: make(chan chan<- error), verified: make(chan installation)}
+	return &Recorder{log: l, feed: f, logger: logger, syncRequests: make(chan chan<- error), verified: make(chan installation)}
 }
 
 // Log is what the recorder writes.
@@ -70,7 +70,7 @@ func (r *Recorder) Fault() error {
 func (r *Recorder) Sync(ctx context.Context) error {
 	done := make(chan error, 1)
 	select {
-	case r.asked <- done:
+	case r.syncRequests <- done:
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -100,7 +100,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 	defer sync.Stop()
 	for {
 		changed, err := r.catchUp()
-		if r.judge(err); err != nil {
+		if r.setFault(err); err != nil {
 			if !r.pause(ctx, err) {
 				return nil
 			}
@@ -113,8 +113,8 @@ func (r *Recorder) Run(ctx context.Context) error {
 		case <-flush.C:
 			err = r.log.Flush()
 		case now := <-sync.C:
-			err = r.tidy(now)
-		case done := <-r.asked:
+			err = r.maintain(now)
+		case done := <-r.syncRequests:
 			err = r.syncFor(done)
 		case i := <-r.verified:
 			i.done <- r.log.install(i.fill)
@@ -125,8 +125,8 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 }
 
-// judge notes whether the history can be written, and says so when that changes.
-func (r *Recorder) judge(err error) {
+// setFault notes whether the history can be written, and says so when that changes.
+func (r *Recorder) setFault(err error) {
 	switch failed := r.Fault() != nil; {
 	case err != nil && !failed:
 		r.logger.Error("the history is not written; what is missed will be a gap in it", "error", err)
@@ -146,8 +146,8 @@ func (r *Recorder) end() error {
 	return errors.Join(err, r.log.Close())
 }
 
-// tidy makes what is written durable, leaves a segment that was damaged behind the writer's back, and removes what is too old.
-func (r *Recorder) tidy(now time.Time) error {
+// maintain makes what is written durable, leaves a segment that was damaged behind the writer's back, and removes what is too old.
+func (r *Recorder) maintain(now time.Time) error {
 	if err := r.log.Sync(); err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (r *Recorder) pause(ctx context.Context, fault error) bool {
 			return false
 		case <-retry.C:
 			return true
-		case done := <-r.asked:
+		case done := <-r.syncRequests:
 			done <- fault
 		case i := <-r.verified:
 			i.done <- fault
@@ -205,7 +205,7 @@ func (r *Recorder) catchUp() (<-chan struct{}, error) {
 		if current == nil {
 			return changed, nil
 		}
-		if err := r.reach(current); err != nil {
+		if err := r.ensureSegment(current); err != nil {
 			return nil, err
 		}
 		cursor := r.feed.Cursor(r.log.Image().NextOffset())
@@ -227,9 +227,9 @@ func (r *Recorder) catchUp() (<-chan struct{}, error) {
 	}
 }
 
-// reach begins a segment at the present image if the log has none that leads to it. A log that is ahead waits: a node
+// ensureSegment begins a segment at the present image if the log has none that leads to it. A log that is ahead waits: a node
 // that starts folds anew what it had folded before.
-func (r *Recorder) reach(current *fsm.Image) error {
+func (r *Recorder) ensureSegment(current *fsm.Image) error {
 	if own := r.log.Image(); own != nil && own.Lineage().ID == current.Lineage().ID {
 		return nil
 	}

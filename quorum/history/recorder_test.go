@@ -163,7 +163,7 @@ func TestPartitionThatNeverWasHasNoEvents(t *testing.T) {
 		f := Filter{Topic: "orders", Partition: partition}
 		events, err := Events(before, e, f)
 		must(t, err)
-		if got := len(events); (got > 0) != (want > 0) || got > 0 && len(events[0].GetChanges()) != want || f.Knows(w.img) != (want > 0) || f.Knows(before) {
+		if got := len(events); (got > 0) != (want > 0) || got > 0 && len(events[0].GetChanges()) != want || f.ExistsIn(w.img) != (want > 0) || f.ExistsIn(before) {
 			t.Errorf("partition %d: %v, want %d changes", partition, events, want)
 		}
 	}

@@ -33,7 +33,7 @@ func scan(path string, decoder *zstd.Decoder) (*scanned, error) {
 	s := &scanned{image: img, segment: segment{path: path, Span: Span{
 		First: img.NextOffset(), FirstMs: img.LastBatchTimeMs(), Lineage: img.Lineage().ID,
 	}}}
-	if s.Bytes, err = baseBytes(f, r.Buffered()); err != nil {
+	if s.Bytes, err = readPosition(f, r.Buffered()); err != nil {
 		return nil, err
 	}
 	s.Base = s.Bytes
@@ -43,20 +43,20 @@ func scan(path string, decoder *zstd.Decoder) (*scanned, error) {
 			break
 		}
 		if s.fault = err; err == nil {
-			s.fault = s.take(kind, payload, decoder)
+			s.fault = s.applyBlock(kind, payload, decoder)
 		}
 	}
 	s.Next, s.LastMs = s.image.NextOffset(), s.image.LastBatchTimeMs()
 	return s, nil
 }
 
-// baseBytes is how much of the file has been used, given what its reader holds beyond that.
-func baseBytes(f *os.File, buffered int) (int64, error) {
+// readPosition is how much of the file has been used, given what its reader holds beyond that.
+func readPosition(f *os.File, buffered int) (int64, error) {
 	at, err := f.Seek(0, io.SeekCurrent)
 	return at - int64(buffered), err
 }
 
-func (s *scanned) take(kind frameKind, payload []byte, decoder *zstd.Decoder) error {
+func (s *scanned) applyBlock(kind frameKind, payload []byte, decoder *zstd.Decoder) error {
 	if kind != frameBlock {
 		return fmt.Errorf("a frame of kind %d among the entries", kind)
 	}

@@ -19,8 +19,8 @@ import (
 const (
 	suffix     = ".history"
 	tempSuffix = ".tmp"
-	// pieceBytes is the size of a piece of an image before it is compressed.
-	pieceBytes = 1 << 20
+	// imageChunkBytes is the size of a piece of an image before it is compressed.
+	imageChunkBytes = 1 << 20
 )
 
 // Span is what a segment holds.
@@ -81,9 +81,9 @@ func writeBase(path string, img *fsm.Image, encoder *zstd.Encoder) (int64, error
 	if err != nil {
 		return 0, err
 	}
-	pieces := &pieceWriter{file: f, encoder: encoder}
+	pieces := &imageWriter{file: f, encoder: encoder}
 	pieces.put(appendFrame(preamble(), frameHead, headOf(img).payload()))
-	snapshot := bufio.NewWriterSize(pieces, pieceBytes)
+	snapshot := bufio.NewWriterSize(pieces, imageChunkBytes)
 	err = errors.Join(fsm.WriteSnapshot(img, snapshot), snapshot.Flush())
 	if err == nil {
 		pieces.put(appendFrame(nil, frameImageEnd, nil))
@@ -92,15 +92,15 @@ func writeBase(path string, img *fsm.Image, encoder *zstd.Encoder) (int64, error
 	return pieces.bytes, errors.Join(err, f.Close())
 }
 
-// pieceWriter writes each piece of an image as a compressed frame.
-type pieceWriter struct {
+// imageWriter writes each piece of an image as a compressed frame.
+type imageWriter struct {
 	file    io.Writer
 	encoder *zstd.Encoder
 	bytes   int64
 	err     error
 }
 
-func (w *pieceWriter) put(b []byte) {
+func (w *imageWriter) put(b []byte) {
 	if w.err == nil {
 		_, w.err = w.file.Write(b)
 		w.bytes += int64(len(b))
@@ -108,17 +108,17 @@ func (w *pieceWriter) put(b []byte) {
 }
 
 // Write takes a piece of at most pieceBytes, which is what the buffer before it makes of longer ones.
-func (w *pieceWriter) Write(p []byte) (int, error) {
+func (w *imageWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
-		n := min(len(rest), pieceBytes)
+		n := min(len(rest), imageChunkBytes)
 		w.put(appendFrame(nil, frameImage, w.encoder.EncodeAll(rest[:n], nil)))
 		rest = rest[n:]
 	}
 	return len(p), w.err
 }
 
-// pieceReader reads the image at the head of a segment.
-type pieceReader struct {
+// imageReader reads the image at the head of a segment.
+type imageReader struct {
 	file    io.Reader
 	decoder *zstd.Decoder
 	rest    []byte
@@ -126,7 +126,7 @@ type pieceReader struct {
 }
 
 // Read returns io.EOF after the image's last piece; what follows in the file is left there.
-func (r *pieceReader) Read(p []byte) (int, error) {
+func (r *imageReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 {
 		if r.ended {
 			return 0, io.EOF
@@ -140,7 +140,7 @@ func (r *pieceReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (r *pieceReader) next() error {
+func (r *imageReader) next() error {
 	kind, payload, err := readFrame(r.file)
 	switch {
 	case errors.Is(err, io.EOF):
@@ -176,7 +176,7 @@ func readBase(r *bufio.Reader, decoder *zstd.Decoder) (*fsm.Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	pieces := &pieceReader{file: r, decoder: decoder}
+	pieces := &imageReader{file: r, decoder: decoder}
 	img, err := fsm.ReadSnapshot(pieces)
 	if err != nil {
 		return nil, fmt.Errorf("the image at the head: %w", err)

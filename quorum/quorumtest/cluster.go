@@ -24,8 +24,8 @@ const (
 	firstNodeID = 101
 	// quorumPort is the port of every node, each on its own host.
 	quorumPort = 9093
-	// patience bounds every wait, in the clock of the test.
-	patience = 60 * time.Second
+	// waitTimeout bounds every wait, in the clock of the test.
+	waitTimeout = 60 * time.Second
 )
 
 // Cluster is a quorum of real nodes in this process.
@@ -91,7 +91,7 @@ func Start(t testing.TB, n int, change func(*quorum.Config)) *Cluster {
 // Init initialises the nodes as one quorum.
 func (c *Cluster) Init() {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if _, err := bootstrap.Init(ctx, c.Voters(), c.BootstrapOptions()); err != nil {
 		c.t.Fatalf("init: %v", err)
@@ -175,7 +175,7 @@ func (c *Cluster) Crash(n *Node) {
 	n.cancel()
 	select {
 	case <-n.done:
-	case <-time.After(patience): // a test that took its end
+	case <-time.After(waitTimeout): // a test that took its end
 	}
 	n.Node = nil
 }
@@ -190,7 +190,7 @@ func (c *Cluster) Ended(n *Node) error {
 	case err := <-n.done:
 		n.Node = nil
 		return err
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		c.t.Fatalf("%s does not end", n.Name)
 		return nil
 	}
@@ -257,7 +257,7 @@ func (c *Cluster) Heal(n *Node) {
 // Await waits until the condition holds.
 func (c *Cluster) Await(what string, ok func() bool) {
 	c.t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
 			c.t.Fatalf("waited in vain for %s\n%s", what, c.Describe())

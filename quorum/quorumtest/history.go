@@ -24,10 +24,10 @@ import (
 // It may be used from any goroutine.
 type History struct {
 	mu sync.Mutex // guards what follows
-	// told are the entries by their first metadata offset.
-	told map[int64]toldEntry
+	// entries are the entries by their first metadata offset.
+	entries map[int64]seenEntry
 	// digests of the image by its next metadata offset.
-	digests map[int64]toldDigest
+	digests map[int64]seenDigest
 	// decisions are the batches of the history, by request id.
 	decisions map[fsm.UUID]decision
 	answers   []answer
@@ -37,15 +37,15 @@ type History struct {
 	base int64
 }
 
-// toldEntry is an entry as the first stream told it.
-type toldEntry struct {
+// seenEntry is an entry as the first stream told it.
+type seenEntry struct {
 	by       string
 	epoch    int64
 	envelope []byte
 	next     int64
 }
 
-type toldDigest struct {
+type seenDigest struct {
 	by     string
 	digest fsm.Digest
 }
@@ -63,7 +63,7 @@ type answer struct {
 // NewHistory gives an empty history.
 func NewHistory() *History {
 	return &History{
-		told: make(map[int64]toldEntry), digests: make(map[int64]toldDigest), decisions: make(map[fsm.UUID]decision), base: -1,
+		entries: make(map[int64]seenEntry), digests: make(map[int64]seenDigest), decisions: make(map[fsm.UUID]decision), base: -1,
 	}
 }
 
@@ -139,7 +139,7 @@ func (s *Stream) Entry(e *controllerv1.EntryApplied) {
 	s.entries++
 	h.compareEntry(s.name, e, res.Image.NextOffset())
 	h.compareDigest(s.name, res.Image)
-	h.place(envelope, first)
+	h.recordBatches(envelope, first)
 }
 
 // Beat was sent.
@@ -187,7 +187,7 @@ func (h *History) Counts() (entries, done, notDone, unknown int) {
 			notDone++
 		}
 	}
-	return len(h.told), done, notDone, unknown
+	return len(h.entries), done, notDone, unknown
 }
 
 // checkChain walks from the base to the end: every entry that was told must be on the way.
@@ -195,14 +195,14 @@ func (h *History) checkChain(final *fsm.Image) []error {
 	var faults []error
 	at, steps := h.base, 0
 	for at < final.NextOffset() {
-		e, ok := h.told[at]
+		e, ok := h.entries[at]
 		if !ok {
 			return append(faults, fmt.Errorf("nobody was told the entry at %d; the nodes agree up to %d", at, final.AppliedOffset()))
 		}
 		at, steps = e.next, steps+1
 	}
-	if at != final.NextOffset() || steps != len(h.told) {
-		faults = append(faults, fmt.Errorf("I21: %d entries were told up to %d, and %d of them lead to the agreed end at %d", len(h.told), at-1, steps, final.AppliedOffset()))
+	if at != final.NextOffset() || steps != len(h.entries) {
+		faults = append(faults, fmt.Errorf("I21: %d entries were told up to %d, and %d of them lead to the agreed end at %d", len(h.entries), at-1, steps, final.AppliedOffset()))
 	}
 	if d, ok := h.digests[final.NextOffset()]; ok && d.digest != final.Digest() {
 		faults = append(faults, fmt.Errorf("I1: digest %s after %d as told by %s, the nodes agree on %s", d.digest, final.AppliedOffset(), d.by, final.Digest()))
@@ -240,9 +240,9 @@ func (h *History) fault(format string, args ...any) {
 
 func (h *History) compareEntry(by string, e *controllerv1.EntryApplied, next int64) {
 	first := e.GetFirstMetadataOffset()
-	known, ok := h.told[first]
+	known, ok := h.entries[first]
 	if !ok {
-		h.told[first] = toldEntry{by: by, epoch: e.GetControllerEpoch(), envelope: bytes.Clone(e.GetEnvelope()), next: next}
+		h.entries[first] = seenEntry{by: by, epoch: e.GetControllerEpoch(), envelope: bytes.Clone(e.GetEnvelope()), next: next}
 		return
 	}
 	if known.epoch != e.GetControllerEpoch() || !bytes.Equal(known.envelope, e.GetEnvelope()) {
@@ -253,7 +253,7 @@ func (h *History) compareEntry(by string, e *controllerv1.EntryApplied, next int
 func (h *History) compareDigest(by string, img *fsm.Image) {
 	known, ok := h.digests[img.NextOffset()]
 	if !ok {
-		h.digests[img.NextOffset()] = toldDigest{by: by, digest: img.Digest()}
+		h.digests[img.NextOffset()] = seenDigest{by: by, digest: img.Digest()}
 		return
 	}
 	if known.digest != img.Digest() {
@@ -261,8 +261,8 @@ func (h *History) compareDigest(by string, img *fsm.Image) {
 	}
 }
 
-// place notes where the batches of an entry end.
-func (h *History) place(envelope *metadatav1.Envelope, first int64) {
+// recordBatches notes where the batches of an entry end.
+func (h *History) recordBatches(envelope *metadatav1.Envelope, first int64) {
 	at := first
 	for _, b := range envelope.GetBatches() {
 		at += int64(len(b.GetRecords()))

@@ -35,8 +35,8 @@ func (c *Cluster) Watch() *History {
 	return h
 }
 
-// Settle waits until all nodes agree and every stream has told it, and reports what is wrong with the history.
-func (c *Cluster) Settle(h *History) {
+// CheckHistory waits until all nodes agree and every stream has told it, and reports what is wrong with the history.
+func (c *Cluster) CheckHistory(h *History) {
 	c.t.Helper()
 	c.AwaitSame()
 	c.Await("every stream to tell what the nodes agree on", func() bool {

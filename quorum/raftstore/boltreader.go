@@ -34,8 +34,8 @@ const (
 	maxPageBytes = 64 << 20
 	// maxDepth bounds the tree; one of 4 KiB pages that is deeper would not fit a disk.
 	maxDepth = 32
-	// maxOvertakes is how often one leaf may be read in vain, because the writer committed meanwhile.
-	maxOvertakes = 10_000
+	// maxLeafRetries is how often one leaf may be read in vain, because the writer committed meanwhile.
+	maxLeafRetries = 10_000
 )
 
 // Errors of this package.
@@ -165,7 +165,7 @@ func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
 // stableLeaf reads the leaf in which a key belongs, from that key on, as it is in one committed state.
 func (b *boltReader) stableLeaf(bucket string, from []byte) (boltLeaf, error) {
 	before, err := b.last()
-	for range maxOvertakes {
+	for range maxLeafRetries {
 		if err != nil {
 			return boltLeaf{}, err
 		}

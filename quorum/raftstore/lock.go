@@ -33,8 +33,8 @@ func Lock(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// holdStopped makes sure that no process owns the directory, by a lock that any number of readers may have.
-func holdStopped(dir string) (unlock func(), err error) {
+// lockShared makes sure that no process owns the directory, by a lock that any number of readers may have.
+func lockShared(dir string) (unlock func(), err error) {
 	f, err := os.Open(filepath.Join(dir, LockFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return func() {}, nil // a copy of a directory has none

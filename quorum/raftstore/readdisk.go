@@ -37,7 +37,7 @@ type DiskState struct {
 // ReadDisk reads the metadata from the data directory of a quorum node that is stopped, and changes nothing there. A node that
 // runs is ErrDirectoryInUse; it cannot be started meanwhile.
 func ReadDisk(dir string) (*DiskState, error) {
-	unlock, err := holdStopped(dir)
+	unlock, err := lockShared(dir)
 	if err != nil {
 		return nil, err
 	}

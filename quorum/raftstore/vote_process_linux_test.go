@@ -280,15 +280,15 @@ func (v *voters) killWhileVoting(call string, nth int, candidate bool) bool {
 	}
 	stop()
 	v.kill(victim)
-	v.judge(leader)
-	v.judge(victim)
+	v.checkStore(leader)
+	v.checkStore(victim)
 	v.start(leader)
 	v.start(victim)
 	return gone
 }
 
-// judge reads the store of a node that was killed.
-func (v *voters) judge(n *voter) {
+// checkStore reads the store of a node that was killed.
+func (v *voters) checkStore(n *voter) {
 	v.t.Helper()
 	b, err := readBallot(n.dir)
 	if err != nil {

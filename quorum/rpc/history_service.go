@@ -71,7 +71,7 @@ func (s *HistoryService) History(req *quorumv1.HistoryRequest, stream grpc.Serve
 	if err := l.Walk(ctx, a.from, a.visit); err != nil {
 		return s.statusOf(err)
 	}
-	a.known = a.known || a.filter.Knows(s.deps.Image())
+	a.known = a.known || a.filter.ExistsIn(s.deps.Image())
 	a.findGaps(l, s.deps.HoleReason)
 	return a.send(s.deps.NodeID, l, stream)
 }
@@ -144,7 +144,7 @@ func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryAppl
 		a.first = before
 	}
 	if a.last == nil || a.last.NextOffset() != before.NextOffset() {
-		a.known = a.known || a.filter.Knows(before) // the beginning, or the far side of a hole
+		a.known = a.known || a.filter.ExistsIn(before) // the beginning, or the far side of a hole
 	}
 	a.last = after
 	events, err := history.Events(before, e, a.filter)

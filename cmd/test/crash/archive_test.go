@@ -81,7 +81,7 @@ func keepArchive(dir, offset string) error {
 		Dir: filepath.Join(dir, "archive"), NodeID: 101, Interval: time.Hour, RetentionCount: kept,
 		Image: func() (*fsm.Image, error) { return archiveImage(n) },
 	})
-	return a.Keep(time.Now())
+	return a.RunOnce(time.Now())
 }
 
 // archived returns the valid files of the archive. A damaged or unknown file fails the test.

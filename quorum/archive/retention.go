@@ -32,7 +32,7 @@ func (a *Archive) retain(lineage fsm.LineageID, now time.Time) error {
 		if err := removeIfThere(a.path(f.name)); err != nil {
 			return fmt.Errorf("remove what is no longer kept: %w", err)
 		}
-		a.note(func(s *Status) { s.Removed++ })
+		a.updateStatus(func(s *Status) { s.Removed++ })
 		a.cfg.Logger.Info("removed a snapshot from the archive", "file", f.String())
 	}
 	return disk.SyncDir(a.cfg.Dir)

@@ -8,11 +8,11 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// wordPartitionChange says what is another in a partition's state.
-func wordPartitionChange(old, now *fsm.Partition) string {
+// formatPartitionChange says what is another in a partition's state.
+func formatPartitionChange(old, now *fsm.Partition) string {
 	var parts []string
 	if old.Leader != now.Leader || old.LeaderEpoch != now.LeaderEpoch {
-		parts = append(parts, fmt.Sprintf("leader %s -> %s (leader epoch %d -> %d)", wordLeader(old.Leader), wordLeader(now.Leader), old.LeaderEpoch, now.LeaderEpoch))
+		parts = append(parts, fmt.Sprintf("leader %s -> %s (leader epoch %d -> %d)", formatLeader(old.Leader), formatLeader(now.Leader), old.LeaderEpoch, now.LeaderEpoch))
 	}
 	for _, l := range []struct {
 		name     string
@@ -40,14 +40,14 @@ func wordPartitionChange(old, now *fsm.Partition) string {
 	return strings.Join(parts, ", ")
 }
 
-func wordLeader(id int32) string {
+func formatLeader(id int32) string {
 	if id < 0 {
 		return "none"
 	}
 	return fmt.Sprint(id)
 }
 
-func wordConfigs(entries []fsm.ConfigEntry) string {
+func formatConfigs(entries []fsm.ConfigEntry) string {
 	words := make([]string, 0, len(entries))
 	for _, e := range entries {
 		words = append(words, e.Key+"="+e.Value)

@@ -6,14 +6,14 @@ import (
 	"github.com/skiffmq/skiff/loglimit"
 )
 
-// quietly gives a logger for hashicorp's libraries: their routine is at DEBUG, and what they repeat (several times a
+// libraryLogger gives a logger for hashicorp's libraries: their routine is at DEBUG, and what they repeat (several times a
 // second while a peer is down) is logged at most every 10 s.
-func quietly(logger hclog.Logger) hclog.Logger {
+func libraryLogger(logger hclog.Logger) hclog.Logger {
 	return &quietLogger{Logger: logger, limited: loglimit.New(logger, loglimit.DefaultInterval)}
 }
 
-// routine are messages that hashicorp/raft logs as errors and that every stop of a process or a peer brings.
-var routine = map[string]bool{
+// routineErrors are messages that hashicorp/raft logs as errors and that every stop of a process or a peer brings.
+var routineErrors = map[string]bool{
 	"failed to decode incoming command": true,
 	"failed to flush response":          true,
 }
@@ -34,7 +34,7 @@ func (l *quietLogger) Warn(message string, args ...any) {
 
 // Error logs a repeated message rarely, and a routine one at DEBUG.
 func (l *quietLogger) Error(message string, args ...any) {
-	if routine[message] {
+	if routineErrors[message] {
 		l.Logger.Debug(message, args...)
 		return
 	}
