@@ -76,14 +76,8 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 		c.tip.stage(parts)
 		c.memory.add(op.key, d)
 	}
-	if err == nil && v.remember != nil {
-		v.remember(c.liveness)
-	}
-	if err == nil {
-		c.recovery.keep(v.keep)
-	}
-	if err == nil && v.pay != nil {
-		v.pay(c.mutations)
+	if err == nil && v.update != nil {
+		c.updateSoftState(v.update, env)
 	}
 	d.outcome.MetadataOffset = c.tip.image.AppliedOffset()
 	withMetadataOffset(d.outcome.Reply, d.outcome.MetadataOffset)

@@ -20,11 +20,12 @@ func (r *recovery) begin(claimed int64, now time.Time) {
 	r.due, r.running = false, false
 }
 
-// keep takes in what a decision learned of inventories.
-func (r *recovery) keep(write func(*controller.Inventories)) {
-	if write != nil {
-		write(r.inventories)
-		r.due = true
+// updateSoftState runs a decision's update, and schedules elections if it stored an inventory.
+func (c *Core) updateSoftState(update func(*controller.SoftState), env *controller.Env) {
+	before := env.Inventories.Received()
+	update(&env.SoftState)
+	if env.Inventories.Received() != before {
+		c.recovery.due = true
 	}
 }
 

@@ -71,17 +71,13 @@ type verdict struct {
 	batches []*metadatav1.Batch
 	reply   any
 	refused *controller.Refusal
-	// remember writes what the decision changes in the soft state; nil when there is nothing.
-	remember func(*controller.Liveness)
-	// keep does the same for the inventories.
-	keep func(*controller.Inventories)
-	// pay does the same for the quotas.
-	pay func(*controller.MutationQuotas)
+	// update applies the decision to the soft state; it may be nil.
+	update func(*controller.SoftState)
 }
 
 // untyped takes the type off a decision.
 func untyped[Resp any](d controller.Decision[Resp]) verdict {
-	return verdict{batches: d.Batches, reply: d.Reply, refused: d.Refused, remember: d.Remember, keep: d.Keep, pay: d.Pay}
+	return verdict{batches: d.Batches, reply: d.Reply, refused: d.Refused, update: d.Update}
 }
 
 // NewOp makes a request of a decision. The request must not be changed afterwards.

@@ -119,7 +119,7 @@ func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionReques
 	s.liveness.Touch(id, b.Epoch, req.GetMetadataOffset(), s.env.Now)
 	s.told[id], s.heard[id] = max(s.told[id], req.GetMetadataOffset()), s.env.Now // no process unlearns, and a new one begins higher
 	d := Heartbeat(s.img, s.env, req)
-	s.take(d.Batches, d.Remember)
+	s.take(d.Batches, d.Update)
 	return d.Reply
 }
 
@@ -131,7 +131,7 @@ func (s *rolling) start(id int32, clean bool) {
 		req.PreviousBrokerEpoch = was.Epoch
 	}
 	d := RegisterBroker(s.img, s.env, req)
-	s.take(d.Batches, d.Remember)
+	s.take(d.Batches, d.Update)
 	delete(s.down, id)
 	s.beat(id, false, nothing)
 }
@@ -148,7 +148,7 @@ func (s *rolling) stop(id int32, clean bool) {
 		s.beat(id, false, func(r *controllerv1.SessionRequest) { r.WantShutDown = true })
 	}
 	d := FenceBroker(s.img, s.env, id, reason("stopped", "it stopped"))
-	s.take(d.Batches, d.Remember)
+	s.take(d.Batches, d.Update)
 	s.down[id] = true
 }
 
@@ -179,7 +179,7 @@ func (s *rolling) rejoin(chosen func() bool) {
 }
 
 // take folds what was decided. The stories check the image after each batch; here it is checked at the end.
-func (s *rolling) take(batches []*metadatav1.Batch, remember func(*Liveness)) {
+func (s *rolling) take(batches []*metadatav1.Batch, update func(*SoftState)) {
 	if len(batches) > 0 {
 		img, _, err := fsm.FoldBatches(s.img, batches, s.img.ControllerEpoch())
 		if err != nil {
@@ -187,8 +187,8 @@ func (s *rolling) take(batches []*metadatav1.Batch, remember func(*Liveness)) {
 		}
 		s.img = img
 	}
-	if remember != nil {
-		remember(s.liveness)
+	if update != nil {
+		update(&s.env.SoftState)
 	}
 }
 
@@ -208,7 +208,7 @@ func (s *rolling) run() bool {
 	if limit := s.env.Limits.MaxElectionsPerRun; moved > limit {
 		s.complain("a run moves %d leaders, and %d are allowed", moved, limit)
 	}
-	s.take(d.Batches, d.Remember)
+	s.take(d.Batches, d.Update)
 	return d.Reply
 }
 

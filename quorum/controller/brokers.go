@@ -40,7 +40,7 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 			ClusterId:        img.ClusterID(),
 			SessionTimeoutMs: env.Liveness.SessionTimeout().Milliseconds(),
 		},
-		Remember: func(l *Liveness) { l.Touch(req.GetBrokerId(), epoch, unknownOffset, now) },
+		Update: func(s *SoftState) { s.Liveness.Touch(req.GetBrokerId(), epoch, unknownOffset, now) },
 	}
 }
 
@@ -164,8 +164,8 @@ func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrok
 		},
 	})
 	return Decision[*controllerv1.UnregisterBrokerResponse]{
-		Batches:  env.batches(img, reason("broker_unregistered", "broker %d was unregistered by request", id), records),
-		Reply:    &controllerv1.UnregisterBrokerResponse{},
-		Remember: func(l *Liveness) { l.Forget(id) },
+		Batches: env.batches(img, reason("broker_unregistered", "broker %d was unregistered by request", id), records),
+		Reply:   &controllerv1.UnregisterBrokerResponse{},
+		Update:  func(s *SoftState) { s.Liveness.Forget(id) },
 	}
 }

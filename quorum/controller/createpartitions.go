@@ -43,7 +43,7 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 		return Decision[*controllerv1.CreatePartitionsResponse]{Refused: refused}
 	}
 	reply.ThrottleMs = g.quota.throttleMs()
-	return Decision[*controllerv1.CreatePartitionsResponse]{Batches: batches, Reply: reply, Pay: g.quota.paid()}
+	return Decision[*controllerv1.CreatePartitionsResponse]{Batches: batches, Reply: reply, Update: g.quota.commit}
 }
 
 // consumerOffsetsTopic holds the offsets of consumer groups. A group's partition is a hash of its name modulo their number.

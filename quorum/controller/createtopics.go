@@ -43,7 +43,7 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	if req.GetValidateOnly() {
 		return Decision[*controllerv1.CreateTopicsResponse]{Reply: reply}
 	}
-	return Decision[*controllerv1.CreateTopicsResponse]{Batches: batches, Reply: reply, Pay: c.quota.paid()}
+	return Decision[*controllerv1.CreateTopicsResponse]{Batches: batches, Reply: reply, Update: c.quota.commit}
 }
 
 // partitionsAsked counts in 64 bits, so that no request is large enough to look small. It does not judge: a count that

@@ -20,13 +20,9 @@ type Decision[R any] struct {
 	Reply R
 	// Refused is set when the whole request is refused; Batches and Reply are empty then.
 	Refused *Refusal
-	// Remember writes what the decision changes in the soft state. It is called once, after the batches are in the
-	// tip and before the next decision; nil when there is nothing to write.
-	Remember func(*Liveness)
-	// Keep writes what the decision changes in the inventories, like Remember.
-	Keep func(*Inventories)
-	// Pay writes what the decision takes of a quota, like Remember.
-	Pay func(*MutationQuotas)
+	// Update applies the decision to the soft state. The caller runs it once, after the batches are in the tip and before
+	// the next decision. It is nil if the soft state does not change.
+	Update func(*SoftState)
 }
 
 // Refusal says why a whole request is refused. Nothing of it took effect.

@@ -34,7 +34,11 @@ func DeleteTopics(img *fsm.Image, env *Env, req *controllerv1.DeleteTopicsReques
 	}
 	next := img.NextOffset() + int64(len(d.records))
 	return Decision[*controllerv1.DeleteTopicsResponse]{
-		Batches: batches, Reply: reply, Pay: d.quota.paid(), Keep: func(v *Inventories) { v.owe(d.holders, next) },
+		Batches: batches, Reply: reply,
+		Update: func(s *SoftState) {
+			d.quota.commit(s)
+			s.Inventories.owe(d.holders, next)
+		},
 	}
 }
 

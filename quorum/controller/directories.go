@@ -92,7 +92,7 @@ func (e *Env) takeDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.S
 	records := e.leaveDirectories(img, b, failed)
 	if len(online) == 0 && len(failed) > 0 && !b.Fenced {
 		change.Fenced = proto.Bool(true)
-		d.Remember, d.Reply.IsFenced = afterFencing(b.ID, false), true
+		d.Update, d.Reply.IsFenced = afterFencing(b.ID, false), true
 	}
 	d.Batches = e.batches(img, directoryReason(b, failed, online), append(records, registrationChange(change)))
 	return d

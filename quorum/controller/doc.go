@@ -20,7 +20,7 @@
 //
 // [Liveness] is what the active controller knows of brokers and does not write down: when they were last heard, which
 // metadata offset they had applied, how far a controlled shutdown has come. A decision reads it through [Env] and never
-// writes it; what it wants written is in [Decision].Remember, to be called once the batches are in the tip. The state
+// writes it; what it wants written is in [Decision].Update, to be called once the batches are in the tip. The state
 // is rebuilt after a claim ([Liveness.Reset]), so losing it is never unsafe, only slower.
 //
 // # Invariants

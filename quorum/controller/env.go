@@ -23,12 +23,18 @@ type Env struct {
 	Cause *metadatav1.Cause
 	// RequestID is the same in every attempt at one request; it goes into every batch.
 	RequestID fsm.UUID
-	// Liveness is the soft state about brokers. Decisions read it and never write it.
+	// SoftState is read-only for a decision; see [Decision].Update.
+	SoftState
+}
+
+// SoftState is what the active controller keeps in memory only. It starts empty with every claim. Losing it delays
+// some decisions and never makes one unsafe.
+type SoftState struct {
+	// Liveness tracks the heartbeats of brokers.
 	Liveness *Liveness
-	// Mutations is what clients have used of their quotas of controller_mutation_rate. Decisions read it and never write
-	// it; nil is empty.
+	// Mutations tracks how much of their controller_mutation_rate quota clients have used. Nil counts as empty.
 	Mutations *MutationQuotas
-	// Inventories is what brokers reported of their logs. Decisions read it and never write it; nil is empty.
+	// Inventories holds the logs that brokers have reported. Nil counts as empty.
 	Inventories *Inventories
 }
 

@@ -161,7 +161,7 @@ func (e *Env) transit(img *fsm.Image, b *fsm.Broker, next brokerState, req *cont
 			d.Batches = e.cut(img, fenceReason(b, req), e.fence(img, []*fsm.Broker{b}))
 		}
 		if !b.Fenced || req.GetGoodbye() {
-			d.Remember = afterFencing(b.ID, req.GetGoodbye())
+			d.Update = afterFencing(b.ID, req.GetGoodbye())
 		}
 	case stateUnfenced:
 		if b.Fenced {
@@ -172,16 +172,16 @@ func (e *Env) transit(img *fsm.Image, b *fsm.Broker, next brokerState, req *cont
 		why := reason("controlled_shutdown", "broker %d hands over its leaderships before it stops", b.ID)
 		d.Batches = e.batches(img, why, records)
 		offset := img.AppliedOffset() + int64(len(records))
-		d.Remember = func(l *Liveness) { l.SetControlledShutdownOffset(b.ID, offset) }
+		d.Update = func(s *SoftState) { s.Liveness.SetControlledShutdownOffset(b.ID, offset) }
 	}
 	return d
 }
 
-func afterFencing(broker int32, goodbye bool) func(*Liveness) {
-	return func(l *Liveness) {
-		l.ClearControlledShutdownOffset(broker)
+func afterFencing(broker int32, goodbye bool) func(*SoftState) {
+	return func(s *SoftState) {
+		s.Liveness.ClearControlledShutdownOffset(broker)
 		if goodbye {
-			l.Forget(broker)
+			s.Liveness.Forget(broker)
 		}
 	}
 }

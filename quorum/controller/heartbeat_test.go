@@ -91,7 +91,7 @@ func checkNextState(t *testing.T, in heartbeatInput, want brokerState) {
 	if d.Reply.GetIsFenced() != fenced || d.Reply.GetShouldShutDown() != stop || d.Reply.GetIsCaughtUp() == in.behind {
 		t.Errorf("answer %v, want fenced %t, may stop %t, caught up %t", d.Reply, fenced, stop, !in.behind)
 	}
-	if !NeedsDecision(w.img, req) && (len(d.Batches) > 0 || d.Remember != nil || want != in.state && want != stateShutdownNow) {
+	if !NeedsDecision(w.img, req) && (len(d.Batches) > 0 || d.Update != nil || want != in.state && want != stateShutdownNow) {
 		t.Errorf("NeedsDecision is false, and the decision is %v", d.Batches)
 	}
 }
@@ -106,7 +106,7 @@ func TestSteadyHeartbeatsDecideNothing(t *testing.T) {
 	}
 	d := Heartbeat(w.img, &Env{}, req)
 	want := &controllerv1.SessionResponse{Sequence: 7, IsCaughtUp: true, ControllerEpoch: w.img.ControllerEpoch()}
-	if !proto.Equal(d.Reply, want) || d.Batches != nil || d.Remember != nil {
+	if !proto.Equal(d.Reply, want) || d.Batches != nil || d.Update != nil {
 		t.Errorf("answer %v with batches %v, want %v", d.Reply, d.Batches, want)
 	}
 }

@@ -55,7 +55,7 @@ func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) D
 		Reply:   &controllerv1.HoldBrokerResponse{Already: len(records) == 0, RemainingLeaders: h.remaining},
 	}
 	if req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_FENCED && !b.Fenced {
-		d.Remember = afterFencing(b.ID, false)
+		d.Update = afterFencing(b.ID, false)
 	}
 	return d
 }

@@ -31,6 +31,8 @@ type Inventories struct {
 	// owed are the metadata offsets that the next report of a broker has to reach: it had replicas of topics that were deleted
 	// below them, and has not told what became of these.
 	owed map[int32]int64
+	// received counts the reports.
+	received uint64
 }
 
 // NewInventories returns an empty state.
@@ -62,8 +64,12 @@ func (v *Inventories) upToDate(img *fsm.Image, broker int32) bool {
 func (v *Inventories) Report(r *InventoryReport) {
 	if was, ok := v.reports[r.broker]; !ok || was.epoch <= r.epoch {
 		v.reports[r.broker] = r
+		v.received++
 	}
 }
+
+// Received returns the number of reports so far. When it grows, an election may have become possible.
+func (v *Inventories) Received() uint64 { return v.received }
 
 // Forget drops what a broker has reported.
 func (v *Inventories) Forget(broker int32) {
@@ -221,8 +227,8 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 		Batches: append(
 			env.batches(img, reason("late_inventory", "broker %d reported after elections that it was missing in", b.ID), late),
 			env.batches(img, reason("replicas_rejoined", "broker %d knows that %d partitions were moved after the snapshot was taken", b.ID, len(moved)), moved)...),
-		Reply: &controllerv1.ReportInventoryResponse{Replicas: int32(r.Len())}, //nolint:gosec // maxReportReplicas bounds it
-		Keep:  func(v *Inventories) { v.Report(r.kept(img)) },
+		Reply:  &controllerv1.ReportInventoryResponse{Replicas: int32(r.Len())}, //nolint:gosec // maxReportReplicas bounds it
+		Update: func(s *SoftState) { s.Inventories.Report(r.kept(img)) },
 	}
 }
 

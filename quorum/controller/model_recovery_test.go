@@ -156,7 +156,7 @@ func (m *recoveryModel) elect(forced bool) {
 		m.take(d.Batches, nil)
 	} else {
 		d := ElectFromInventories(m.img, m.env)
-		m.take(d.Batches, d.Keep)
+		m.take(d.Batches, d.Update)
 	}
 	for topic := range m.img.Topics() {
 		for i, p := range topic.Partitions() {
@@ -247,7 +247,7 @@ func (m *recoveryModel) report(broker int32) {
 	} else if void {
 		return
 	}
-	m.take(d.Batches, d.Keep)
+	m.take(d.Batches, d.Update)
 	m.told[broker] = modelReport{epoch: b.Epoch, logs: logs}
 	for id := range logs {
 		if was, _ := old.Partition(id); was.AwaitingInventory {
@@ -285,12 +285,12 @@ func (m *recoveryModel) checkLate() {
 	}
 }
 
-func (m *recoveryModel) take(batches []*metadatav1.Batch, keep func(*Inventories)) {
+func (m *recoveryModel) take(batches []*metadatav1.Batch, update func(*SoftState)) {
 	for _, b := range batches {
 		m.fold(b)
 	}
-	if keep != nil {
-		keep(m.env.Inventories)
+	if update != nil {
+		update(&m.env.SoftState)
 	}
 }
 

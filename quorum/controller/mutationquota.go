@@ -168,10 +168,9 @@ func (m *mutationMeter) untilPaid() time.Duration {
 // throttleMs is the wait for the reply.
 func (m *mutationMeter) throttleMs() int32 { return int32(m.wait.Milliseconds()) } //nolint:gosec // maxThrottle bounds it
 
-// paid is what a decision has to write in the soft state, nil for nothing.
-func (m *mutationMeter) paid() func(*MutationQuotas) {
-	if !m.used {
-		return nil
+// commit stores what the request has used of its quota.
+func (m *mutationMeter) commit(s *SoftState) {
+	if m.used {
+		s.Mutations.store(m.client, m.bucket)
 	}
-	return func(q *MutationQuotas) { q.store(m.client, m.bucket) }
 }

@@ -158,7 +158,7 @@ func BenchmarkElectFromInventories(b *testing.B) {
 		w.env.Inventories.Reset(-1, w.env.Now)
 		for broker := range img.Brokers() {
 			d := ReportInventory(img, w.env, fullReport(b, img, broker))
-			d.Keep(w.env.Inventories)
+			d.Update(&w.env.SoftState)
 		}
 		for more := true; more; {
 			d := ElectFromInventories(img, w.env)

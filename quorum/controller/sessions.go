@@ -28,16 +28,16 @@ func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 		}
 	}
 	return Decision[[]int32]{
-		Batches:  env.cut(img, env.expiryReason(brokers), env.fence(img, brokers)),
-		Reply:    ids,
-		Remember: clearShutdowns(ids),
+		Batches: env.cut(img, env.expiryReason(brokers), env.fence(img, brokers)),
+		Reply:   ids,
+		Update:  clearShutdowns(ids),
 	}
 }
 
-func clearShutdowns(ids []int32) func(*Liveness) {
-	return func(l *Liveness) {
+func clearShutdowns(ids []int32) func(*SoftState) {
+	return func(s *SoftState) {
 		for _, id := range ids {
-			l.ClearControlledShutdownOffset(id)
+			s.Liveness.ClearControlledShutdownOffset(id)
 		}
 	}
 }
@@ -66,8 +66,8 @@ func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Dec
 		return Decision[struct{}]{}
 	}
 	return Decision[struct{}]{
-		Batches:  env.cut(img, why, env.fence(img, []*fsm.Broker{b})),
-		Remember: clearShutdowns([]int32{id}),
+		Batches: env.cut(img, why, env.fence(img, []*fsm.Broker{b})),
+		Update:  clearShutdowns([]int32{id}),
 	}
 }
 
@@ -94,9 +94,9 @@ func FenceRefused(img *fsm.Image, env *Env, refused []RefusedProbe) Decision[[]i
 		said = append(said, fmt.Sprintf("and %d more", more))
 	}
 	return Decision[[]int32]{
-		Batches:  env.cut(img, reason("probe_refused", "%s", strings.Join(said, ", ")), env.fence(img, brokers)),
-		Reply:    ids,
-		Remember: clearShutdowns(ids),
+		Batches: env.cut(img, reason("probe_refused", "%s", strings.Join(said, ", ")), env.fence(img, brokers)),
+		Reply:   ids,
+		Update:  clearShutdowns(ids),
 	}
 }
 

@@ -31,7 +31,7 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 	if proto.Equal(trial, req) {
 		return d // the story itself asks for a rehearsal
 	}
-	if len(rehearsed.Batches) > 0 || rehearsed.Remember != nil || rehearsed.Pay != nil || w.img.Digest() != before {
+	if len(rehearsed.Batches) > 0 || rehearsed.Update != nil || w.img.Digest() != before {
 		w.t.Errorf("a rehearsal changes something")
 	}
 	if (d.Refused == nil) != (rehearsed.Refused == nil) {

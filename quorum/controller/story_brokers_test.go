@@ -159,7 +159,7 @@ func (w *world) heartbeat(req *controllerv1.SessionRequest) string {
 		env.Liveness = nil
 	}
 	decision := Heartbeat(w.img, &env, req)
-	if !needed && (len(decision.Batches) > 0 || decision.Remember != nil) {
+	if !needed && (len(decision.Batches) > 0 || decision.Update != nil) {
 		w.t.Errorf("NeedsDecision is false, but the heartbeat %v decides %v", req, decision.Batches)
 	}
 	return tell(w, decision, func(r *controllerv1.SessionResponse) string {

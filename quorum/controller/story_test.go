@@ -80,8 +80,8 @@ func newWorld(t tester) *world {
 	}
 	w.env = &Env{
 		Now: start, Rand: rand.New(rand.NewPCG(1, 2)), Limits: DefaultLimits(), Defaults: KafkaDefaults(),
-		Cause: &metadatav1.Cause{Principal: "User:story"}, RequestID: fsm.UUID{0xbb, 1}, Liveness: w.liveness,
-		Inventories: NewInventories(), Mutations: NewMutationQuotas(),
+		Cause: &metadatav1.Cause{Principal: "User:story"}, RequestID: fsm.UUID{0xbb, 1},
+		SoftState: SoftState{Liveness: w.liveness, Inventories: NewInventories(), Mutations: NewMutationQuotas()},
 	}
 	w.env.Inventories.Reset(-1, start)
 	return w
@@ -113,7 +113,7 @@ func (w *world) run(d *datadriven.TestData) string {
 // told is a decision without its type: what a story shows of it.
 func tell[R any](w *world, d Decision[R], reply func(R) string) string {
 	if d.Refused != nil {
-		if len(d.Batches) != 0 || d.Remember != nil || d.Keep != nil || d.Pay != nil {
+		if len(d.Batches) != 0 || d.Update != nil {
 			w.t.Errorf("a refused request has batches")
 		}
 		return "refused: " + errorText(&controllerv1.Error{Code: d.Refused.Code, Message: d.Refused.Message}) + "\n"
@@ -129,14 +129,8 @@ func tell[R any](w *world, d Decision[R], reply func(R) string) string {
 		}
 		w.fold(batch)
 	}
-	if d.Remember != nil {
-		d.Remember(w.liveness)
-	}
-	if d.Keep != nil {
-		d.Keep(w.env.Inventories)
-	}
-	if d.Pay != nil {
-		d.Pay(w.env.Mutations)
+	if d.Update != nil {
+		d.Update(&w.env.SoftState)
 	}
 	return b.String()
 }
