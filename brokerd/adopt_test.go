@@ -79,7 +79,7 @@ func unfencedImage(t *testing.T) *fsm.Image {
 
 func rebirth(t *testing.T, img *fsm.Image, cluster string, number byte) *fsm.Image {
 	t.Helper()
-	reborn, err := fsm.Rebirth(img, fsm.Birth{ClusterID: cluster, UUID: fsm.UUID{number}})
+	reborn, err := fsm.StartLineage(img, fsm.LineageParams{ClusterID: cluster, UUID: fsm.UUID{number}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ type Broker struct {
 
 	metadata *metadata.Follower
 	// metadataPlace is the directory of the metadata log.
-	metadataPlace disk.Place
+	metadataPlace disk.PathWatch
 	client        *client.Client
 	replicas      *replica.Manager
 	groups        *group.Coordinator
@@ -177,7 +177,7 @@ func (b *Broker) openMetadata() error {
 	if err != nil {
 		return b.refuseMetadata(err)
 	}
-	if b.metadataPlace, err = disk.FindPlace(b.cfg.MetadataDir); err != nil {
+	if b.metadataPlace, err = disk.WatchPath(b.cfg.MetadataDir); err != nil {
 		return fmt.Errorf("look at the directory of the metadata log: %w", err)
 	}
 	b.metadata, b.past = follower, follower.Image()

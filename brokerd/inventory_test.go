@@ -199,7 +199,7 @@ func TestAReportThatHangsHoldsNobodyUp(t *testing.T) {
 // last lineage.
 func TestAReportIsOfTheLineageThatHearsIt(t *testing.T) {
 	img := claimedImage(t, 5)
-	reborn, err := fsm.Rebirth(img, fsm.Birth{ClusterID: img.ClusterID(), UUID: fsm.UUID{9}})
+	reborn, err := fsm.StartLineage(img, fsm.LineageParams{ClusterID: img.ClusterID(), UUID: fsm.UUID{9}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -108,8 +108,8 @@ func checkPrincipal(principal string) error {
 }
 
 func (a ACL) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], aclObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], aclObject)
 	c = c.uuid(a.ID)
 	c = c.int32(a.ResourceType).string(a.ResourceName).int32(a.PatternType)
 	c = c.string(a.Principal).string(a.Host)

@@ -151,7 +151,7 @@ func BenchmarkDiffMillion(b *testing.B) {
 	b.Run("equal", func(b *testing.B) {
 		benchmarkCPU(b, func() error { Diff(img, other); return nil })
 	})
-	born, err := Rebirth(other, Birth{ClusterID: img.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(other, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(2)})
 	if err != nil {
 		b.Fatal(err)
 	}

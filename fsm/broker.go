@@ -131,7 +131,7 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 	if b.CordonedDirectories, err = directoriesFromProto(r.GetCordonedDirectories()); err != nil {
 		return nil, fmt.Errorf("cordoned: %w", err)
 	}
-	return b, b.checkRestraints()
+	return b, b.checkCordonsAndHold()
 }
 
 // directoriesFromProto reads the log directories of a registration: each names something, none twice.

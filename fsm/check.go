@@ -27,7 +27,7 @@ func Check(img *Image) error {
 func checkObjects(img *Image) error {
 	for _, check := range []func(*Image) *Violation{
 		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs, checkRecoveries, checkFeatures, checkQuotas,
-		checkAnswers, checkSecurity,
+		checkResponses, checkSecurity,
 	} {
 		if v := check(img); v != nil {
 			return v
@@ -115,15 +115,15 @@ func checkNames(img *Image) *Violation {
 }
 
 func checkTopics(img *Image) *Violation {
-	unfenced := unfencedOnce(img)
-	var room partitionRoom
+	unfenced := unfencedCached(img)
+	var buf partitionBuf
 	for t := range img.Topics() {
 		if v := checkShape(t); v != nil {
 			return v
 		}
 		for i := range t.count {
 			c, at := t.at(i)
-			p := c.view(at, &room)
+			p := c.view(at, &buf)
 			object := partitionName{t.name, i}
 			if v := p.check(object); v != nil {
 				return v
@@ -151,7 +151,7 @@ func checkShape(t *Topic) *Violation {
 			return violation(0, object, "chunk %d has %d partitions, want %d", k, len(c.slots), want)
 		}
 		for i := range c.slots {
-			if _, rare := c.rare[i]; rare != (c.slots[i].shape&shapeRare != 0) {
+			if _, rare := c.overflow[i]; rare != (c.slots[i].shape&shapeOverflow != 0) {
 				return violation(0, object, "partition %d and the side table disagree", k*chunkPartitions+i)
 			}
 		}
@@ -297,7 +297,7 @@ func (img *Image) sumObjects() sum {
 	for q := range img.Quotas() {
 		objects = objects.add(q.sum())
 	}
-	for a := range img.Answers() {
+	for a := range img.StoredResponses() {
 		objects = objects.add(a.sum())
 	}
 	objects = objects.add(img.security.sum())

@@ -87,7 +87,7 @@ func brokenImages() []struct {
 		{0, "a chunk that is too short", breakTopic(func(t *Topic) { t.count++ })},
 		{0, "a side table that has what the slot has", breakTopic(func(t *Topic) {
 			c := t.chunks[0].clone()
-			c.rare = map[int]*Partition{0: {}}
+			c.overflow = map[int]*Partition{0: {}}
 			t.chunks[0] = c
 		})},
 		{0, "a quorum node under another id", func(img *Image) {

@@ -23,7 +23,7 @@ func Describe(img *Image) string {
 		fmt.Fprintf(&b, "controller %d%s\n", n.ID, describeListeners(n.Listeners))
 	}
 	for broker := range img.Brokers() {
-		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(), describeRack(broker), describeListeners(broker.Listeners), describeRestraints(broker))
+		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(), describeRack(broker), describeListeners(broker.Listeners), describeCordonsAndHold(broker))
 	}
 	for t := range img.Topics() {
 		fmt.Fprintf(&b, "topic %s id %s\n", t.name, t.id)
@@ -46,7 +46,7 @@ func Describe(img *Image) string {
 	for q := range img.Quotas() {
 		fmt.Fprintf(&b, "quota of %s %s=%v\n", q.Entity, q.Key, q.Value)
 	}
-	for a := range img.Answers() {
+	for a := range img.StoredResponses() {
 		fmt.Fprintf(&b, "answer at %d to %s %s, %d bytes\n", a.Offset, a.Kind, a.RequestID, len(a.Body))
 	}
 	img.describeSecurity(&b)
@@ -111,7 +111,7 @@ func describeRack(b *Broker) string {
 	return fmt.Sprintf(" rack %q", b.Rack)
 }
 
-func describeRestraints(b *Broker) string {
+func describeCordonsAndHold(b *Broker) string {
 	text := ""
 	if hold := b.holdWord(); hold != "" {
 		text = " held " + hold

@@ -76,7 +76,7 @@ const (
 	recoveryObject
 	featureObject
 	quotaObject
-	answerObject
+	responseObject
 	aclObject
 	scramObject
 	tokenObject
@@ -87,11 +87,11 @@ const (
 // partition is hashed twice at every change.
 type canonical []byte
 
-// canonicalRoom is what most objects need.
-type canonicalRoom [256]byte
+// canonicalBuf is what most objects need.
+type canonicalBuf [256]byte
 
-func newCanonical(room []byte, kind objectKind) canonical {
-	return append(append(room[:0], "skiff.digest.1"...), byte(kind))
+func newCanonical(buf []byte, kind objectKind) canonical {
+	return append(append(buf[:0], "skiff.digest.1"...), byte(kind))
 }
 
 func (c canonical) bool(v bool) canonical {
@@ -159,8 +159,8 @@ func (c canonical) sumBy(v DigestVersion) sum {
 }
 
 func (b *Broker) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], brokerObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], brokerObject)
 	c = c.int32(b.ID)
 	c = c.int64(b.Epoch)
 	c = c.uuid(b.IncarnationID)
@@ -180,8 +180,8 @@ func (b *Broker) sum() sum {
 }
 
 func (n *Controller) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], controllerObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], controllerObject)
 	c = c.int32(n.ID)
 	c = c.uuid(n.DirectoryID)
 	c = c.uuid(n.IncarnationID)
@@ -192,16 +192,16 @@ func (n *Controller) sum() sum {
 
 // topicSum hashes a topic without its partitions, which are objects of their own.
 func topicSum(id UUID, name string) sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], topicObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], topicObject)
 	c = c.uuid(id)
 	c = c.string(name)
 	return c.sum()
 }
 
 func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], partitionObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], partitionObject)
 	c = c.uuid(id.Topic)
 	c = c.int32(id.Partition)
 	c = c.int32s(p.Replicas)
@@ -220,8 +220,8 @@ func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
 }
 
 func configSum(r ConfigResource, e ConfigEntry) sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], configObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], configObject)
 	c = c.int32(int32(r.Type))
 	c = c.string(r.Name)
 	c = c.string(e.Key)
@@ -230,8 +230,8 @@ func configSum(r ConfigResource, e ConfigEntry) sum {
 }
 
 func (e *RecoveryElection) sum(id PartitionID) sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], recoveryObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], recoveryObject)
 	c = c.uuid(id.Topic)
 	c = c.int32(id.Partition)
 	c = c.int32(e.Leader)
@@ -250,8 +250,8 @@ func (e *RecoveryElection) sum(id PartitionID) sum {
 }
 
 func (g *guard) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], guardObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], guardObject)
 	c = c.string(g.clusterID)
 	c = c.int64(int64(g.lineage.ID.Number))
 	c = c.uuid(g.lineage.ID.UUID)

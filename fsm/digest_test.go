@@ -36,7 +36,7 @@ func TestALineageKeepsItsDigest(t *testing.T) {
 	old := newWorld(t)
 	old.digest = digestSHA256
 	randomHistory(old, 5, 80)
-	born, err := Rebirth(old.img, Birth{ClusterID: old.img.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(old.img, LineageParams{ClusterID: old.img.ClusterID(), UUID: uuid(2)})
 	if err != nil || born.digestVersion != NewestDigest {
 		t.Fatalf("a new lineage has digest version %d: %v", born.digestVersion, err)
 	}

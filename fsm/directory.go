@@ -29,8 +29,8 @@ func (b *Broker) Cordoned() bool {
 	return len(b.Directories) > 0 && len(b.CordonedDirectories) == len(b.Directories)
 }
 
-// TakesReplicas reports whether the broker may get new replicas: it is neither held nor wholly cordoned.
-func (b *Broker) TakesReplicas() bool {
+// AcceptsReplicas reports whether the broker may get new replicas: it is neither held nor wholly cordoned.
+func (b *Broker) AcceptsReplicas() bool {
 	return b.Hold == metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED && !b.Cordoned()
 }
 
@@ -60,8 +60,8 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 	return UnassignedDirectory
 }
 
-// checkRestraints verifies what a registration says of its directories and its hold.
-func (b *Broker) checkRestraints() error {
+// checkCordonsAndHold verifies what a registration says of its directories and its hold.
+func (b *Broker) checkCordonsAndHold() error {
 	for i, u := range b.CordonedDirectories {
 		if !slices.Contains(b.Directories, u) || slices.Contains(b.CordonedDirectories[:i], u) {
 			return fmt.Errorf("cordoned directory %s is none of its directories %v, or named twice", u, b.Directories)

@@ -73,8 +73,8 @@ func checkFeatureLevel(name string, level int32) error {
 }
 
 func featureSum(name string, level int32) sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], featureObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], featureObject)
 	c = c.string(name)
 	c = c.int32(level)
 	return c.sum()

@@ -23,10 +23,10 @@ type fold struct {
 	// edition is what the maps by topic are written under; index is that of img.
 	edition *edition
 	index   *indexEdit
-	// standing remembers how the records so far left a broker.
-	standing standings
-	// room is where a partition is unpacked to be looked at.
-	room partitionRoom
+	// fencing remembers how the records so far left a broker.
+	fencing fencingCache
+	// buf is where a partition is unpacked to be looked at.
+	buf partitionBuf
 	// brokers, controllers and configs are what the entry touched; brokers with the registration before it. Like
 	// edits they are made when first written to: most entries touch one kind of object.
 	brokers     map[int32]*Broker
@@ -47,8 +47,8 @@ type fold struct {
 // batchTouched lists in order of the records; what was touched twice is there twice.
 type batchTouched struct {
 	topics []UUID
-	// doubtful partitions had a fenced broker in their ISR when they were written.
-	doubtful []touchedPartition
+	// withFencedISR partitions had a fenced broker in their ISR when they were written.
+	withFencedISR []touchedPartition
 	// fenced brokers were unfenced until a record of the batch fenced or removed them.
 	fenced []int32
 }
@@ -145,28 +145,28 @@ func (f *fold) record(r *metadatav1.Record) error {
 }
 
 // finish writes the edited topics back and returns the image, and what changed if that is asked for.
-func (f *fold) finish(told bool) (*Image, *Delta) {
+func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 	d := &Delta{}
 	for _, id := range f.order {
 		e := f.edits[id]
 		if e.before == nil && e.after == nil {
 			continue
 		}
-		if f.write(id, e); told {
+		if f.write(id, e); withDelta {
 			d.Topics = append(d.Topics, e.delta(id))
 		}
 	}
 	f.index.finish()
 	f.img.seal()
-	if !told {
+	if !withDelta {
 		return f.img, nil
 	}
-	f.tell(d)
+	f.fillDelta(d)
 	return f.img, d
 }
 
-// tell fills in what changed besides topics.
-func (f *fold) tell(d *Delta) {
+// fillDelta fills in what changed besides topics.
+func (f *fold) fillDelta(d *Delta) {
 	d.From, d.To, d.Lineage = f.base.nextOffset, f.img.nextOffset, f.img.lineage.ID
 	d.ProducerIDs, d.Claimed, d.Confirmed, d.Answered = f.producerIDs, f.claimed, f.confirmed, f.answered
 	for id, old := range f.brokers {

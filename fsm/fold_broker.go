@@ -48,7 +48,7 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 	if err != nil {
 		return err
 	}
-	if !statesBroker(r) {
+	if !changesBroker(r) {
 		return violation(0, brokerName(old.ID), "the change states nothing")
 	}
 	b := *old
@@ -61,19 +61,19 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 		}
 		b.InControlledShutdown = r.GetInControlledShutdown()
 	}
-	if err := b.restrain(r); err != nil {
+	if err := b.applyDirectoriesAndHold(r); err != nil {
 		return violation(0, brokerName(old.ID), "%v", err)
 	}
 	f.setBroker(b.ID, &b)
 	return nil
 }
 
-func statesBroker(r *metadatav1.BrokerRegistrationChange) bool {
+func changesBroker(r *metadatav1.BrokerRegistrationChange) bool {
 	return r.Fenced != nil || r.InControlledShutdown != nil || r.Directories != nil || r.CordonedDirectories != nil || r.Hold != nil
 }
 
-// restrain takes over directories and hold of a change, of a registration that is the caller's own.
-func (b *Broker) restrain(r *metadatav1.BrokerRegistrationChange) error {
+// applyDirectoriesAndHold takes over directories and hold of a change, of a registration that is the caller's own.
+func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange) error {
 	for _, l := range []struct {
 		to   *[]UUID
 		from *metadatav1.DirectoryIDs
@@ -90,7 +90,7 @@ func (b *Broker) restrain(r *metadatav1.BrokerRegistrationChange) error {
 	if r.Hold != nil {
 		b.Hold = r.GetHold()
 	}
-	return b.checkRestraints()
+	return b.checkCordonsAndHold()
 }
 
 // registered returns the registration with this epoch; a stale epoch is refused, never guessed at (I19).
@@ -110,7 +110,7 @@ func (f *fold) registered(id int32, epoch int64) (*Broker, error) {
 
 // setBroker replaces a registration, nil removes it.
 func (f *fold) setBroker(id int32, b *Broker) {
-	f.standing = standings{}
+	f.fencing = fencingCache{}
 	old, _ := f.img.brokers.Get(id)
 	if _, seen := f.brokers[id]; !seen {
 		put(&f.brokers, id, old)

@@ -9,13 +9,13 @@ func (f *fold) checkBatchEnd() error {
 			return violation(0, "topic "+e.after.name, "has no partition")
 		}
 	}
-	for _, t := range f.touched.doubtful {
+	for _, t := range f.touched.withFencedISR {
 		topic := t.edit.after
 		if topic == nil {
 			continue
 		}
 		c, at := topic.at(t.partition)
-		p := c.view(at, &f.room)
+		p := c.view(at, &f.buf)
 		if b := checkFencing(f.unfenced, &p, partitionName{topic.name, t.partition}); b != nil {
 			return b
 		}
@@ -61,7 +61,7 @@ func (f *fold) checkFencedIn(broker int32, t *Topic) error {
 			if !c.hasISR(i, broker) {
 				continue
 			}
-			p := c.view(i, &f.room)
+			p := c.view(i, &f.buf)
 			if b := checkFencing(f.unfenced, &p, partitionName{t.name, int32(k*chunkPartitions + i)}); b != nil {
 				return b
 			}
@@ -86,16 +86,16 @@ func checkFencing(unfenced func(int32) bool, p *Partition, object partitionName)
 	return nil
 }
 
-// standings are brokers that were looked up, each in the place of the last bits of its id: a large entry asks for the same few
+// fencingCache are brokers that were looked up, each in the place of the last bits of its id: a large entry asks for the same few
 // hundreds of thousands of times.
-type standings [32]struct {
+type fencingCache [32]struct {
 	broker          int32
 	known, unfenced bool
 }
 
 // unfenced tells how the records so far left a broker.
 func (f *fold) unfenced(broker int32) bool {
-	s := &f.standing[uint32(broker)%uint32(len(f.standing))]
+	s := &f.fencing[uint32(broker)%uint32(len(f.fencing))]
 	if !s.known || s.broker != broker {
 		s.broker, s.known, s.unfenced = broker, true, unfencedIn(f.img)(broker)
 	}
@@ -109,8 +109,8 @@ func unfencedIn(img *Image) func(int32) bool {
 	}
 }
 
-// unfencedOnce is unfencedIn for a whole image: it looks each broker up once.
-func unfencedOnce(img *Image) func(int32) bool {
+// unfencedCached is unfencedIn for a whole image: it looks each broker up once.
+func unfencedCached(img *Image) func(int32) bool {
 	known, ask := make(map[int32]bool), unfencedIn(img)
 	return func(broker int32) bool {
 		up, ok := known[broker]

@@ -17,7 +17,7 @@ func (f *fold) lineageConfirmed() error {
 
 // recoveryElected states an election that this entry or an earlier one made, or adds late reports to it.
 func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
-	t, err := f.topicNow(r.GetTopicId())
+	t, err := f.currentTopic(r.GetTopicId())
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	old, stated := f.img.recoveries.Get(id)
 	switch {
 	case stated && old.LeaderEpoch == e.LeaderEpoch:
-		if err := e.continues(old); err != nil {
+		if err := e.checkExtends(old); err != nil {
 			return violation(0, object.String(), "recovery election: %v", err)
 		}
 	case e.Leader != p.Leader || e.LeaderEpoch != p.LeaderEpoch:
@@ -46,8 +46,8 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	return nil
 }
 
-// topicNow returns a topic as the records so far left it, without making it one that the entry changes.
-func (f *fold) topicNow(raw []byte) (*Topic, error) {
+// currentTopic returns a topic as the records so far left it, without making it one that the entry changes.
+func (f *fold) currentTopic(raw []byte) (*Topic, error) {
 	id, err := requireUUID("topic id", raw)
 	if err != nil {
 		return nil, violation(0, "topic", "%v", err)

@@ -106,7 +106,7 @@ func (f *fold) removeTopic(r *metadatav1.RemoveTopic) error {
 	f.removeRecoveries(e.after)
 	for i := range e.after.count {
 		c, at := e.after.at(i)
-		p := c.view(at, &f.room)
+		p := c.view(at, &f.buf)
 		f.remove(p.sum(PartitionID{Topic: e.after.id, Partition: i}, f.img.digestVersion))
 		f.index.count(e.after.id, p.indexed(), -1)
 	}
@@ -147,7 +147,7 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 		return violation(0, object.String(), "does not exist")
 	}
 	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions) // copied as a whole it is in the caches
-	old := c.view(at, &f.room)
+	old := c.view(at, &f.buf)
 	p, err := old.changed(r)
 	if err != nil {
 		return violation(9, object.String(), "%v", err)
@@ -177,7 +177,7 @@ func (f *fold) setPartition(e *topicEdit, i int32, old, p *Partition) {
 		e.touched = append(e.touched, i)
 	}
 	if slices.ContainsFunc(p.ISR, func(id int32) bool { return !f.unfenced(id) }) { // the leader is one of them
-		f.touched.doubtful = append(f.touched.doubtful, touchedPartition{e, i})
+		f.touched.withFencedISR = append(f.touched.withFencedISR, touchedPartition{e, i})
 	}
 }
 

@@ -27,8 +27,8 @@ type Image struct {
 	// features are the levels above 0; quotas are those of the cluster's clients.
 	features *immutable.SortedMap[string, int32]
 	quotas   *immutable.SortedMap[quotaID, float64]
-	// answers are the last ones, by metadata offset.
-	answers *immutable.SortedMap[int64, *Answer]
+	// responses are the last ones, by metadata offset.
+	responses *immutable.SortedMap[int64, *StoredResponse]
 	security
 	// index is derived from topics and never in a snapshot (I11).
 	index index
@@ -67,7 +67,7 @@ func newImage(g guard) *Image {
 		recoveries:  immutable.NewSortedMap[PartitionID, *RecoveryElection](byPartition),
 		features:    newFeatures(),
 		quotas:      newQuotas(),
-		answers:     newAnswers(),
+		responses:   newResponses(),
 		security:    newSecurity(),
 		index:       newIndex(),
 	}
@@ -247,12 +247,12 @@ func (img *Image) NumLedBy(broker int32) int {
 
 // PartitionsOf yields the partitions that broker has a replica of, by topic id and partition.
 func (img *Image) PartitionsOf(broker int32) iter.Seq[PartitionID] {
-	return img.hostedBy(broker, func(h hosted) int32 { return h.replicas }, func(c *chunk) places { return c.replicatedBy(broker) })
+	return img.hostedBy(broker, func(h hosted) int32 { return h.replicas }, func(c *chunk) partitionMask { return c.replicatedBy(broker) })
 }
 
 // LedBy yields the partitions that broker leads, by topic id and partition.
 func (img *Image) LedBy(broker int32) iter.Seq[PartitionID] {
-	return img.hostedBy(broker, func(h hosted) int32 { return h.led }, func(c *chunk) places { return c.ledBy(broker) })
+	return img.hostedBy(broker, func(h hosted) int32 { return h.led }, func(c *chunk) partitionMask { return c.ledBy(broker) })
 }
 
 // NumLeaderless returns the number of partitions without a leader.
@@ -260,7 +260,7 @@ func (img *Image) NumLeaderless() int { return img.index.numLeaderless }
 
 // Leaderless yields the partitions without a leader, by topic id and partition.
 func (img *Image) Leaderless() iter.Seq[PartitionID] {
-	return img.counted(img.index.leaderless, func(c *chunk) places { return c.ledBy(NoLeader) })
+	return img.counted(img.index.leaderless, func(c *chunk) partitionMask { return c.ledBy(NoLeader) })
 }
 
 // NumAwaiting returns the number of partitions that await inventories.
@@ -280,7 +280,7 @@ func (img *Image) Imbalanced() iter.Seq[PartitionID] {
 }
 
 // hostedBy walks the topics that a broker hosts and yields the partitions that match.
-func (img *Image) hostedBy(broker int32, of func(hosted) int32, match func(*chunk) places) iter.Seq[PartitionID] {
+func (img *Image) hostedBy(broker int32, of func(hosted) int32, match func(*chunk) partitionMask) iter.Seq[PartitionID] {
 	return func(yield func(PartitionID) bool) {
 		host, ok := img.index.hosts.get(hostKey(broker))
 		if !ok {
@@ -295,7 +295,7 @@ func (img *Image) hostedBy(broker int32, of func(hosted) int32, match func(*chun
 }
 
 // counted walks the topics of a counting index and yields the partitions that match.
-func (img *Image) counted(m topicMap[int32], match func(*chunk) places) iter.Seq[PartitionID] {
+func (img *Image) counted(m topicMap[int32], match func(*chunk) partitionMask) iter.Seq[PartitionID] {
 	return func(yield func(PartitionID) bool) {
 		for topic, n := range m.all() {
 			if !img.scan(topic, n, match, yield) {
@@ -306,7 +306,7 @@ func (img *Image) counted(m topicMap[int32], match func(*chunk) places) iter.Seq
 }
 
 // scan yields the n partitions of a topic that match; it reports whether the walk goes on.
-func (img *Image) scan(topic UUID, n int32, match func(*chunk) places, yield func(PartitionID) bool) bool {
+func (img *Image) scan(topic UUID, n int32, match func(*chunk) partitionMask, yield func(PartitionID) bool) bool {
 	t, ok := img.topics.get(topic)
 	if !ok {
 		return true

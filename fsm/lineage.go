@@ -68,9 +68,9 @@ func (l Lineage) Descends(from LineageID) bool {
 	return false
 }
 
-// Beside are the lineages that other knows and l does not, oldest first: what a new lineage takes the place of when it
+// Unrelated are the lineages that other knows and l does not, oldest first: what a new lineage takes the place of when it
 // continues l, and other was there. next is the next metadata offset of l.
-func (l Lineage) Beside(other Lineage, next int64) []Ancestor {
+func (l Lineage) Unrelated(other Lineage, next int64) []Ancestor {
 	// What both have is below the first offset at which either leaves the other.
 	fork := int64(0)
 	var list []Ancestor

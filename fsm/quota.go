@@ -174,8 +174,8 @@ func isQuota(v float64) bool { return v > 0 && !math.IsInf(v, 1) }
 func (q Quota) id() quotaID { return quotaID{q.Entity, q.Key} }
 
 func (q Quota) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], quotaObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], quotaObject)
 	for _, p := range []QuotaPart{q.Entity.User, q.Entity.ClientID, q.Entity.IP} {
 		c = c.bool(p.Given).bool(p.Default).string(p.Name)
 	}

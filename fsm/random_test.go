@@ -230,7 +230,7 @@ func (s state) set(kind string, id any, text string) {
 
 func answersText(img *Image) string {
 	var b bytes.Buffer
-	for a := range img.Answers() {
+	for a := range img.StoredResponses() {
 		fmt.Fprintf(&b, "%+v;", *a)
 	}
 	return b.String()

@@ -92,8 +92,8 @@ func PlanRepair(img *Image) *RepairPlan {
 	if Check(img) == nil {
 		return &RepairPlan{}
 	}
-	m := &mending{wanted: func(RepairRule) bool { return true }, steps: make(map[RepairRule]*RepairStep)}
-	plan := &RepairPlan{Left: Check(m.mend(img))}
+	m := &repairer{wanted: func(RepairRule) bool { return true }, steps: make(map[RepairRule]*RepairStep)}
+	plan := &RepairPlan{Left: Check(m.repair(img))}
 	for _, t := range repairTexts {
 		if s := m.steps[t.rule]; s != nil {
 			plan.Steps = append(plan.Steps, *s)
@@ -113,22 +113,22 @@ func Repair(img *Image, rules ...RepairRule) (*Image, error) {
 	if Check(img) == nil {
 		return img, nil
 	}
-	m := &mending{wanted: func(r RepairRule) bool { return slices.Contains(rules, r) }, steps: make(map[RepairRule]*RepairStep)}
-	mended := m.mend(img)
-	if err := Check(mended); err != nil {
+	m := &repairer{wanted: func(r RepairRule) bool { return slices.Contains(rules, r) }, steps: make(map[RepairRule]*RepairStep)}
+	repaired := m.repair(img)
+	if err := Check(repaired); err != nil {
 		return nil, fmt.Errorf("repair: the rules %v do not suffice: %w", rules, err)
 	}
-	return mended, nil
+	return repaired, nil
 }
 
-// mending is one run of the rules that are wanted.
-type mending struct {
+// repairer is one run of the rules that are wanted.
+type repairer struct {
 	wanted func(RepairRule) bool
 	steps  map[RepairRule]*RepairStep
 }
 
 // apply notes that a rule is needed for what v says, and reports whether it may be applied.
-func (m *mending) apply(rule RepairRule, v *Violation) bool {
+func (m *repairer) apply(rule RepairRule, v *Violation) bool {
 	if !m.wanted(rule) {
 		return false
 	}
@@ -144,24 +144,24 @@ func (m *mending) apply(rule RepairRule, v *Violation) bool {
 	return true
 }
 
-// mend returns a copy of the image with the rules applied.
-func (m *mending) mend(img *Image) *Image {
-	mended := *img
-	m.brokers(&mended)
-	a := newAssembly()
+// repair returns a copy of the image with the rules applied.
+func (m *repairer) repair(img *Image) *Image {
+	repaired := *img
+	m.brokers(&repaired)
+	a := newImageBuilder()
 	for t := range img.Topics() {
-		m.topic(a, &mended, t)
+		m.topic(a, &repaired, t)
 	}
 	built := a.image(img.guard, sum{})
-	mended.topics, mended.names, mended.index = built.topics, built.names, built.index
-	m.configs(&mended)
-	m.recoveries(&mended)
-	mended.objects = mended.sumObjects()
-	mended.seal()
-	return &mended
+	repaired.topics, repaired.names, repaired.index = built.topics, built.names, built.index
+	m.configs(&repaired)
+	m.recoveries(&repaired)
+	repaired.objects = repaired.sumObjects()
+	repaired.seal()
+	return &repaired
 }
 
-func (m *mending) brokers(img *Image) {
+func (m *repairer) brokers(img *Image) {
 	for it := img.brokers.Iterator(); !it.Done(); {
 		id, b, _ := it.Next()
 		if v := checkBrokerEpoch(img, b); v != nil && m.apply(RepairForgetBrokers, v) {
@@ -171,7 +171,7 @@ func (m *mending) brokers(img *Image) {
 }
 
 // topic takes a topic over, mended.
-func (m *mending) topic(a *assembly, img *Image, t *Topic) {
+func (m *repairer) topic(a *imageBuilder, img *Image, t *Topic) {
 	if t.count == 0 && m.apply(RepairDropTopics, violation(0, "topic "+t.name, "has no partition")) {
 		return
 	}
@@ -190,12 +190,12 @@ func (m *mending) topic(a *assembly, img *Image, t *Topic) {
 	}
 }
 
-func (m *mending) partition(img *Image, p *Partition, object partitionName) {
+func (m *repairer) partition(img *Image, p *Partition, object partitionName) {
 	if v := p.checkEpochs(object); v != nil && m.apply(RepairEpochs, v) {
 		p.LeaderEpoch, p.PartitionEpoch = max(p.LeaderEpoch, 0), max(p.PartitionEpoch, 0)
 	}
 	if v := p.checkReplicaList(object); v != nil && len(p.Replicas) > 0 && m.apply(RepairReplicas, v) {
-		p.mendReplicas()
+		p.repairReplicas()
 	}
 	v := p.check(object)
 	if v == nil {
@@ -210,7 +210,7 @@ func (m *mending) partition(img *Image, p *Partition, object partitionName) {
 	}
 }
 
-func (p *Partition) mendReplicas() {
+func (p *Partition) repairReplicas() {
 	var replicas []int32
 	for _, id := range p.Replicas {
 		if id >= 0 && !slices.Contains(replicas, id) && len(replicas) < MaxReplicas {
@@ -220,7 +220,7 @@ func (p *Partition) mendReplicas() {
 	p.Replicas, p.Adding, p.Removing, p.Directories = replicas, nil, nil, nil
 }
 
-func (m *mending) configs(img *Image) {
+func (m *repairer) configs(img *Image) {
 	for it := img.configs.Iterator(); !it.Done(); {
 		r, entries, _ := it.Next()
 		v := checkResource(img, r, entries)
@@ -235,7 +235,7 @@ func (m *mending) configs(img *Image) {
 	}
 }
 
-func (m *mending) recoveries(img *Image) {
+func (m *repairer) recoveries(img *Image) {
 	for id, e := range img.RecoveryElections() {
 		if v := checkRecovery(img, id, e); v != nil && m.apply(RepairDropElections, v) {
 			img.recoveries = img.recoveries.Delete(id)

@@ -45,7 +45,7 @@ func TestRepairMendsWhatCanBe(t *testing.T) {
 		if Describe(broken) != before {
 			t.Errorf("I%d/%s: the repair changed the image that it was given", c.invariant, c.what)
 		}
-		if _, err := Rebirth(sound, Birth{ClusterID: sound.ClusterID(), UUID: uuid(9)}); err != nil {
+		if _, err := StartLineage(sound, LineageParams{ClusterID: sound.ClusterID(), UUID: uuid(9)}); err != nil {
 			t.Errorf("I%d/%s: %v", c.invariant, c.what, err)
 		}
 	}

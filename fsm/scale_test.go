@@ -185,7 +185,7 @@ func scaleRebirth(file string) error {
 	if err != nil {
 		return err
 	}
-	born, err := Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(2)})
 	if err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func scaleChanges(file string) error {
 	if err != nil {
 		return err
 	}
-	born, err := Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(2)})
 	if err != nil {
 		return err
 	}

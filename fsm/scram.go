@@ -129,8 +129,8 @@ func (id ScramID) check() error {
 }
 
 func (c ScramCredential) sum() sum {
-	var room canonicalRoom
-	s := newCanonical(room[:], scramObject)
+	var buf canonicalBuf
+	s := newCanonical(buf[:], scramObject)
 	s = s.string(c.User).int32(int32(c.Mechanism)).int32(c.Iterations)
 	s = s.string(string(c.Salt)).string(string(c.StoredKey)).string(string(c.ServerKey))
 	return s.sum()

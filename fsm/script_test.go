@@ -85,7 +85,7 @@ func (s *story) entryCommand(d *datadriven.TestData) string {
 
 // rebirthCommand begins a new lineage from the image, as a restore does, and lets the follower take it in as a snapshot.
 func (s *story) rebirthCommand(a fields) string {
-	born, err := Rebirth(s.img, Birth{
+	born, err := StartLineage(s.img, LineageParams{
 		ClusterID: a.text("cluster", s.img.ClusterID()), UUID: uuid(a.int("uuid", 0)), Number: uint64(a.int64("number", 0)),
 		KnownNextOffset: a.int64("known-next", 0), KnownEpoch: a.int64("known-epoch", 0),
 	})

@@ -19,29 +19,29 @@ type security struct {
 	tokens *immutable.SortedMap[string, *Token]
 }
 
-func newSecurity() security { return newSecurityAssembly().security() }
+func newSecurity() security { return newSecurityBuilder().security() }
 
-// securityAssembly builds a security from objects.
-type securityAssembly struct {
+// securityBuilder builds a security from objects.
+type securityBuilder struct {
 	acls   *immutable.SortedMapBuilder[UUID, ACL]
 	scram  *immutable.SortedMapBuilder[ScramID, ScramCredential]
 	tokens *immutable.SortedMapBuilder[string, *Token]
 }
 
-func newSecurityAssembly() securityAssembly {
-	return securityAssembly{
+func newSecurityBuilder() securityBuilder {
+	return securityBuilder{
 		acls:   immutable.NewSortedMapBuilder[UUID, ACL](byUUID),
 		scram:  immutable.NewSortedMapBuilder[ScramID, ScramCredential](byScram),
 		tokens: immutable.NewSortedMapBuilder[string, *Token](byName),
 	}
 }
 
-func (a securityAssembly) security() security {
+func (a securityBuilder) security() security {
 	return security{acls: a.acls.Map(), scram: a.scram.Map(), tokens: a.tokens.Map()}
 }
 
 // load takes in an object of a snapshot, if it is one of these.
-func (a securityAssembly) load(o *snapshotObject) {
+func (a securityBuilder) load(o *snapshotObject) {
 	switch {
 	case o.acl != nil:
 		a.acls.Set(o.acl.ID, *o.acl)

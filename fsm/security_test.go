@@ -222,7 +222,7 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 // TestSecurityIsKeptByARebirth: a restore takes nobody's entries, credentials or tokens away.
 func TestSecurityIsKeptByARebirth(t *testing.T) {
 	full := fullImage(t)
-	born, err := Rebirth(full, Birth{ClusterID: full.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(full, LineageParams{ClusterID: full.ClusterID(), UUID: uuid(2)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,8 +31,8 @@ const (
 	shapeCount      = 0b0000_0111
 	shapeRecovering = 0b0000_1000
 	shapeAwaiting   = 0b0001_0000
-	// shapeRare says that the side table of the chunk has the partition and the slot says nothing else.
-	shapeRare = 0b1000_0000
+	// shapeOverflow says that the side table of the chunk has the partition and the slot says nothing else.
+	shapeOverflow = 0b1000_0000
 
 	isrCount    = 0b111
 	isrCountLen = 3
@@ -74,13 +74,13 @@ func packSlot(p *Partition) (slot, bool) {
 	return s, true
 }
 
-// partitionRoom holds the lists of any partition that fits its slot.
-type partitionRoom [2 * inlineReplicas]int32
+// partitionBuf holds the lists of any partition that fits its slot.
+type partitionBuf [2 * inlineReplicas]int32
 
 // unpack is the reverse of packSlot. The lists stand in room, which has length for both.
-func (s *slot) unpack(room []int32) Partition {
+func (s *slot) unpack(buf []int32) Partition {
 	replicas, members := int(s.shape&shapeCount), int(s.isr&isrCount)
-	ids := room[:replicas+members]
+	ids := buf[:replicas+members]
 	copy(ids, s.replicas[:replicas])
 	for i := range members {
 		ids[replicas+i] = s.replicas[s.isrPosition(i)]
@@ -108,30 +108,30 @@ func (s *slot) leaderID() int32 {
 	return s.replicas[s.leader]
 }
 
-// Standing is what a partition is but for its name and its epochs; == tells whether two stand alike.
-type Standing struct{ but slot }
+// PartitionState is what a partition is but for its name and its epochs; == tells whether two stand alike.
+type PartitionState struct{ packed slot }
 
-// standing returns false for a partition that does not fit its slot.
-func (s *slot) standing() (Standing, bool) {
-	but := *s
-	but.leaderEpoch, but.partitionEpoch = 0, 0
-	return Standing{but}, s.shape&shapeRare == 0
+// state returns false for a partition that does not fit its slot.
+func (s *slot) state() (PartitionState, bool) {
+	packed := *s
+	packed.leaderEpoch, packed.partitionEpoch = 0, 0
+	return PartitionState{packed}, s.shape&shapeOverflow == 0
 }
 
 // chunk is a run of partitions of one topic. It is immutable once its image is published.
 type chunk struct {
 	slots []slot
-	// rare is the side table by place in the chunk, nil when every partition fits its slot.
-	rare map[int]*Partition
+	// overflow is the side table by place in the chunk, nil when every partition fits its slot.
+	overflow map[int]*Partition
 }
 
 // clone copies the chunk for one entry to write to.
 func (c *chunk) clone() *chunk {
 	d := &chunk{slots: slices.Clone(c.slots)}
-	if c.rare != nil {
-		d.rare = make(map[int]*Partition, len(c.rare))
-		for i, p := range c.rare {
-			d.rare[i] = p
+	if c.overflow != nil {
+		d.overflow = make(map[int]*Partition, len(c.overflow))
+		for i, p := range c.overflow {
+			d.overflow[i] = p
 		}
 	}
 	return d
@@ -145,8 +145,8 @@ func (c *chunk) compact() {
 }
 
 func (c *chunk) get(i int) Partition {
-	if c.slots[i].shape&shapeRare != 0 {
-		return c.rare[i].clone()
+	if c.slots[i].shape&shapeOverflow != 0 {
+		return c.overflow[i].clone()
 	}
 	s := &c.slots[i]
 	return s.unpack(make([]int32, int(s.shape&shapeCount)+int(s.isr&isrCount)))
@@ -154,11 +154,11 @@ func (c *chunk) get(i int) Partition {
 
 // view is get without a copy: the lists stand in room or are the chunk's own. They are not to be written to, and not to
 // be looked at once the chunk or the room was written to.
-func (c *chunk) view(i int, room *partitionRoom) Partition {
-	if c.slots[i].shape&shapeRare != 0 {
-		return *c.rare[i]
+func (c *chunk) view(i int, buf *partitionBuf) Partition {
+	if c.slots[i].shape&shapeOverflow != 0 {
+		return *c.overflow[i]
 	}
-	return c.slots[i].unpack(room[:])
+	return c.slots[i].unpack(buf[:])
 }
 
 // set writes partition i of a chunk that is not published yet.
@@ -169,31 +169,31 @@ func (c *chunk) set(i int, p *Partition) {
 	s, fits := packSlot(p)
 	if fits {
 		c.slots[i] = s
-		if delete(c.rare, i); len(c.rare) == 0 {
-			c.rare = nil
+		if delete(c.overflow, i); len(c.overflow) == 0 {
+			c.overflow = nil
 		}
 		return
 	}
-	if c.rare == nil {
-		c.rare = make(map[int]*Partition)
+	if c.overflow == nil {
+		c.overflow = make(map[int]*Partition)
 	}
 	q := p.clone()
-	c.rare[i] = &q
-	c.slots[i] = slot{shape: shapeRare, leader: -1}
+	c.overflow[i] = &q
+	c.slots[i] = slot{shape: shapeOverflow, leader: -1}
 }
 
 // leader returns the leader of partition i without unpacking it.
 func (c *chunk) leader(i int) int32 {
-	if c.slots[i].shape&shapeRare != 0 {
-		return c.rare[i].Leader
+	if c.slots[i].shape&shapeOverflow != 0 {
+		return c.overflow[i].Leader
 	}
 	return c.slots[i].leaderID()
 }
 
 // awaits reports whether partition i awaits inventories without unpacking it.
 func (c *chunk) awaits(i int) bool {
-	if c.slots[i].shape&shapeRare != 0 {
-		return c.rare[i].AwaitingInventory
+	if c.slots[i].shape&shapeOverflow != 0 {
+		return c.overflow[i].AwaitingInventory
 	}
 	return c.slots[i].shape&shapeAwaiting != 0
 }
@@ -201,8 +201,8 @@ func (c *chunk) awaits(i int) bool {
 // hasISR reports whether broker is in the ISR of partition i without unpacking it.
 func (c *chunk) hasISR(i int, broker int32) bool {
 	s := &c.slots[i]
-	if s.shape&shapeRare != 0 {
-		return slices.Contains(c.rare[i].ISR, broker)
+	if s.shape&shapeOverflow != 0 {
+		return slices.Contains(c.overflow[i].ISR, broker)
 	}
 	for m := range int(s.isr & isrCount) {
 		if s.replicas[s.isrPosition(m)] == broker {
@@ -228,8 +228,8 @@ func (p *Partition) clone() Partition {
 // replicas returns the replicas of partition i without unpacking it; they are not to be written to.
 func (c *chunk) replicas(i int) []int32 {
 	s := &c.slots[i]
-	if s.shape&shapeRare != 0 {
-		return c.rare[i].Replicas
+	if s.shape&shapeOverflow != 0 {
+		return c.overflow[i].Replicas
 	}
 	return s.replicas[:s.shape&shapeCount]
 }

@@ -109,7 +109,7 @@ func snapshotKinds() []string {
 // golden are the images that this build writes golden files of.
 func golden(tb reporter) map[string]*Image {
 	full := fullImage(tb)
-	born, err := Rebirth(full, Birth{ClusterID: full.ClusterID(), UUID: uuid(2)})
+	born, err := StartLineage(full, LineageParams{ClusterID: full.ClusterID(), UUID: uuid(2)})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func mustGoOn(tb reporter, img *Image) {
 		TopicId: uuid(1000).Bytes(), Replicas: []int32{1}, Leader: NoLeader, AwaitingInventory: true,
 	}}}, registerRecord(77, id+2, 1))
 	mustBeSound(tb, w.img)
-	born, err := Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(1001)})
+	born, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(1001)})
 	if err != nil {
 		tb.Fatal(err)
 	}

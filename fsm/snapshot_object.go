@@ -21,7 +21,7 @@ type snapshotObject struct {
 	feature        string
 	level          int32 // of feature
 	quota          *Quota
-	answer         *Answer
+	response       *StoredResponse
 	acl            *ACL
 	scram          *ScramCredential
 	token          *Token
@@ -53,8 +53,8 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 	case *metadatav1.Record_ClientQuota:
 		return quotaObjectFrom(k.ClientQuota)
 	case *metadatav1.Record_RequestAnswered:
-		if o.answer, err = answerFromRecord(k.RequestAnswered, k.RequestAnswered.GetMetadataOffset()); err == nil {
-			o.sum = o.answer.sum()
+		if o.response, err = responseFromRecord(k.RequestAnswered, k.RequestAnswered.GetMetadataOffset()); err == nil {
+			o.sum = o.response.sum()
 		}
 	case *metadatav1.Record_AccessControlEntry:
 		return aclObjectFrom(k.AccessControlEntry)

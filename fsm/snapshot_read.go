@@ -21,7 +21,7 @@ func ReadSnapshot(r io.Reader) (*Image, error) {
 
 // loadSnapshot reads a stream whose frames, counts and digest are right; what it says is not judged.
 func loadSnapshot(r io.Reader) (*Image, error) {
-	l := loader{newAssembly()}
+	l := loader{newImageBuilder()}
 	s := newSnapshotStream(l.load)
 	if err := readFrames(r, s); err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ func readFull(r io.Reader, buf []byte) error {
 
 // loader builds an image from the records of a snapshot: what may follow on what was judged when the facts were folded.
 type loader struct {
-	*assembly
+	*imageBuilder
 }
 
 // load takes in one object of the stream.
@@ -117,8 +117,8 @@ func (l loader) load(o *snapshotObject) error {
 		l.features.Set(o.feature, o.level)
 	case o.quota != nil:
 		l.quotas.Set(o.quota.id(), o.quota.Value)
-	case o.answer != nil:
-		l.answers.Set(o.answer.Offset, o.answer)
+	case o.response != nil:
+		l.responses.Set(o.response.Offset, o.response)
 	default:
 		l.security.load(o)
 	}

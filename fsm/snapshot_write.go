@@ -35,7 +35,7 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	s.topics(img)
 	s.settings(img)
 	s.recoveries(img)
-	s.lateKinds(img)
+	s.featuresQuotasResponses(img)
 	s.security(img)
 	s.flush()
 	s.frame(trailerFrame, s.trailer(img))
@@ -49,10 +49,10 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 type snapshotWriter struct {
 	w io.Writer
 	// chunk is the payload of the chunk that is being filled, room what the next record is encoded into.
-	chunk, room []byte
-	counts      map[uint32]uint64
-	buf         []byte
-	err         error
+	chunk, scratch []byte
+	counts         map[uint32]uint64
+	buf            []byte
+	err            error
 }
 
 func (s *snapshotWriter) frame(kind frameKind, m proto.Message) {
@@ -83,8 +83,8 @@ func (s *snapshotWriter) record(r *metadatav1.Record) {
 	if s.err != nil {
 		return
 	}
-	if s.room, s.err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(s.room[:0], r); s.err == nil {
-		s.encoded(recordKind(r), s.room)
+	if s.scratch, s.err = (proto.MarshalOptions{Deterministic: true}).MarshalAppend(s.scratch[:0], r); s.err == nil {
+		s.encoded(recordKind(r), s.scratch)
 	}
 }
 
@@ -93,11 +93,11 @@ func (s *snapshotWriter) partition(id PartitionID, p *Partition) {
 	if s.err != nil {
 		return
 	}
-	s.room = appendPartition(s.room[:0], id, p)
-	size := len(s.room)
-	s.room = protowire.AppendTag(s.room, partitionKind, protowire.BytesType)
-	s.room = protowire.AppendBytes(s.room, s.room[:size])
-	s.encoded(partitionKind, s.room[size:])
+	s.scratch = appendPartition(s.scratch[:0], id, p)
+	size := len(s.scratch)
+	s.scratch = protowire.AppendTag(s.scratch, partitionKind, protowire.BytesType)
+	s.scratch = protowire.AppendBytes(s.scratch, s.scratch[:size])
+	s.encoded(partitionKind, s.scratch[size:])
 }
 
 // encoded adds a record to the chunk, after the chunk was written if the record does not fit.
@@ -128,12 +128,12 @@ func (s *snapshotWriter) registrations(img *Image) {
 }
 
 func (s *snapshotWriter) topics(img *Image) {
-	var room partitionRoom
+	var buf partitionBuf
 	for t := range img.Topics() {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: t.name, TopicId: t.id.Bytes()}}})
 		for i := range t.count {
 			c, at := t.at(i)
-			p := c.view(at, &room)
+			p := c.view(at, &buf)
 			s.partition(PartitionID{Topic: t.id, Partition: i}, &p)
 		}
 	}
@@ -161,14 +161,14 @@ func (s *snapshotWriter) recoveries(img *Image) {
 	}
 }
 
-func (s *snapshotWriter) lateKinds(img *Image) {
+func (s *snapshotWriter) featuresQuotasResponses(img *Image) {
 	for name, level := range img.FeatureLevels() {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}})
 	}
 	for q := range img.Quotas() {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_ClientQuota{ClientQuota: q.Record()}})
 	}
-	for a := range img.Answers() {
+	for a := range img.StoredResponses() {
 		s.record(&metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: a.Record()}})
 	}
 }

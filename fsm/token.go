@@ -74,8 +74,8 @@ func tokenFromRecord(r *metadatav1.DelegationToken) (*Token, error) {
 }
 
 func (t *Token) sum() sum {
-	var room canonicalRoom
-	c := newCanonical(room[:], tokenObject)
+	var buf canonicalBuf
+	c := newCanonical(buf[:], tokenObject)
 	c = c.string(t.ID).string(t.Owner).string(t.Requester)
 	c = c.length(len(t.Renewers))
 	for _, r := range t.Renewers {

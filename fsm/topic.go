@@ -35,15 +35,15 @@ func (t *Topic) Partition(i int32) (Partition, bool) {
 	return t.get(i), true
 }
 
-// Standing returns how partition i stands, so that whoever looks at a hundred thousand thinks once about those that stand
+// PartitionState returns how partition i stands, so that whoever looks at a hundred thousand thinks once about those that stand
 // alike. It returns false for a partition that there is not, and for the few that have more to them than replicas, an ISR
 // and a leader.
-func (t *Topic) Standing(i int32) (Standing, bool) {
+func (t *Topic) PartitionState(i int32) (PartitionState, bool) {
 	if i < 0 || i >= t.count {
-		return Standing{}, false
+		return PartitionState{}, false
 	}
 	c, at := t.at(i)
-	return c.slots[at].standing()
+	return c.slots[at].state()
 }
 
 // Partitions yields every partition in order of its id.

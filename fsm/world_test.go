@@ -117,7 +117,7 @@ func (w *world) fold(records ...record) {
 // rebirth begins a new lineage from the image.
 func (w *world) rebirth(number int) {
 	w.tb.Helper()
-	born, err := Rebirth(w.img, Birth{ClusterID: w.img.ClusterID(), UUID: uuid(number), Number: uint64(number)})
+	born, err := StartLineage(w.img, LineageParams{ClusterID: w.img.ClusterID(), UUID: uuid(number), Number: uint64(number)})
 	if err != nil {
 		w.tb.Fatal(err)
 	}

@@ -13,7 +13,7 @@ const dataDirCheckInterval = time.Second
 
 // watchDataDir ends the node when its data directory was deleted, moved or unmounted. The files that the process holds open can still
 // be written, so the node would go on voting, and a majority could confirm what is on fewer disks than that.
-func (n *Node) watchDataDir(lock disk.Place) {
+func (n *Node) watchDataDir(lock disk.PathWatch) {
 	ticker := time.NewTicker(dataDirCheckInterval)
 	defer ticker.Stop()
 	for {

@@ -37,7 +37,7 @@ type directory struct {
 	// strays is the store of its replicas; nil if it was offline from the beginning.
 	strays *stray.Store
 	// place of the directory that has its partitions.
-	place disk.Place
+	place disk.PathWatch
 	// failure, once set, is why the directory is offline.
 	failure atomic.Pointer[error]
 	// broken is told once, when the directory fails. It has room for every directory.
@@ -96,7 +96,7 @@ func (m *Manager) openDirectories() error {
 			continue
 		}
 		d.strays = strays
-		if d.place, err = disk.FindPlace(filepath.Join(c.Path, stray.PartitionsDir)); err != nil {
+		if d.place, err = disk.WatchPath(filepath.Join(c.Path, stray.PartitionsDir)); err != nil {
 			d.fail(err)
 		}
 	}

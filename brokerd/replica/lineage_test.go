@@ -18,7 +18,7 @@ import (
 // reborn is the first image of a lineage that begins with the story's image.
 func (s *story) reborn() *fsm.Image {
 	s.t.Helper()
-	img, err := fsm.Rebirth(s.img, fsm.Birth{ClusterID: s.img.ClusterID(), UUID: fsm.UUID{15: 77}})
+	img, err := fsm.StartLineage(s.img, fsm.LineageParams{ClusterID: s.img.ClusterID(), UUID: fsm.UUID{15: 77}})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -23,8 +23,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 var (
 	// ErrDamaged is returned when length or checksum do not fit the bytes.
 	ErrDamaged = errors.New("file is damaged")
-	// ErrNotThisKind is returned when the file begins with another magic.
-	ErrNotThisKind = errors.New("file is of another kind")
+	// ErrWrongMagic is returned when the file begins with another magic.
+	ErrWrongMagic = errors.New("file is of another kind")
 )
 
 // WriteSealed replaces the file at path by the payload, sealed under a magic of 4 bytes and a version.
@@ -73,7 +73,7 @@ func Unseal(magic string, file []byte) (version uint32, payload []byte, err erro
 		return 0, nil, fmt.Errorf("%w: %d bytes, the head alone has %d", ErrDamaged, len(file), headBytes)
 	}
 	if string(file[:magicBytes]) != magic {
-		return 0, nil, fmt.Errorf("%w: it begins with %q, want %q", ErrNotThisKind, file[:magicBytes], magic)
+		return 0, nil, fmt.Errorf("%w: it begins with %q, want %q", ErrWrongMagic, file[:magicBytes], magic)
 	}
 	head, payload := file[:headBytes-4], file[headBytes:]
 	want := binary.BigEndian.Uint32(file[headBytes-4:])

@@ -23,7 +23,7 @@ func TestSealedRoundTrip(t *testing.T) {
 	if _, _, err := ReadSealed(path, "TEST", 3); !errors.Is(err, ErrTooLarge) {
 		t.Fatalf("got %v", err)
 	}
-	if _, _, err := ReadSealed(path, "ELSE", 100); !errors.Is(err, ErrNotThisKind) {
+	if _, _, err := ReadSealed(path, "ELSE", 100); !errors.Is(err, ErrWrongMagic) {
 		t.Fatalf("got %v", err)
 	}
 	if _, _, err := ReadSealed(path+"x", "TEST", 100); !errors.Is(err, fs.ErrNotExist) {
@@ -51,7 +51,7 @@ func TestSealedDamageIsFound(t *testing.T) {
 	refused := func(damaged []byte) {
 		t.Helper()
 		cases++
-		if _, _, err := Unseal("TEST", damaged); !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNotThisKind) {
+		if _, _, err := Unseal("TEST", damaged); !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrWrongMagic) {
 			t.Fatalf("%q: %v", damaged, err)
 		}
 	}

@@ -35,7 +35,7 @@ func restoredNode(t *testing.T) (*node, fsm.UUID) {
 	n.step(Submitted{create})
 	n.commit(n.takeProposal())
 	topic, _ := n.img.TopicByName("t")
-	born, err := fsm.Rebirth(n.img, fsm.Birth{ClusterID: n.img.ClusterID(), UUID: fsm.UUID{0x77}})
+	born, err := fsm.StartLineage(n.img, fsm.LineageParams{ClusterID: n.img.ClusterID(), UUID: fsm.UUID{0x77}})
 	if err != nil {
 		t.Fatal(err)
 	}

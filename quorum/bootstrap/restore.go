@@ -86,7 +86,7 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 // rebirth is the restoration that a flow carries out.
 type rebirth struct {
 	Restoration
-	known fsm.Birth // what the image and the witnesses show
+	known fsm.LineageParams // what the image and the witnesses show
 	// image that the plan's lineage begins with, and what it is as a stream; set when the plan is chosen.
 	image    *fsm.Image
 	snapshot *quorumv1.PlanSnapshot
@@ -95,18 +95,18 @@ type rebirth struct {
 }
 
 // check gives the greatest numbers that image and witnesses show, or refuses.
-func (r *Restoration) check(clusterID string) (fsm.Birth, error) {
+func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 	own := r.Image.ClusterID()
 	switch {
 	case r.Replace && clusterID != "" && clusterID != own:
-		return fsm.Birth{}, fmt.Errorf("%w: it shall replace cluster %s and have the cluster id %s", ErrRestoration, own, clusterID)
+		return fsm.LineageParams{}, fmt.Errorf("%w: it shall replace cluster %s and have the cluster id %s", ErrRestoration, own, clusterID)
 	case !r.Replace && clusterID == own:
-		return fsm.Birth{}, fmt.Errorf("%w: the cluster id %s is that of the snapshot, and only a restore that replaces that cluster may have it", ErrRestoration, own)
+		return fsm.LineageParams{}, fmt.Errorf("%w: the cluster id %s is that of the snapshot, and only a restore that replaces that cluster may have it", ErrRestoration, own)
 	}
-	known := fsm.Birth{Number: r.Image.Lineage().ID.Number + 1}
+	known := fsm.LineageParams{Number: r.Image.Lineage().ID.Number + 1}
 	for _, w := range r.Witnesses {
 		if w.ClusterID != own {
-			return fsm.Birth{}, fmt.Errorf("%w: %s is of cluster %s, the snapshot of cluster %s", ErrRestoration, w.Name, w.ClusterID, own)
+			return fsm.LineageParams{}, fmt.Errorf("%w: %s is of cluster %s, the snapshot of cluster %s", ErrRestoration, w.Name, w.ClusterID, own)
 		}
 		known.Number = max(known.Number, w.Lineage.ID.Number+1)
 		known.KnownNextOffset = max(known.KnownNextOffset, w.NextOffset)
@@ -114,7 +114,7 @@ func (r *Restoration) check(clusterID string) (fsm.Birth, error) {
 		if !r.Replace { // another cluster takes nobody's place
 			continue
 		}
-		for _, a := range r.Image.Lineage().Beside(w.Lineage, r.Image.NextOffset()) {
+		for _, a := range r.Image.Lineage().Unrelated(w.Lineage, r.Image.NextOffset()) {
 			if !knows(known.Replaced, a) {
 				known.Replaced = append(known.Replaced, a)
 			}
@@ -166,7 +166,7 @@ func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("the lineages that the plan replaces: %w", err)
 	}
-	birth := fsm.Birth{
+	birth := fsm.LineageParams{
 		ClusterID: plan.GetClusterId(), UUID: lineage.UUID, Number: lineage.Number,
 		KnownNextOffset: s.GetKnownNextMetadataOffset(), KnownEpoch: s.GetKnownControllerEpoch(), Replaced: replaced,
 	}
@@ -178,8 +178,8 @@ func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
 
 // bear makes the image that the lineage begins with, and describes it. Every voter checks all its invariants before it
 // accepts it; here, beside the image that it comes from, that would take the most memory of all.
-func (r *rebirth) bear(birth fsm.Birth) error {
-	img, err := fsm.Rebirth(r.Image, birth)
+func (r *rebirth) bear(birth fsm.LineageParams) error {
+	img, err := fsm.StartLineage(r.Image, birth)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRestoration, err)
 	}

@@ -32,7 +32,7 @@ func restored(t *testing.T) *fsm.Image {
 	if err != nil {
 		t.Fatal(err)
 	}
-	img, err = fsm.Rebirth(img, fsm.Birth{ClusterID: img.ClusterID(), UUID: fsm.UUID{0x12}})
+	img, err = fsm.StartLineage(img, fsm.LineageParams{ClusterID: img.ClusterID(), UUID: fsm.UUID{0x12}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ func Answered[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) 
 		if env.RequestID.IsZero() || kind == "" || IsRehearsal(req) {
 			return decide(img, env, req)
 		}
-		if a, ok := img.Answer(env.RequestID, kind); ok {
+		if a, ok := img.StoredResponse(env.RequestID, kind); ok {
 			return repeated[Resp](a)
 		}
 		d := decide(img, env, req)
@@ -39,7 +39,7 @@ func kindOf(req any) string {
 }
 
 // repeated is the first answer. It is true at the metadata offset of its record.
-func repeated[Resp any](a *fsm.Answer) Decision[Resp] {
+func repeated[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	var reply Resp
 	m, ok := any(reply).(proto.Message)
 	if ok {
@@ -65,7 +65,7 @@ func (e *Env) writeAnswer(batch *metadatav1.Batch, kind string, reply any) {
 		return
 	}
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
-	if err != nil || len(body) > fsm.MaxAnswerBytes {
+	if err != nil || len(body) > fsm.MaxStoredResponseBytes {
 		return
 	}
 	record := &metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: &metadatav1.RequestAnswered{

@@ -61,7 +61,7 @@ func TestAnAnswerWithoutRoomIsNotKept(t *testing.T) {
 	if w.img.NumTopics() != 201 {
 		t.Errorf("%d topics", w.img.NumTopics())
 	}
-	for a := range w.img.Answers() {
+	for a := range w.img.StoredResponses() {
 		t.Errorf("kept %d bytes", len(a.Body))
 	}
 }

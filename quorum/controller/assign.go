@@ -109,7 +109,7 @@ func badAssignment(format string, args ...any) *controllerv1.Error {
 // takesNone says why a broker gets no new replicas, and what would change that; nothing for one that does.
 func takesNone(b *fsm.Broker) string {
 	switch {
-	case b.TakesReplicas():
+	case b.AcceptsReplicas():
 		return ""
 	case b.Cordoned():
 		return "all its log directories are cordoned; take one out of its cordoned.log.dirs"

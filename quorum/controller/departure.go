@@ -26,7 +26,7 @@ func (e *Env) leave(img *fsm.Image, gone, lost []int32) iter.Seq[*metadatav1.Rec
 }
 
 func (e *Env) departure(img *fsm.Image, gone, lost []int32, i int) *departure {
-	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.Standing]*metadatav1.PartitionChange{}}
+	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{}}
 }
 
 // records yields the changes; it tells whether more are wanted.
@@ -67,8 +67,8 @@ type departure struct {
 	topicID []byte
 	// decided are the changes that were found, nil where nothing changes, by everything that they depend on; alike are those under
 	// the rules of the topic.
-	decided map[topicRules]map[fsm.Standing]*metadatav1.PartitionChange
-	alike   map[fsm.Standing]*metadatav1.PartitionChange
+	decided map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange
+	alike   map[fsm.PartitionState]*metadatav1.PartitionChange
 }
 
 // topicRules are what the configuration of a topic says of its elections.
@@ -87,14 +87,14 @@ func (d *departure) enter(topic fsm.UUID) {
 	eligible := d.env.eligibility(d.img, topic, nil)
 	rules := topicRules{election: d.env.automatic(d.img, topic), elr: eligible.elr, minISR: eligible.minISR}
 	if d.alike = d.decided[rules]; d.alike == nil {
-		d.alike = map[fsm.Standing]*metadatav1.PartitionChange{}
+		d.alike = map[fsm.PartitionState]*metadatav1.PartitionChange{}
 		d.decided[rules] = d.alike
 	}
 }
 
 // record returns the change of a partition of the topic, nil if nothing changes.
 func (d *departure) record(partition int32) *metadatav1.Record {
-	standing, common := d.topic.Standing(partition)
+	standing, common := d.topic.PartitionState(partition)
 	like, known := d.alike[standing]
 	if !common || !known {
 		like = d.decide(partition)

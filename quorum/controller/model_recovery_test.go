@@ -317,7 +317,7 @@ func (m *recoveryModel) beat(broker int32, wish func(*controllerv1.SessionReques
 // reborn restores the cluster. Most brokers are there at once.
 func (m *recoveryModel) reborn(pick func(int) int) {
 	m.rebirths++
-	img, err := fsm.Rebirth(m.img, fsm.Birth{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.rebirths}})
+	img, err := fsm.StartLineage(m.img, fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.rebirths}})
 	if err != nil {
 		m.t.Fatalf("%v", err)
 	}

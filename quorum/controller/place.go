@@ -70,7 +70,7 @@ func (k *rack) next(epoch int) (int32, bool) {
 func newPlacer(img *fsm.Image, dice *rand.Rand) *placer {
 	p := &placer{rand: dice}
 	for b := range img.Brokers() { // by id, so each ring is sorted
-		if b.InControlledShutdown || !b.TakesReplicas() {
+		if b.InControlledShutdown || !b.AcceptsReplicas() {
 			continue
 		}
 		k := p.rackOf(b)

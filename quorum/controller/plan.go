@@ -93,7 +93,7 @@ func newPlanner(img *fsm.Image, o PlanOptions) (*planner, error) {
 	}
 	for b := range img.Brokers() {
 		p.rack[b.ID] = b.Rack
-		if b.Active() && b.TakesReplicas() && !p.out[b.ID] {
+		if b.Active() && b.AcceptsReplicas() && !p.out[b.ID] {
 			p.usable = append(p.usable, b.ID)
 		}
 	}

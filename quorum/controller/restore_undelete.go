@@ -277,7 +277,7 @@ func (u *undeletion) fill(replicas []int32, factor, partition int) []int32 {
 func (u *undeletion) spareBrokers() []int32 {
 	var ids []int32
 	for b := range u.img.Brokers() {
-		if b.Active() && b.TakesReplicas() {
+		if b.Active() && b.AcceptsReplicas() {
 			ids = append(ids, b.ID)
 		}
 	}

@@ -144,7 +144,7 @@ func BenchmarkFollowLoss(b *testing.B) {
 // gets its leader, in runs as the active controller makes them.
 func BenchmarkElectFromInventories(b *testing.B) {
 	w := benchCluster(b, 600_000)
-	born, err := fsm.Rebirth(w.img, fsm.Birth{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 9}})
+	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 9}})
 	if err != nil {
 		b.Fatal(err)
 	}

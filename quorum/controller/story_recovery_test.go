@@ -15,7 +15,7 @@ import (
 // cmdRebirth restores the cluster from its present image: a new lineage, and a controller that knows nothing else.
 func (w *world) cmdRebirth(d *datadriven.TestData) string {
 	w.rebirths++
-	born, err := fsm.Rebirth(w.img, fsm.Birth{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.rebirths}})
+	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.rebirths}})
 	if err != nil {
 		w.t.Fatalf("rebirth: %v", err)
 	}

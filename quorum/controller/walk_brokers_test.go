@@ -296,7 +296,7 @@ func (w *brokerWalk) create() {
 
 func (w *brokerWalk) takes(ids []int32) {
 	for _, id := range ids {
-		if b, _ := w.img.Broker(id); !b.TakesReplicas() {
+		if b, _ := w.img.Broker(id); !b.AcceptsReplicas() {
 			w.t.Fatalf("broker %d got a replica: %v", id, b)
 		}
 	}

@@ -223,7 +223,7 @@ func TestWhatIsOlderThanARestoreIsNowhere(t *testing.T) {
 	w.claim(101, 1)
 	w.bulk(10)
 	old := w.img
-	born, err := fsm.Rebirth(old, fsm.Birth{ClusterID: old.ClusterID(), UUID: fsm.UUID{9}})
+	born, err := fsm.StartLineage(old, fsm.LineageParams{ClusterID: old.ClusterID(), UUID: fsm.UUID{9}})
 	must(t, err)
 	for restored, img := range map[bool]*fsm.Image{true: born, false: old} {
 		l := open(t, Options{Dir: t.TempDir()})

@@ -236,8 +236,8 @@ func (d *Directory) Formatted() bool { return d.meta.formatted() }
 func (d *Directory) StorePin() raftstore.Pin { return d.meta.Store }
 
 // LockPlace is where the lock of the data directory is.
-func (d *Directory) LockPlace() (disk.Place, error) {
-	return disk.FindPlace(filepath.Join(d.cfg.DataDir, raftstore.LockFile))
+func (d *Directory) LockPlace() (disk.PathWatch, error) {
+	return disk.WatchPath(filepath.Join(d.cfg.DataDir, raftstore.LockFile))
 }
 
 // Close unlocks the directory.

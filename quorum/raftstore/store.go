@@ -22,7 +22,7 @@ type Store struct {
 	inner  Engine
 	vote   vote
 	size   logSize
-	place  disk.Place // where the files were at Open
+	place  disk.PathWatch // where the files were at Open
 	ops    operations
 	fatal  func(error) // called once, with the first failed write
 	failed atomic.Pointer[error]
@@ -65,7 +65,7 @@ func Open(o Options) (*Store, error) {
 	if err := o.Pin.check(inner, path); err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
-	place, err := disk.FindPlace(path)
+	place, err := disk.WatchPath(path)
 	if err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}

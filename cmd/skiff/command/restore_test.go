@@ -131,7 +131,7 @@ func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
 		replace, resumed bool
 		clusterID        string // of the new cluster, by the rehearsal
 	}{"a new cluster": {clusterID: fsm.UUID{7}.String()}, "in its place": {replace: true, clusterID: before.ClusterID()}, "a plan that is there": {resumed: true, clusterID: fsm.UUID{7}.String()}} {
-		after, err := fsm.Rebirth(before, fsm.Birth{ClusterID: c.clusterID, UUID: fsm.UUID{8}})
+		after, err := fsm.StartLineage(before, fsm.LineageParams{ClusterID: c.clusterID, UUID: fsm.UUID{8}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -160,7 +160,7 @@ func TestRestoreAnnouncesANewFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	restored, err := fsm.Rebirth(old, fsm.Birth{ClusterID: old.ClusterID(), UUID: fsm.UUID{3}})
+	restored, err := fsm.StartLineage(old, fsm.LineageParams{ClusterID: old.ClusterID(), UUID: fsm.UUID{3}})
 	if err != nil {
 		t.Fatal(err)
 	}

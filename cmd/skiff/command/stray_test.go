@@ -43,7 +43,7 @@ func writeImage(t *testing.T, dir string, confirmed bool) {
 		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,
 	})
 	if err == nil && !confirmed {
-		img, err = fsm.Rebirth(img, fsm.Birth{ClusterID: img.ClusterID(), UUID: fsm.UUID{3}})
+		img, err = fsm.StartLineage(img, fsm.LineageParams{ClusterID: img.ClusterID(), UUID: fsm.UUID{3}})
 	}
 	if err != nil {
 		t.Fatal(err)

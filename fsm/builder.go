@@ -4,9 +4,9 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// assembly builds an image from objects of any source: a snapshot, or another image. It takes states, not changes, and
+// imageBuilder builds an image from objects of any source: a snapshot, or another image. It takes states, not changes, and
 // judges nothing: Check judges the result.
-type assembly struct {
+type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]
 	topics      topicMap[*Topic]
@@ -15,8 +15,8 @@ type assembly struct {
 	recoveries  *immutable.SortedMapBuilder[PartitionID, *RecoveryElection]
 	features    *immutable.SortedMapBuilder[string, int32]
 	quotas      *immutable.SortedMapBuilder[quotaID, float64]
-	answers     *immutable.SortedMapBuilder[int64, *Answer]
-	security    securityAssembly
+	responses   *immutable.SortedMapBuilder[int64, *StoredResponse]
+	security    securityBuilder
 	index       *indexEdit
 	// edition is what topics and index are written under.
 	edition *edition
@@ -24,9 +24,9 @@ type assembly struct {
 	topic *Topic
 }
 
-func newAssembly() *assembly {
+func newImageBuilder() *imageBuilder {
 	e, x := &edition{}, newIndex()
-	return &assembly{
+	return &imageBuilder{
 		brokers:     immutable.NewSortedMapBuilder[int32, *Broker](byID),
 		controllers: immutable.NewSortedMapBuilder[int32, *Controller](byID),
 		names:       immutable.NewSortedMapBuilder[string, UUID](byName),
@@ -34,21 +34,21 @@ func newAssembly() *assembly {
 		recoveries:  immutable.NewSortedMapBuilder[PartitionID, *RecoveryElection](byPartition),
 		features:    immutable.NewSortedMapBuilder[string, int32](byName),
 		quotas:      immutable.NewSortedMapBuilder[quotaID, float64](quotaIDs{}),
-		answers:     immutable.NewSortedMapBuilder[int64, *Answer](nil),
-		security:    newSecurityAssembly(),
+		responses:   immutable.NewSortedMapBuilder[int64, *StoredResponse](nil),
+		security:    newSecurityBuilder(),
 		index:       x.edit(e),
 		edition:     e,
 	}
 }
 
 // beginTopic ends the topic before it.
-func (a *assembly) beginTopic(id UUID, name string) {
+func (a *imageBuilder) beginTopic(id UUID, name string) {
 	a.endTopic()
 	a.topic = &Topic{id: id, name: name}
 }
 
 // addPartition adds the next partition of the topic that was begun.
-func (a *assembly) addPartition(p *Partition) {
+func (a *imageBuilder) addPartition(p *Partition) {
 	t := a.topic
 	if t.count%chunkPartitions == 0 {
 		t.chunks = append(t.chunks, &chunk{})
@@ -58,7 +58,7 @@ func (a *assembly) addPartition(p *Partition) {
 }
 
 // endTopic stores the topic that was being built.
-func (a *assembly) endTopic() {
+func (a *imageBuilder) endTopic() {
 	t := a.topic
 	if t == nil {
 		return
@@ -73,19 +73,19 @@ func (a *assembly) endTopic() {
 }
 
 // addConfig adds one key of a resource; the keys of a resource come in order.
-func (a *assembly) addConfig(r ConfigResource, e ConfigEntry) {
+func (a *imageBuilder) addConfig(r ConfigResource, e ConfigEntry) {
 	entries, _ := a.configs.Get(r)
 	a.configs.Set(r, append(entries, e))
 }
 
 // image publishes what was added, whose digests add up to objects; nothing may be added after it.
-func (a *assembly) image(g guard, objects sum) *Image {
+func (a *imageBuilder) image(g guard, objects sum) *Image {
 	a.endTopic()
 	img := newImage(g)
 	img.brokers, img.controllers = a.brokers.Map(), a.controllers.Map()
 	img.topics, img.names = a.topics, a.names.Map()
 	img.configs, img.recoveries = a.configs.Map(), a.recoveries.Map()
-	img.features, img.quotas, img.answers = a.features.Map(), a.quotas.Map(), a.answers.Map()
+	img.features, img.quotas, img.responses = a.features.Map(), a.quotas.Map(), a.responses.Map()
 	img.security = a.security.security()
 	a.index.finish()
 	img.index = *a.index.index

@@ -24,7 +24,7 @@ func TestPlaceFindsWhatIsGone(t *testing.T) {
 			if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(lock, nil, 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			place, err := FindPlace(lock)
+			place, err := WatchPath(lock)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -39,7 +39,7 @@ func TestPlaceFindsWhatIsGone(t *testing.T) {
 			}
 		})
 	}
-	if err := (Place{}).Check(); err != nil {
+	if err := (PathWatch{}).Check(); err != nil {
 		t.Errorf("the zero Place: %v", err)
 	}
 }

@@ -104,8 +104,8 @@ func (e *RecoveryElection) checkLate() error {
 	return nil
 }
 
-// continues says why e cannot replace old: only late reports are added to an election.
-func (e *RecoveryElection) continues(old *RecoveryElection) error {
+// checkExtends says why e cannot replace old: only late reports are added to an election.
+func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch || e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
 		return fmt.Errorf("the election in leader epoch %d is already stated otherwise", old.LeaderEpoch)
 	}

@@ -6,24 +6,24 @@ import "testing"
 func TestTheLastAnswersAreKept(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
-	for n := range maxAnswers + 3 {
+	for n := range maxStoredResponses + 3 {
 		w.fold(answeredRecord(n + 1))
 	}
 	kept := 0
-	for a := range w.img.Answers() {
+	for a := range w.img.StoredResponses() {
 		kept++
 		if a.Offset < 2+3 {
 			t.Errorf("the answer at %d is kept", a.Offset)
 		}
 	}
 	const kind = "controller.v1.CreateTopicsRequest"
-	if _, ok := w.img.Answer(uuid(3), kind); ok || kept != maxAnswers {
+	if _, ok := w.img.StoredResponse(uuid(3), kind); ok || kept != maxStoredResponses {
 		t.Errorf("%d answers, of the third request %t", kept, ok)
 	}
-	if a, ok := w.img.Answer(uuid(4), kind); !ok || a.Offset != 5 {
+	if a, ok := w.img.StoredResponse(uuid(4), kind); !ok || a.Offset != 5 {
 		t.Errorf("the fourth: %v", a)
 	}
-	if _, ok := w.img.Answer(uuid(4), "controller.v1.DeleteTopicsRequest"); ok {
+	if _, ok := w.img.StoredResponse(uuid(4), "controller.v1.DeleteTopicsRequest"); ok {
 		t.Error("another kind of request has the answer")
 	}
 	if err := Check(w.img); err != nil {

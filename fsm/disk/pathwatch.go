@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// Place is a file or directory that was found at a path. A process that holds files open can go on writing to them after their
+// PathWatch is a file or directory that was found at a path. A process that holds files open can go on writing to them after their
 // directory was deleted or unmounted, and what it writes is lost with the process. A Place finds that out.
-type Place struct {
+type PathWatch struct {
 	path  string
 	found fs.FileInfo
 }
@@ -18,15 +18,15 @@ type Place struct {
 // ErrGone is returned by Place.Check.
 var ErrGone = errors.New("it was deleted, moved or unmounted")
 
-// FindPlace returns the Place of the file or directory that is at path now.
-func FindPlace(path string) (Place, error) {
+// WatchPath returns the Place of the file or directory that is at path now.
+func WatchPath(path string) (PathWatch, error) {
 	found, err := os.Stat(path)
-	return Place{path: path, found: found}, err
+	return PathWatch{path: path, found: found}, err
 }
 
 // Check returns ErrGone if the path is empty or has another file now. Every other error says nothing about the file: for example
 // that the disk does not answer. The zero Place is never gone.
-func (p Place) Check() error {
+func (p PathWatch) Check() error {
 	if p.found == nil {
 		return nil
 	}

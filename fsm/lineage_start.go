@@ -27,8 +27,8 @@ const (
 	maxLineageNumber = math.MaxInt64/lineageOffsets - 1
 )
 
-// Birth says what lineage begins, and what is known of the lineages before it besides the image that it begins from.
-type Birth struct {
+// LineageParams says what lineage begins, and what is known of the lineages before it besides the image that it begins from.
+type LineageParams struct {
 	// ClusterID of the cluster from now on: the image's own or a new one.
 	ClusterID string
 	// UUID of the lineage that begins.
@@ -44,38 +44,38 @@ type Birth struct {
 	Replaced []Ancestor
 }
 
-// Rebirth begins a new lineage from an image. Whatever an earlier lineage gave out (metadata offsets, controller epochs,
+// StartLineage begins a new lineage from an image. Whatever an earlier lineage gave out (metadata offsets, controller epochs,
 // leader epochs, partition epochs, broker epochs, producer ids) is not given out again (I6, I9), also when the image is
 // older than the last of it. The new lineage trusts no leader and no ISR: every partition awaits the inventories of its
 // replicas. It is unconfirmed until a LineageConfirmed is folded.
-func Rebirth(img *Image, b Birth) (*Image, error) {
-	g, err := img.guard.reborn(b)
+func StartLineage(img *Image, b LineageParams) (*Image, error) {
+	g, err := img.guard.nextLineage(b)
 	if err != nil {
 		return nil, fmt.Errorf("rebirth: %w", err)
 	}
-	a := newAssembly()
+	a := newImageBuilder()
 	for b := range img.Brokers() {
-		a.brokers.Set(b.ID, b.reborn())
+		a.brokers.Set(b.ID, b.voided())
 	}
 	for t := range img.Topics() {
-		if err := a.addReborn(t, g.lineage.ID.Number-img.lineage.ID.Number); err != nil {
+		if err := a.addRestoredTopic(t, g.lineage.ID.Number-img.lineage.ID.Number); err != nil {
 			return nil, fmt.Errorf("rebirth: %w", err)
 		}
 	}
 	// What is not named here stays as it is.
-	born := *img
-	born.guard = g
+	next := *img
+	next.guard = g
 	built := a.image(g, sum{})
-	born.brokers, born.controllers, born.recoveries = built.brokers, built.controllers, built.recoveries
-	born.topics, born.names, born.index = built.topics, built.names, built.index
-	born.objects = born.sumObjects()
-	born.seal()
-	return &born, nil
+	next.brokers, next.controllers, next.recoveries = built.brokers, built.controllers, built.recoveries
+	next.topics, next.names, next.index = built.topics, built.names, built.index
+	next.objects = next.sumObjects()
+	next.seal()
+	return &next, nil
 }
 
-// reborn is the guard's state at the birth of a lineage.
-func (g *guard) reborn(b Birth) (guard, error) {
-	number, err := g.rebornNumber(b)
+// nextLineage is the guard's state at the birth of a lineage.
+func (g *guard) nextLineage(b LineageParams) (guard, error) {
+	number, err := g.nextLineageNumber(b)
 	if err != nil {
 		return guard{}, err
 	}
@@ -85,7 +85,7 @@ func (g *guard) reborn(b Birth) (guard, error) {
 	if b.UUID.IsZero() || g.lineage.contains(b.UUID) {
 		return guard{}, fmt.Errorf("lineage uuid %s is zero or names an earlier lineage", b.UUID)
 	}
-	ancestors, err := g.bornOf(b)
+	ancestors, err := g.nextAncestors(b)
 	if err != nil {
 		return guard{}, err
 	}
@@ -108,8 +108,8 @@ func (g *guard) reborn(b Birth) (guard, error) {
 	}, nil
 }
 
-// bornOf are the ancestors of the lineage that begins: those of the image, the image's own, and those that it replaces.
-func (g *guard) bornOf(b Birth) ([]Ancestor, error) {
+// nextAncestors are the ancestors of the lineage that begins: those of the image, the image's own, and those that it replaces.
+func (g *guard) nextAncestors(b LineageParams) ([]Ancestor, error) {
 	if n := len(g.lineage.Ancestors) + 1 + len(b.Replaced); n > maxAncestors {
 		return nil, fmt.Errorf("lineage %s has %d ancestors already, and would have %d, at most %d", g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
 	}
@@ -123,7 +123,7 @@ func (g *guard) bornOf(b Birth) ([]Ancestor, error) {
 	return ancestors, nil
 }
 
-func (g *guard) rebornNumber(b Birth) (uint64, error) {
+func (g *guard) nextLineageNumber(b LineageParams) (uint64, error) {
 	number := b.Number
 	if number == 0 {
 		number = g.lineage.ID.Number + 1
@@ -139,8 +139,8 @@ func (l Lineage) contains(u UUID) bool {
 	return l.ID.UUID == u || slices.ContainsFunc(l.Ancestors, func(a Ancestor) bool { return a.UUID == u })
 }
 
-// reborn is the registration in a new lineage: known, and void until the broker registers again.
-func (b *Broker) reborn() *Broker {
+// voided is the registration in a new lineage: known, and void until the broker registers again.
+func (b *Broker) voided() *Broker {
 	c := *b
 	c.Epoch = VoidEpoch
 	c.Fenced = true
@@ -148,11 +148,11 @@ func (b *Broker) reborn() *Broker {
 	return &c
 }
 
-// addReborn takes a topic over with no leader and no ISR.
-func (a *assembly) addReborn(t *Topic, lineages uint64) error {
+// addRestoredTopic takes a topic over with no leader and no ISR.
+func (a *imageBuilder) addRestoredTopic(t *Topic, lineages uint64) error {
 	a.beginTopic(t.id, t.name)
 	for i, p := range t.Partitions() {
-		if err := p.forget(lineages); err != nil {
+		if err := p.resetForRestore(lineages); err != nil {
 			return fmt.Errorf("%s: %w", partitionName{t.name, i}, err)
 		}
 		a.addPartition(&p)
@@ -160,8 +160,8 @@ func (a *assembly) addReborn(t *Topic, lineages uint64) error {
 	return nil
 }
 
-// forget takes from a partition what only the lineages before can vouch for.
-func (p *Partition) forget(lineages uint64) error {
+// resetForRestore takes from a partition what only the lineages before can vouch for.
+func (p *Partition) resetForRestore(lineages uint64) error {
 	if lineages >= math.MaxInt32/partitionEpochs || uint64(max(p.LeaderEpoch, p.PartitionEpoch)) > math.MaxInt32-(lineages+1)*partitionEpochs { //nolint:gosec // epochs are not negative
 		return fmt.Errorf("leader epoch %d or partition epoch %d leaves no room for a new lineage", p.LeaderEpoch, p.PartitionEpoch)
 	}

@@ -118,7 +118,7 @@ func TestFirstEpochHasABound(t *testing.T) {
 func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 	img := soundImage(t)
 	for number := uint64(2); number < 5; number++ {
-		born, err := Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(int(number))})
+		born, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(int(number))})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,14 +137,14 @@ func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 // TestRebirthCountsOnWitnesses is born above all that anybody has seen.
 func TestRebirthCountsOnWitnesses(t *testing.T) {
 	img := soundImage(t)
-	born, err := Rebirth(img, Birth{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
+	born, err := StartLineage(img, LineageParams{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if born.Lineage().ID.Number != 7 || born.NextOffset() != 7<<44+5 || born.EpochBase() != 9<<20 || born.ClusterID() != uuid(9).String() {
 		t.Fatal(Describe(born))
 	}
-	born, err = Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(8), KnownNextOffset: 5, KnownEpoch: 8})
+	born, err = StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(8), KnownNextOffset: 5, KnownEpoch: 8})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestRebirthCountsOnWitnesses(t *testing.T) {
 		t.Fatal(Describe(born))
 	}
 	// A file that is restored again does not give out what the lineage between has given out.
-	again, err := Rebirth(img, Birth{ClusterID: img.ClusterID(), UUID: uuid(9), Number: 3})
+	again, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(9), Number: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,30 +171,30 @@ func TestRebirthRefuses(t *testing.T) {
 	sound := soundImage(t)
 	for what, c := range map[string]struct {
 		spoil func(*Image)
-		birth func(*Birth)
+		birth func(*LineageParams)
 	}{
-		"no cluster":              {birth: func(b *Birth) { b.ClusterID = "" }},
-		"no uuid":                 {birth: func(b *Birth) { b.UUID = UUID{} }},
-		"the uuid of now":         {birth: func(b *Birth) { b.UUID = sound.Lineage().ID.UUID }},
+		"no cluster":              {birth: func(b *LineageParams) { b.ClusterID = "" }},
+		"no uuid":                 {birth: func(b *LineageParams) { b.UUID = UUID{} }},
+		"the uuid of now":         {birth: func(b *LineageParams) { b.UUID = sound.Lineage().ID.UUID }},
 		"an ancestor's uuid":      {spoil: func(i *Image) { i.lineage.Ancestors = []Ancestor{{UUID: uuid(8)}} }},
-		"the number of now":       {birth: func(b *Birth) { b.Number = 1 }},
-		"a number too far off":    {birth: func(b *Birth) { b.Number = 1 << 15 }},
-		"a number without end":    {birth: func(b *Birth) { b.Number = maxLineageNumber + 1 }},
-		"offsets without end":     {birth: func(b *Birth) { b.KnownNextOffset = math.MaxInt64 }},
-		"epochs without end":      {birth: func(b *Birth) { b.KnownEpoch = math.MaxInt64 }},
+		"the number of now":       {birth: func(b *LineageParams) { b.Number = 1 }},
+		"a number too far off":    {birth: func(b *LineageParams) { b.Number = 1 << 15 }},
+		"a number without end":    {birth: func(b *LineageParams) { b.Number = maxLineageNumber + 1 }},
+		"offsets without end":     {birth: func(b *LineageParams) { b.KnownNextOffset = math.MaxInt64 }},
+		"epochs without end":      {birth: func(b *LineageParams) { b.KnownEpoch = math.MaxInt64 }},
 		"producers without end":   {spoil: func(i *Image) { i.nextProducerID = math.MaxInt64 }},
 		"ancestors without end":   {spoil: func(i *Image) { i.lineage.Ancestors = make([]Ancestor, maxAncestors) }},
 		"a leader epoch's end":    {spoil: breakPartition(func(p *Partition) { p.LeaderEpoch = math.MaxInt32 - 2*partitionEpochs + 1 })},
 		"a partition epoch's end": {spoil: breakPartition(func(p *Partition) { p.PartitionEpoch = math.MaxInt32 })},
 	} {
-		img, b := *sound, Birth{ClusterID: sound.ClusterID(), UUID: uuid(8)}
+		img, b := *sound, LineageParams{ClusterID: sound.ClusterID(), UUID: uuid(8)}
 		if c.spoil != nil {
 			c.spoil(&img)
 		}
 		if c.birth != nil {
 			c.birth(&b)
 		}
-		if _, err := Rebirth(&img, b); err == nil {
+		if _, err := StartLineage(&img, b); err == nil {
 			t.Errorf("%s: a lineage was born", what)
 		}
 	}
