@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// Client asks the `skiff up` that runs on a directory.
+// Client sends node commands to the `skiff up` process that runs the cluster in a directory.
 type Client struct {
 	data string
 	http http.Client
@@ -37,7 +37,7 @@ func (c *Client) List(ctx context.Context) ([]Node, error) {
 	return nodes, c.ask(ctx, http.MethodGet, "/nodes", &nodes)
 }
 
-// Do carries out a verb on a node and returns the node as it is afterwards. Force lets Kill go without asking the node who it is.
+// Do applies a verb to a node and returns the node's new state. With force, Kill skips the check of the process id.
 func (c *Client) Do(ctx context.Context, name, verb string, force bool) (Node, error) {
 	path := "/nodes/" + url.PathEscape(name) + "/" + verb
 	if force {
@@ -47,8 +47,8 @@ func (c *Client) Do(ctx context.Context, name, verb string, force bool) (Node, e
 	return node, c.ask(ctx, http.MethodPost, path, &node)
 }
 
-// DoAll carries out a verb on nodes, one after the other, and returns those that it was done to. All of them are judged before
-// anything is done to one: a slip in the last name must not cost the first node.
+// DoAll applies a verb to each node in order and returns the nodes it succeeded on. It validates all names first, so
+// that a typo in the last name does not leave the first node killed.
 func (c *Client) DoAll(ctx context.Context, names []string, verb string, force bool) ([]Node, error) {
 	known, err := c.List(ctx)
 	if err != nil {
@@ -60,7 +60,7 @@ func (c *Client) DoAll(ctx context.Context, names []string, verb string, force b
 		case at < 0:
 			return nil, noNode(name)
 		case slices.Contains(names[:i], name):
-			return nil, config.Usage("name each node once", "%s is there twice", name)
+			return nil, config.Usage("name each node once", "node %s is listed twice", name)
 		case known[at].PID == 0 && (verb == Kill || verb == Pause || verb == Resume):
 			return nil, noProcess(name, known[at].State)
 		}
@@ -76,12 +76,11 @@ func (c *Client) DoAll(ctx context.Context, names []string, verb string, force b
 	return done, nil
 }
 
-// noNode refuses a name that no node has.
-func noNode(name string) error { return config.Usage("skiff node list", "no node is called %q", name) }
+func noNode(name string) error { return config.Usage("skiff node list", "unknown node %q", name) }
 
-// noProcess refuses a verb that needs a process.
+// noProcess is the error for a verb that needs a running process.
 func noProcess(name, state string) error {
-	return config.Failed("skiff node restart "+name, "%s has no process (%s)", name, state)
+	return config.Failed("skiff node restart "+name, "%s is not running (%s)", name, state)
 }
 
 func (c *Client) ask(ctx context.Context, method, path string, into any) error {
@@ -92,7 +91,7 @@ func (c *Client) ask(ctx context.Context, method, path string, into any) error {
 	response, err := c.http.Do(request)
 	if err != nil {
 		return &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("no skiff up answers for %s: %v", c.data, err),
+			Code: config.ExitFailed, Cause: fmt.Sprintf("cannot reach skiff up for %s: %v", c.data, err),
 			Fix: "start it with `skiff up`, or name its directory with --data or SKIFF_DATA", Err: err,
 		}
 	}
@@ -101,12 +100,12 @@ func (c *Client) ask(ctx context.Context, method, path string, into any) error {
 	if response.StatusCode != http.StatusOK {
 		var r refusal
 		if err := body.Decode(&r); err != nil {
-			return config.Failed("", "skiff up answers %s", response.Status)
+			return config.Failed("", "skiff up returned %s", response.Status)
 		}
 		return &config.ExitError{Code: r.Code, Cause: r.Cause, Fix: r.Fix}
 	}
 	if err := body.Decode(into); err != nil {
-		return config.Failed("", "answer of skiff up: %v", err)
+		return config.Failed("", "decode the response of skiff up: %v", err)
 	}
 	return nil
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// controlTimeout bounds one verb: a stop with its grace and a start.
+// controlTimeout covers the slowest verb, a restart: the grace period of the stop, then a start.
 const controlTimeout = stopGrace + 10*time.Second
 
-// control answers the node verbs on DATA/up.sock: GET /nodes, POST /nodes/NAME/VERB.
+// control serves the node commands on DATA/up.sock: GET /nodes and POST /nodes/NAME/VERB.
 type control struct {
 	http   *http.Server
 	served chan error
 	report func(format string, args ...any)
 }
 
-// refusal is an error on its way through the socket.
+// refusal is the JSON form of a [config.ExitError].
 type refusal struct {
 	Code  int    `json:"code"`
 	Cause string `json:"cause"`
@@ -34,7 +34,7 @@ func (c *cluster) listen() (*control, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The lock is ours, so a socket that is there has no owner any more.
+	// This process holds the lock, so an existing socket is left over from a crash.
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, config.Failed("", "%v", err)
 	}
@@ -53,7 +53,7 @@ func (c *cluster) listen() (*control, error) {
 	return s, nil
 }
 
-// close ends the server; a verb in flight is cut off, the node carries it out all the same.
+// close stops the server. A command in progress loses its connection but still completes.
 func (s *control) close() {
 	if err := s.http.Close(); err != nil {
 		s.report("%v", err)
@@ -78,7 +78,7 @@ func (c *cluster) handleVerb(w http.ResponseWriter, r *http.Request) {
 	c.reply(w, c.describe(n))
 }
 
-// obey carries out a verb on the wires of a node here, and leaves every other to the node.
+// obey handles the network verbs itself and passes all others to the node's goroutine.
 func (c *cluster) obey(ctx context.Context, n *node, verb string, force bool) error {
 	switch verb {
 	case Isolate:
@@ -92,7 +92,7 @@ func (c *cluster) obey(ctx context.Context, n *node, verb string, force bool) er
 func (c *cluster) reply(w http.ResponseWriter, value any) {
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(value); err != nil {
-		c.report("answer on up.sock: %v", err)
+		c.report("write response to up.sock: %v", err)
 	}
 }
 

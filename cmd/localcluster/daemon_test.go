@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
-// TestMain makes this binary a daemon that does as little as `up` can tell apart from a real one.
+// TestMain lets the test binary act as a minimal daemon when `up` starts it as a node.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 3 && (os.Args[1] == "quorumd" || os.Args[1] == "brokerd") {
 		os.Exit(fakeDaemon(os.Args[1], os.Args[3]))
@@ -25,8 +25,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// fakeDaemon serves the admin port until SIGTERM. What it does besides is written in files of its data directory by the test:
-// "exit" holds the code with which it ends at once, "deaf" makes it ignore SIGTERM, "shy" makes it never ready.
+// fakeDaemon serves the admin port until SIGTERM. Files in its data directory change its behaviour: "exit" holds a code
+// to exit with immediately, "deaf" makes it ignore SIGTERM, and "shy" keeps it from becoming ready.
 func fakeDaemon(program, file string) int {
 	in := config.Input{File: file, FileGiven: true, Env: os.Environ()}
 	status := daemon.Status{PID: os.Getpid(), Ready: true}
@@ -102,7 +102,7 @@ type run struct {
 	ended   bool
 }
 
-// options of a small cluster in dir.
+// options returns the options of a small cluster in dir.
 func options(dir string) Options {
 	return Options{
 		Data: dir, Controllers: 1, Brokers: 1, Port: 0, ReadyFile: filepath.Join(dir, "ready.json"), Wait: 30 * time.Second,
@@ -110,7 +110,7 @@ func options(dir string) Options {
 	}
 }
 
-// begin starts `up`; the test ends it at the latest when it is over.
+// begin starts `up` and stops it when the test ends.
 func begin(t *testing.T, o Options) *run {
 	t.Helper()
 	ctx, end := context.WithCancel(context.Background())
@@ -148,7 +148,7 @@ func (r *run) wait() error {
 	}
 }
 
-// stop ends `up` in order.
+// stop stops `up` gracefully.
 func (r *run) stop() {
 	r.t.Helper()
 	r.end()
@@ -196,7 +196,7 @@ func (r *run) do(name, verb string) Node {
 	return n
 }
 
-// answers waits until a node's admin server is answered by its present process.
+// answers waits until a node's admin server reports the current process id.
 func (r *run) answers(name string) {
 	r.t.Helper()
 	eventually(r.t, name+" answers", func() bool {
@@ -230,7 +230,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// alive tells whether a process exists.
+// alive reports whether a process exists.
 func alive(pid int) bool { return syscall.Kill(pid, 0) == nil }
 
 // plant puts a file into a node's directory.

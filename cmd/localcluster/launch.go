@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// logBytesMax is the size over which a node's log is set aside when the node is started.
+// logBytesMax is the size above which a node's log file is rotated when the node starts.
 const logBytesMax = 64 << 20
 
 // launcher starts the processes of the nodes.
@@ -18,7 +18,7 @@ type launcher struct {
 	network    *network // nil without namespaces
 }
 
-// start starts a node; what it writes goes to the end of its log.
+// start starts a node and appends its output to its log file.
 func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 	logFile, err := openLog(where.log(s.Name))
 	if err != nil {
@@ -46,7 +46,8 @@ func daemonName(role string) string {
 	return "brokerd"
 }
 
-// childEnvironment leaves the variables out that stand for keys: what a node of `up` is, its file alone says.
+// childEnvironment removes configuration variables. A KAFKA_NODE_ID in the user's shell would otherwise override every
+// node's file.
 func childEnvironment(environ []string) []string {
 	var kept []string
 	for _, variable := range environ {
@@ -60,7 +61,7 @@ func childEnvironment(environ []string) []string {
 func openLog(path string) (*os.File, error) {
 	if info, err := os.Stat(path); err == nil && info.Size() > logBytesMax {
 		if err := os.Rename(path, path+".1"); err != nil {
-			return nil, fmt.Errorf("set the log aside: %w", err)
+			return nil, fmt.Errorf("rotate the log: %w", err)
 		}
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
@@ -70,7 +71,7 @@ func openLog(path string) (*os.File, error) {
 	return f, nil
 }
 
-// exitCode of a process that has been waited for; -1 when a signal ended it.
+// exitCode returns the exit code in the result of Wait, or -1 if a signal killed the process.
 func exitCode(err error) int {
 	if err == nil {
 		return 0

@@ -18,20 +18,20 @@ const (
 	Broker = "broker"
 )
 
-// loopback is where everything listens that has no namespace of its own: nothing of `up` is meant for other machines.
+// loopback is the address of nodes without a network namespace. A local cluster is not reachable from other machines.
 const loopback = "127.0.0.1"
 
-// Sizes of a cluster that one machine is asked to carry.
+// Size limits and numbering of a local cluster.
 const (
 	controllersMax = 7
 	brokersMax     = 100
 	portStep       = 100 // between nodes of one role
-	firstVoter     = 101 // ids are never shared across the roles
+	firstVoter     = 101 // above all broker ids
 	adminQuorum    = 9644 - 9092
 	adminBroker    = 9645 - 9092
 )
 
-// Spec is one node of the cluster as up.json has it.
+// Spec describes one node in up.json.
 type Spec struct {
 	// Name is c1, c2, … for quorum nodes and b1, b2, … for brokers.
 	Name string `json:"name"`
@@ -41,9 +41,9 @@ type Spec struct {
 	ID int32 `json:"id"`
 	// Rack of a broker, empty for none.
 	Rack string `json:"rack,omitempty"`
-	// Host is where it listens if it has a network namespace of its own, else empty.
+	// Host is the node's address in its network namespace, or empty for loopback.
 	Host string `json:"host,omitempty"`
-	// Port of the quorum or of the clients.
+	// Port is the Raft port of a quorum node, or the Kafka port of a broker.
 	Port int `json:"port"`
 	// AdminPort of the admin HTTP server.
 	AdminPort int `json:"admin_port"`
@@ -62,7 +62,7 @@ func (s Spec) host() string {
 	return s.Host
 }
 
-// layout is where things are in DATA.
+// layout builds the paths of the files in DATA.
 type layout struct{ dir string }
 
 func (l layout) state() string           { return filepath.Join(l.dir, "up.json") }
@@ -77,13 +77,14 @@ func (l layout) socket() (string, error) { return socketPath(l.dir) }
 func (l layout) makeDirectories() error {
 	for _, dir := range l.directories() {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return config.Failed("choose a directory that can be written, with --data", "%v", err)
+			return config.Failed("choose a writable directory with --data", "%v", err)
 		}
 	}
 	return nil
 }
 
-// specs lists the nodes of a new cluster with the ports that base gives: brokers at base, base+100, …, quorum nodes one above.
+// specs returns the nodes of a new cluster. With base 9092, brokers listen on 9092, 9192, … and quorum nodes on 9093,
+// 9193, ….
 func specs(controllers, brokers, base int, racks []string) []Spec {
 	var list []Spec
 	for i := range controllers {
@@ -95,8 +96,8 @@ func specs(controllers, brokers, base int, racks []string) []Spec {
 	return append(list, brokerSpecs(0, brokers, base, racks)...)
 }
 
-// brokerSpecs lists the brokers from the first'th (counted from 0) up to, without, the last'th. The racks are dealt to them in turn,
-// so that brokers which are added later go on where the first ones ended.
+// brokerSpecs returns the brokers with indexes in [first, last). Racks are assigned round-robin by index, so brokers
+// that are added later continue the rotation.
 func brokerSpecs(first, last, base int, racks []string) []Spec {
 	var list []Spec
 	for i := first; i < last; i++ {
@@ -123,7 +124,6 @@ func ofRole(list []Spec, role string) []Spec {
 	return picked
 }
 
-// addresses of nodes.
 func addresses(list []Spec) []string {
 	all := make([]string, 0, len(list))
 	for _, s := range list {
@@ -132,7 +132,7 @@ func addresses(list []Spec) []string {
 	return all
 }
 
-// properties is the configuration file of a node. All of it is Kafka's server.properties but for admin.listeners.
+// properties returns the configuration file of a node. All keys except admin.listeners are Kafka's.
 func (l layout) properties(s Spec, all []Spec, extra []string) string {
 	brokers := len(ofRole(all, Broker))
 	replicas := min(3, max(1, brokers))
@@ -163,7 +163,7 @@ func (l layout) properties(s Spec, all []Spec, extra []string) string {
 	return strings.Join(lines, "\n") + "\n"
 }
 
-// escapeProperty writes a value so that a .properties reader gives it back.
+// escapeProperty escapes a value for a .properties file.
 func escapeProperty(value string) string {
 	return strings.ReplaceAll(value, `\`, `\\`)
 }

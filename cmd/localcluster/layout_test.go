@@ -51,7 +51,7 @@ func TestFreePortsAreOutOfTheWayOfOutgoingConnections(t *testing.T) {
 	}
 }
 
-// TestConfigurationIsReadBack: the file that is written for a node is one that the node takes, without a warning.
+// Nodes load the generated configuration files without warnings.
 func TestConfigurationIsReadBack(t *testing.T) {
 	where := layout{dir: `/data/with \ and space`}
 	for brokers, want := range map[int][2]int32{1: {1, 1}, 2: {2, 1}, 3: {3, 2}, 5: {3, 2}} {

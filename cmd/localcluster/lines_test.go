@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// lines is a writer for several goroutines.
+// lines is a buffer that is safe for concurrent use.
 type lines struct {
 	mu   sync.Mutex
 	text strings.Builder // mu guards it

@@ -14,16 +14,17 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// lock is held by the one `up` that runs the cluster of a directory. The system drops it when the process ends, however it ends.
+// lock prevents two `up` processes from running the same cluster. The kernel releases it when the process exits, even
+// after a crash.
 type lock struct{ file *os.File }
 
 func takeLock(path string) (*lock, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, config.Failed("choose a directory that can be written, with --data", "%v", err)
+		return nil, config.Failed("choose a writable directory with --data", "%v", err)
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		holder, _ := io.ReadAll(io.LimitReader(f, 32)) // only to word the message
+		holder, _ := io.ReadAll(io.LimitReader(f, 32)) // best effort: only used in the error message
 		f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, config.Failed("stop it first, or choose another --data", "skiff up already runs this cluster (pid %s, lock %s)", strings.TrimSpace(string(holder)), path)
@@ -39,5 +40,6 @@ func takeLock(path string) (*lock, error) {
 	return &lock{file: f}, nil
 }
 
-// release gives the lock back. The file stays: removing it would let two processes lock two files of one name.
+// release unlocks the file but does not remove it. Otherwise two processes could lock different files with the same
+// name.
 func (l *lock) release() error { return l.file.Close() }

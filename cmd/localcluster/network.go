@@ -7,21 +7,21 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
-// network is the wires of a cluster whose nodes have namespaces of their own. A nil network is that of all others.
+// network tracks which nodes are isolated. It is nil for a cluster without network namespaces.
 type network struct {
 	wires netns.Network
-	// mu guards unplugged, and keeps verbs on one cable apart.
+	// mu guards unplugged and serializes changes to links.
 	mu        sync.Mutex
 	unplugged map[string]bool
 }
 
-// wire lays the wires of a cluster that is to have or has namespaces, and gives its nodes their addresses.
+// wire creates the network namespaces, if the cluster uses them, and assigns an address to each node.
 func (o Options) wire(state State, exists bool) (State, *network, error) {
 	if state.Network == nil && !(o.Namespaces && !exists) {
 		return state, nil, nil
 	}
 	if err := netns.Possible(); err != nil {
-		return State{}, nil, config.Failed("leave --network-namespaces out; the nodes of a new cluster share one network then", "%v", err)
+		return State{}, nil, config.Failed("start a new cluster without --network-namespaces", "%v", err)
 	}
 	var wires netns.Network
 	var err error
@@ -42,7 +42,6 @@ func (o Options) wire(state State, exists bool) (State, *network, error) {
 	return state, &network{wires: wires, unplugged: map[string]bool{}}, nil
 }
 
-// netNodes are the members of the network; a node's id is part of its address.
 func netNodes(list []Spec) []netns.Node {
 	nodes := make([]netns.Node, 0, len(list))
 	for _, s := range list {
@@ -51,7 +50,7 @@ func netNodes(list []Spec) []netns.Node {
 	return nodes
 }
 
-// Wires are those of a cluster whose nodes have namespaces of their own; ok is false for every other.
+// Wires returns the cluster's network. ok is false if the cluster does not use network namespaces.
 func (s State) Wires() (wires netns.Network, ok bool) {
 	if s.Network == nil {
 		return netns.Network{}, false
@@ -66,12 +65,12 @@ func (w *network) remove() error {
 	return w.wires.Remove()
 }
 
-// isolate unplugs the cable of a node.
+// isolate takes the network link of a node down.
 func (w *network) isolate(name string) error {
 	return w.change(name, true, func() error { return w.wires.Unplug(name) })
 }
 
-// heal undoes everything that was done to the wires of a node.
+// heal removes all network faults of a node.
 func (w *network) heal(name string) error {
 	return w.change(name, false, func() error { return w.wires.Heal(name) })
 }
@@ -89,7 +88,7 @@ func (w *network) change(name string, unplugged bool, how func() error) error {
 	return nil
 }
 
-// isolated tells whether the cable of a node is unplugged.
+// isolated reports whether the network link of a node is down.
 func (w *network) isolated(name string) bool {
 	if w == nil {
 		return false

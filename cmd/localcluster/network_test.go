@@ -10,9 +10,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
-// TestIsolatedNodeIsReachedByNobody, until it is healed. The cluster continues on its network, and what is to be cut off must
-// have been given wires.
-func TestIsolatedNodeIsReachedByNobody(t *testing.T) {
+// An isolated node is unreachable until it is healed. A restarted cluster keeps its addresses.
+func TestIsolatedNodeIsUnreachable(t *testing.T) {
 	if err := netns.Possible(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" && os.Geteuid() == 0 {
 			t.Fatal(err)
@@ -31,7 +30,7 @@ func TestIsolatedNodeIsReachedByNobody(t *testing.T) {
 		t.Errorf("isolate: %+v", n)
 	}
 	if _, err := probePID(before.Nodes[1]); err == nil {
-		t.Error("it is reached")
+		t.Error("the isolated node is reachable")
 	}
 	if _, err := probePID(before.Nodes[0]); err != nil {
 		t.Errorf("the other node is not reached: %v", err)

@@ -11,12 +11,12 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// How a child that broke is started again, and how long one may take to stop.
+// Restart and stop policy for child processes.
 const (
 	backoffLeast = 250 * time.Millisecond
 	backoffMost  = 10 * time.Second
-	healthyAfter = time.Minute // a child that lived so long starts with the least backoff again
-	restartsMax  = 10          // in a row; then the cause is not one that passes
+	healthyAfter = time.Minute // a child that ran this long resets its backoff
+	restartsMax  = 10          // consecutive restarts, after which the failure counts as permanent
 	stopGrace    = 30 * time.Second
 )
 
@@ -24,13 +24,13 @@ const (
 const (
 	Running    = "running"
 	Paused     = "paused"
-	Stopped    = "stopped"    // as it was asked to be
-	Restarting = "restarting" // it broke and will be started again
-	Failed     = "failed"     // it ended in a way that was not asked for
-	Refused    = "refused"    // identity or configuration forbid it to start
+	Stopped    = "stopped"    // stopped or killed on request
+	Restarting = "restarting" // exited with code 70 and waits for its restart
+	Failed     = "failed"     // exited unexpectedly
+	Refused    = "refused"    // exited with code 78: a restart cannot help
 )
 
-// Verbs that a node obeys.
+// Verbs that act on a node's process.
 const (
 	Kill    = "kill"
 	Stop    = "stop"
@@ -39,29 +39,29 @@ const (
 	Restart = "restart"
 )
 
-// Verbs that are done to the wires of a node, if it has a network namespace of its own.
+// Verbs that act on a node's network link. They need network namespaces.
 const (
 	Isolate = "isolate"
 	Heal    = "heal"
 )
 
-// View is what is known of a node's process.
+// View is a snapshot of the state of a node's process.
 type View struct {
 	// State is one of the states above.
 	State string `json:"state"`
-	// PID of the process, 0 when there is none.
+	// PID is the process id, or 0 if the node is not running.
 	PID int `json:"pid"`
-	// Restarts that nobody asked for, since `up` began.
+	// Restarts counts automatic restarts since `up` started.
 	Restarts int `json:"restarts"`
-	// LastExit words how the last process ended, empty before.
+	// LastExit describes the most recent exit, for example "signal: killed". It is empty before the first one.
 	LastExit string `json:"last_exit"`
 }
 
-// command is a verb on its way to the goroutine of a node.
+// command is a request to the goroutine of a node.
 type command struct {
 	verb  string
 	force bool
-	done  chan error // takes one value
+	done  chan error // buffered, receives one result
 }
 
 // node runs one child process. Its run goroutine owns every field below view.
@@ -71,15 +71,15 @@ type node struct {
 	launch *launcher
 	report func(format string, args ...any)
 	probe  func(Spec) (pid int, err error)
-	abort  context.Context //nolint:containedctx // ends every grace period at once; it belongs to the node's whole life
+	abort  context.Context //nolint:containedctx // cancels all grace periods, and lives as long as the node
 
 	commands chan command
 	view     atomic.Pointer[View]
 
 	cmd      *exec.Cmd
-	exited   chan error // of cmd; nil when there is no process
+	exited   chan error // receives the result of cmd.Wait; nil if no process runs
 	started  time.Time
-	wanted   bool // the process ought to run
+	wanted   bool // whether the process should be running
 	state    string
 	lastExit string
 	restarts int
@@ -87,7 +87,7 @@ type node struct {
 	retry    *time.Timer
 }
 
-// run obeys commands until quit is closed; by then the node must have been stopped.
+// run executes commands until quit is closed. The caller must stop the node before that.
 func (n *node) run(quit <-chan struct{}) {
 	n.retry = time.NewTimer(time.Hour)
 	n.retry.Stop()
@@ -114,7 +114,7 @@ func (n *node) publish() {
 	n.view.Store(&v)
 }
 
-// do hands a verb to the node and waits for its outcome.
+// do sends a verb to the node's goroutine and waits for the result.
 func (n *node) do(ctx context.Context, verb string, force bool) error {
 	c := command{verb: verb, force: force, done: make(chan error, 1)}
 	select {
@@ -126,7 +126,7 @@ func (n *node) do(ctx context.Context, verb string, force bool) error {
 	case err := <-c.done:
 		return err
 	case <-ctx.Done():
-		return config.Failed("it goes on", "%s %s: %v", verb, n.spec.Name, ctx.Err())
+		return config.Failed("the command continues in the background; check with `skiff node list`", "%s %s: %v", verb, n.spec.Name, ctx.Err())
 	}
 }
 
@@ -153,7 +153,6 @@ func (n *node) obey(c command) error {
 	return config.Usage("kill, stop, pause, resume, restart, isolate or heal", "unknown verb %q", c.verb)
 }
 
-// start starts the process.
 func (n *node) start() error {
 	n.wanted = true
 	n.retry.Stop()
@@ -178,8 +177,8 @@ func (n *node) signal(s syscall.Signal, state string) error {
 	return nil
 }
 
-// kill sends SIGKILL. Before it does, the node's own admin server must have said that this process is it, so that a test that kills
-// by name knows whom it killed. A paused process cannot say so.
+// kill sends SIGKILL. It first checks that the node's admin port reports the same process id, so that a failover test
+// cannot pass by killing the wrong process. The check is skipped for a paused process, which cannot respond.
 func (n *node) kill(force bool) error {
 	if n.cmd == nil {
 		return noProcess(n.spec.Name, n.state)
@@ -188,10 +187,10 @@ func (n *node) kill(force bool) error {
 	if !force && n.state != Paused {
 		answered, err := n.probe(n.spec)
 		if err != nil {
-			return config.Failed("skiff node kill --force "+n.spec.Name, "%s (pid %d) does not say who it is: %v", n.spec.Name, pid, err)
+			return config.Failed("skiff node kill --force "+n.spec.Name, "cannot verify the process of %s (pid %d): %v", n.spec.Name, pid, err)
 		}
 		if answered != pid {
-			return config.Failed("find out whose it is, then skiff node kill --force "+n.spec.Name, "%s is pid %d, but %s is answered by pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
+			return config.Failed("check which process uses the port, then run skiff node kill --force "+n.spec.Name, "%s is pid %d, but %s belongs to pid %d", n.spec.Name, pid, n.spec.Admin(), answered)
 		}
 	}
 	n.wanted = false
@@ -202,7 +201,7 @@ func (n *node) kill(force bool) error {
 	return nil
 }
 
-// stop sends SIGTERM and waits for the process to end. Only abort cuts the wait short, with SIGKILL.
+// stop sends SIGTERM and waits for the process to exit. If abort is canceled meanwhile, it sends SIGKILL.
 func (n *node) stop() error {
 	n.wanted = false
 	n.retry.Stop()
@@ -231,7 +230,7 @@ func (n *node) stop() error {
 	}
 }
 
-// ended notes that the process is gone.
+// ended records that the process has exited.
 func (n *node) ended(err error, state string) {
 	n.lastExit = n.cmd.ProcessState.String()
 	if err != nil && exitCode(err) == -1 && !n.cmd.ProcessState.Exited() {
@@ -240,7 +239,7 @@ func (n *node) ended(err error, state string) {
 	n.cmd, n.exited, n.state = nil, nil, state
 }
 
-// onExit judges an end that no verb waited for.
+// onExit handles an exit that no command was waiting for.
 func (n *node) onExit(err error) {
 	code := exitCode(err)
 	lived := time.Since(n.started)
@@ -256,11 +255,11 @@ func (n *node) onExit(err error) {
 		n.report("%s refused to start and stays down: %s", n.spec.Name, lastWords(n.where.log(n.spec.Name)))
 	default:
 		n.state = Failed
-		n.report("%s ended (%s) and stays down, `skiff node restart %s` starts it: %s", n.spec.Name, n.lastExit, n.spec.Name, lastWords(n.where.log(n.spec.Name)))
+		n.report("%s exited (%s) and stays down until `skiff node restart %s`: %s", n.spec.Name, n.lastExit, n.spec.Name, lastWords(n.where.log(n.spec.Name)))
 	}
 }
 
-// mayRetry arms the next start, unless the process broke too often in a row.
+// mayRetry schedules a restart and reports whether it did. It gives up after restartsMax consecutive failures.
 func (n *node) mayRetry(lived time.Duration) bool {
 	if lived >= healthyAfter {
 		n.inRow = 0
@@ -270,12 +269,12 @@ func (n *node) mayRetry(lived time.Duration) bool {
 	}
 	pause := min(backoffLeast<<n.inRow, backoffMost)
 	n.inRow++
-	n.report("%s broke (%s), it is started again in %v: %s", n.spec.Name, n.lastExit, pause, lastWords(n.where.log(n.spec.Name)))
+	n.report("%s failed (%s), restarting in %v: %s", n.spec.Name, n.lastExit, pause, lastWords(n.where.log(n.spec.Name)))
 	n.retry.Reset(pause)
 	return true
 }
 
-// again starts a process that broke.
+// again runs a scheduled restart.
 func (n *node) again() {
 	if n.cmd != nil || !n.wanted {
 		return

@@ -13,15 +13,15 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// Ports for --port 0 are drawn below the range from which the system takes ports of outgoing connections: a port of that range
-// could be taken while a node is down, and the node could not come back on it.
+// --port 0 picks ports below the ephemeral range. An outgoing connection could occupy an ephemeral port while a node is
+// down, and the node could then not restart.
 const (
 	freePortLeast   = 15_000
 	freePortTries   = 1_000
 	freePortDefault = 32_000
 )
 
-// freePorts gives every node ports that nothing listens on.
+// freePorts assigns unused ports to every node.
 func freePorts(list []Spec) error {
 	var held []net.Listener
 	defer func() {
@@ -53,7 +53,7 @@ func freePorts(list []Spec) error {
 	return nil
 }
 
-// ephemeralLeast is the least port that the system takes for outgoing connections.
+// ephemeralLeast returns the lowest port that the kernel uses for outgoing connections.
 func ephemeralLeast() int {
 	data, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
 	if err != nil {
@@ -70,12 +70,12 @@ func ephemeralLeast() int {
 	return least
 }
 
-// checkPorts binds every port of the cluster once and lets it go again, so that a taken one is found before anything is started.
+// checkPorts briefly binds every port of the cluster, to find conflicts before any node starts.
 func checkPorts(list []Spec) error {
 	var taken []string
 	for _, s := range list {
 		if s.Host != "" {
-			continue // its ports are its own
+			continue // no conflicts in a private namespace
 		}
 		for _, address := range []string{s.Address(), s.Admin()} {
 			l, err := net.Listen("tcp", address)
@@ -94,5 +94,5 @@ func checkPorts(list []Spec) error {
 	if taken == nil {
 		return nil
 	}
-	return config.Failed("stop what listens there, or choose other ports with --port (0 picks free ones)", "ports in use: %s; nothing was started", strings.Join(taken, ", "))
+	return config.Failed("stop the process that uses them, or choose other ports with --port (0 picks free ones)", "ports in use: %s; nothing was started", strings.Join(taken, ", "))
 }

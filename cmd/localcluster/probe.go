@@ -11,17 +11,17 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
-// Limits of asking a node's admin server.
+// Limits for requests to a node's admin server.
 const (
 	probeTimeout  = 2 * time.Second
 	statusBytes   = 1 << 20
 	probeInterval = 50 * time.Millisecond
 )
 
-// probeClient opens a connection for every question: a node that was killed and came back must not be asked over its old one.
+// probeClient does not reuse connections, because a connection to a node that has restarted is stale.
 var probeClient = &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// fetchStatus asks a node who it is and how it does.
+// fetchStatus reads a node's /status page and checks the node id in it.
 func fetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.Admin()+"/status", nil)
 	if err != nil {
@@ -33,19 +33,19 @@ func fetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %s", s.Admin(), response.Status)
+		return nil, fmt.Errorf("%s returned %s", s.Admin(), response.Status)
 	}
 	var status daemon.Status
 	if err := json.NewDecoder(io.LimitReader(response.Body, statusBytes)).Decode(&status); err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Admin(), err)
 	}
 	if status.NodeID != s.ID {
-		return nil, fmt.Errorf("%s is answered by node %d, not %d", s.Admin(), status.NodeID, s.ID)
+		return nil, fmt.Errorf("%s belongs to node %d, not %d", s.Admin(), status.NodeID, s.ID)
 	}
 	return &status, nil
 }
 
-// probePID asks a node for its process id.
+// probePID returns the process id that a node's admin server reports.
 func probePID(s Spec) (int, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()

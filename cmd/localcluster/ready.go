@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// Ready is what the ready file holds: how to reach a cluster that runs.
+// Ready is the content of the ready file: the addresses of a running cluster.
 type Ready struct {
 	// BootstrapServers are host:port of the brokers.
 	BootstrapServers []string `json:"bootstrap_servers"`
@@ -26,7 +26,7 @@ type Ready struct {
 
 // Node is one node as the ready file and `skiff node list` show it.
 type Node struct {
-	// Name is c1.. or b1...
+	// Name is c1, c2, … for quorum nodes and b1, b2, … for brokers.
 	Name string `json:"name"`
 	// Role is quorum or broker.
 	Role string `json:"role"`
@@ -37,7 +37,7 @@ type Node struct {
 
 	View
 
-	// Isolated tells that its cable is unplugged.
+	// Isolated is true while the node's network link is down.
 	Isolated bool `json:"isolated,omitempty"`
 	// Addresses are host:port of its listeners.
 	Addresses []string `json:"addresses"`
@@ -49,7 +49,6 @@ type Node struct {
 	Log string `json:"log"`
 }
 
-// describe gathers what is known of a node.
 func (c *cluster) describe(n *node) Node {
 	return Node{
 		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.wires.isolated(n.spec.Name), Addresses: []string{n.spec.Address()},
@@ -90,10 +89,10 @@ func (c *cluster) announce() error {
 	return nil
 }
 
-// rackColumn is where the racks stand in the table, if brokers have any.
+// rackColumn is the position of the rack column, which is shown only if a broker has a rack.
 const rackColumn = 3
 
-// Table shows nodes to a person.
+// Table formats nodes for the terminal.
 func Table(nodes []Node) output.Rows {
 	table := output.Rows{Head: []string{"name", "role", "id", "state", "pid", "address", "admin", "restarts", "last exit"}}
 	racks := slices.ContainsFunc(nodes, func(n Node) bool { return n.Rack != "" })

@@ -9,10 +9,11 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// socketPathMax is the longest path that every system takes for a unix socket (104 bytes with the final zero on macOS).
+// socketPathMax is a Unix socket path length that all systems accept. The limit on macOS is 104 bytes.
 const socketPathMax = 100
 
-// socketPath is DATA/up.sock, or, where that is too long for a socket, a name in the temporary directory that DATA alone decides.
+// socketPath returns DATA/up.sock. If that path is too long, it returns a path in the temporary directory, derived from
+// a hash of DATA.
 func socketPath(data string) (string, error) {
 	dir, err := filepath.Abs(data)
 	if err != nil {

@@ -7,9 +7,9 @@ import (
 
 // Starter starts processes that do not outlive this one.
 //
-// On Linux the kernel kills a child when the thread that started it ends. Go ends threads as it likes, so all children of a [Starter]
-// are started from one thread that lives as long as the Starter. Elsewhere only an orderly end of this process ends its children.
-// Children lead process groups of their own: a Ctrl-C at the terminal reaches this process alone, which ends them in its order.
+// On Linux the kernel kills a child when its parent thread exits (Pdeathsig). The Go runtime can terminate threads, so a Starter
+// starts all children from one locked thread. On other systems children survive a crash of this process.
+// Children have their own process groups, so Ctrl-C reaches only this process, which can then stop them in order.
 type Starter struct {
 	requests chan startRequest
 	ended    chan struct{}
@@ -20,7 +20,7 @@ type startRequest struct {
 	result chan error
 }
 
-// NewStarter returns a Starter. It is closed with Close when every child has been waited for.
+// NewStarter returns a Starter. Call Close after all children have exited.
 func NewStarter() *Starter {
 	s := &Starter{requests: make(chan startRequest), ended: make(chan struct{})}
 	go s.run()
@@ -43,7 +43,7 @@ func (s *Starter) Start(cmd *exec.Cmd) error {
 	return <-result
 }
 
-// Close ends the thread, and with it, on Linux, every child that still runs.
+// Close terminates the thread. On Linux this kills all children that are still running.
 func (s *Starter) Close() {
 	close(s.requests)
 	<-s.ended

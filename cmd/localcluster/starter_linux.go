@@ -2,7 +2,7 @@ package localcluster
 
 import "syscall"
 
-// attributes: a process group of its own, and death when the parent dies.
+// attributes puts a child in its own process group and has the kernel kill it when the parent dies.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

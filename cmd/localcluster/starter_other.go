@@ -4,7 +4,7 @@ package localcluster
 
 import "syscall"
 
-// attributes: a process group of its own. Only Linux can tie a child's life to its parent's.
+// attributes puts a child in its own process group. Only Linux can also kill it when the parent dies.
 func attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

@@ -14,18 +14,18 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// stateVersion of up.json.
+// stateVersion is the format version of up.json.
 const stateVersion = 1
 
-// State is up.json: what makes a later `up` continue the same cluster.
+// State is the content of up.json. It lets a later `up` restart the same cluster.
 type State struct {
 	// Version of the file.
 	Version int `json:"version"`
-	// Base is the port that was asked for; 0 means that free ones were picked.
+	// Base is the value of --port; 0 means that free ports were picked.
 	Base int `json:"base"`
-	// Initialised tells that the quorum has been initialised.
+	// Initialised is true once the quorum has been initialised.
 	Initialised bool `json:"initialised"`
-	// Racks that the brokers are dealt, in turn.
+	// Racks are assigned to the brokers round-robin.
 	Racks []string `json:"racks,omitempty"`
 	// Network is the number of the cluster's network, if its nodes have namespaces of their own.
 	Network *int `json:"network,omitempty"`
@@ -33,7 +33,8 @@ type State struct {
 	Nodes []Spec `json:"nodes"`
 }
 
-// ReadState reads which nodes the cluster in a directory has. The error wraps os.ErrNotExist when there is none.
+// ReadState reads the state of the cluster in a directory. The error wraps os.ErrNotExist if the directory has no
+// cluster.
 func ReadState(data string) (State, error) {
 	state, ok, err := readState(layout{dir: data}.state())
 	if err == nil && !ok {
@@ -45,7 +46,7 @@ func ReadState(data string) (State, error) {
 // Addresses are host:port of the nodes of a role.
 func (s State) Addresses(role string) []string { return addresses(ofRole(s.Nodes, role)) }
 
-// readState reads up.json; ok is false when there is none.
+// readState reads up.json; ok is false if the file does not exist.
 func readState(path string) (state State, ok bool, err error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +60,7 @@ func readState(path string) (state State, ok bool, err error) {
 	}
 	if state.Version != stateVersion {
 		return State{}, false, &config.ExitError{
-			Code: config.ExitRefused, Cause: fmt.Sprintf("%s has version %d, this version knows %d", path, state.Version, stateVersion),
+			Code: config.ExitRefused, Cause: fmt.Sprintf("%s has version %d, this binary supports version %d", path, state.Version, stateVersion),
 			Fix: "use the version that wrote it, or another --data",
 		}
 	}
@@ -74,11 +75,11 @@ func (s State) write(path string) error {
 	return writeFile(path, append(data, '\n'))
 }
 
-// writeFile replaces a file in one step, so that a reader sees the old one or the new one.
+// writeFile replaces a file atomically, so that readers never see a partial file.
 func writeFile(path string, data []byte) error {
 	temporary, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return config.Failed("choose a directory that can be written", "%v", err)
+		return config.Failed("choose a writable directory", "%v", err)
 	}
 	_, err = temporary.Write(data)
 	err = errors.Join(err, temporary.Close())
@@ -86,12 +87,12 @@ func writeFile(path string, data []byte) error {
 		err = os.Rename(temporary.Name(), path)
 	}
 	if err != nil {
-		return config.Failed("choose a directory that can be written", "write %s: %v", path, errors.Join(err, os.Remove(temporary.Name())))
+		return config.Failed("choose a writable directory", "write %s: %v", path, errors.Join(err, os.Remove(temporary.Name())))
 	}
 	return nil
 }
 
-// plan makes the state of a new cluster, or fits the options to that of an old one.
+// plan returns the state of a new cluster, or applies the options to an existing one.
 func (o Options) plan(old State, exists bool) (State, error) {
 	if exists {
 		return o.extend(old)
@@ -122,7 +123,7 @@ func (o Options) plan(old State, exists bool) (State, error) {
 func checkSizes(controllers, brokers, base int) error {
 	switch {
 	case controllers < 1 || controllers > controllersMax:
-		return config.Usage("3 is right for nearly everybody", "--controllers %d: want 1 to %d", controllers, controllersMax)
+		return config.Usage("most clusters need 3", "--controllers %d: want 1 to %d", controllers, controllersMax)
 	case brokers < 0 || brokers > brokersMax:
 		return config.Usage("", "--brokers %d: want 0 to %d", brokers, brokersMax)
 	case base != 0 && (base < 1024 || base+adminBroker+portStep*max(controllers, brokers) > 65_535):
@@ -131,20 +132,20 @@ func checkSizes(controllers, brokers, base int) error {
 	return nil
 }
 
-// checkRacks wants each rack to have a name of its own that a configuration file can hold.
+// checkRacks checks that rack names are unique and can be written to a configuration file.
 func checkRacks(racks []string) error {
 	for i, rack := range racks {
 		switch {
 		case rack == "" || strings.TrimSpace(rack) != rack || strings.ContainsFunc(rack, unicode.IsControl):
-			return config.Usage("write --racks a,b,c", "--racks: %q names no rack", rack)
+			return config.Usage("write --racks a,b,c", "--racks: invalid rack name %q", rack)
 		case slices.Contains(racks[:i], rack):
-			return config.Usage("name each once; brokers are dealt to them in turn", "--racks: %q is there twice", rack)
+			return config.Usage("list each rack once; racks are assigned round-robin", "--racks: %q is listed twice", rack)
 		}
 	}
 	return nil
 }
 
-// extend continues an old cluster. Brokers may be added; everything else stays as it is.
+// extend applies the options to an existing cluster. The only change allowed is adding brokers.
 func (o Options) extend(old State) (State, error) {
 	controllers, brokers := len(ofRole(old.Nodes, Quorum)), len(ofRole(old.Nodes, Broker))
 	fix := "leave the flag out to continue the cluster, or choose another --data"
@@ -158,7 +159,7 @@ func (o Options) extend(old State) (State, error) {
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
 		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, wordRacks(old.Racks))
 	case o.Namespaces && old.Network == nil:
-		return State{}, config.Usage(fix, "--network-namespaces: the nodes in %s have none", o.Data)
+		return State{}, config.Usage(fix, "--network-namespaces: the cluster in %s was created without namespaces", o.Data)
 	case o.Brokers == Unset || o.Brokers == brokers:
 		return old, nil
 	}

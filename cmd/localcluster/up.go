@@ -16,40 +16,40 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// Unset is the value of a number in Options that was not given.
+// Unset marks a numeric option that the user did not set.
 const Unset = -1
 
 // initTimeout bounds the initialisation of a new quorum on this machine.
 const initTimeout = 60 * time.Second
 
-// Options are what `skiff up` is told.
+// Options configure [Run].
 type Options struct {
 	// Data is the cluster's directory.
 	Data string
-	// Controllers and Brokers are how many there are to be; Unset means 3, or as many as there are already.
+	// Controllers and Brokers are the node counts. Unset means 3 for a new cluster and no change for an existing one.
 	Controllers, Brokers int
-	// Port is the base of the ports, 0 to pick free ones; Unset means 9092, or as before.
+	// Port is the base port, or 0 to pick free ports. Unset means 9092 for a new cluster.
 	Port int
-	// Racks of the brokers, dealt to them in turn; empty for none, or as before.
+	// Racks are assigned to the brokers round-robin. If empty, an existing cluster keeps its racks.
 	Racks []string
 	// Namespaces gives each node of a new cluster a network namespace of its own, so that it can be cut off.
 	Namespaces bool
 	// ReadyFile is written when every node is ready; empty for none.
 	ReadyFile string
-	// Set are lines key=value for every node's configuration.
+	// Set holds key=value lines that are added to every node's configuration.
 	Set []string
 	// Wait is the longest time for every node to become ready.
 	Wait time.Duration
 	// Executable is the binary that the nodes run.
 	Executable string
-	// Init initialises a new quorum of these nodes; it may be called again for one that is initialised already.
+	// Init initialises a quorum of the given nodes. It must be idempotent.
 	Init func(ctx context.Context, voters []Spec) error
-	// Stdout gets the table, Stderr what happens.
+	// Stdout receives the table of nodes, and Stderr receives events.
 	Stdout, Stderr io.Writer
 }
 
-// Run runs a cluster until ctx ends, and stops it then; when abort ends too, what still runs is killed. An error before every node
-// was ready stops the cluster as well.
+// Run runs a cluster until ctx is canceled, then stops it gracefully. Canceling abort as well kills the remaining
+// nodes. If a node fails to start, Run stops the others and returns the error.
 func Run(ctx, abort context.Context, o Options) (err error) {
 	where, lock, err := o.open()
 	if err != nil {
@@ -75,7 +75,7 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 	defer control.close()
 	if err := c.start(ctx); err != nil {
 		if ctx.Err() != nil {
-			return nil // it was asked to end before it was ready
+			return nil // interrupted during startup
 		}
 		return err
 	}
@@ -86,7 +86,7 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 	return nil
 }
 
-// open makes the directory and takes its lock.
+// open creates and locks the cluster's directory.
 func (o *Options) open() (layout, *lock, error) {
 	if o.ReadyFile != "" {
 		var err error
@@ -107,7 +107,7 @@ func (o *Options) open() (layout, *lock, error) {
 	return where, lock, err
 }
 
-// prepare decides which nodes there are and writes their configuration; nothing is started, but the wires lie.
+// prepare plans the nodes, creates their network and writes their configuration. It starts no process.
 func (o Options) prepare(where layout) (state State, wires *network, err error) {
 	if o.ReadyFile != "" {
 		if err := os.Remove(o.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -148,7 +148,7 @@ func (o Options) configure(where layout, state State) error {
 	return state.write(where.state())
 }
 
-// cluster is the nodes of one run of `up`.
+// cluster holds the nodes of one call to Run.
 type cluster struct {
 	options Options
 	where   layout
@@ -176,7 +176,7 @@ func newCluster(abort context.Context, o Options, where layout, state State, wir
 	return c
 }
 
-// report tells the person at the terminal what happened.
+// report prints an event to Stderr.
 func (c *cluster) report(format string, args ...any) {
 	c.stderr.Lock()
 	defer c.stderr.Unlock()
@@ -194,7 +194,7 @@ func (c *cluster) ofRole(role string) []*node {
 	return picked
 }
 
-// start starts the quorum, initialises it if it is new, starts the brokers and waits until everybody is ready.
+// start starts the quorum, initialises it if it is new, starts the brokers and waits until all nodes are ready.
 func (c *cluster) start(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Wait)
 	defer cancel()
@@ -212,7 +212,7 @@ func (c *cluster) start(ctx context.Context) error {
 	return c.awaitReady(ctx)
 }
 
-// initialise makes the quorum; a quorum node that dies meanwhile ends the wait.
+// initialise initialises the quorum. It fails early if a quorum node exits.
 func (c *cluster) initialise(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
@@ -229,7 +229,7 @@ func (c *cluster) initialise(ctx context.Context) error {
 	return c.state.write(c.where.state())
 }
 
-// firstDown waits until a node is down for good and returns why; nil when ctx ends first.
+// firstDown waits until a node has failed permanently and returns the reason. It returns nil if ctx is canceled first.
 func (c *cluster) firstDown(ctx context.Context) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
@@ -245,7 +245,7 @@ func (c *cluster) firstDown(ctx context.Context) error {
 	}
 }
 
-// down returns an error when a node is down for good.
+// down returns an error if a node has exited and will not be restarted.
 func (c *cluster) down() error {
 	for _, n := range c.nodes {
 		v := n.view.Load()
@@ -262,7 +262,7 @@ func (c *cluster) down() error {
 	return nil
 }
 
-// awaitReady waits until every node says that it is ready, and every broker knows of every other.
+// awaitReady waits until all nodes are ready and every broker's metadata lists all brokers.
 func (c *cluster) awaitReady(ctx context.Context) error {
 	newest := int64(0)
 	judge := func(_ *node, s *daemon.Status) string {
@@ -275,8 +275,8 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	if err := c.await(ctx, c.nodes, judge); err != nil {
 		return err
 	}
-	// A broker that is ready has learned so itself, and the others perhaps not yet: a client that asks one of them at once
-	// would miss it.
+	// A broker can be ready before the others have applied its registration. A client that connects immediately would
+	// then get an incomplete broker list.
 	return c.await(ctx, c.ofRole(Broker), func(n *node, s *daemon.Status) string {
 		if s.MetadataOffset < newest {
 			return fmt.Sprintf("%s has applied metadata offset %d of %d", n.spec.Name, s.MetadataOffset, newest)
@@ -285,7 +285,7 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-// await waits until no node has a reason not to be ready.
+// await polls the nodes until judge returns an empty reason for each of them.
 func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, *daemon.Status) string) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
@@ -305,7 +305,8 @@ func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, 
 	}
 }
 
-// unready keeps the nodes that are not ready yet, with the reason of the first; before is the reason known so far.
+// unready returns the nodes that are not ready and the reason of the first. If ctx expires, it returns the previous
+// reason, before.
 func unready(ctx context.Context, nodes []*node, before string, judge func(*node, *daemon.Status) string) (waiting []*node, reason string) {
 	for i, n := range nodes {
 		status, err := fetchStatus(ctx, n.spec)
@@ -316,7 +317,7 @@ func unready(ctx context.Context, nodes []*node, before string, judge func(*node
 		case err != nil:
 			why = err.Error()
 		case status.PID != n.view.Load().PID:
-			why = fmt.Sprintf("%s is answered by pid %d", n.spec.Admin(), status.PID)
+			why = fmt.Sprintf("%s belongs to pid %d", n.spec.Admin(), status.PID)
 		default:
 			if why = judge(n, status); why == "" {
 				continue
@@ -330,7 +331,7 @@ func unready(ctx context.Context, nodes []*node, before string, judge func(*node
 	return waiting, reason
 }
 
-// stop ends every process, the brokers before the quorum that they say goodbye to, and waits for them.
+// stop stops all nodes and waits for them. Brokers stop first, because a controlled shutdown needs the quorum.
 func (c *cluster) stop() error {
 	if c.options.ReadyFile != "" {
 		if err := os.Remove(c.options.ReadyFile); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -344,17 +345,17 @@ func (c *cluster) stop() error {
 	return err
 }
 
-// end stops a node, or kills it when it does not stop.
+// end stops a node, and kills it if the grace period expires.
 func (c *cluster) end(n *node) error {
 	err := n.do(context.Background(), Stop, false)
 	if err == nil {
 		return nil
 	}
-	c.report("%v; it is killed", err)
+	c.report("%v; killing it", err)
 	return n.do(context.Background(), Kill, true)
 }
 
-// each calls f for all nodes at once and waits for all.
+// each calls f for all nodes concurrently and joins the errors.
 func each(nodes []*node, f func(*node) error) error {
 	errs := make([]error, len(nodes))
 	var all sync.WaitGroup

@@ -43,7 +43,7 @@ func TestReadyFileTellsHowToReachTheCluster(t *testing.T) {
 	pids := []int{ready.Nodes[0].PID, ready.Nodes[1].PID, ready.Nodes[2].PID}
 	r.stop()
 	if slices.ContainsFunc(pids, alive) {
-		t.Error("a child lives on")
+		t.Error("a child is still running")
 	}
 	if _, err := os.Stat(o.ReadyFile); err == nil {
 		t.Error("the ready file is still there")
@@ -190,7 +190,7 @@ func TestBrokenChildIsStartedAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.answers("b1")
-	if !r.stderr.has("b1 broke (exit status 70)") || !r.stderr.has("told to") {
+	if !r.stderr.has("b1 failed (exit status 70)") || !r.stderr.has("told to") {
 		t.Errorf("stderr: %s", r.stderr)
 	}
 	r.stop()
@@ -216,7 +216,7 @@ func TestRefusedAndFailedChildrenStayDown(t *testing.T) {
 	}
 }
 
-func TestChildThatDoesNotStartEndsUp(t *testing.T) {
+func TestUpFailsIfAChildDoesNotStart(t *testing.T) {
 	for code, want := range map[string]int{"78": config.ExitRefused, "2": config.ExitFailed} {
 		o := options(t.TempDir())
 		plant(t, o.Data, "b1", "exit", code)
@@ -303,8 +303,8 @@ func TestNodeVerbs(t *testing.T) {
 	r.stop()
 }
 
-// TestEveryNameIsJudgedBeforeAnythingHappens: a slip in a later name leaves the first node alone.
-func TestEveryNameIsJudgedBeforeAnythingHappens(t *testing.T) {
+// A typo in a later name must not affect the first node.
+func TestAllNamesAreValidatedFirst(t *testing.T) {
 	r := begin(t, options(t.TempDir()))
 	r.ready()
 	r.do("c1", Stop)
@@ -314,9 +314,9 @@ func TestEveryNameIsJudgedBeforeAnythingHappens(t *testing.T) {
 		names []string
 		says  string
 	}{
-		{Kill, []string{"b1", "zzz"}, `no node is called "zzz"`}, {Restart, []string{"b1", "zzz"}, `no node is called "zzz"`},
-		{Isolate, []string{"b1", ""}, "no node is called"}, {Pause, []string{"b1", "b1"}, "b1 is there twice"},
-		{Kill, []string{"b1", "c1"}, "c1 has no process"},
+		{Kill, []string{"b1", "zzz"}, `unknown node "zzz"`}, {Restart, []string{"b1", "zzz"}, `unknown node "zzz"`},
+		{Isolate, []string{"b1", ""}, "unknown node"}, {Pause, []string{"b1", "b1"}, "b1 is listed twice"},
+		{Kill, []string{"b1", "c1"}, "c1 is not running"},
 	} {
 		done, err := r.client.DoAll(t.Context(), c.names, c.verb, false)
 		if err == nil || !strings.Contains(err.Error(), c.says) || len(done) > 0 {
@@ -332,8 +332,8 @@ func TestEveryNameIsJudgedBeforeAnythingHappens(t *testing.T) {
 	r.stop()
 }
 
-// TestKillAsksFirst: another process answers at the node's admin port, so the node is not killed.
-func TestKillAsksFirst(t *testing.T) {
+// A node is not killed if another process responds on its admin port.
+func TestKillVerifiesTheProcessID(t *testing.T) {
 	o := options(t.TempDir())
 	r := begin(t, o)
 	r.ready()
@@ -362,14 +362,14 @@ func TestKillAsksFirst(t *testing.T) {
 			conn.Close()
 		}
 	}()
-	plant(t, o.Data, "b1", "exit", "70") // it cannot bind its port, and would end in another way
+	plant(t, o.Data, "b1", "exit", "70") // otherwise it would fail to bind its port and exit with another code
 	r.do("b1", Restart)
 	eventually(t, "a process to kill", func() bool {
 		if r.node("b1").PID == 0 {
 			return false
 		}
 		_, err := r.client.Do(context.Background(), "b1", Kill, false)
-		return err != nil && strings.Contains(err.Error(), "is answered by pid 1")
+		return err != nil && strings.Contains(err.Error(), "belongs to pid 1")
 	})
 	r.stop()
 }
@@ -386,7 +386,7 @@ func TestDeafChildIsKilledOnAbort(t *testing.T) {
 		t.Errorf("up: %v", err)
 	}
 	if alive(pid) {
-		t.Error("the deaf child lives on")
+		t.Error("the deaf child is still running")
 	}
 }
 
@@ -396,7 +396,7 @@ func TestClientWithoutUpSaysHow(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = c.List(context.Background())
-	if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "no skiff up answers") {
+	if config.ExitCode(err) != config.ExitFailed || !strings.Contains(err.Error(), "cannot reach skiff up") {
 		t.Errorf("got %v", err)
 	}
 }

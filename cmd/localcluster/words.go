@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// tailBytes of a log are read to word how a process ended.
+// tailBytes is how much of the end of a log is searched for the reason of an exit.
 const tailBytes = 8 << 10
 
-// lastWords finds what a process wrote last: the line of cause that the binaries end with, or else the last line.
+// lastWords returns the last line of a log, skipping "fix:" hints. After a failure that line is the error message.
 func lastWords(path string) string {
 	f, err := os.Open(path)
 	if err != nil {

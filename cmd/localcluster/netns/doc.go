@@ -1,14 +1,14 @@
-// Package netns gives every node of a cluster on this machine a network namespace of its own, joined by one bridge, and
-// cuts the wires between them.
+// Package netns runs the nodes of a local cluster in separate network namespaces, joined by a bridge, and injects network faults
+// between them (ADR 0025).
 //
-// A node is reached at 10.213.N.ID, where N is the number of the network and ID the node's; this machine itself is
-// 10.213.N.254 and reaches all of them. Three things can be done to a wire, while processes run and connections stand:
+// A node has the address 10.213.N.ID, where N is the network number and ID is the node id. The host is 10.213.N.254. Faults also
+// affect established connections:
 //
-//   - [Network.Unplug] takes a node's cable out: it reaches nobody and nobody reaches it, this machine included.
-//   - [Network.Drop] has everything that one node sends to another vanish, silently and in this direction alone: the
-//     sender is made to believe in a hardware address that nobody has. Packets that carry only acknowledgements vanish too.
-//   - [Network.Heal] and [Network.Pass] undo it.
+//   - [Network.Unplug] takes a node's link down, which disconnects it from all other nodes and from the host.
+//   - [Network.Drop] silently drops all packets from one node to another, TCP acknowledgements included. The opposite direction
+//     still works. It does so with a static ARP entry for an unused MAC address.
+//   - [Network.Heal] and [Network.Pass] remove these faults.
 //
-// It needs Linux, root, and ip of iproute2; [Possible] tells whether it works here. Namespaces outlive the process that made
-// them: whoever makes a Network removes it, or makes it anew for the same owner, which removes what was left behind.
+// The package needs Linux, root and the ip command; [Possible] checks for them. Namespaces outlive the process that created them.
+// Call [Network.Remove] when done. After a crash, [Network.Recreate] removes the leftovers.
 package netns

@@ -18,7 +18,7 @@ const (
 	numbers = 256
 	// IDMax is the greatest node id that has an address.
 	IDMax = 253
-	// machine is the last part of this machine's address.
+	// machine is the last byte of the host's address.
 	machine = 254
 )
 
@@ -30,16 +30,17 @@ type Node struct {
 	ID int32
 }
 
-// Network is the wires of one cluster. Its methods may be called from any goroutine and process that may use ip.
+// Network is the bridge and the namespaces of one cluster. Its state is in the kernel, so several goroutines or
+// processes can use it.
 type Network struct {
 	number int
 	nodes  []Node
 }
 
-// At returns the network with a number without touching anything.
+// At returns a handle for the network with the given number. It does not create the network.
 func At(number int, nodes []Node) Network { return Network{number: number, nodes: slices.Clone(nodes)} }
 
-// Possible tells why there can be no network namespaces here; nil if there can.
+// Possible returns an error if this process cannot create network namespaces.
 func Possible() error {
 	switch {
 	case runtime.GOOS != "linux":
@@ -48,7 +49,7 @@ func Possible() error {
 		return errors.New("network namespaces need root")
 	}
 	if _, err := exec.LookPath("ip"); err != nil {
-		return errors.New("network namespaces need ip of iproute2, which is not on PATH")
+		return errors.New("network namespaces need the ip command (iproute2), which is not on PATH")
 	}
 	name := fmt.Sprintf("skiff-probe-%d", os.Getpid())
 	if err := ip("netns add "+name, "netns delete "+name); err != nil {
@@ -57,7 +58,7 @@ func Possible() error {
 	return nil
 }
 
-// Create makes a network with a free number. The owner, a line of text, is noted at its bridge.
+// Create creates a network with an unused number. It stores owner as the alias of the bridge.
 func Create(owner string, nodes []Node) (Network, error) {
 	first := rand.IntN(numbers)
 	for i := range numbers {
@@ -67,22 +68,22 @@ func Create(owner string, nodes []Node) (Network, error) {
 		}
 		err := n.build(owner)
 		if errors.Is(err, errTaken) {
-			continue // somebody else was faster
+			continue // another process created it first
 		}
 		return n, err
 	}
-	return Network{}, fmt.Errorf("all of %d network numbers are taken", numbers)
+	return Network{}, fmt.Errorf("all %d network numbers are in use", numbers)
 }
 
-// Recreate makes the network with its number again. What the same owner left behind is removed first; a network of
-// somebody else is an error.
+// Recreate creates the network again, after removing leftovers of the same owner. It fails if another owner uses the
+// number.
 func (n Network) Recreate(owner string) error {
 	before, taken, err := n.owner()
 	switch {
 	case err != nil:
 		return err
 	case taken && before != owner:
-		return fmt.Errorf("network %d is that of %s", n.number, before)
+		return fmt.Errorf("network %d belongs to %s", n.number, before)
 	case taken:
 		if err := n.Remove(); err != nil {
 			return err
@@ -91,13 +92,14 @@ func (n Network) Recreate(owner string) error {
 	return n.build(owner)
 }
 
-// Number of the network.
+// Number returns the network number, which is the third byte of its addresses.
 func (n Network) Number() int { return n.number }
 
-// Address of a node, without a port.
+// Address returns the IP address of a node.
 func (n Network) Address(id int32) string { return fmt.Sprintf("10.213.%d.%d", n.number, id) }
 
-// Command is a command line that runs another one in the namespace of a node, in the same process.
+// Command wraps a command line so that it runs in a node's namespace. The wrapper uses exec, so the process id stays
+// the same.
 func (n Network) Command(node string, line ...string) []string {
 	return append([]string{"ip", "netns", "exec", n.namespace(node)}, line...)
 }
@@ -107,13 +109,13 @@ func (n Network) namespace(node string) string { return fmt.Sprintf("skiff%d-%s"
 func (n Network) cable(node string) string     { return fmt.Sprintf("sk%d-%s", n.number, node) }
 func (n Network) hardware(id int32) string     { return fmt.Sprintf("02:53:4b:00:%02x:%02x", n.number, id) }
 
-// errTaken is returned when somebody made the network meanwhile.
+// errTaken is returned when another process has just created a network with the same number.
 var errTaken = errors.New("the number is taken")
 
-// nowhere is a hardware address that nobody has.
+// nowhere is a MAC address that no interface uses.
 const nowhere = "02:53:4b:ff:ff:ff"
 
-// owner is what is noted at the bridge, if there is one.
+// owner returns the alias of the bridge, if the bridge exists.
 func (n Network) owner() (alias string, exists bool, err error) {
 	data, err := os.ReadFile("/sys/class/net/" + n.bridge() + "/ifalias")
 	if errors.Is(err, os.ErrNotExist) {
@@ -122,12 +124,12 @@ func (n Network) owner() (alias string, exists bool, err error) {
 	return strings.TrimSpace(string(data)), err == nil, err
 }
 
-// build makes bridge, namespaces and cables. What fails half-way is removed.
+// build creates the bridge, the namespaces and the links. It removes them again on failure.
 func (n Network) build(owner string) error {
 	if err := ip("link add " + n.bridge() + " type bridge"); err != nil && exists("/sys/class/net/"+n.bridge()) {
-		return fmt.Errorf("make network %d: %w: %w", n.number, errTaken, err)
+		return fmt.Errorf("create network %d: %w: %w", n.number, errTaken, err)
 	} else if err != nil {
-		return fmt.Errorf("make network %d: %w", n.number, err)
+		return fmt.Errorf("create network %d: %w", n.number, err)
 	}
 	err := command("ip", "link", "set", n.bridge(), "alias", owner)
 	if err == nil {
@@ -139,15 +141,15 @@ func (n Network) build(owner string) error {
 		}
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("make network %d: %w", n.number, err), n.Remove())
+		return errors.Join(fmt.Errorf("create network %d: %w", n.number, err), n.Remove())
 	}
 	return nil
 }
 
-// wire makes the namespace of a node and its cable to the bridge.
+// wire creates the namespace of a node and connects it to the bridge with a veth pair.
 func (n Network) wire(node Node) error {
 	if node.ID < 1 || node.ID > IDMax {
-		return fmt.Errorf("node %s has id %d, and addresses are for 1 to %d", node.Name, node.ID, IDMax)
+		return fmt.Errorf("node %s has id %d, want 1 to %d", node.Name, node.ID, IDMax)
 	}
 	space, cable := n.namespace(node.Name), n.cable(node.Name)
 	return ip(
@@ -160,7 +162,7 @@ func (n Network) wire(node Node) error {
 	)
 }
 
-// Remove takes the network away. Processes that are still in a namespace stay in it, connected to nobody.
+// Remove deletes the network. Processes in its namespaces keep running without connectivity.
 func (n Network) Remove() error {
 	var errs []error
 	for _, node := range n.nodes {
@@ -171,7 +173,7 @@ func (n Network) Remove() error {
 	for _, node := range n.nodes {
 		cable := "/sys/class/net/" + n.cable(node.Name)
 		if !exists(cable) {
-			continue // it went with its namespace
+			continue // deleted together with its namespace
 		}
 		if err := ip("link delete " + n.cable(node.Name)); err != nil && exists(cable) {
 			errs = append(errs, err)
@@ -198,7 +200,7 @@ func ip(lines ...string) error {
 	return nil
 }
 
-// command runs a command and tells what it said if it failed.
+// command runs a command. On failure the error includes its output.
 func command(name string, args ...string) error {
 	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, bytes.TrimSpace(out))

@@ -13,7 +13,7 @@ import (
 
 var nodes = []netns.Node{{Name: "a", ID: 1}, {Name: "b", ID: 2}, {Name: "c", ID: 103}}
 
-// The test binary also runs inside namespaces, as a server or as a client, when one of these names an address.
+// If one of these variables holds an address, the test binary runs as an echo server or client inside a namespace.
 const (
 	serveAt = "NETNS_TEST_SERVE"
 	dialTo  = "NETNS_TEST_DIAL"
@@ -63,7 +63,7 @@ func dial(address string) int {
 	return 0
 }
 
-// newNetwork makes a network for the test, or skips where that cannot be. Root is expected to be able to.
+// newNetwork creates a network, or skips the test if namespaces are unavailable. They are expected to work for root.
 func newNetwork(t *testing.T) netns.Network {
 	t.Helper()
 	if err := netns.Possible(); err != nil {
@@ -84,7 +84,7 @@ func newNetwork(t *testing.T) netns.Network {
 	return n
 }
 
-// inside is this binary in the namespace of a node.
+// inside returns a command that runs this binary in a node's namespace.
 func inside(n netns.Network, node, variable, address string) *exec.Cmd {
 	line := n.Command(node, os.Args[0])
 	cmd := exec.Command(line[0], line[1:]...)
@@ -107,7 +107,7 @@ func server(t *testing.T, n netns.Network, node string, id int32) string {
 	return address
 }
 
-// reaches tells whether packets of a node reach another, and the answers the first.
+// reaches reports whether a node can open a TCP connection to an address.
 func reaches(n netns.Network, node, address string) bool {
 	return inside(n, node, dialTo, address).Run() == nil
 }
@@ -133,8 +133,8 @@ func exchange(conn net.Conn, within time.Duration) bool {
 	return err == nil
 }
 
-// TestACableThatIsUnplugged: what was connected is silent, not broken, and goes on when the cable is back.
-func TestACableThatIsUnplugged(t *testing.T) {
+// A connection stalls without an error while the link is down, and continues when it is up again.
+func TestUnplugStallsConnections(t *testing.T) {
 	n := newNetwork(t)
 	address := server(t, n, "a", 1)
 	var conn net.Conn
@@ -145,25 +145,24 @@ func TestACableThatIsUnplugged(t *testing.T) {
 	})
 	defer conn.Close()
 	if !exchange(conn, 5*time.Second) {
-		t.Fatal("nothing comes back")
+		t.Fatal("no echo")
 	}
 	if err := n.Unplug("a"); err != nil {
 		t.Fatal(err)
 	}
 	if exchange(conn, 300*time.Millisecond) {
-		t.Error("it answers without its cable")
+		t.Error("echo although the link is down")
 	}
 	if err := n.Heal("a"); err != nil {
 		t.Fatal(err)
 	}
 	if !exchange(conn, 20*time.Second) {
-		t.Error("the connection did not go on")
+		t.Error("the connection did not recover")
 	}
 }
 
-// TestWhatIsDroppedIsDroppedBetweenTwoNodesAlone: neither of them reaches the other, since TCP needs both directions; every
-// other pair does.
-func TestWhatIsDroppedIsDroppedBetweenTwoNodesAlone(t *testing.T) {
+// TCP needs both directions, so neither of the two nodes can connect to the other. Other pairs are not affected.
+func TestDropAffectsOnlyOnePair(t *testing.T) {
 	n := newNetwork(t)
 	a, b := server(t, n, "a", 1), server(t, n, "b", 2)
 	eventually(t, "a reaches b", func() bool { return reaches(n, "a", b) })
@@ -176,7 +175,7 @@ func TestWhatIsDroppedIsDroppedBetweenTwoNodesAlone(t *testing.T) {
 	}
 	drop("a", "b")
 	if reaches(n, "a", b) || reaches(n, "b", a) {
-		t.Error("a connection without one direction")
+		t.Error("connected although one direction is dropped")
 	}
 	if !reaches(n, "c", a) || !reaches(n, "c", b) {
 		t.Error("a third node is cut off too")
@@ -194,11 +193,11 @@ func TestWhatIsDroppedIsDroppedBetweenTwoNodesAlone(t *testing.T) {
 	eventually(t, "c reaches b after the healing", func() bool { return reaches(n, "c", b) })
 	eventually(t, "a reaches b after the healing", func() bool { return reaches(n, "a", b) })
 	if err := n.Drop("a", "nobody"); err == nil {
-		t.Error("a node that is not there")
+		t.Error("no error for an unknown node")
 	}
 }
 
-// TestANetworkBelongsToItsOwner: another one cannot take its number, the same one can, whatever it left behind.
+// Only the owner of a network can recreate it.
 func TestANetworkBelongsToItsOwner(t *testing.T) {
 	n := newNetwork(t)
 	if err := n.Recreate("somebody else"); err == nil || !strings.Contains(err.Error(), t.Name()) {

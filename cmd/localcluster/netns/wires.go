@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// Unplug takes the cable of a node out.
+// Unplug takes the link of a node down.
 func (n Network) Unplug(node string) error { return ip("link set " + n.cable(node) + " down") }
 
-// Plug puts the cable of a node back.
+// Plug brings the link of a node up again.
 func (n Network) Plug(node string) error { return ip("link set " + n.cable(node) + " up") }
 
-// Drop has what one node sends to another vanish.
+// Drop silently drops all packets from one node to another.
 func (n Network) Drop(from, to string) error {
 	address, err := n.addressOf(to)
 	if err != nil {
@@ -21,7 +21,7 @@ func (n Network) Drop(from, to string) error {
 	return ip("-n " + n.namespace(from) + " neigh replace " + address + " lladdr " + nowhere + " dev eth0 nud permanent")
 }
 
-// Pass undoes Drop; without one it does nothing.
+// Pass undoes Drop. It does nothing if packets are not being dropped.
 func (n Network) Pass(from, to string) error {
 	address, err := n.addressOf(to)
 	if err != nil {
@@ -30,7 +30,7 @@ func (n Network) Pass(from, to string) error {
 	return ip("-n " + n.namespace(from) + " neigh flush to " + address + " dev eth0 nud all")
 }
 
-// Heal undoes everything that was done to the wires of a node, in both directions.
+// Heal removes all faults of a node, in both directions.
 func (n Network) Heal(node string) error {
 	errs := []error{n.Plug(node)}
 	for _, other := range n.nodes {
@@ -44,7 +44,7 @@ func (n Network) Heal(node string) error {
 func (n Network) addressOf(node string) (string, error) {
 	i := slices.IndexFunc(n.nodes, func(m Node) bool { return m.Name == node })
 	if i < 0 {
-		return "", fmt.Errorf("no node of the network is called %s", node)
+		return "", fmt.Errorf("unknown node %s", node)
 	}
 	return n.Address(n.nodes[i].ID), nil
 }
