@@ -34,7 +34,7 @@ func NewClient(data string) (*Client, error) {
 // List returns every node.
 func (c *Client) List(ctx context.Context) ([]Node, error) {
 	var nodes []Node
-	return nodes, c.ask(ctx, http.MethodGet, "/nodes", &nodes)
+	return nodes, c.request(ctx, http.MethodGet, "/nodes", &nodes)
 }
 
 // Do applies a verb to a node and returns the node's new state. With force, Kill skips the check of the process id.
@@ -44,7 +44,7 @@ func (c *Client) Do(ctx context.Context, name, verb string, force bool) (Node, e
 		path += "?force"
 	}
 	var node Node
-	return node, c.ask(ctx, http.MethodPost, path, &node)
+	return node, c.request(ctx, http.MethodPost, path, &node)
 }
 
 // DoAll applies a verb to each node in order and returns the nodes it succeeded on. It validates all names first, so
@@ -83,7 +83,7 @@ func noProcess(name, state string) error {
 	return config.Failed("skiff node restart "+name, "%s is not running (%s)", name, state)
 }
 
-func (c *Client) ask(ctx context.Context, method, path string, into any) error {
+func (c *Client) request(ctx context.Context, method, path string, into any) error {
 	request, err := http.NewRequestWithContext(ctx, method, "http://up"+path, nil)
 	if err != nil {
 		return config.Failed("", "%v", err)
@@ -98,7 +98,7 @@ func (c *Client) ask(ctx context.Context, method, path string, into any) error {
 	defer response.Body.Close()
 	body := json.NewDecoder(io.LimitReader(response.Body, statusBytes))
 	if response.StatusCode != http.StatusOK {
-		var r refusal
+		var r errorResponse
 		if err := body.Decode(&r); err != nil {
 			return config.Failed("", "skiff up returned %s", response.Status)
 		}

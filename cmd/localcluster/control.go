@@ -22,8 +22,8 @@ type control struct {
 	report func(format string, args ...any)
 }
 
-// refusal is the JSON form of a [config.ExitError].
-type refusal struct {
+// errorResponse is the JSON form of a [config.ExitError].
+type errorResponse struct {
 	Code  int    `json:"code"`
 	Cause string `json:"cause"`
 	Fix   string `json:"fix"`
@@ -66,25 +66,25 @@ func (s *control) close() {
 func (c *cluster) handleVerb(w http.ResponseWriter, r *http.Request) {
 	n, ok := c.byName[r.PathValue("name")]
 	if !ok {
-		c.refuse(w, noNode(r.PathValue("name")))
+		c.replyError(w, noNode(r.PathValue("name")))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), controlTimeout)
 	defer cancel()
-	if err := c.obey(ctx, n, r.PathValue("verb"), r.URL.Query().Has("force")); err != nil {
-		c.refuse(w, err)
+	if err := c.execute(ctx, n, r.PathValue("verb"), r.URL.Query().Has("force")); err != nil {
+		c.replyError(w, err)
 		return
 	}
 	c.reply(w, c.describe(n))
 }
 
-// obey handles the network verbs itself and passes all others to the node's goroutine.
-func (c *cluster) obey(ctx context.Context, n *node, verb string, force bool) error {
+// execute handles the network verbs itself and passes all others to the node's goroutine.
+func (c *cluster) execute(ctx context.Context, n *node, verb string, force bool) error {
 	switch verb {
 	case Isolate:
-		return c.wires.isolate(n.spec.Name)
+		return c.network.isolate(n.spec.Name)
 	case Heal:
-		return c.wires.heal(n.spec.Name)
+		return c.network.heal(n.spec.Name)
 	}
 	return n.do(ctx, verb, force)
 }
@@ -96,8 +96,8 @@ func (c *cluster) reply(w http.ResponseWriter, value any) {
 	}
 }
 
-func (c *cluster) refuse(w http.ResponseWriter, err error) {
-	answer := refusal{Code: config.ExitCode(err), Cause: err.Error()}
+func (c *cluster) replyError(w http.ResponseWriter, err error) {
+	answer := errorResponse{Code: config.ExitCode(err), Cause: err.Error()}
 	var exit *config.ExitError
 	if errors.As(err, &exit) {
 		answer.Fix = exit.Fix

@@ -196,8 +196,8 @@ func (r *run) do(name, verb string) Node {
 	return n
 }
 
-// answers waits until a node's admin server reports the current process id.
-func (r *run) answers(name string) {
+// awaitAdmin waits until a node's admin server reports the current process id.
+func (r *run) awaitAdmin(name string) {
 	r.t.Helper()
 	eventually(r.t, name+" answers", func() bool {
 		n := r.node(name)

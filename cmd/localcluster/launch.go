@@ -27,7 +27,7 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 	defer logFile.Close()
 	line := []string{l.executable, daemonName(s.Role), "--config", where.conf(s.Name)}
 	if l.network != nil {
-		line = l.network.wires.Command(s.Name, line...)
+		line = l.network.namespaces.Command(s.Name, line...)
 	}
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile

@@ -43,7 +43,7 @@ func TestFreePortsAreOutOfTheWayOfOutgoingConnections(t *testing.T) {
 	seen := make(map[int]bool)
 	for _, s := range list {
 		for _, port := range []int{s.Port, s.AdminPort} {
-			if seen[port] || port < freePortLeast || port >= ephemeralLeast() {
+			if seen[port] || port < freePortMin || port >= ephemeralPortMin() {
 				t.Errorf("port %d of %s", port, s.Name)
 			}
 			seen[port] = true

@@ -18,7 +18,7 @@ import (
 // after a crash.
 type lock struct{ file *os.File }
 
-func takeLock(path string) (*lock, error) {
+func acquireLock(path string) (*lock, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, config.Failed("choose a writable directory with --data", "%v", err)

@@ -9,14 +9,14 @@ import (
 
 // network tracks which nodes are isolated. It is nil for a cluster without network namespaces.
 type network struct {
-	wires netns.Network
+	namespaces netns.Network
 	// mu guards unplugged and serializes changes to links.
 	mu        sync.Mutex
 	unplugged map[string]bool
 }
 
-// wire creates the network namespaces, if the cluster uses them, and assigns an address to each node.
-func (o Options) wire(state State, exists bool) (State, *network, error) {
+// createNetwork creates the network namespaces, if the cluster uses them, and assigns an address to each node.
+func (o Options) createNetwork(state State, exists bool) (State, *network, error) {
 	if state.Network == nil && !(o.Namespaces && !exists) {
 		return state, nil, nil
 	}
@@ -39,7 +39,7 @@ func (o Options) wire(state State, exists bool) (State, *network, error) {
 	for i := range state.Nodes {
 		state.Nodes[i].Host = wires.Address(state.Nodes[i].ID)
 	}
-	return state, &network{wires: wires, unplugged: map[string]bool{}}, nil
+	return state, &network{namespaces: wires, unplugged: map[string]bool{}}, nil
 }
 
 func netNodes(list []Spec) []netns.Node {
@@ -62,17 +62,17 @@ func (w *network) remove() error {
 	if w == nil {
 		return nil
 	}
-	return w.wires.Remove()
+	return w.namespaces.Remove()
 }
 
 // isolate takes the network link of a node down.
 func (w *network) isolate(name string) error {
-	return w.change(name, true, func() error { return w.wires.Unplug(name) })
+	return w.change(name, true, func() error { return w.namespaces.Unplug(name) })
 }
 
 // heal removes all network faults of a node.
 func (w *network) heal(name string) error {
-	return w.change(name, false, func() error { return w.wires.Heal(name) })
+	return w.change(name, false, func() error { return w.namespaces.Heal(name) })
 }
 
 func (w *network) change(name string, unplugged bool, how func() error) error {

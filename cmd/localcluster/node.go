@@ -13,8 +13,8 @@ import (
 
 // Restart and stop policy for child processes.
 const (
-	backoffLeast = 250 * time.Millisecond
-	backoffMost  = 10 * time.Second
+	backoffMin   = 250 * time.Millisecond
+	backoffMax   = 10 * time.Second
 	healthyAfter = time.Minute // a child that ran this long resets its backoff
 	restartsMax  = 10          // consecutive restarts, after which the failure counts as permanent
 	stopGrace    = 30 * time.Second
@@ -76,15 +76,15 @@ type node struct {
 	commands chan command
 	view     atomic.Pointer[View]
 
-	cmd      *exec.Cmd
-	exited   chan error // receives the result of cmd.Wait; nil if no process runs
-	started  time.Time
-	wanted   bool // whether the process should be running
-	state    string
-	lastExit string
-	restarts int
-	inRow    int
-	retry    *time.Timer
+	cmd           *exec.Cmd
+	exited        chan error // receives the result of cmd.Wait; nil if no process runs
+	started       time.Time
+	wanted        bool // whether the process should be running
+	state         string
+	lastExit      string
+	restarts      int
+	failuresInRow int
+	retry         *time.Timer
 }
 
 // run executes commands until quit is closed. The caller must stop the node before that.
@@ -97,11 +97,11 @@ func (n *node) run(quit <-chan struct{}) {
 		case <-quit:
 			return
 		case c := <-n.commands:
-			c.done <- n.obey(c)
+			c.done <- n.execute(c)
 		case err := <-n.exited:
 			n.onExit(err)
 		case <-n.retry.C:
-			n.again()
+			n.restartAfterBackoff()
 		}
 	}
 }
@@ -130,7 +130,7 @@ func (n *node) do(ctx context.Context, verb string, force bool) error {
 	}
 }
 
-func (n *node) obey(c command) error {
+func (n *node) execute(c command) error {
 	defer n.publish()
 	switch c.verb {
 	case Kill:
@@ -147,7 +147,7 @@ func (n *node) obey(c command) error {
 				return err
 			}
 		}
-		n.inRow = 0
+		n.failuresInRow = 0
 		return n.start()
 	}
 	return config.Usage("kill, stop, pause, resume, restart, isolate or heal", "unknown verb %q", c.verb)
@@ -197,7 +197,7 @@ func (n *node) kill(force bool) error {
 	if err := n.cmd.Process.Kill(); err != nil {
 		return config.Failed("", "%s: %v", n.spec.Name, err)
 	}
-	n.ended(<-n.exited, Stopped)
+	n.recordExit(<-n.exited, Stopped)
 	return nil
 }
 
@@ -221,7 +221,7 @@ func (n *node) stop() error {
 	defer grace.Stop()
 	select {
 	case err := <-n.exited:
-		n.ended(err, Stopped)
+		n.recordExit(err, Stopped)
 		return nil
 	case <-n.abort.Done():
 		return n.kill(true)
@@ -230,8 +230,8 @@ func (n *node) stop() error {
 	}
 }
 
-// ended records that the process has exited.
-func (n *node) ended(err error, state string) {
+// recordExit records that the process has exited.
+func (n *node) recordExit(err error, state string) {
 	n.lastExit = n.cmd.ProcessState.String()
 	if err != nil && exitCode(err) == -1 && !n.cmd.ProcessState.Exited() {
 		n.lastExit = err.Error()
@@ -243,39 +243,39 @@ func (n *node) ended(err error, state string) {
 func (n *node) onExit(err error) {
 	code := exitCode(err)
 	lived := time.Since(n.started)
-	n.ended(err, Stopped)
+	n.recordExit(err, Stopped)
 	if !n.wanted {
 		return
 	}
 	switch {
-	case code == config.ExitBroken && n.mayRetry(lived):
+	case code == config.ExitBroken && n.maybeScheduleRestart(lived):
 		n.state = Restarting
 	case code == config.ExitRefused:
 		n.state = Refused
-		n.report("%s refused to start and stays down: %s", n.spec.Name, lastWords(n.where.log(n.spec.Name)))
+		n.report("%s refused to start and stays down: %s", n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
 	default:
 		n.state = Failed
-		n.report("%s exited (%s) and stays down until `skiff node restart %s`: %s", n.spec.Name, n.lastExit, n.spec.Name, lastWords(n.where.log(n.spec.Name)))
+		n.report("%s exited (%s) and stays down until `skiff node restart %s`: %s", n.spec.Name, n.lastExit, n.spec.Name, lastLogLine(n.where.log(n.spec.Name)))
 	}
 }
 
-// mayRetry schedules a restart and reports whether it did. It gives up after restartsMax consecutive failures.
-func (n *node) mayRetry(lived time.Duration) bool {
+// maybeScheduleRestart schedules a restart and reports whether it did. It gives up after restartsMax consecutive failures.
+func (n *node) maybeScheduleRestart(lived time.Duration) bool {
 	if lived >= healthyAfter {
-		n.inRow = 0
+		n.failuresInRow = 0
 	}
-	if n.inRow >= restartsMax {
+	if n.failuresInRow >= restartsMax {
 		return false
 	}
-	pause := min(backoffLeast<<n.inRow, backoffMost)
-	n.inRow++
-	n.report("%s failed (%s), restarting in %v: %s", n.spec.Name, n.lastExit, pause, lastWords(n.where.log(n.spec.Name)))
+	pause := min(backoffMin<<n.failuresInRow, backoffMax)
+	n.failuresInRow++
+	n.report("%s failed (%s), restarting in %v: %s", n.spec.Name, n.lastExit, pause, lastLogLine(n.where.log(n.spec.Name)))
 	n.retry.Reset(pause)
 	return true
 }
 
-// again runs a scheduled restart.
-func (n *node) again() {
+// restartAfterBackoff runs a scheduled restart.
+func (n *node) restartAfterBackoff() {
 	if n.cmd != nil || !n.wanted {
 		return
 	}

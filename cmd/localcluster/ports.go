@@ -16,7 +16,7 @@ import (
 // --port 0 picks ports below the ephemeral range. An outgoing connection could occupy an ephemeral port while a node is
 // down, and the node could then not restart.
 const (
-	freePortLeast   = 15_000
+	freePortMin     = 15_000
 	freePortTries   = 1_000
 	freePortDefault = 32_000
 )
@@ -29,17 +29,17 @@ func freePorts(list []Spec) error {
 			l.Close()
 		}
 	}()
-	most := ephemeralLeast()
+	most := ephemeralPortMin()
 	pick := func() (int, error) {
 		for range freePortTries {
-			port := freePortLeast + rand.IntN(most-freePortLeast)
+			port := freePortMin + rand.IntN(most-freePortMin)
 			l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(port)))
 			if err == nil {
 				held = append(held, l)
 				return port, nil
 			}
 		}
-		return 0, config.Failed("give a base with --port", "no free port found from %d to %d", freePortLeast, most)
+		return 0, config.Failed("give a base with --port", "no free port found from %d to %d", freePortMin, most)
 	}
 	for i := range list {
 		var err error
@@ -53,8 +53,8 @@ func freePorts(list []Spec) error {
 	return nil
 }
 
-// ephemeralLeast returns the lowest port that the kernel uses for outgoing connections.
-func ephemeralLeast() int {
+// ephemeralPortMin returns the lowest port that the kernel uses for outgoing connections.
+func ephemeralPortMin() int {
 	data, err := os.ReadFile("/proc/sys/net/ipv4/ip_local_port_range")
 	if err != nil {
 		return freePortDefault
@@ -64,7 +64,7 @@ func ephemeralLeast() int {
 		return freePortDefault
 	}
 	least, err := strconv.Atoi(fields[0])
-	if err != nil || least < freePortLeast+1_000 || least > 65_535 {
+	if err != nil || least < freePortMin+1_000 || least > 65_535 {
 		return freePortDefault
 	}
 	return least

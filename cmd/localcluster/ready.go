@@ -51,7 +51,7 @@ type Node struct {
 
 func (c *cluster) describe(n *node) Node {
 	return Node{
-		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.wires.isolated(n.spec.Name), Addresses: []string{n.spec.Address()},
+		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.network.isolated(n.spec.Name), Addresses: []string{n.spec.Address()},
 		Admin: n.spec.Admin(), Data: c.where.data(n.spec.Name), Log: c.where.log(n.spec.Name),
 	}
 }

@@ -157,7 +157,7 @@ func (o Options) extend(old State) (State, error) {
 	case o.Port != Unset && o.Port != old.Base:
 		return State{}, config.Usage(fix, "--port %d: the cluster in %s has base %d", o.Port, o.Data, old.Base)
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
-		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, wordRacks(old.Racks))
+		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
 	case o.Namespaces && old.Network == nil:
 		return State{}, config.Usage(fix, "--network-namespaces: the cluster in %s was created without namespaces", o.Data)
 	case o.Brokers == Unset || o.Brokers == brokers:
@@ -176,7 +176,7 @@ func (o Options) extend(old State) (State, error) {
 	return old, nil
 }
 
-func wordRacks(racks []string) string {
+func formatRacks(racks []string) string {
 	if len(racks) == 0 {
 		return "none"
 	}

@@ -103,7 +103,7 @@ func (o *Options) open() (layout, *lock, error) {
 	if err := where.makeDirectories(); err != nil {
 		return layout{}, nil, err
 	}
-	lock, err := takeLock(where.lock())
+	lock, err := acquireLock(where.lock())
 	return where, lock, err
 }
 
@@ -126,7 +126,7 @@ func (o Options) prepare(where layout) (state State, wires *network, err error) 
 	if state, err = o.plan(old, exists); err != nil {
 		return State{}, nil, err
 	}
-	if state, wires, err = o.wire(state, exists); err != nil {
+	if state, wires, err = o.createNetwork(state, exists); err != nil {
 		return State{}, nil, err
 	}
 	if err = o.configure(where, state); err != nil {
@@ -154,7 +154,7 @@ type cluster struct {
 	where   layout
 	state   State
 	launch  *launcher
-	wires   *network // nil without namespaces
+	network *network // nil without namespaces
 	nodes   []*node
 	byName  map[string]*node
 	quit    chan struct{}
@@ -164,7 +164,7 @@ type cluster struct {
 
 func newCluster(abort context.Context, o Options, where layout, state State, wires *network) *cluster {
 	c := &cluster{
-		options: o, where: where, state: state, wires: wires, byName: make(map[string]*node), quit: make(chan struct{}),
+		options: o, where: where, state: state, network: wires, byName: make(map[string]*node), quit: make(chan struct{}),
 		launch: &launcher{executable: o.Executable, children: NewStarter(), network: wires},
 	}
 	for _, s := range state.Nodes {
@@ -257,7 +257,7 @@ func (c *cluster) down() error {
 			code = config.ExitRefused
 		}
 		path := c.where.log(n.spec.Name)
-		return &config.ExitError{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s", n.spec.Name, v.LastExit, lastWords(path)), Fix: "read " + path}
+		return &config.ExitError{Code: code, Cause: fmt.Sprintf("%s did not start (%s): %s", n.spec.Name, v.LastExit, lastLogLine(path)), Fix: "read " + path}
 	}
 	return nil
 }
@@ -265,14 +265,14 @@ func (c *cluster) down() error {
 // awaitReady waits until all nodes are ready and every broker's metadata lists all brokers.
 func (c *cluster) awaitReady(ctx context.Context) error {
 	newest := int64(0)
-	judge := func(_ *node, s *daemon.Status) string {
+	check := func(_ *node, s *daemon.Status) string {
 		newest = max(newest, s.MetadataOffset)
 		if !s.Ready {
 			return s.NotReadyReason
 		}
 		return ""
 	}
-	if err := c.await(ctx, c.nodes, judge); err != nil {
+	if err := c.await(ctx, c.nodes, check); err != nil {
 		return err
 	}
 	// A broker can be ready before the others have applied its registration. A client that connects immediately would
@@ -285,8 +285,8 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-// await polls the nodes until judge returns an empty reason for each of them.
-func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, *daemon.Status) string) error {
+// await polls the nodes until check returns an empty reason for each of them.
+func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, *daemon.Status) string) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	reason := ""
@@ -294,7 +294,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, 
 		if err := c.down(); err != nil {
 			return err
 		}
-		if waiting, reason = unready(ctx, waiting, reason, judge); len(waiting) == 0 {
+		if waiting, reason = unready(ctx, waiting, reason, check); len(waiting) == 0 {
 			return nil
 		}
 		select {
@@ -307,7 +307,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, judge func(*node, 
 
 // unready returns the nodes that are not ready and the reason of the first. If ctx expires, it returns the previous
 // reason, before.
-func unready(ctx context.Context, nodes []*node, before string, judge func(*node, *daemon.Status) string) (waiting []*node, reason string) {
+func unready(ctx context.Context, nodes []*node, before string, check func(*node, *daemon.Status) string) (waiting []*node, reason string) {
 	for i, n := range nodes {
 		status, err := fetchStatus(ctx, n.spec)
 		why := ""
@@ -319,7 +319,7 @@ func unready(ctx context.Context, nodes []*node, before string, judge func(*node
 		case status.PID != n.view.Load().PID:
 			why = fmt.Sprintf("%s belongs to pid %d", n.spec.Admin(), status.PID)
 		default:
-			if why = judge(n, status); why == "" {
+			if why = check(n, status); why == "" {
 				continue
 			}
 		}
@@ -338,15 +338,15 @@ func (c *cluster) stop() error {
 			c.report("%v", err)
 		}
 	}
-	err := errors.Join(each(c.ofRole(Broker), c.end), each(c.ofRole(Quorum), c.end))
+	err := errors.Join(each(c.ofRole(Broker), c.stopOrKill), each(c.ofRole(Quorum), c.stopOrKill))
 	close(c.quit)
 	c.running.Wait()
 	c.launch.children.Close()
 	return err
 }
 
-// end stops a node, and kills it if the grace period expires.
-func (c *cluster) end(n *node) error {
+// stopOrKill stops a node, and kills it if the grace period expires.
+func (c *cluster) stopOrKill(n *node) error {
 	err := n.do(context.Background(), Stop, false)
 	if err == nil {
 		return nil

@@ -189,7 +189,7 @@ func TestBrokenChildIsStartedAgain(t *testing.T) {
 	if err := os.Remove(filepath.Join(o.Data, "b1", "exit")); err != nil {
 		t.Fatal(err)
 	}
-	r.answers("b1")
+	r.awaitAdmin("b1")
 	if !r.stderr.has("b1 failed (exit status 70)") || !r.stderr.has("told to") {
 		t.Errorf("stderr: %s", r.stderr)
 	}
@@ -282,7 +282,7 @@ func TestNodeVerbs(t *testing.T) {
 	if second.State != Running || second.PID == first || second.Restarts != 0 {
 		t.Errorf("restart: %+v", second)
 	}
-	r.answers("b1")
+	r.awaitAdmin("b1")
 	r.do("b1", Pause)
 	if n := r.do("b1", Stop); n.State != Stopped || n.LastExit != "exit status 0" {
 		t.Errorf("stop of a paused node: %+v", n)

@@ -18,8 +18,8 @@ const (
 	numbers = 256
 	// IDMax is the greatest node id that has an address.
 	IDMax = 253
-	// machine is the last byte of the host's address.
-	machine = 254
+	// hostID is the last byte of the host's address.
+	hostID = 254
 )
 
 // Node is a member of a network.
@@ -106,14 +106,14 @@ func (n Network) Command(node string, line ...string) []string {
 
 func (n Network) bridge() string               { return fmt.Sprintf("skiff%d", n.number) }
 func (n Network) namespace(node string) string { return fmt.Sprintf("skiff%d-%s", n.number, node) }
-func (n Network) cable(node string) string     { return fmt.Sprintf("sk%d-%s", n.number, node) }
-func (n Network) hardware(id int32) string     { return fmt.Sprintf("02:53:4b:00:%02x:%02x", n.number, id) }
+func (n Network) link(node string) string      { return fmt.Sprintf("sk%d-%s", n.number, node) }
+func (n Network) mac(id int32) string          { return fmt.Sprintf("02:53:4b:00:%02x:%02x", n.number, id) }
 
 // errTaken is returned when another process has just created a network with the same number.
 var errTaken = errors.New("the number is taken")
 
-// nowhere is a MAC address that no interface uses.
-const nowhere = "02:53:4b:ff:ff:ff"
+// unusedMAC is a MAC address that no interface uses.
+const unusedMAC = "02:53:4b:ff:ff:ff"
 
 // owner returns the alias of the bridge, if the bridge exists.
 func (n Network) owner() (alias string, exists bool, err error) {
@@ -133,11 +133,11 @@ func (n Network) build(owner string) error {
 	}
 	err := command("ip", "link", "set", n.bridge(), "alias", owner)
 	if err == nil {
-		err = ip("addr add "+n.Address(machine)+"/24 dev "+n.bridge(), "link set "+n.bridge()+" up")
+		err = ip("addr add "+n.Address(hostID)+"/24 dev "+n.bridge(), "link set "+n.bridge()+" up")
 	}
 	for _, node := range n.nodes {
 		if err == nil {
-			err = n.wire(node)
+			err = n.attach(node)
 		}
 	}
 	if err != nil {
@@ -146,18 +146,18 @@ func (n Network) build(owner string) error {
 	return nil
 }
 
-// wire creates the namespace of a node and connects it to the bridge with a veth pair.
-func (n Network) wire(node Node) error {
+// attach creates the namespace of a node and connects it to the bridge with a veth pair.
+func (n Network) attach(node Node) error {
 	if node.ID < 1 || node.ID > IDMax {
 		return fmt.Errorf("node %s has id %d, want 1 to %d", node.Name, node.ID, IDMax)
 	}
-	space, cable := n.namespace(node.Name), n.cable(node.Name)
+	space, cable := n.namespace(node.Name), n.link(node.Name)
 	return ip(
 		"netns add "+space,
 		"link add "+cable+" type veth peer name eth0 netns "+space,
 		"link set "+cable+" master "+n.bridge()+" up",
 		"-n "+space+" link set lo up",
-		"-n "+space+" link set eth0 address "+n.hardware(node.ID)+" up",
+		"-n "+space+" link set eth0 address "+n.mac(node.ID)+" up",
 		"-n "+space+" addr add "+n.Address(node.ID)+"/24 dev eth0",
 	)
 }
@@ -171,11 +171,11 @@ func (n Network) Remove() error {
 		}
 	}
 	for _, node := range n.nodes {
-		cable := "/sys/class/net/" + n.cable(node.Name)
+		cable := "/sys/class/net/" + n.link(node.Name)
 		if !exists(cable) {
 			continue // deleted together with its namespace
 		}
-		if err := ip("link delete " + n.cable(node.Name)); err != nil && exists(cable) {
+		if err := ip("link delete " + n.link(node.Name)); err != nil && exists(cable) {
 			errs = append(errs, err)
 		}
 	}

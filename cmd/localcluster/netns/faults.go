@@ -7,10 +7,10 @@ import (
 )
 
 // Unplug takes the link of a node down.
-func (n Network) Unplug(node string) error { return ip("link set " + n.cable(node) + " down") }
+func (n Network) Unplug(node string) error { return ip("link set " + n.link(node) + " down") }
 
 // Plug brings the link of a node up again.
-func (n Network) Plug(node string) error { return ip("link set " + n.cable(node) + " up") }
+func (n Network) Plug(node string) error { return ip("link set " + n.link(node) + " up") }
 
 // Drop silently drops all packets from one node to another.
 func (n Network) Drop(from, to string) error {
@@ -18,7 +18,7 @@ func (n Network) Drop(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return ip("-n " + n.namespace(from) + " neigh replace " + address + " lladdr " + nowhere + " dev eth0 nud permanent")
+	return ip("-n " + n.namespace(from) + " neigh replace " + address + " lladdr " + unusedMAC + " dev eth0 nud permanent")
 }
 
 // Pass undoes Drop. It does nothing if packets are not being dropped.

@@ -10,8 +10,8 @@ import (
 // tailBytes is how much of the end of a log is searched for the reason of an exit.
 const tailBytes = 8 << 10
 
-// lastWords returns the last line of a log, skipping "fix:" hints. After a failure that line is the error message.
-func lastWords(path string) string {
+// lastLogLine returns the last line of a log, skipping "fix:" hints. After a failure that line is the error message.
+func lastLogLine(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return err.Error()
