@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,65 +18,9 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
-	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 )
-
-// badDisk wraps the real file system. It can fail all writes and syncs below one directory.
-type badDisk struct {
-	partlog.OSFS
-
-	mu sync.Mutex
-	// mu guards the following.
-	bad string
-}
-
-func (b *badDisk) breakBelow(dir string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.bad = dir
-}
-
-func (b *badDisk) check(name string) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.bad != "" && strings.HasPrefix(name, b.bad+"/") {
-		return errors.New("input/output error")
-	}
-	return nil
-}
-
-// Open implements partlog.FS.
-func (b *badDisk) Open(name string, create bool) (partlog.File, error) {
-	if err := b.check(name); err != nil {
-		return nil, err
-	}
-	f, err := b.OSFS.Open(name, create)
-	return badFile{f, b, name}, err
-}
-
-type badFile struct {
-	partlog.File
-	disk *badDisk
-	name string
-}
-
-// WriteAt implements partlog.File.
-func (f badFile) WriteAt(p []byte, off int64) (int, error) {
-	if err := f.disk.check(f.name); err != nil {
-		return 0, err
-	}
-	return f.File.WriteAt(p, off)
-}
-
-// Sync implements partlog.File.
-func (f badFile) Sync() error {
-	if err := f.disk.check(f.name); err != nil {
-		return err
-	}
-	return f.File.Sync()
-}
 
 // jbod is a cluster of three brokers, of which the first has two log directories.
 type jbod struct {
@@ -172,27 +115,7 @@ func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
 		for _, p := range lost {
 			j.AwaitISR(topic, p, 2, 3)
 		}
-		for p, was := range before {
-			now := j.Partition(topic, p)
-			moved := was.Leader == 1 && slices.Contains(lost, p)
-			if (now.Leader != was.Leader) != moved || now.Leader < 0 || slices.Contains(kept, p) && now.PartitionEpoch != was.PartitionEpoch {
-				t.Errorf("partition %d: leader %d, was %d; partition epoch %d, was %d; in the directory that failed: %t",
-					p, now.Leader, was.Leader, now.PartitionEpoch, was.PartitionEpoch, slices.Contains(lost, p))
-			}
-		}
-		status := j.Brokers[0].Status()
-		if !status.Ready || status.Replicas.DirectoriesOffline != 1 || status.Replicas.Failed != 3 {
-			t.Errorf("broker 1: ready %t, %+v", status.Ready, status.Replicas)
-		}
-		told, err := kadm.NewClient(j.Client()).ListTopics(t.Context(), topic)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for p, detail := range told[topic].Partitions {
-			if offline := slices.Equal(detail.OfflineReplicas, []int32{1}); offline != slices.Contains(lost, p) {
-				t.Errorf("partition %d: offline replicas %v", p, detail.OfflineReplicas)
-			}
-		}
+		j.checkOnlyLostMoved(t, topic, before, lost, kept)
 		dirs, err := kadm.NewClient(client).DescribeBrokerLogDirs(t.Context(), 1, nil)
 		if err != nil || !errors.Is(dirs[j.dirs[1]].Err, kerr.KafkaStorageError) || dirs[j.dirs[0]].Err != nil {
 			t.Errorf("described as %v, %v", dirs, err)
@@ -213,6 +136,32 @@ func TestADirectoryThatFailsCostsNothingThatWasAcknowledged(t *testing.T) {
 			same(t, acked[p], consumePartition(t, j.Cluster, topic, p, len(acked[p])))
 		}
 	})
+}
+
+// checkOnlyLostMoved checks that the failure affected only the partitions in the failed directory.
+func (j *jbod) checkOnlyLostMoved(t *testing.T, topic string, before map[int32]fsm.Partition, lost, kept []int32) {
+	t.Helper()
+	for p, was := range before {
+		now := j.Partition(topic, p)
+		moved := was.Leader == 1 && slices.Contains(lost, p)
+		if (now.Leader != was.Leader) != moved || now.Leader < 0 || slices.Contains(kept, p) && now.PartitionEpoch != was.PartitionEpoch {
+			t.Errorf("partition %d: leader %d, was %d; partition epoch %d, was %d; in the directory that failed: %t",
+				p, now.Leader, was.Leader, now.PartitionEpoch, was.PartitionEpoch, slices.Contains(lost, p))
+		}
+	}
+	status := j.Brokers[0].Status()
+	if !status.Ready || status.Replicas.DirectoriesOffline != 1 || status.Replicas.Failed != 3 {
+		t.Errorf("broker 1: ready %t, %+v", status.Ready, status.Replicas)
+	}
+	listed, err := kadm.NewClient(j.Client()).ListTopics(t.Context(), topic)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for p, detail := range listed[topic].Partitions {
+		if offline := slices.Equal(detail.OfflineReplicas, []int32{1}); offline != slices.Contains(lost, p) {
+			t.Errorf("partition %d: offline replicas %v", p, detail.OfflineReplicas)
+		}
+	}
 }
 
 // consumePartition reads one partition from its beginning until it has n records.

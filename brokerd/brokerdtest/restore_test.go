@@ -131,20 +131,7 @@ func TestBrokersFollowARestoredQuorum(t *testing.T) {
 		same(t, gone, consume(t, c, "gone", len(gone)))
 		putAway(t, c, "newer", saved)
 
-		if resp, err := c.Controller().UndeleteTopic(t.Context(), &controllerv1.UndeleteTopicRequest{Name: "newer"}); err == nil {
-			t.Fatalf("I22: an unconfirmed lineage changes: %v", resp)
-		}
-		c.Confirm()
-		undelete(t, c, "newer")
-		c.AwaitElected()
-		got := consume(t, c, "newer", len(newer))
-		slices.Sort(got)
-		same(t, newer, got)
-		for _, b := range c.Brokers {
-			if names := list(t, b, "stray"); len(names) != 0 {
-				t.Fatalf("%s still has strays %v", b.Name, names)
-			}
-		}
+		confirmAndUndelete(t, c, newer)
 		c.AwaitSame()
 	})
 }
@@ -242,4 +229,23 @@ func ends(t *testing.T, c *brokerdtest.Cluster, topic string) (sum int64) {
 		sum += o.Offset
 	})
 	return sum
+}
+
+// confirmAndUndelete checks that the topic "newer" can be undeleted only after the confirmation, with all its records.
+func confirmAndUndelete(t *testing.T, c *brokerdtest.Cluster, newer []string) {
+	t.Helper()
+	if resp, err := c.Controller().UndeleteTopic(t.Context(), &controllerv1.UndeleteTopicRequest{Name: "newer"}); err == nil {
+		t.Fatalf("I22: an unconfirmed lineage changes: %v", resp)
+	}
+	c.Confirm()
+	undelete(t, c, "newer")
+	c.AwaitElected()
+	got := consume(t, c, "newer", len(newer))
+	slices.Sort(got)
+	same(t, newer, got)
+	for _, b := range c.Brokers {
+		if names := list(t, b, "stray"); len(names) != 0 {
+			t.Fatalf("%s still has strays %v", b.Name, names)
+		}
+	}
 }
