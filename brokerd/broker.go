@@ -209,7 +209,7 @@ func (b *Broker) assemble() (err error) {
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,
 		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, AutoCreateTopics: b.cfg.AutoCreateTopics, Static: b.cfg.Topics, Limits: b.cfg.Limits,
-		Logger: b.logger.Named("kafka"),
+		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {
 		return fmt.Errorf("make the server: %w", err)

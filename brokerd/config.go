@@ -45,6 +45,8 @@ type Config struct {
 	// Listeners, at least one; InterBroker names the one that brokers use among themselves, by default the first.
 	Listeners   []Listener
 	InterBroker string
+	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
+	FollowerListeners []string
 	// Rack of the broker; it counts only when HasRack.
 	Rack    string
 	HasRack bool

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -69,10 +70,10 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 	}
 	slots := fetchAnswer(req, resp)
 	ask, asked := s.fetchRequest(find, req, slots)
-	if !followerIsKnown(req, ask) {
-		resp.ErrorCode = kerr.InvalidRequest.Code
+	if refusal := s.checkFollower(c, req); refusal != nil {
+		resp.ErrorCode = refusal.Code
 		for i := range slots {
-			slots[i].out.ErrorCode = kerr.InvalidRequest.Code
+			slots[i].out.ErrorCode = refusal.Code
 		}
 		return resp, nil
 	}
@@ -200,9 +201,25 @@ func (f fetchSlot) find(find finder, version int16) (fsm.PartitionID, int16) {
 	return find.byName(f.topic.Topic, f.in.Partition)
 }
 
-// followerIsKnown tells whether the sender is a client, or a follower that says which incarnation it is.
-func followerIsKnown(req *kmsg.FetchRequest, ask replica.FetchRequest) bool {
-	return ask.ReplicaID < 0 || req.Version >= replicaStateVersion && ask.ReplicaEpoch >= 0
+// checkFollower rejects a request that claims to come from a follower and cannot be trusted. The leader treats a
+// follower's fetch offset as proof that the follower has all earlier records, so a forged one would acknowledge
+// unreplicated records (I13).
+func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
+	id, brokerEpoch := req.ReplicaID, int64(-1)
+	if req.Version >= replicaStateVersion {
+		id, brokerEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
+	}
+	switch {
+	case id < 0:
+		return nil
+	case !slices.Contains(s.config.FollowerListeners, c.listener):
+		s.limited.Warn("follower fetch rejected on a client listener", "broker", id, "peer", c.peer, "listener", c.listener,
+			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
+		return kerr.ClusterAuthorizationFailed
+	case brokerEpoch < 0:
+		return kerr.InvalidRequest
+	}
+	return nil
 }
 
 // fillFetched writes what was read into the answer.

@@ -27,6 +27,8 @@ type Config struct {
 	Await func(ctx context.Context, metadataOffset int64) error
 	// Replicas are the partitions that this broker holds.
 	Replicas Replicas
+	// FollowerListeners names the listeners that accept fetches from followers.
+	FollowerListeners []string
 	// Groups coordinates the consumer groups of this broker.
 	Groups *group.Coordinator
 	// OffsetsTopic is how the topic of committed offsets is made.

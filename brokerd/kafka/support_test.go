@@ -382,9 +382,10 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 		Groups: group.New(group.Config{
 			NodeID: 1, Replicas: ts.replicas, Limits: state.Limits{InitialRebalanceDelay: -1, SessionMin: time.Millisecond}, Logger: hclog.NewNullLogger(),
 		}),
-		OffsetsTopic: OffsetsTopic{Partitions: 3},
-		Controller:   ts.controller,
-		Logger:       hclog.New(&hclog.LoggerOptions{Output: ts.logged, Level: hclog.Info}),
+		OffsetsTopic:      OffsetsTopic{Partitions: 3},
+		FollowerListeners: []string{"PLAINTEXT", "INSIDE"},
+		Controller:        ts.controller,
+		Logger:            hclog.New(&hclog.LoggerOptions{Output: ts.logged, Level: hclog.Info}),
 	}
 	if change != nil {
 		change(&config)

@@ -18,6 +18,8 @@ type Broker struct {
 	Advertised []Listener
 	// InterBroker is the name of the listener that brokers use between them.
 	InterBroker string
+	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
+	FollowerListeners []string
 	// LogDirs are the absolute data directories, at least one.
 	LogDirs []string
 	// CordonedDirs are those of LogDirs that get no new replicas.
@@ -240,6 +242,13 @@ func (b *Broker) readListeners(v *Values) (err error) {
 			return v.problem("inter.broker.listener.name", "name one of listeners", "no such listener")
 		}
 		b.InterBroker = name
+	}
+	for _, name := range v.list("follower.listeners") {
+		name = strings.ToUpper(name)
+		if !slices.ContainsFunc(b.Listeners, func(l Listener) bool { return l.Name == name }) {
+			return v.problem("follower.listeners", "use names from listeners", "no such listener: %s", name)
+		}
+		b.FollowerListeners = append(b.FollowerListeners, name)
 	}
 	return nil
 }

@@ -68,6 +68,7 @@ var keys = []Key{
 	{Name: "advertised.listeners", kind: listenerList, roles: roleBoth, Doc: "Addresses that others are told. Default: those of listeners."},
 	{Name: "listener.security.protocol.map", kind: protocolMap, roles: roleBoth, Doc: "Security protocol of each listener name."},
 	{Name: "inter.broker.listener.name", Default: "", kind: anyText, roles: RoleBroker, Doc: "Listener that brokers use between them. Default: the first."},
+	{Name: "follower.listeners", kind: anyList, roles: RoleBroker, Doc: "Listeners that accept fetches from followers in addition to the inter-broker listener. Set it to the old and the new name during a rolling change of inter.broker.listener.name."},
 	{Name: "controller.listener.names", kind: anyList, roles: roleBoth, Doc: "Which of listeners is the quorum's."},
 	{Name: "controller.quorum.bootstrap.servers", kind: addressList, roles: roleBoth, Doc: "host:port of quorum nodes, to find the quorum by."},
 	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static list, id@host:port. Its addresses stand for controller.quorum.bootstrap.servers where that is not given; who votes is decided by `skiff quorum init`."},

@@ -119,6 +119,7 @@ func TestBrokerIsRefused(t *testing.T) {
 		"unroutable":          {flagged("listeners", "PLAINTEXT://0.0.0.0:9092"), "0.0.0.0 cannot be advertised"},
 		"unbound":             {flagged("advertised.listeners", "OTHER://a:1"), "OTHER is not bound"},
 		"inter broker":        {flagged("inter.broker.listener.name", "OTHER"), "no such listener"},
+		"follower listeners":  {flagged("follower.listeners", "plaintext,other"), "no such listener: OTHER"},
 		"directory twice":     {flagged("log.dirs", "/a,/a/"), "twice"},
 		"two names of one":    {flagged("log.dirs", dir+","+link), dir + " and " + link + " are one directory"},
 		"cordoned stranger":   {flagged("cordoned.log.dirs", "/b"), "/b is none of log.dirs"},

@@ -96,7 +96,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 	out := brokerd.Config{
 		NodeID: cfg.NodeID, Dirs: cfg.LogDirs, Cordoned: cfg.CordonedDirs, Controllers: cfg.BootstrapServers,
 		MetadataDir: metadataDir(cfg), DirectoryFailureTimeout: cfg.DirectoryFailureTimeout,
-		InterBroker: cfg.InterBroker, Rack: cfg.Rack, HasRack: cfg.HasRack,
+		InterBroker: cfg.InterBroker, FollowerListeners: cfg.FollowerListeners, Rack: cfg.Rack, HasRack: cfg.HasRack,
 		HeartbeatInterval: givenHeartbeat(cfg), RegistrationTimeout: cfg.RegistrationTimeout,
 		ControlledShutdown: cfg.ControlledShutdown, ControlledShutdownTimeout: cfg.ControlledShutdownTimeout,
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
