@@ -1,9 +1,14 @@
 package brokerd
 
 import (
+	"strconv"
+	"strings"
+
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
 // Collector gives the broker's metrics to Prometheus: under Kafka's familiar names where dashboards use them, as the
@@ -29,50 +34,60 @@ func counter(name, help string, value func(Status) int64) metric {
 }
 
 var metrics = []metric{
-	gauge("kafka_server_kafkaserver_brokerstate", "State of the broker as Kafka numbers it: 1 starting, 2 recovery, 3 running, 6 pending controlled shutdown, 7 shutting down.",
+	gauge("kafka_server_kafkaserver_brokerstate", "Broker state, numbered as in Kafka: 1 starting, 2 recovery, 3 running, 6 pending controlled shutdown, 7 shutting down.",
 		func(s Status) float64 { return stateNumber(s.State) }),
-	gauge("kafka_server_replicamanager_partitioncount", "Partitions with a replica here.", func(s Status) float64 { return float64(s.Replicas.Partitions) }),
-	gauge("kafka_server_replicamanager_leadercount", "Partitions led here.", func(s Status) float64 { return float64(s.Replicas.Led) }),
-	gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas here that serve nothing.", func(s Status) float64 { return float64(s.Replicas.Failed) }),
-	gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led here whose ISR is smaller than their replicas.", func(s Status) float64 { return float64(s.Replicas.UnderReplicated) }),
-	gauge("kafka_server_replicamanager_underminisrpartitioncount", "Partitions led here whose ISR is smaller than min.insync.replicas.", func(s Status) float64 { return float64(s.Replicas.UnderMinISR) }),
-	counter("kafka_server_replicamanager_isrexpands_total", "ISRs that have grown.", func(s Status) int64 { return s.Replicas.ISRExpands }),
-	counter("kafka_server_replicamanager_isrshrinks_total", "ISRs that have shrunk.", func(s Status) int64 { return s.Replicas.ISRShrinks }),
-	counter("kafka_server_brokertopicmetrics_bytesin_total", "Bytes appended as leader.", func(s Status) int64 { return s.Replicas.BytesIn }),
-	counter("kafka_server_brokertopicmetrics_replicationbytesin_total", "Bytes copied as follower.", func(s Status) int64 { return s.Replicas.BytesCopied }),
-	counter("kafka_server_brokertopicmetrics_failedproducerequests_total", "Appends that were refused.", func(s Status) int64 { return s.Replicas.AppendErrors }),
+	gauge("kafka_server_replicamanager_partitioncount", "Partitions with a replica on this broker.", func(s Status) float64 { return float64(s.Replicas.Partitions) }),
+	gauge("kafka_server_replicamanager_leadercount", "Partitions that this broker leads.", func(s Status) float64 { return float64(s.Replicas.Led) }),
+	gauge("kafka_server_replicamanager_offlinereplicacount", "Replicas on this broker that are offline because their log failed.", func(s Status) float64 { return float64(s.Replicas.Failed) }),
+	gauge("kafka_server_replicamanager_underreplicatedpartitions", "Partitions led by this broker that have a replica outside the ISR.", func(s Status) float64 { return float64(s.Replicas.UnderReplicated) }),
+	gauge("kafka_server_replicamanager_underminisrpartitioncount", "Partitions led by this broker with fewer in-sync replicas than min.insync.replicas.", func(s Status) float64 { return float64(s.Replicas.UnderMinISR) }),
+	counter("kafka_server_replicamanager_isrexpands_total", "ISR expansions of partitions led by this broker.", func(s Status) int64 { return s.Replicas.ISRExpands }),
+	counter("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks of partitions led by this broker.", func(s Status) int64 { return s.Replicas.ISRShrinks }),
+	counter("kafka_server_brokertopicmetrics_bytesin_total", "Record bytes appended as leader.", func(s Status) int64 { return s.Replicas.BytesIn }),
+	counter("kafka_server_brokertopicmetrics_messagesin_total", "Records accepted from producers.", func(s Status) int64 { return s.Kafka.Traffic.MessagesIn }),
+	counter("kafka_server_brokertopicmetrics_bytesout_total", "Record bytes returned to consumers.", func(s Status) int64 { return s.Kafka.Traffic.BytesOut }),
+	counter("kafka_server_brokertopicmetrics_replicationbytesout_total", "Record bytes returned to followers.", func(s Status) int64 { return s.Kafka.Traffic.ReplicationBytesOut }),
+	counter("kafka_server_brokertopicmetrics_replicationbytesin_total", "Record bytes appended as follower.", func(s Status) int64 { return s.Replicas.BytesCopied }),
+	counter("kafka_server_brokertopicmetrics_failedproducerequests_total", "Record batches that could not be appended.", func(s Status) int64 { return s.Replicas.AppendErrors }),
 	counter("skiff_broker_batches_appended_total", "Record batches appended as leader.", func(s Status) int64 { return s.Replicas.Batches }),
-	counter("skiff_broker_log_compactions_total", "Compactions of partition logs that ended well.", func(s Status) int64 { return s.Replicas.Cleanings }),
-	counter("skiff_broker_log_compacted_bytes_total", "Bytes by which compaction made partition logs smaller.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
-	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions whose log is damaged and is not compacted any more.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
-	counter("skiff_broker_truncations_total", "Logs cut to follow a leader.", func(s Status) int64 { return s.Replicas.Truncations }),
-	counter("skiff_broker_fetch_failures_total", "Fetches from a leader that failed as a whole.", func(s Status) int64 { return s.Replicas.FetchErrors }),
-	gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed or could not be used at the start.", func(s Status) float64 { return float64(s.Replicas.DirectoriesOffline) }),
-	gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Consumer groups coordinated here.", func(s Status) float64 { return float64(s.Groups.Groups) }),
-	gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Offsets that they have committed.", func(s Status) float64 { return float64(s.Groups.Offsets) }),
-	gauge("skiff_broker_group_partitions_loading", "Partitions of __consumer_offsets led here whose groups are not known yet.", func(s Status) float64 { return float64(s.Groups.Loading) }),
-	gauge("skiff_broker_connections", "Connections of clients and of other brokers that are open.", func(s Status) float64 { return float64(s.Kafka.Connections) }),
-	counter("skiff_broker_connections_refused_total", "Connections that were refused because too many were open.", func(s Status) int64 { return s.Kafka.ConnectionsRefused }),
-	counter("skiff_broker_connections_broken_total", "Connections that were closed because of what the peer sent.", func(s Status) int64 { return s.Kafka.ConnectionsBroken }),
-	counter("skiff_broker_handler_panics_total", "Requests whose handler panicked, which is a bug. The log has a stack.", func(s Status) int64 { return s.Kafka.Panics }),
-	gauge("skiff_broker_in_flight_bytes", "Bytes of large requests that are being handled.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
-	gauge("skiff_broker_metadata_applied_offset", "Metadata offset that is applied.", func(s Status) float64 { return float64(s.Applied) }),
-	gauge("skiff_broker_controller_epoch", "Controller epoch of the image.", func(s Status) float64 {
+	counter("skiff_broker_log_compactions_total", "Completed log compactions.", func(s Status) int64 { return s.Replicas.Cleanings }),
+	counter("skiff_broker_log_compacted_bytes_total", "Bytes removed by log compaction.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
+	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
+	counter("skiff_broker_truncations_total", "Log truncations to match a leader.", func(s Status) int64 { return s.Replicas.Truncations }),
+	counter("skiff_broker_fetch_failures_total", "Failed Fetch requests from this broker to a leader.", func(s Status) int64 { return s.Replicas.FetchErrors }),
+	gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed or were unusable at startup.", func(s Status) float64 { return float64(s.Replicas.DirectoriesOffline) }),
+	gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Consumer groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Groups) }),
+	gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Committed offsets of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Offsets) }),
+	gauge("skiff_broker_group_partitions_loading", "Partitions of __consumer_offsets that this broker is still loading.", func(s Status) float64 { return float64(s.Groups.Loading) }),
+	gauge("skiff_broker_connections", "Open connections from clients and other brokers.", func(s Status) float64 { return float64(s.Kafka.Connections) }),
+	counter("skiff_broker_connections_refused_total", "Connections rejected because of max.connections or max.connections.per.ip.", func(s Status) int64 { return s.Kafka.ConnectionsRefused }),
+	counter("skiff_broker_connections_broken_total", "Connections closed because of an invalid or slow request.", func(s Status) int64 { return s.Kafka.ConnectionsBroken }),
+	counter("skiff_broker_handler_panics_total", "Panics in request handlers. Each is a bug; the log has the stack trace.", func(s Status) int64 { return s.Kafka.Panics }),
+	gauge("skiff_broker_in_flight_bytes", "Memory held by large requests that are being read or handled.", func(s Status) float64 { return float64(s.Kafka.InFlightBytes) }),
+	gauge("skiff_broker_metadata_applied_offset", "Last metadata offset that this broker has applied.", func(s Status) float64 { return float64(s.Applied) }),
+	gauge("skiff_broker_controller_epoch", "Controller epoch in this broker's metadata.", func(s Status) float64 {
 		if s.Image == nil {
 			return 0
 		}
 		return float64(s.Image.ControllerEpoch())
 	}),
-	gauge("skiff_broker_epoch", "Broker epoch of the registration, -1 for none.", func(s Status) float64 { return float64(s.BrokerEpoch) }),
-	gauge("skiff_broker_fenced", "1 while the image has the broker fenced.", func(s Status) float64 { return flag(s.Fenced) }),
-	gauge("skiff_broker_metadata_frozen", "1 while an entry of the metadata does not fold.", func(s Status) float64 { return flag(s.Frozen != "") }),
-	gauge("skiff_broker_metadata_alarm", "1 while the digest of the metadata does not fit.", func(s Status) float64 { return flag(s.Alarm != "") }),
+	gauge("skiff_broker_epoch", "Broker epoch, or -1 if the broker is not registered.", func(s Status) float64 { return float64(s.BrokerEpoch) }),
+	gauge("skiff_broker_fenced", "1 if this broker is fenced according to its own metadata.", func(s Status) float64 { return flag(s.Fenced) }),
+	gauge("skiff_broker_metadata_frozen", "1 if this broker has stopped at a metadata entry that it cannot apply.", func(s Status) float64 { return flag(s.Frozen != "") }),
+	gauge("skiff_broker_metadata_alarm", "1 if the checksum of this broker's metadata differs from the quorum's.", func(s Status) float64 { return flag(s.Alarm != "") }),
 }
 
-// The figures of each API, with its Kafka name as the label.
+// Metrics with labels. A client cannot add series by naming topics that do not exist.
 var (
-	requestCount = prometheus.NewDesc("kafka_network_requestmetrics_requests_total", "Requests that were handled, by API.", []string{"request"}, nil)
-	requestTime  = prometheus.NewDesc("skiff_broker_request_seconds_total", "Time that handling them took, parked requests included, by API.", []string{"request"}, nil)
+	requestCount    = prometheus.NewDesc("kafka_network_requestmetrics_requests_total", "Requests handled, by API.", []string{"request"}, nil)
+	requestTime     = prometheus.NewDesc("skiff_broker_request_seconds_total", "Total time spent handling requests, waiting included, by API.", []string{"request"}, nil)
+	requestLatency  = prometheus.NewDesc("skiff_broker_request_duration_seconds", "Histogram of the time to handle a request, waiting included, by API.", []string{"request"}, nil)
+	topicBytesIn    = prometheus.NewDesc("skiff_broker_topic_bytes_in_total", "Record bytes accepted from producers, by topic.", []string{"topic"}, nil)
+	topicMessagesIn = prometheus.NewDesc("skiff_broker_topic_messages_in_total", "Records accepted from producers, by topic.", []string{"topic"}, nil)
+	topicBytesOut   = prometheus.NewDesc("skiff_broker_topic_bytes_out_total", "Record bytes returned to consumers, by topic.", []string{"topic"}, nil)
+	logSize         = prometheus.NewDesc("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.", []string{"topic", "partition"}, nil)
+	dirFree         = prometheus.NewDesc("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", []string{"dir"}, nil)
+	dirCapacity     = prometheus.NewDesc("skiff_broker_log_dir_capacity_bytes", "Size of the file system of a log directory, by dir.", []string{"dir"}, nil)
 )
 
 func flag(on bool) float64 {
@@ -105,8 +120,11 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, m := range metrics {
 		out <- m.desc
 	}
-	out <- requestCount
-	out <- requestTime
+	for _, desc := range []*prometheus.Desc{
+		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, logSize, dirFree, dirCapacity,
+	} {
+		out <- desc
+	}
 }
 
 // Collect implements prometheus.Collector.
@@ -118,5 +136,41 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	for _, a := range s.Kafka.APIs {
 		out <- prometheus.MustNewConstMetric(requestCount, prometheus.CounterValue, float64(a.Requests), a.Name)
 		out <- prometheus.MustNewConstMetric(requestTime, prometheus.CounterValue, a.Time.Seconds(), a.Name)
+		if a.Requests > 0 { // most APIs are never used, and each histogram is 20 series
+			out <- latencyHistogram(a)
+		}
+	}
+	for topic, t := range c.broker.server.TopicTraffic() {
+		out <- prometheus.MustNewConstMetric(topicBytesIn, prometheus.CounterValue, float64(t.BytesIn), topic)
+		out <- prometheus.MustNewConstMetric(topicMessagesIn, prometheus.CounterValue, float64(t.MessagesIn), topic)
+		out <- prometheus.MustNewConstMetric(topicBytesOut, prometheus.CounterValue, float64(t.BytesOut), topic)
+	}
+	collectLogDirs(out, c.broker.replicas.LogDirs())
+}
+
+func latencyHistogram(a kafka.APIStats) prometheus.Metric {
+	buckets := make(map[float64]uint64, len(a.Latency))
+	for i, n := range a.Latency {
+		buckets[kafka.LatencyBuckets[i]] = uint64(n)
+	}
+	return prometheus.MustNewConstHistogram(requestLatency, uint64(a.Requests), a.Time.Seconds(), buckets, a.Name)
+}
+
+func collectLogDirs(out chan<- prometheus.Metric, dirs []replica.LogDir) {
+	// Two logs can briefly share a name while a topic is re-created. A duplicate series would fail the whole scrape.
+	sizes := map[[2]string]int64{}
+	for _, dir := range dirs {
+		if dir.Err != nil {
+			continue // counted as an offline directory
+		}
+		path := strings.ToValidUTF8(dir.Path, "?")
+		out <- prometheus.MustNewConstMetric(dirFree, prometheus.GaugeValue, float64(dir.UsableBytes), path)
+		out <- prometheus.MustNewConstMetric(dirCapacity, prometheus.GaugeValue, float64(dir.TotalBytes), path)
+		for _, r := range dir.Replicas {
+			sizes[[2]string{r.Topic, strconv.Itoa(int(r.ID.Partition))}] += r.SizeBytes
+		}
+	}
+	for labels, size := range sizes {
+		out <- prometheus.MustNewConstMetric(logSize, prometheus.GaugeValue, float64(size), labels[:]...)
 	}
 }

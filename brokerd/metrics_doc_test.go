@@ -2,6 +2,7 @@ package brokerd
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -29,6 +30,23 @@ func TestEveryMetricIsDescribed(t *testing.T) {
 	}
 	if n < 20 {
 		t.Errorf("%d metrics described", n)
+	}
+}
+
+// An alert on a misspelled metric never fires.
+func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
+	var text string
+	for _, path := range []string{"../docs/metrics.md", "../docs/alerts.yml"} {
+		b, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += string(b)
+	}
+	for _, name := range regexp.MustCompile(`\b(kafka|skiff)_\w+`).FindAllString(text, -1) {
+		if !strings.Contains(text, "\n| `"+strings.TrimSuffix(name, "_bucket")+"` |") {
+			t.Errorf("%s is not in the tables of docs/metrics.md", name)
+		}
 	}
 }
 

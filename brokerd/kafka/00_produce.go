@@ -156,6 +156,7 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 		return
 	}
 	p.appended = &appended
+	s.countTraffic(id.Topic, Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
 	p.out.BaseOffset = appended.BaseOffset
 	p.out.LogAppendTime = appended.LogAppendTimeMs
 	p.out.LogStartOffset = appended.LogStartOffset

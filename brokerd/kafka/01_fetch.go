@@ -111,6 +111,7 @@ func (s *Server) fillAll(ctx context.Context, ask replica.FetchRequest, outs []*
 	defer cancel()
 	for i, result := range s.config.Replicas.Fetch(ctx, ask) {
 		s.fillFetched(outs[i], result, version)
+		s.countFetched(result.ID.Topic, ask.ReplicaID, len(outs[i].RecordBatches))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/loglimit"
 )
 
@@ -79,6 +80,7 @@ func New(config Config) (*Server, error) {
 		opened:    make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
+	s.counters.traffic.byTopic = map[fsm.UUID]Traffic{}
 	for i := range s.apis {
 		s.byKey[s.apis[i].key] = servedAPI{&s.apis[i], &s.counters.apis[i]}
 	}

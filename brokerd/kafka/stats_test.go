@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,9 +35,22 @@ func TestStats(t *testing.T) {
 			if a.Name == "Fetch" && (a.Requests != 3 || a.Time != 6*time.Second) {
 				t.Fatalf("%+v", a)
 			}
+			if second := slices.Index(LatencyBuckets[:], 1); a.Name == "Fetch" && (a.Latency[second] != 0 || a.Latency[second+1] != 3) {
+				t.Fatalf("three requests of 2 s are in the buckets %v", a.Latency)
+			}
 			if a.Name == "Produce" && a.Requests != 0 {
 				t.Fatalf("%+v", a)
 			}
 		}
 	})
+}
+
+func TestCountersOfDeletedTopicsAreDropped(t *testing.T) {
+	ts := newTestServer(t, nil)
+	for id := range byte(100) { // only id 7 exists
+		ts.countTraffic(uuid(id), Traffic{BytesIn: 1})
+	}
+	if n := len(ts.counters.traffic.byTopic); n > 2 || ts.TopicTraffic()["foo"].BytesIn != 1 || ts.Stats().Traffic.BytesIn != 100 {
+		t.Errorf("%d counters are kept; by topic %v, total %v", n, ts.TopicTraffic(), ts.Stats().Traffic)
+	}
 }
