@@ -15,7 +15,11 @@ import (
 // any of them but ErrStorage nothing was written; after ErrStorage the batch
 // may turn up when the log is opened again.
 func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
-	h, err := parseWhole(batch)
+	parse := parseWhole
+	if opts.ChecksumVerified {
+		parse = parseHeader
+	}
+	h, err := parse(batch)
 	if err == nil {
 		err = l.checkFromClient(h, len(batch), opts)
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // Where the fields of a record batch of version 2 stand (Kafka's
@@ -137,13 +139,13 @@ func stamp(batch []byte, baseOffset int64, leaderEpoch int32) {
 	binary.BigEndian.PutUint32(batch[atLeaderEpoch:], uint32(leaderEpoch))
 }
 
-// stampAppendTime makes the batch carry the broker's time and computes its
-// checksum again.
+// stampAppendTime makes the batch carry the broker's time and updates its checksum.
 func stampAppendTime(batch []byte, timestampMs int64) {
 	be := binary.BigEndian
-	be.PutUint16(batch[atAttributes:], be.Uint16(batch[atAttributes:])|attrLogAppendTime)
-	be.PutUint64(batch[atMaxTimestamp:], uint64(timestampMs))
-	seal(batch)
+	recordbatch.EditHeader(batch, func() {
+		be.PutUint16(batch[atAttributes:], be.Uint16(batch[atAttributes:])|attrLogAppendTime)
+		be.PutUint64(batch[atMaxTimestamp:], uint64(timestampMs))
+	})
 }
 
 // seal computes the checksum of one whole batch again.

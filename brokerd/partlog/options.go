@@ -105,6 +105,8 @@ type AppendOptions struct {
 	// producer's timestamps stay.
 	LogAppendTimeMs int64
 	Origin          Origin
+	// ChecksumVerified skips the CRC check, because the caller has done it before taking its own locks.
+	ChecksumVerified bool
 }
 
 // AppendInfo says what became of an append.

@@ -86,7 +86,6 @@ func Seal(batch []byte) {
 // some clients leave wrong, and its checksum.
 func SetMaxTimestamp(batch []byte, timestampMs int64) {
 	if len(batch) >= HeaderBytes {
-		binary.BigEndian.PutUint64(batch[35:], uint64(timestampMs))
-		Seal(batch)
+		EditHeader(batch, func() { binary.BigEndian.PutUint64(batch[35:], uint64(timestampMs)) })
 	}
 }

@@ -104,7 +104,7 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 	if p.settings.LogAppendTime {
 		stamp = v.now.UnixMilli()
 	}
-	info, err := p.log.Append(records, p.leaderEpoch, partlog.AppendOptions{LogAppendTimeMs: stamp})
+	info, err := p.log.Append(records, p.leaderEpoch, partlog.AppendOptions{LogAppendTimeMs: stamp, ChecksumVerified: true})
 	if err != nil {
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
