@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 )
 
 // readRetries is how often a read is tried beside truncations; the last try
@@ -18,13 +19,7 @@ const readRetries = 4
 // nothing; outside start and end offset ErrOffsetOutOfRange. It waits for no
 // writer.
 func (l *Log) Read(offset int64, maxBytes int, upTo int64, minOneBatch bool) (ReadInfo, error) {
-	request := readRequest{offset, max(maxBytes, 0), upTo, minOneBatch}
-	var info ReadInfo
-	err := l.stable(func(v *view, end int64) (err error) {
-		info, err = l.readFrom(v, end, request)
-		return err
-	})
-	return info, err
+	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch})
 }
 
 // ReadRecords is Read for clients. It leaves out the batches without records
@@ -33,16 +28,44 @@ func (l *Log) Read(offset int64, maxBytes int, upTo int64, minOneBatch bool) (Re
 // no records up to upTo, it returns one empty batch, because a client must learn
 // that it may go on behind it.
 func (l *Log) ReadRecords(offset int64, maxBytes int, upTo int64, minOneBatch bool) (ReadInfo, error) {
+	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch, SkipEmpty: true})
+}
+
+// ReadRequest describes a read. See Read for the first four fields.
+type ReadRequest struct {
+	Offset      int64
+	MaxBytes    int
+	UpTo        int64
+	MinOneBatch bool
+	// SkipEmpty leaves out batches without records, as ReadRecords does.
+	SkipEmpty bool
+	// Buffer returns the memory to read into, with a length between least and most. It must not block. If it returns nil,
+	// the read returns no records. If Buffer is nil, the read allocates.
+	Buffer func(least, most int) []byte
+}
+
+// ReadWith is the general form of Read and ReadRecords. It lets the caller supply the memory.
+func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
+	r := logRead{ReadRequest: request}
+	var skipped ReadInfo
 	for {
-		info, err := l.Read(offset, maxBytes, upTo, minOneBatch)
-		if err != nil || len(info.Records) == 0 {
+		var info ReadInfo
+		err := l.stable(func(v *view, end int64) (err error) {
+			info, err = l.readFrom(v, end, &r)
+			return err
+		})
+		if err == nil && r.refused && len(skipped.Records) > 0 {
+			return skipped, nil // lets the client advance past the empty batches
+		}
+		if err != nil || len(info.Records) == 0 || !r.SkipEmpty {
 			return info, err
 		}
 		found, err := info.dropEmpty()
-		if err != nil || found || info.NextOffset >= min(upTo, l.EndOffset()) {
+		if err != nil || found || info.NextOffset >= min(r.UpTo, l.EndOffset()) {
 			return info, err
 		}
-		offset = info.NextOffset
+		r.Offset, skipped = info.NextOffset, info
+		skipped.Records = slices.Clone(info.Records) // the next attempt reuses the buffer
 	}
 }
 
@@ -77,11 +100,24 @@ func (i *ReadInfo) dropEmpty() (found bool, err error) {
 	return false, err
 }
 
-type readRequest struct {
-	offset      int64
-	maxBytes    int
-	upTo        int64
-	minOneBatch bool
+// logRead is the state of one call of ReadWith, which may need several attempts.
+type logRead struct {
+	ReadRequest
+	buf []byte
+	// refused is true if Buffer returned nil.
+	refused bool
+}
+
+// buffer returns between least and most bytes, or nil. It reuses the memory of the previous attempt if it can.
+func (r *logRead) buffer(least, most int) []byte {
+	switch {
+	case r.Buffer == nil:
+		r.buf = make([]byte, most)
+	case len(r.buf) < least:
+		r.buf = r.Buffer(least, most)
+		r.refused = r.buf == nil
+	}
+	return r.buf[:min(len(r.buf), most)]
 }
 
 // stable runs read until no truncation and no retention took away beneath it
@@ -113,34 +149,40 @@ func (l *Log) readError(err error) error {
 	return err
 }
 
-func (l *Log) readFrom(v *view, end int64, r readRequest) (ReadInfo, error) {
-	info := ReadInfo{FirstOffset: r.offset, NextOffset: r.offset}
+func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
+	info := ReadInfo{FirstOffset: r.Offset, NextOffset: r.Offset}
 	if l.closed.Load() {
 		return info, ErrClosed
 	}
-	if r.offset < v.start || r.offset > end {
-		return info, fmt.Errorf("%w: %d, the log holds %d to %d", ErrOffsetOutOfRange, r.offset, v.start, end)
+	if r.Offset < v.start || r.Offset > end {
+		return info, fmt.Errorf("%w: %d, the log holds %d to %d", ErrOffsetOutOfRange, r.Offset, v.start, end)
 	}
-	r.upTo = min(r.upTo, end)
-	if r.offset >= r.upTo {
+	upTo := min(r.UpTo, end)
+	if r.Offset >= upTo {
 		return info, nil
 	}
-	s, offset := v.containing(r.offset), r.offset
+	s := v.containing(r.Offset)
+	window := seekWindows.Get().(*[]byte)
+	defer seekWindows.Put(window)
 	err := s.withFile(func(file File) error {
-		first, position, err := s.find(file, r.offset)
+		first, w, err := s.walkTo(file, *window, r.Offset)
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, r.offset, s.base)
+			return fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, r.Offset, s.base)
 		}
-		if err != nil || first.lastOffset() >= r.upTo || first.size > int64(r.maxBytes) && !r.minOneBatch {
+		if err != nil || first.lastOffset() >= upTo || first.size > int64(r.MaxBytes) && !r.MinOneBatch {
 			return err
 		}
+		most := min(max(int64(r.MaxBytes), first.size), w.limit-w.position, math.MaxInt32)
+		buf := r.buffer(int(first.size), int(most))
+		if buf == nil {
+			return nil
+		}
 		info.FirstOffset = first.baseOffset
-		info.Records, err = readBatches(file, position, s.size.Load(), first, &r)
-		info.NextOffset = r.offset
-		if len(info.Records) > 0 && first.vacant() && first.baseOffset < offset {
+		err = info.readBatches(&w, buf, upTo)
+		if int64(len(info.Records)) >= first.size && first.vacant() && first.baseOffset < r.Offset {
 			// It stands for batches that a follower may have some of: the rest continues its log.
-			info.FirstOffset = offset
-			stretch(info.Records[:first.size], offset, first.lastOffset())
+			info.FirstOffset = r.Offset
+			stretch(info.Records[:first.size], r.Offset, first.lastOffset())
 		}
 		return err
 	})
@@ -163,48 +205,48 @@ func (v *view) containing(offset int64) *segment {
 // find returns the batch that contains offset and where it stands, io.EOF if
 // the segment ends before.
 func (s *segment) find(file File, offset int64) (header, int64, error) {
-	position, err := s.seekOffset(offset)
-	if err != nil {
-		return header{}, 0, err
-	}
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
-	w := s.walker(file, *window, position)
+	h, w, err := s.walkTo(file, *window, offset)
+	return h, w.position, err
+}
+
+// walkTo is like find, but returns a walker that is positioned at the batch.
+func (s *segment) walkTo(file File, window []byte, offset int64) (header, walker, error) {
+	position, err := s.seekOffset(offset)
+	if err != nil {
+		return header{}, walker{}, err
+	}
+	w := s.walker(file, window, position)
 	for {
 		h, err := w.header()
-		if err != nil {
-			return header{}, 0, err
-		}
-		if h.lastOffset() >= offset {
-			return h, w.position, nil
+		if err != nil || h.lastOffset() >= offset {
+			return h, w, err
 		}
 		w.skip(h)
 	}
 }
 
-// readBatches reads the first batch, at position, and those behind it that
-// the request asks for, and moves the request's offset behind the last. What
-// it allocates is bounded by maxBytes or the first batch, and by the segment.
-func readBatches(file File, position, size int64, first header, r *readRequest) ([]byte, error) {
-	if first.size > size-position {
-		return nil, fmt.Errorf("%w: batch at %d was taken back", ErrCorruptBatch, first.baseOffset)
-	}
-	n := min(max(int64(r.maxBytes), first.size), size-position, math.MaxInt32)
-	b := make([]byte, n)
-	if err := readFull(file, b, position); err != nil {
-		return nil, err
+// readBatches fills buf from the walker's position and keeps the whole batches that end below upTo. A small read at the
+// end of the log needs no system call, because the walker's window already holds its bytes.
+func (i *ReadInfo) readBatches(w *walker, buf []byte, upTo int64) error {
+	if held := copy(buf, w.window[w.position-w.at:w.held]); held < len(buf) {
+		if err := readFull(w.file, buf[held:], w.position+int64(held)); err != nil {
+			return err
+		}
 	}
 	var whole int64
-	for whole+batchHeaderBytes <= n {
-		h, err := parseHeader(b[whole:])
+	for n := int64(len(buf)); whole+batchHeaderBytes <= n; {
+		h, err := parseHeader(buf[whole:])
 		if err != nil {
-			return nil, fmt.Errorf("at %d: %w", position+whole, err)
+			return fmt.Errorf("at %d: %w", w.position+whole, err)
 		}
-		if whole+h.size > n || h.lastOffset() >= r.upTo {
+		if whole+h.size > n || h.lastOffset() >= upTo {
 			break
 		}
 		whole += h.size
-		r.offset = h.nextOffset()
+		i.NextOffset = h.nextOffset()
 	}
-	return b[:whole:whole], nil
+	i.Records = buf[:whole:whole]
+	return nil
 }
