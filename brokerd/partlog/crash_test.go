@@ -119,6 +119,12 @@ func (s *story) retain(bytes int64) error {
 	return nil
 }
 
+// prepareClose leaves its errors for the next step to find.
+func (s *story) prepareClose() error {
+	partlog.PrepareClose([]*partlog.Log{s.l}, 1)
+	return nil
+}
+
 func (s *story) reopen() error {
 	if err := s.l.Close(); err != nil {
 		return err
@@ -156,13 +162,15 @@ func (s *story) steps() []func() error {
 		func() error { return s.append(2, 6) }, func() error { return s.append(3, 6) },
 		func() error { return s.retain(300) },
 		func() error { return s.append(3, 6) },
-		s.reopen, s.reopen,
+		s.prepareClose, s.reopen, s.reopen,
 		func() error { return s.startOver(100) },
 		func() error { return s.append(3, 7) }, func() error { return s.append(3, 7) }, func() error { return s.append(3, 7) },
 		s.flush,
 		func() error { return s.truncate(100) },
 		func() error { return s.append(3, 8) },
 		s.reopen,
+		func() error { return s.append(3, 9) }, s.prepareClose,
+		func() error { return s.append(3, 10) }, s.reopen,
 	}
 }
 

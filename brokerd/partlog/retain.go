@@ -206,6 +206,11 @@ func (l *Log) saveSnapshot(p *pendingSnapshot) error {
 	if err := writeSmallFile(l.opts.FS, snapshotName(l.dir, p.offset), snapshotMagic, p.body, durable); err != nil {
 		return err
 	}
+	return l.pruneSnapshots()
+}
+
+// pruneSnapshots deletes all but the newest keptSnapshots producer snapshots.
+func (l *Log) pruneSnapshots() error {
 	offsets, err := l.snapshotOffsets()
 	if err != nil || len(offsets) <= keptSnapshots {
 		return err

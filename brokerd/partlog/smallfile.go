@@ -127,7 +127,12 @@ func writeTmp(fsys FS, name string, raw []byte, durable bool) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := f.Truncate(0); err != nil {
+	// Truncate only a leftover file: ext4 starts writing a truncated file to disk as soon as it is closed.
+	size, err := f.Size()
+	if err == nil && size > 0 {
+		err = f.Truncate(0)
+	}
+	if err != nil {
 		return err
 	}
 	if _, err := f.WriteAt(raw, 0); err != nil {

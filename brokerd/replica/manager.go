@@ -216,8 +216,18 @@ func (m *Manager) Close() error {
 // so that a disk takes many together in hardly more than the time of one.
 const closersMax = 32
 
+// bulkCloseMin is the number of changed logs from which a clean stop syncs the whole file system instead of each file.
+const bulkCloseMin = 128
+
 // closeAll closes logs side by side and waits for all; one that fails does not keep the others from it.
 func closeAll(held []*Partition) error {
+	var logs []*partlog.Log
+	for _, p := range held {
+		if p.dir.err() == nil {
+			logs = append(logs, p.log)
+		}
+	}
+	partlog.PrepareClose(logs, bulkCloseMin)
 	errs := make(chan error, len(held))
 	sideBySide(closersMax, [][]*Partition{held}, func(p *Partition) { errs <- p.close() })
 	close(errs)

@@ -30,7 +30,7 @@ type call struct {
 // calls are the kinds.
 var calls = []call{
 	{"write", []uint64{unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_PWRITEV2, unix.SYS_WRITEV, unix.SYS_FTRUNCATE}, true},
-	{"sync", []uint64{unix.SYS_FSYNC, unix.SYS_FDATASYNC}, true},
+	{"sync", []uint64{unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SYNCFS}, true},
 	{"rename", []uint64{unix.SYS_RENAME, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2}, false},
 	{"unlink", []uint64{unix.SYS_UNLINK, unix.SYS_UNLINKAT}, false},
 }
