@@ -61,6 +61,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	for _, warning := range cfg.Warnings {
 		logger.Warn(warning)
 	}
+	tuneGC()
 	memoryLimit, err := daemon.SetMemoryLimit()
 	if err != nil {
 		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)
