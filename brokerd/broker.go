@@ -222,6 +222,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		NodeID: b.cfg.NodeID, Directories: b.replicaDirectories(), BrokerEpoch: b.session.epoch, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial,
 		Alter: b.client.AlterPartitions, Trusted: b.metadata.Trusted, LagMax: b.cfg.LagMax, FetchWaitMax: b.cfg.FetchWaitMax,
 		CheckpointInterval: b.cfg.CheckpointInterval, RetentionInterval: b.cfg.RetentionInterval, Static: b.cfg.Topics,
+		FetchMemory:   BudgetsFor(b.cfg.MemoryLimit).Replication,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.takePast, InventoryChanged: b.reports.nudge,
 		Misplaced: b.assigner.nudge,

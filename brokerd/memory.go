@@ -9,6 +9,8 @@ type Budgets struct {
 	Requests int64
 	// Answers that are ready and that their clients have not taken yet.
 	Answers int64
+	// Replication limits the responses that this broker receives as a follower.
+	Replication int64
 	// Groups is for what members of consumer groups have sent of themselves.
 	Groups int64
 	// Cleaner is for the keys of a log while it is compacted.
@@ -16,7 +18,7 @@ type Budgets struct {
 }
 
 // mostBudgets are the budgets of a process that has memory enough. More would not make a broker faster.
-var mostBudgets = Budgets{Requests: 256 << 20, Answers: 256 << 20, Groups: 256 << 20, Cleaner: 128 << 20}
+var mostBudgets = Budgets{Requests: 256 << 20, Answers: 256 << 20, Replication: 256 << 20, Groups: 256 << 20, Cleaner: 128 << 20}
 
 // BudgetsFor divides the memory of a process: limit is the soft limit of the Go runtime, 0 if none is known. All budgets together
 // are less than half of it. The other half is for the metadata, for goroutines, and for garbage that is not collected yet.
@@ -25,10 +27,11 @@ func BudgetsFor(limit int64) Budgets {
 		return mostBudgets
 	}
 	return Budgets{
-		Requests: min(mostBudgets.Requests, limit/8),
-		Answers:  min(mostBudgets.Answers, limit/6),
-		Groups:   min(mostBudgets.Groups, limit/16),
-		Cleaner:  min(mostBudgets.Cleaner, limit/16),
+		Requests:    min(mostBudgets.Requests, limit/8),
+		Answers:     min(mostBudgets.Answers, limit/6),
+		Replication: min(mostBudgets.Replication, limit/16),
+		Groups:      min(mostBudgets.Groups, limit/16),
+		Cleaner:     min(mostBudgets.Cleaner, limit/16),
 	}
 }
 

@@ -77,6 +77,7 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		}
 		return resp, nil
 	}
+	ask.Buffers = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID)
 	if len(asked) == 0 {
 		return resp, nil
 	}

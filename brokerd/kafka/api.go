@@ -54,6 +54,8 @@ type call struct {
 	heard int64
 	// frame has the bytes of the request. A handler that is going to wait gives them back before, if it does not need them any more.
 	frame *frame
+	// conn is the connection on which the request arrived.
+	conn *conn
 }
 
 // allAPIs is the table. Its order is that of the keys, and it is what ApiVersions is made from.

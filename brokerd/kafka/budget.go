@@ -24,6 +24,8 @@ type budget struct {
 	byOrigin map[netip.Prefix]int64
 	// waiting are the leases that wait for room, the one that has waited longest first.
 	waiting []*lease
+	// waits counts how often a lease had to wait.
+	waits uint64
 	// exempt is the lease that may exceed the budget, nil for none, and exemptBytes what it holds beyond the budget.
 	// Invariant: it is nil only if no lease waits.
 	exempt      *lease
@@ -81,7 +83,24 @@ func (l *lease) growNow(n int64) bool {
 		return true
 	}
 	b.waiting = append(b.waiting, l)
+	b.waits++
 	return false
+}
+
+// growIfPlenty acquires n bytes only if that leaves half of the budget and half of the address's share free. It never waits.
+func (l *lease) growIfPlenty(n int64) bool {
+	b := l.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	l.wanted = n
+	return b.exempt != l && b.held+n <= b.total/2 && b.byOrigin[l.origin]+n <= b.share/2 && b.admit(l)
+}
+
+// waitCount returns how often a lease has had to wait, and whether one is waiting now.
+func (b *budget) waitCount() (total uint64, waiting bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.waits, len(b.waiting) > 0
 }
 
 // stopWaiting takes the lease from among those that wait.

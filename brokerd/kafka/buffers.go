@@ -1,10 +1,6 @@
 package kafka
 
-import (
-	"sync"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
-)
+import "sync"
 
 // bufferClasses are the capacities of the buffers that are kept for the next use. What does not fit the last is made and
 // dropped. A frame with a record batch of 1 MiB, which is Kafka's default limit, fits the one that is a little larger.
@@ -46,22 +42,4 @@ func (b *buffers) put(buf []byte) {
 			return
 		}
 	}
-}
-
-// sizeHint returns roughly how many bytes resp takes, where it pays: an answer full of records would otherwise be copied
-// again each time its buffer grows.
-func sizeHint(resp kmsg.Response) int {
-	fetched, ok := resp.(*kmsg.FetchResponse)
-	if !ok {
-		return 0
-	}
-	const perPartition, perTopic = 128, 64
-	n := 0
-	for i := range fetched.Topics {
-		n += perTopic + len(fetched.Topics[i].Topic)
-		for j := range fetched.Topics[i].Partitions {
-			n += perPartition + len(fetched.Topics[i].Partitions[j].RecordBatches)
-		}
-	}
-	return n
 }

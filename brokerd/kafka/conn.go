@@ -52,6 +52,8 @@ type conn struct {
 	trusted bool
 	// heard is the metadata offset that this broker had applied before the next request arrived; -1 before the server was open.
 	heard int64
+	// records holds the records of the current Fetch response.
+	records fetchMemory
 }
 
 // request is a request as far as it is understood without its API.
@@ -89,6 +91,7 @@ func (c *conn) serve(ctx context.Context) error {
 // serveOne handles one request, and returns the answer that was sent; nil for none.
 func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error) {
 	defer req.frame.giveBack()
+	defer c.records.Release()
 	resp, err := c.handle(ctx, req)
 	if err != nil {
 		return nil, err
@@ -217,7 +220,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	begun := time.Now()
 	defer func() { req.api.counters.observe(time.Since(begun)) }()
 	return req.api.handle(ctx, c.server, &call{
-		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, heard: c.heard, frame: req.frame,
+		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, heard: c.heard, frame: req.frame, conn: c,
 	}, body)
 }
 
@@ -243,19 +246,6 @@ func (c *conn) watch(parent context.Context) (context.Context, func()) {
 		}
 		cancel()
 	}
-}
-
-// write sends an answer.
-func (c *conn) write(resp kmsg.Response, correlationID int32) error {
-	buf := wire.AppendResponse(c.server.buffers.get(sizeHint(resp)), resp, correlationID)
-	defer c.server.buffers.put(buf)
-	if err := c.nc.SetWriteDeadline(time.Now().Add(c.server.limits.transferTime(len(buf)))); err != nil {
-		return errGone
-	}
-	if _, err := c.nc.Write(buf); err != nil {
-		return fmt.Errorf("%w: write: %w", errGone, err)
-	}
-	return nil
 }
 
 // peer is the host:port of the client.

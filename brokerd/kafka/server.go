@@ -39,9 +39,11 @@ type Server struct {
 	counters counters
 	// passing and lasting bound the bytes of requests that arrive or are handled; see budgetOf.
 	passing, lasting *budget
-	buffers          buffers
-	autoCreate       *autoCreator
-	producerIDs      *producerIDs
+	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
+	consumerRecords, followerRecords *budget
+	buffers                          buffers
+	autoCreate                       *autoCreator
+	producerIDs                      *producerIDs
 
 	// opened is closed by Open.
 	opened chan struct{}
@@ -86,6 +88,8 @@ func New(config Config) (*Server, error) {
 	}
 	s.lasting = newBudget(s.limits.InFlightBytesMax / lastingPart)
 	s.passing = newBudget(s.limits.InFlightBytesMax - s.limits.InFlightBytesMax/lastingPart)
+	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
+	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
 	s.autoCreate = newAutoCreator(s)
 	s.producerIDs = newProducerIDs(s.reserveProducerIDs)
 	s.draining, s.drain = context.WithCancel(context.Background())

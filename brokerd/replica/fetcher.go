@@ -205,15 +205,13 @@ func (f *fetcher) copyRound(ctx context.Context, r round) error {
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))
 	}
-	resp, err := f.conn.Request(ctx, f.request(r.items, wait))
+	err := f.conn.Do(ctx, f.request(r.items, wait), func(resp kmsg.Response) error {
+		return f.bring(r.items, resp.(*kmsg.FetchResponse))
+	})
 	if err != nil {
 		return f.cause(ctx, err)
 	}
-	fetched, ok := resp.(*kmsg.FetchResponse)
-	if !ok {
-		return fmt.Errorf("fetch from broker %d: answer is a %T", f.leader, resp)
-	}
-	return f.bring(r.items, fetched)
+	return nil
 }
 
 // interruptible derives the context of one request. It is interrupted at once if partitions came since its round was
@@ -278,7 +276,7 @@ func (f *fetcher) request(items []fetchItem, wait time.Duration) *kmsg.FetchRequ
 	req.Version = wire.ReplicaFetchVersion
 	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, f.m.cfg.BrokerEpoch()
 	// Rounded up: what is left of a rest is less than a millisecond in the end, and must not be spent asking.
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32((wait + time.Millisecond - 1).Milliseconds()), 1, fetchBytesMax
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32((wait + time.Millisecond - 1).Milliseconds()), 1, f.m.fetchers.responseBytesMax()
 	req.SessionID, req.SessionEpoch = 0, -1
 	topics := map[fsm.UUID]int{}
 	for _, item := range items {

@@ -63,3 +63,13 @@ func (fs *fetchers) changed() {
 
 // wait returns when every fetcher has ended; their context must have.
 func (fs *fetchers) wait() { fs.running.Wait() }
+
+// responseBytesMax returns each fetcher's share of Config.FetchMemory.
+func (fs *fetchers) responseBytesMax() int32 {
+	if fs.m.cfg.FetchMemory <= 0 {
+		return fetchBytesMax
+	}
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return int32(min(fetchBytesMax, fs.m.cfg.FetchMemory/int64(max(len(fs.byLeader), 1))))
+}

@@ -55,6 +55,8 @@ type Config struct {
 	LagMax time.Duration
 	// FetchWaitMax is how long a leader may park a follower's fetch.
 	FetchWaitMax time.Duration
+	// FetchMemory limits the bytes that all fetchers together request at a time. Zero means 10 MiB for each fetcher.
+	FetchMemory int64
 	// CheckpointInterval is how often high watermarks are written to disk.
 	CheckpointInterval time.Duration
 	// RetentionInterval is how often old segments are looked for.

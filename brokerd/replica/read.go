@@ -22,6 +22,8 @@ type room struct {
 	bytes int
 	// atLeastOne lets the first batch in even if it is larger.
 	atLeastOne bool
+	// buffer supplies the memory; see partlog.ReadRequest.
+	buffer func(least, most int) []byte
 }
 
 // read reads one partition as its leader. A wish is returned when a follower's fetch makes it a candidate for
@@ -33,11 +35,10 @@ func (p *Partition) read(f FetchPartition, who reader, space room) (FetchResult,
 		res.Err = err
 		return res, w
 	}
-	read := p.log.ReadRecords
-	if who.follows() {
-		read = p.log.Read // whose log must not have holes
-	}
-	info, err := read(f.Offset, min(f.MaxBytes, space.bytes), upTo, space.atLeastOne)
+	info, err := p.log.ReadWith(partlog.ReadRequest{
+		Offset: f.Offset, MaxBytes: min(f.MaxBytes, space.bytes), UpTo: upTo, MinOneBatch: space.atLeastOne, Buffer: space.buffer,
+		SkipEmpty: !who.follows(), // a follower's log must not have gaps
+	})
 	if err == nil && info.Records != nil {
 		res.Records = info.Records
 	}

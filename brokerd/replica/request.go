@@ -53,6 +53,8 @@ type FetchRequest struct {
 	ReadCommitted bool
 	// Partitions in the order in which they are filled.
 	Partitions []FetchPartition
+	// Buffers supplies the memory for the records. If it is nil, Fetch allocates.
+	Buffers Buffers
 }
 
 // FetchPartition is one partition of a fetch.

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"context"
-	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -121,93 +120,6 @@ func (p *Partition) withdraw(w *waiter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiters.remove(w)
-}
-
-// Fetch reads partitions that this broker leads, waiting up to MaxWait for MinBytes. It returns at once when a
-// partition has an error, the follower's log diverges or starts below the leader's. A follower's fetch is also its report of how far its log
-// goes; it may move the high watermark and bring the follower into the ISR.
-func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
-	results, enough := m.readAll(req, true)
-	if enough || req.MaxWait <= 0 {
-		return results
-	}
-	w := newWaiter()
-	defer m.withdraw(w, req)
-	if !m.enlist(w, req) {
-		return results
-	}
-	timeout := time.NewTimer(req.MaxWait)
-	defer timeout.Stop()
-	for {
-		if results, enough = m.readAll(req, false); enough {
-			return results
-		}
-		select {
-		case <-w.wake:
-		case <-timeout.C:
-			return results
-		case <-ctx.Done():
-			return results
-		}
-	}
-}
-
-// readAll reads every partition once and tells whether the request is satisfied.
-func (m *Manager) readAll(req FetchRequest, first bool) (results []FetchResult, enough bool) {
-	who := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, note: first}
-	space := room{bytes: req.MaxBytes, atLeastOne: true}
-	results = make([]FetchResult, 0, len(req.Partitions))
-	total := 0
-	for _, f := range req.Partitions {
-		res := m.readOne(f, who, space)
-		n := len(res.Records)
-		total += n
-		space.bytes -= n
-		space.atLeastOne = space.atLeastOne && n == 0
-		enough = enough || res.Err != nil || res.Diverging != nil || who.follows() && f.LogStartOffset < res.LogStartOffset
-		results = append(results, res)
-	}
-	return results, enough || len(req.Partitions) == 0 || total >= min(req.MinBytes, req.MaxBytes)
-}
-
-func (m *Manager) readOne(f FetchPartition, who reader, space room) FetchResult {
-	p, err := m.partition(f.ID)
-	if err != nil {
-		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
-	}
-	throttled := who.follows() && p.throttledFor(who.replicaID)
-	if throttled && m.sending.wait(time.Now()) > 0 {
-		space = room{}
-	}
-	res, w := p.read(f, who, space)
-	if throttled {
-		m.sending.took(len(res.Records), time.Now())
-	}
-	if w != nil {
-		m.proposer.propose(p, *w)
-	}
-	return res
-}
-
-func (m *Manager) enlist(w *waiter, req FetchRequest) bool {
-	news := forHigh
-	if req.ReplicaID != ConsumerReplicaID {
-		news = forEnd
-	}
-	for _, f := range req.Partitions {
-		if p, err := m.partition(f.ID); err == nil && !p.enlist(w, news) {
-			return false
-		}
-	}
-	return true
-}
-
-func (m *Manager) withdraw(w *waiter, req FetchRequest) {
-	for _, f := range req.Partitions {
-		if p, err := m.partition(f.ID); err == nil {
-			p.withdraw(w)
-		}
-	}
 }
 
 // ListOffset answers by time, as leader.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -62,6 +63,7 @@ type Conn struct {
 	// turn holds one token; whoever has it owns correlationID and both directions of nc.
 	turn          chan struct{}
 	correlationID int32
+	br            *bufio.Reader
 
 	closeOnce sync.Once
 	closed    chan struct{}
@@ -80,7 +82,7 @@ func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 
 // NewConn returns a Conn on nc, which it owns from now on. The Dial of opts is not used.
 func NewConn(nc net.Conn, opts Options) *Conn {
-	c := &Conn{opts: opts.withDefaults(), nc: nc, turn: make(chan struct{}, 1), closed: make(chan struct{})}
+	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), turn: make(chan struct{}, 1), closed: make(chan struct{})}
 	c.turn <- struct{}{}
 	return c
 }
@@ -88,6 +90,29 @@ func NewConn(nc net.Conn, opts Options) *Conn {
 // Request sends req, whose version the caller has set, and returns its answer, which has the type of req.ResponseKind().
 // The answer owns its memory. Any error closes the connection; after one it is unknown whether the broker acted.
 func (c *Conn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return c.request(ctx, req, func() *[]byte { return new([]byte) })
+}
+
+// framePool holds the response buffers of Do.
+var framePool = sync.Pool{New: func() any { return new([]byte) }}
+
+// Do is like Request, but reads the response into a pooled buffer and passes it to use, which must not keep any of its byte
+// slices. Do acquires the buffer only when the response arrives, so a long poll holds no memory.
+func (c *Conn) Do(ctx context.Context, req kmsg.Request, use func(kmsg.Response) error) error {
+	var frame *[]byte
+	resp, err := c.request(ctx, req, func() *[]byte {
+		frame = framePool.Get().(*[]byte)
+		return frame
+	})
+	if err != nil {
+		return err
+	}
+	defer framePool.Put(frame)
+	return use(resp)
+}
+
+// request implements Request and Do. buffer returns the slice to read the response into.
+func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
 		return nil, errNoAnswer
 	}
@@ -99,7 +124,7 @@ func (c *Conn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, er
 		return nil, ctx.Err() // nothing was sent: the connection stays good
 	}
 	defer func() { c.turn <- struct{}{} }()
-	resp, err := c.exchange(ctx, req)
+	resp, err := c.exchange(ctx, req, buffer)
 	if err != nil {
 		_ = c.Close() // the error that matters is err
 		return nil, fmt.Errorf("%s v%d to %s: %w", kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), err)
@@ -117,18 +142,17 @@ func (c *Conn) Close() error {
 }
 
 // exchange writes one request and reads its answer. The caller holds the turn.
-func (c *Conn) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	defer stop()
-
-	resp, err := c.roundTrip(req)
+	resp, err := c.roundTrip(req, buffer)
 	switch {
+	case !stop():
+		// The connection is being closed, even if the response arrived in time. After a success, the caller would reuse it.
+		return nil, ctx.Err()
 	case err == nil:
 		return resp, nil
-	case ctx.Err() != nil:
-		return nil, ctx.Err()
 	case c.isClosed():
 		return nil, ErrConnClosed
 	default:
@@ -137,17 +161,21 @@ func (c *Conn) exchange(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 }
 
 // roundTrip does the I/O of one request. Only closing the connection interrupts it.
-func (c *Conn) roundTrip(req kmsg.Request) (kmsg.Response, error) {
+func (c *Conn) roundTrip(req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	c.correlationID++
 	if _, err := c.nc.Write(FormatRequest(req, c.opts.ClientID, c.correlationID)); err != nil {
 		return nil, err
 	}
-	frame, err := ReadFrame(c.nc, c.opts.ResponseBytesMax)
+	size, err := ReadSize(c.br, c.opts.ResponseBytesMax)
 	if err != nil {
 		return nil, unexpectedEOF(err)
 	}
+	frame := buffer()
+	if *frame, err = ReadRest(c.br, (*frame)[:0], size); err != nil {
+		return nil, err
+	}
 	resp := req.ResponseKind()
-	if err := ParseResponse(frame, resp, c.correlationID); err != nil {
+	if err := ParseResponse(*frame, resp, c.correlationID); err != nil {
 		return nil, err
 	}
 	return resp, nil

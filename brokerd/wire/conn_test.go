@@ -192,3 +192,34 @@ func TestDialUsesTheGivenNetwork(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 }
+
+// cancelOnRead cancels a context as soon as bytes have arrived.
+type cancelOnRead struct {
+	net.Conn
+	cancel context.CancelFunc
+}
+
+func (c cancelOnRead) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > sizeBytes {
+		c.cancel()
+	}
+	return n, err
+}
+
+// A request that is cancelled while its response arrives must fail. If it succeeded, a follower would keep the closed
+// connection and log a warning on its next fetch.
+func TestARequestThatClosesItsConnectionFails(t *testing.T) {
+	client, server := net.Pipe()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		if _, err := ReadFrame(server, 1<<10); err == nil {
+			_, _ = server.Write(AppendResponse(nil, kmsg.NewPtrApiVersionsResponse(), 1))
+		}
+	}()
+	_, err := NewConn(cancelOnRead{client, cancel}, Options{}).Request(ctx, kmsg.NewPtrApiVersionsRequest())
+	if !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want %v", err, context.Canceled)
+	}
+}

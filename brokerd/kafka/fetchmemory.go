@@ -1,0 +1,100 @@
+package kafka
+
+import (
+	"context"
+	"net/netip"
+)
+
+const (
+	// freeResponseBytes is the size of the one buffer that a fetch gets without using the budget. Consumers of small
+	// record batches therefore keep running when the budget is exhausted.
+	freeResponseBytes = 64 << 10
+	// followerPart is the fraction (1/n) of Limits.AnswerBytesMax that is set aside for followers. With one shared budget,
+	// slow consumers could stall replication and every producer with acks=all.
+	followerPart = 4
+)
+
+// fetchMemory holds the records of one Fetch response until they are written to the socket. It implements
+// replica.Buffers. The connection's goroutine owns it.
+//
+// While the budget is less than half used, a fetch gets all the memory it asks for. Above that, it gets only enough for
+// one record batch, and when the budget is full it waits in line. Under pressure, responses become smaller first and
+// slower second (ADR 0049).
+type fetchMemory struct {
+	pool   *buffers
+	budget *budget
+	origin netip.Prefix
+
+	// lease is nil until the response needs more than freeResponseBytes.
+	lease *lease
+	// leased is the size of the lease, and used the total capacity of bufs.
+	leased, used int
+	bufs         [][]byte
+	// spare is the unused end of the last buffer. Small reads from many partitions share one buffer.
+	spare []byte
+}
+
+// Get implements replica.Buffers.
+func (m *fetchMemory) Get(least, most int) []byte {
+	switch {
+	case len(m.spare) >= most, m.addBuffer(most):
+	case len(m.spare) >= least, m.addBuffer(least):
+	default:
+		return nil
+	}
+	n := min(most, len(m.spare))
+	buf := m.spare[:n:n]
+	m.spare = m.spare[n:]
+	return buf
+}
+
+// addBuffer replaces spare with a buffer of at least n bytes, and reports whether the budget allowed it.
+func (m *fetchMemory) addBuffer(n int) bool {
+	n = m.pool.capacity(max(n, freeResponseBytes))
+	if missing := m.used + n - m.leased - freeResponseBytes; missing > 0 {
+		if !m.openLease().growIfPlenty(int64(missing)) {
+			return false
+		}
+		m.leased += missing
+	}
+	m.spare = m.pool.get(n)[:n]
+	m.bufs, m.used = append(m.bufs, m.spare), m.used+n
+	return true
+}
+
+// Reserve implements replica.Buffers.
+func (m *fetchMemory) Reserve(ctx context.Context, n int) error {
+	n = m.pool.capacity(n)
+	if err := m.openLease().grow(ctx, int64(n)); err != nil {
+		return err
+	}
+	m.leased += n
+	return nil
+}
+
+// Release implements replica.Buffers.
+func (m *fetchMemory) Release() {
+	for _, buf := range m.bufs {
+		m.pool.put(buf)
+	}
+	if m.lease != nil {
+		m.lease.release()
+	}
+	*m = fetchMemory{pool: m.pool, budget: m.budget, origin: m.origin}
+}
+
+func (m *fetchMemory) openLease() *lease {
+	if m.lease == nil {
+		m.lease = m.budget.open(m.origin)
+	}
+	return m.lease
+}
+
+// fetchBuffers prepares the connection's memory for the fetch of a follower or a consumer.
+func (c *conn) fetchBuffers(follower bool) *fetchMemory {
+	c.records = fetchMemory{pool: &c.server.buffers, budget: c.server.consumerRecords, origin: c.origin}
+	if follower {
+		c.records.budget = c.server.followerRecords
+	}
+	return &c.records
+}

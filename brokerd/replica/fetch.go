@@ -1,0 +1,155 @@
+package replica
+
+import (
+	"context"
+	"time"
+)
+
+// Buffers supplies the memory for the records of one fetch, so that the caller can pool and limit it.
+type Buffers interface {
+	// Get returns between least and most bytes, or nil if memory is short. It does not block.
+	Get(least, most int) []byte
+	// Reserve waits until the next Get can return n bytes. Fetch calls it only directly after Release: two fetches that
+	// waited while holding memory could deadlock.
+	Reserve(ctx context.Context, n int) error
+	// Release frees everything that Get returned or Reserve reserved.
+	Release()
+}
+
+// heapBuffers allocates without a limit.
+type heapBuffers struct{}
+
+func (heapBuffers) Get(_, most int) []byte             { return make([]byte, most) }
+func (heapBuffers) Reserve(context.Context, int) error { return nil }
+func (heapBuffers) Release()                           {}
+
+// Fetch reads partitions that this broker leads, and waits up to MaxWait for MinBytes. It returns early if a partition has
+// an error, if the follower's log diverges or starts below the leader's, or if memory is too short for more records.
+//
+// A follower's fetch also reports its log end offset. It may advance the high watermark and add the follower to the ISR.
+func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
+	if req.Buffers == nil {
+		req.Buffers = heapBuffers{}
+	}
+	pass := m.readAll(req, true)
+	if pass.complete && pass.needed == 0 || len(req.Partitions) == 0 {
+		return pass.results
+	}
+	w := newWaiter()
+	defer m.withdraw(w, req)
+	if req.MaxWait > 0 && !m.enlist(w, req) {
+		req.MaxWait = 0
+	}
+	w.signal() // records may have arrived before the waiter was registered
+	return pass.repeat(ctx, req, w, func() readPass { return m.readAll(req, false) })
+}
+
+// readPass is the result of reading every partition of a fetch once.
+type readPass struct {
+	results []FetchResult
+	// complete is true if the fetch should not wait for more records.
+	complete bool
+	// needed is the size of the first record batch if there was no memory for it. The pass then has no records.
+	needed int
+}
+
+// repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has passed.
+// It releases the records before it waits. Otherwise a client could hold memory for a minute by asking for one byte more
+// than the log contains.
+func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, read func() readPass) []FetchResult {
+	ctx, cancel := context.WithTimeout(ctx, req.MaxWait)
+	defer cancel()
+	for {
+		if pass.complete {
+			cancel()
+		}
+		if pass.needed > 0 {
+			req.Buffers.Release()
+			if req.Buffers.Reserve(ctx, pass.needed) != nil {
+				return pass.results // an empty response is always valid, and the client retries
+			}
+			if pass = read(); ctx.Err() == nil {
+				continue
+			}
+		}
+		if ctx.Err() != nil {
+			return pass.results
+		}
+		req.Buffers.Release()
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+		}
+		pass = read()
+	}
+}
+
+// readAll reads every partition once. first is true for the first pass of a request.
+func (m *Manager) readAll(req FetchRequest, first bool) readPass {
+	who := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, note: first}
+	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
+	total, refused, short := 0, 0, false
+	limit := room{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
+		buf := req.Buffers.Get(least, most)
+		if short = len(buf) < most; buf == nil {
+			refused = least
+		}
+		return buf
+	}}
+	for _, f := range req.Partitions {
+		res := m.readOne(f, who, limit)
+		total += len(res.Records)
+		limit.bytes, limit.atLeastOne = req.MaxBytes-total, total == 0
+		if short {
+			// Later partitions get nothing. Their small batches might fit every time and starve this partition.
+			limit = room{}
+		}
+		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || who.follows() && f.LogStartOffset < res.LogStartOffset
+		pass.results = append(pass.results, res)
+	}
+	if total == 0 {
+		pass.needed = refused
+	}
+	pass.complete = pass.complete || total >= min(req.MinBytes, req.MaxBytes) || short && total > 0
+	return pass
+}
+
+func (m *Manager) readOne(f FetchPartition, who reader, limit room) FetchResult {
+	p, err := m.partition(f.ID)
+	if err != nil {
+		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
+	}
+	throttled := who.follows() && p.throttledFor(who.replicaID)
+	if throttled && m.sending.wait(time.Now()) > 0 {
+		limit = room{}
+	}
+	res, w := p.read(f, who, limit)
+	if throttled {
+		m.sending.took(len(res.Records), time.Now())
+	}
+	if w != nil {
+		m.proposer.propose(p, *w)
+	}
+	return res
+}
+
+func (m *Manager) enlist(w *waiter, req FetchRequest) bool {
+	news := forHigh
+	if req.ReplicaID != ConsumerReplicaID {
+		news = forEnd
+	}
+	for _, f := range req.Partitions {
+		if p, err := m.partition(f.ID); err == nil && !p.enlist(w, news) {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Manager) withdraw(w *waiter, req FetchRequest) {
+	for _, f := range req.Partitions {
+		if p, err := m.partition(f.ID); err == nil {
+			p.withdraw(w)
+		}
+	}
+}
