@@ -285,7 +285,7 @@ func TestHoleThatNobodyCanFillIsNamed(t *testing.T) {
 		c.AwaitSame()
 		c.Await("a reason", func() bool {
 			holes := behind.HistoryLog().Holes()
-			return len(holes) == 1 && strings.Contains(behind.HoleReason(holes[0]), "no other node has them")
+			return len(holes) == 1 && strings.Contains(behind.HoleReason(holes[0]), "no other node has the entries")
 		})
 		hole := behind.HistoryLog().Holes()[0]
 		if got := behind.HoleReason(hole); !strings.Contains(got, "node 101: node 101 keeps no history") {
@@ -349,7 +349,7 @@ func wantHoleTold(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, hole 
 	if events, _, _ := ask(&quorumv1.HistoryRequest{From: long, BrokerIds: []int32{1, 2}, Registrations: true}); events != 1 {
 		t.Errorf("%d registrations of brokers 1 and 2, want 1", events)
 	}
-	for offset, want := range map[int64]string{newest + 1: "is not there yet: the newest is", hole.From: "is not in the history, which has metadata offsets 0 to"} {
+	for offset, want := range map[int64]string{newest + 1: "does not exist yet: the newest is", hole.From: "is not in the history, which has metadata offsets 0 to"} {
 		if _, err := cl.ImageAsOf(t.Context(), n.Addr, at(offset)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("as of %d: %v, want %q", offset, err, want)
 		}

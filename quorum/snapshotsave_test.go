@@ -201,7 +201,7 @@ func frozenNodesSaveNothing(t *testing.T, c *quorumtest.Cluster, nodes []*quorum
 func diskIsReadUpTo(t *testing.T, dir string, img *fsm.Image) {
 	t.Helper()
 	d, err := raftstore.ReadDisk(dir)
-	if err != nil || d.Trouble == nil || !strings.Contains(d.Trouble.Error(), "does not fold") || d.Image.Digest() != img.Digest() {
+	if err != nil || d.Trouble == nil || !strings.Contains(d.Trouble.Error(), "cannot be applied") || d.Image.Digest() != img.Digest() {
 		t.Errorf("the disk: %+v, %v", d, err)
 	}
 }

@@ -1,11 +1,10 @@
-// Package archive keeps snapshots of the metadata in a directory, for the day on which the quorum is lost.
+// Package archive writes periodic snapshots of the metadata to a directory, so that a lost quorum can be restored.
 //
-// Every interval the image is written to a file of its own, if its metadata offset moved since the newest file. A file has its
-// name only when it is whole, verified and durable. Retention then removes what is too many or too old, never the newest file
-// that can be read back, and never a file of another lineage: after a restore that was a mistake a person goes back to those.
-// Nodes of one quorum may share a directory: the same image has the same name, and whoever comes second finds it there.
+// A snapshot is written once per interval, if the metadata has changed. The file gets its final name only after it has
+// been verified and synced. Retention never deletes the newest readable file. It also leaves files of other lineages
+// alone, because an operator needs them to undo a mistaken restore.
 //
-// It knows nothing of Raft. One goroutine runs an archive; Status may be asked by any.
+// The nodes of a quorum may share one directory. Equal images have equal file names, so each is stored once.
 package archive
 
 import (
@@ -20,29 +19,28 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Waits of Run between its attempts.
 const (
-	// notReadyWait is how soon an image is asked for again that does not exist yet.
+	// notReadyWait is the retry delay while the node has no image yet.
 	notReadyWait = time.Second
-	// retryWait is how soon an attempt that failed is repeated, if the interval is longer.
+	// retryWait is the retry delay after a failure. A shorter Config.Interval takes precedence.
 	retryWait = time.Minute
 )
 
-// Config is what an archive must be told.
+// Config configures an Archive.
 type Config struct {
-	// Dir is the directory. It is made if only itself is missing: a mount that is not there must not go unnoticed.
+	// Dir is created if it is missing. Its parents are not, so that a missing mount causes an error.
 	Dir string
-	// NodeID tells the unfinished files of the nodes that share the directory apart.
+	// NodeID is part of temporary file names, because nodes may share the directory.
 	NodeID int32
-	// Interval between files, above 0.
+	// Interval is the time between snapshots. It must be positive.
 	Interval time.Duration
-	// RetentionCount is how many files of a lineage stay; 0 for all.
+	// RetentionCount is how many files of the current lineage to keep. Zero keeps all.
 	RetentionCount int
-	// RetentionAge is how long a file stays; 0 for ever.
+	// RetentionAge is how long to keep a file. Zero means no limit.
 	RetentionAge time.Duration
-	// Image gives the image to keep, nil when there is none yet, or why it is not to be trusted.
+	// Image returns the image to archive, or nil if the node has none yet. It fails if the image cannot be trusted.
 	Image func() (*fsm.Image, error)
-	// Logger; nil for none.
+	// Logger may be nil.
 	Logger hclog.Logger
 }
 
@@ -54,27 +52,26 @@ type Archive struct {
 	status Status
 }
 
-// Status is how the archive does.
+// Status describes the health of an archive.
 type Status struct {
-	// Dir of the archive.
 	Dir string
-	// LastSuccess is when the archive last held everything that was there to hold; zero before the first time.
+	// LastSuccess is the time of the last successful run, or zero.
 	LastSuccess time.Time
-	// LastWritten is when a file was last written by this process; zero before the first.
+	// LastWritten is when this process last wrote a file, or zero.
 	LastWritten time.Time
-	// LastFile is the newest file of the present lineage, and LastOffset its metadata offset.
+	// LastFile is the newest file of the current lineage. LastOffset is its metadata offset.
 	LastFile   string
 	LastOffset int64
-	// LastError is why the last attempt that failed did, and LastErrorAt when. They stay after a success.
+	// LastError and LastErrorAt describe the most recent failure. A later success does not clear them.
 	LastError   string
 	LastErrorAt time.Time
-	// Failing tells that the last attempt failed.
+	// Failing is true if the last run failed.
 	Failing bool
 	// Written, Removed and Failures count since the process started.
 	Written, Removed, Failures uint64
 }
 
-// New makes an archive. Nothing is written before Run.
+// New returns an Archive. Call Run to start it.
 func New(cfg Config) *Archive {
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
@@ -82,7 +79,7 @@ func New(cfg Config) *Archive {
 	return &Archive{cfg: cfg, status: Status{Dir: cfg.Dir}}
 }
 
-// Status looks at the archive.
+// Status returns the current status. It is safe for concurrent use.
 func (a *Archive) Status() Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -95,7 +92,7 @@ func (a *Archive) updateStatus(change func(*Status)) {
 	change(&a.status)
 }
 
-// Run keeps the archive until ctx ends.
+// Run archives snapshots until ctx is done.
 func (a *Archive) Run(ctx context.Context) {
 	wait := a.firstWait(time.Now())
 	for {
@@ -110,7 +107,8 @@ func (a *Archive) Run(ctx context.Context) {
 	}
 }
 
-// firstWait lets a process that starts often write no more often than one that runs.
+// firstWait returns the rest of the interval since the newest file. Without it, a node in a restart loop would write a
+// file at every start and push out the older ones.
 func (a *Archive) firstWait(now time.Time) time.Duration {
 	files, err := list(a.cfg.Dir)
 	if err != nil || len(files) == 0 {
@@ -119,7 +117,7 @@ func (a *Archive) firstWait(now time.Time) time.Duration {
 	return min(max(files[len(files)-1].modified.Add(a.cfg.Interval).Sub(now), 0), a.cfg.Interval)
 }
 
-// attempt makes one attempt and returns how long to wait for the next.
+// attempt calls RunOnce, records the result, and returns the delay until the next run.
 func (a *Archive) attempt(now time.Time) time.Duration {
 	err := a.RunOnce(now)
 	switch {
@@ -130,18 +128,16 @@ func (a *Archive) attempt(now time.Time) time.Duration {
 			s.LastError, s.LastErrorAt, s.Failing = err.Error(), now, true
 			s.Failures++
 		})
-		a.cfg.Logger.Error("the archive of snapshots was not kept", "dir", a.cfg.Dir, "error", err)
+		a.cfg.Logger.Error("snapshot archiving failed", "dir", a.cfg.Dir, "error", err)
 		return min(retryWait, a.cfg.Interval)
 	}
 	a.updateStatus(func(s *Status) { s.LastSuccess, s.Failing = now, false })
 	return a.cfg.Interval
 }
 
-// errNotReady is returned while there is no image to keep.
-var errNotReady = errors.New("there is no metadata to keep yet")
+var errNotReady = errors.New("no metadata to archive yet")
 
-// RunOnce writes the image if it moved and removes what is no longer kept. It may be interrupted anywhere: what it leaves, the
-// next one completes.
+// RunOnce archives the image if it has changed and applies retention. If it is interrupted, the next call cleans up.
 func (a *Archive) RunOnce(now time.Time) error {
 	img, err := a.cfg.Image()
 	if err != nil {
@@ -159,7 +155,7 @@ func (a *Archive) RunOnce(now time.Time) error {
 	return a.retain(img.Lineage().ID, now)
 }
 
-// writeIfNew writes the image unless the archive has it, or something later of its lineage.
+// writeIfNew writes img unless the archive already has it, or a newer image of the same lineage.
 func (a *Archive) writeIfNew(img *fsm.Image, now time.Time) error {
 	own := nameOf(img)
 	files, err := list(a.cfg.Dir)
@@ -172,7 +168,7 @@ func (a *Archive) writeIfNew(img *fsm.Image, now time.Time) error {
 			a.setNewest(newest.name)
 			return nil
 		}
-		a.cfg.Logger.Warn("a file of the archive is damaged and written anew", "file", newest.String(), "error", faulty)
+		a.cfg.Logger.Warn("rewriting damaged archive file", "path", newest.String(), "error", faulty)
 	}
 	if err := a.write(img, own); err != nil {
 		return fmt.Errorf("archive %s: %w", own, err)
@@ -182,11 +178,10 @@ func (a *Archive) writeIfNew(img *fsm.Image, now time.Time) error {
 		s.LastWritten = now
 		s.Written++
 	})
-	a.cfg.Logger.Info("archived a snapshot", "file", own.String(), "metadata_offset", own.offset)
+	a.cfg.Logger.Info("archived a snapshot", "path", own.String(), "metadata_offset", own.offset)
 	return nil
 }
 
-// setNewest notes which file is the newest.
 func (a *Archive) setNewest(n name) {
 	a.updateStatus(func(s *Status) { s.LastFile, s.LastOffset = n.String(), n.offset })
 }

@@ -14,26 +14,25 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// suffix of a file that is whole.
+// suffix marks a complete file.
 const suffix = ".snapshot"
 
-// name says where in history a file's image is: <lineage number, 20 digits>-<metadata offset, 20 digits>-<lineage uuid>.snapshot.
-// Sorted by name, files are in the order of history.
+// name is a parsed file name: <lineage number>-<metadata offset>-<lineage uuid>.snapshot. Both numbers are padded to 20
+// digits, so that ls lists the oldest file first.
 type name struct {
 	lineage fsm.LineageID
-	// offset is that of the last record in the image.
+	// offset is the metadata offset of the image's last record.
 	offset int64
 }
 
-// nameOf gives the name of an image's file.
 func nameOf(img *fsm.Image) name { return name{lineage: img.Lineage().ID, offset: img.AppliedOffset()} }
 
-// String is the file's name.
+// String returns the file name.
 func (n name) String() string {
 	return fmt.Sprintf("%020d-%020d-%s%s", n.lineage.Number, n.offset, n.lineage.UUID, suffix)
 }
 
-// parseName reads a file's name; false for a file that is none of an archive.
+// parseName parses a file name. It returns false for files that do not belong to the archive.
 func parseName(text string) (n name, ok bool) {
 	const digits, uuidAt = 20, 42
 	base, found := strings.CutSuffix(text, suffix)
@@ -53,13 +52,12 @@ func parseName(text string) (n name, ok bool) {
 	return n, n.String() == text
 }
 
-// file is one that is there.
 type file struct {
 	name
 	modified time.Time
 }
 
-// list gives the files of an archive in the order of history. A directory that does not exist is an empty archive.
+// list returns the archive's files, oldest first. A missing directory counts as empty.
 func list(dir string) ([]file, error) {
 	entries, err := os.ReadDir(dir)
 	if os.IsNotExist(err) {
@@ -89,7 +87,7 @@ func list(dir string) ([]file, error) {
 	return files, nil
 }
 
-// newestOf gives the last file of a lineage, nil if there is none.
+// newestOf returns the newest file of a lineage, or nil.
 func newestOf(files []file, lineage fsm.LineageID) *file {
 	for i := range slices.Backward(files) {
 		if files[i].lineage == lineage {
@@ -99,10 +97,10 @@ func newestOf(files []file, lineage fsm.LineageID) *file {
 	return nil
 }
 
-// unfinished is the name of a file that a node is writing. The dot keeps it out of sight.
+// unfinished returns the hidden, temporary name under which a node writes the file.
 func (n name) unfinished(node int32) string { return fmt.Sprintf(".%s.%d.tmp", n, node) }
 
-// isUnfinished tells whether a directory entry is a file that this node did not finish.
+// isUnfinished reports whether entry is a temporary file of the given node.
 func isUnfinished(entry fs.DirEntry, node int32) bool {
 	return strings.HasPrefix(entry.Name(), ".") && strings.HasSuffix(entry.Name(), fmt.Sprintf("%s.%d.tmp", suffix, node))
 }

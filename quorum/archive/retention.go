@@ -9,8 +9,8 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// retain removes the files of a lineage that are too many or too old. The newest that can be read back stays whatever the
-// bounds are, so that damage to a newer one never costs the last good one.
+// retain deletes the lineage's files that exceed the count or age limit. The newest readable file is always kept, so a
+// damaged newer file cannot push out the last good one.
 func (a *Archive) retain(lineage fsm.LineageID, now time.Time) error {
 	files, err := list(a.cfg.Dir)
 	if err != nil {
@@ -23,22 +23,22 @@ func (a *Archive) retain(lineage fsm.LineageID, now time.Time) error {
 	}
 	kept, ok := a.newestGood(files)
 	if !ok {
-		return fmt.Errorf("no file of lineage %s in the archive can be read back; nothing was removed", lineage)
+		return fmt.Errorf("no archived snapshot of lineage %s is readable; nothing was removed", lineage)
 	}
 	for _, f := range surplus {
 		if f.name == kept {
 			continue
 		}
 		if err := removeIfThere(a.path(f.name)); err != nil {
-			return fmt.Errorf("remove what is no longer kept: %w", err)
+			return fmt.Errorf("remove expired snapshot: %w", err)
 		}
 		a.updateStatus(func(s *Status) { s.Removed++ })
-		a.cfg.Logger.Info("removed a snapshot from the archive", "file", f.String())
+		a.cfg.Logger.Info("removed a snapshot from the archive", "path", f.String())
 	}
 	return disk.SyncDir(a.cfg.Dir)
 }
 
-// surplus are the files that the bounds do not keep, oldest first.
+// surplus returns the files that exceed the retention limits, oldest first.
 func (a *Archive) surplus(files []file, now time.Time) (list []file) {
 	for i, f := range files {
 		tooMany := a.cfg.RetentionCount > 0 && len(files)-i > a.cfg.RetentionCount
@@ -50,14 +50,14 @@ func (a *Archive) surplus(files []file, now time.Time) (list []file) {
 	return list
 }
 
-// newestGood is the last file that can be read back.
+// newestGood returns the newest file that passes verification.
 func (a *Archive) newestGood(files []file) (name, bool) {
 	for _, f := range slices.Backward(files) {
 		err := verify(a.path(f.name))
 		if err == nil {
 			return f.name, true
 		}
-		a.cfg.Logger.Error("a file of the archive cannot be read back", "file", f.String(), "error", err)
+		a.cfg.Logger.Error("archive file is unreadable", "path", f.String(), "error", err)
 	}
 	return name{}, false
 }

@@ -12,22 +12,21 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// perm keeps the archive from other users: it names every topic and address.
+// Only the owner may read the archive, because snapshots contain all topics, addresses and credentials.
 const (
-	dirPerm  = 0o700
-	filePerm = 0o600
-	// bufferBytes is what is written at a time.
+	dirPerm     = 0o700
+	filePerm    = 0o600
 	bufferBytes = 256 << 10
 )
 
-// prepare makes the directory and removes what this node left unfinished.
+// prepare creates the directory and deletes this node's leftover temporary files.
 func (a *Archive) prepare() error {
 	if err := os.Mkdir(a.cfg.Dir, dirPerm); err == nil {
 		if err := disk.SyncDir(filepath.Dir(a.cfg.Dir)); err != nil {
-			return fmt.Errorf("make the archive: %w", err)
+			return fmt.Errorf("create the archive directory: %w", err)
 		}
 	} else if !errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("make the archive: %w", err)
+		return fmt.Errorf("create the archive directory: %w", err)
 	}
 	entries, err := os.ReadDir(a.cfg.Dir)
 	if err != nil {
@@ -44,8 +43,7 @@ func (a *Archive) prepare() error {
 	return nil
 }
 
-// write makes the file of an image. When it returns nil the file survives a power cut; when it returns an error there is no
-// new file under the name.
+// write stores img atomically. If it returns nil, the file survives a power cut.
 func (a *Archive) write(img *fsm.Image, n name) error {
 	temp := filepath.Join(a.cfg.Dir, n.unfinished(a.cfg.NodeID))
 	if err := writeVerified(img, temp); err != nil {
@@ -57,7 +55,7 @@ func (a *Archive) write(img *fsm.Image, n name) error {
 	return disk.SyncDir(a.cfg.Dir)
 }
 
-// writeVerified writes the stream and verifies it as it passes, so that an image that cannot be read back gets no name.
+// writeVerified writes img to path and verifies the encoded bytes on the way.
 func writeVerified(img *fsm.Image, path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, filePerm)
 	if err != nil {
@@ -76,7 +74,7 @@ func removeIfThere(path string) error {
 	return nil
 }
 
-// verify tells whether a file is one whole and sound snapshot.
+// verify checks that the file is a complete, valid snapshot.
 func verify(path string) error {
 	f, err := os.Open(path)
 	if err != nil {

@@ -17,14 +17,13 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Pace and bounds of filling holes (I20).
 const (
-	// DefaultBackfillInterval is how often somebody looks for holes; that costs no I/O.
+	// DefaultBackfillInterval is the time between checks for holes. A check does no I/O.
 	DefaultBackfillInterval = 2 * time.Second
-	// fillRetryMin and fillRetryMax bound the pause between two attempts at one hole; it doubles.
+	// fillRetryMin and fillRetryMax bound the exponential backoff for each hole.
 	fillRetryMin = 5 * time.Second
 	fillRetryMax = 10 * time.Minute
-	// fillTimeout bounds what one peer is asked in one go.
+	// fillTimeout limits one download from one peer.
 	fillTimeout = 5 * time.Minute
 )
 
@@ -49,20 +48,20 @@ type BackfillConfig struct {
 	Logger hclog.Logger
 }
 
-// Backfiller fills the holes of a node's history from its peers, in a goroutine of its own: nothing waits for it. A hole is
-// found again after a restart, because it is what is between two files.
+// Backfiller downloads the entries that are missing from a node's history from the other nodes. It runs in the
+// background and stores no state: after a restart, the gaps between the segment files show the same holes.
 type Backfiller struct {
 	cfg BackfillConfig
-	// refused counts the answers that were not the entries that are missing.
+	// refused counts responses that failed verification.
 	refused atomic.Uint64
 
 	// mu guards the following. It is not held across I/O.
 	mu sync.Mutex
-	// failures by Hole.From. Invariant: of holes that exist only.
+	// failures is keyed by Hole.From. Entries are deleted when their hole is gone.
 	failures map[int64]fillFailure
 }
 
-// fillFailure is what became of the attempts at a hole.
+// fillFailure holds the last error and the backoff of one hole.
 type fillFailure struct {
 	reason string
 	pause  time.Duration
@@ -77,7 +76,7 @@ func NewBackfiller(cfg BackfillConfig) *Backfiller {
 // Refused returns how many responses of peers failed verification.
 func (f *Backfiller) Refused() uint64 { return f.refused.Load() }
 
-// Run looks for holes until the member stops.
+// Run fills holes until ctx is done.
 func (f *Backfiller) Run(ctx context.Context) {
 	ticker := time.NewTicker(f.cfg.Interval)
 	defer ticker.Stop()
@@ -91,7 +90,7 @@ func (f *Backfiller) Run(ctx context.Context) {
 	}
 }
 
-// fillDue attempts every hole whose time has come.
+// fillDue tries to fill every hole whose backoff has expired.
 func (f *Backfiller) fillDue(ctx context.Context) {
 	for _, h := range f.due(f.cfg.Recorder.Log().Holes(), time.Now()) {
 		err := f.attempt(ctx, h)
@@ -99,14 +98,14 @@ func (f *Backfiller) fillDue(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			f.cfg.Logger.Info("filled a hole of the history", "from", h.From, "to", h.Next-1)
+			f.cfg.Logger.Info("history hole filled", "first_metadata_offset", h.From, "last_metadata_offset", h.Next-1)
 			continue
 		}
 		f.recordFailure(h, err)
 	}
 }
 
-// due returns the holes to attempt now, and forgets what was said of those that are gone.
+// due returns the holes to try now. It also drops the failures of holes that no longer exist.
 func (f *Backfiller) due(holes []Hole, now time.Time) []Hole {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,38 +124,39 @@ func (f *Backfiller) due(holes []Hole, now time.Time) []Hole {
 	return due
 }
 
-// recordFailure keeps why a hole is still there, and when it is attempted again.
+// recordFailure stores err and schedules the next attempt. It logs only when the error changes.
 func (f *Backfiller) recordFailure(h Hole, err error) {
 	f.mu.Lock()
 	r := f.failures[h.From]
-	news := r.reason != err.Error()
+	changed := r.reason != err.Error()
 	r.reason, r.pause = err.Error(), min(max(2*r.pause, fillRetryMin), fillRetryMax)
 	r.due = time.Now().Add(r.pause)
 	f.failures[h.From] = r
 	f.mu.Unlock()
-	if news {
-		f.cfg.Logger.Warn("a hole of the history stays", "from", h.From, "to", h.Next-1, "reason", err, "next_attempt", r.pause.String())
+	if changed {
+		f.cfg.Logger.Warn("could not fill history hole", "first_metadata_offset", h.From, "last_metadata_offset", h.Next-1, "reason", err, "next_attempt", r.pause.String())
 	}
 }
 
-// Reason why a hole is there.
+// Reason explains to a user why the hole has not been filled.
 func (f *Backfiller) Reason(h Hole) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r, ok := f.failures[h.From]; ok {
 		return r.reason
 	}
-	return "the other quorum nodes are about to be asked for them"
+	return "backfill from the other quorum nodes has not finished yet"
 }
 
-// attempt asks each peer alone for all that is missing, and at last all of them together: then each may give a part.
+// attempt first tries each peer alone, so that bad entries can be traced to one peer. It then tries all peers together,
+// because each may have only a part of the range.
 func (f *Backfiller) attempt(ctx context.Context, h Hole) error {
 	if fault := f.cfg.Fault(); fault != nil {
-		return fmt.Errorf("this node's image is not to be trusted: %w", fault)
+		return fmt.Errorf("this node's metadata cannot be trusted: %w", fault)
 	}
 	peers := f.cfg.Peers()
 	if len(peers) == 0 {
-		return errors.New("this quorum has no other node that could have them")
+		return errors.New("the quorum has no other node to copy the entries from")
 	}
 	var problems []string
 	for _, p := range peers {
@@ -171,11 +171,11 @@ func (f *Backfiller) attempt(ctx context.Context, h Hole) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("no other node has them: %s", strings.Join(problems, "; "))
+	return fmt.Errorf("no other node has the entries: %s", strings.Join(problems, "; "))
 }
 
-// fillFrom fills a hole with what peers have, in turn. Entries that are false spoil all that was gathered: which of several
-// peers they came from cannot be told.
+// fillFrom downloads the hole's entries from the peers in turn. A mismatch discards the whole download, because any
+// earlier entry may have caused it.
 func (f *Backfiller) fillFrom(ctx context.Context, h Hole, peers []Peer) (err error) {
 	g := &download{Backfiller: f, hole: h}
 	defer func() { err = errors.Join(err, g.discard()) }()
@@ -191,7 +191,7 @@ func (f *Backfiller) fillFrom(ctx context.Context, h Hole, peers []Peer) (err er
 		}
 	}
 	if !g.complete() {
-		return errors.Join(err, fmt.Errorf("it has metadata offset %d no more", g.next()))
+		return errors.Join(err, fmt.Errorf("metadata offset %d is no longer available", g.next()))
 	}
 	if err = g.fill.Verify(); errors.Is(err, ErrMismatch) {
 		return f.refuse(peers, err)
@@ -202,8 +202,8 @@ func (f *Backfiller) fillFrom(ctx context.Context, h Hole, peers []Peer) (err er
 	return f.cfg.Recorder.Install(ctx, g.fill)
 }
 
-// download is one attempt at a hole. The images on both sides of it are read when the first entries come: where nobody has any,
-// an attempt costs a question.
+// download is one attempt to fill a hole. It loads the images around the hole only when the first entries arrive, so an
+// attempt is cheap if no peer has any.
 type download struct {
 	*Backfiller
 	hole Hole
@@ -239,18 +239,18 @@ func (g *download) add(ctx context.Context, frame []byte) error {
 	return g.fill.Add(piece)
 }
 
-// refuse says loudly that a peer's history is not this lineage's.
+// refuse counts and logs a response that does not match the local history.
 func (f *Backfiller) refuse(peers []Peer, err error) error {
 	f.refused.Add(1)
 	names := make([]string, 0, len(peers))
 	for _, p := range peers {
 		names = append(names, p.Name)
 	}
-	f.cfg.Logger.Error("entries for the history were refused", "from", strings.Join(names, ", "), "error", err)
+	f.cfg.Logger.Error("rejected history entries from peers", "peers", strings.Join(names, ", "), "error", err)
 	return fmt.Errorf("refused: %w", err)
 }
 
-// fetch adds the entries that a peer has. An answer that ends early is no error: the peer has no more.
+// fetch adds the entries that p has. The stream may end before the hole does, which is not an error.
 func (g *download) fetch(ctx context.Context, p Peer) error {
 	conn, err := p.Dial(ctx)
 	if err != nil {

@@ -6,24 +6,23 @@ import (
 	"slices"
 )
 
-// damagedError is given by a reader for what it finds in a file: anything but what the writer wrote.
+// damagedError reports corrupt data in a segment file.
 type damagedError struct {
-	// next is the metadata offset behind what is sound; -1 if not even the image at the head is.
+	// next is the first unreadable metadata offset, or -1 if the base image is unreadable.
 	next int64
 	err  error
 }
 
-// Error says what was found.
 func (e *damagedError) Error() string { return e.err.Error() }
 
-// Unwrap gives what was found.
 func (e *damagedError) Unwrap() error { return e.err }
 
-// damageMap are the segments that a reader found damaged, by path, with the metadata offset behind what is sound of each; -1 for one
-// without an image. What is not sound is a hole like any other. They are not written down: the next process finds them again.
+// damageMap maps the path of a damaged segment to its first unreadable metadata offset, or to -1 if its base image is
+// unreadable. The unreadable part counts as a hole. The map is not stored: readers find the damage again after a
+// restart.
 type damageMap map[string]int64
 
-// apply returns copies of segments that end where they are sound; those without an image are left out.
+// apply returns a copy of segments, each shortened to its readable part. Unreadable segments are omitted.
 func (w damageMap) apply(segments []segment) []segment {
 	sound := make([]segment, 0, len(segments))
 	for _, s := range segments {
@@ -39,8 +38,8 @@ func (w damageMap) apply(segments []segment) []segment {
 	return sound
 }
 
-// noteDamage remembers what a reader found in a segment, and reports whether the reader may look again: it found something new, or
-// the file is another one meanwhile. An error of another kind is none of the segment's.
+// noteDamage records err if it is a damagedError. It reports whether a retry can make progress: the damage is new, or
+// the segment has been replaced.
 func (l *Log) noteDamage(s segment, err error) bool {
 	var found *damagedError
 	if !errors.As(err, &found) {
@@ -49,18 +48,18 @@ func (l *Log) noteDamage(s segment, err error) bool {
 	l.mu.Lock()
 	same := slices.ContainsFunc(l.segments, func(now segment) bool { return now.path == s.path && now.Base == s.Base })
 	known, ok := l.damage[s.path]
-	news := !ok || found.next < known
-	if same && news {
+	changed := !ok || found.next < known
+	if same && changed {
 		l.damage[s.path] = found.next
 	}
 	l.mu.Unlock()
-	if same && news {
-		l.o.Logger.Error("a file of the history is damaged; what is missing is a hole", "file", s.path, "sound_until", found.next-1, "error", err)
+	if same && changed {
+		l.o.Logger.Error("history segment is damaged; treating the rest as a hole", "path", s.path, "last_valid_metadata_offset", found.next-1, "error", err)
 	}
-	return news || !same
+	return changed || !same
 }
 
-// lastIsDamaged tells that the segment that is being written cannot be read to its end.
+// lastIsDamaged reports whether a reader found damage in the active segment.
 func (l *Log) lastIsDamaged() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,7 +70,7 @@ func (l *Log) lastIsDamaged() bool {
 	return damaged
 }
 
-// damagedAt wraps an error of a file that is sound up to a metadata offset.
+// damagedAt returns a damagedError for a segment that is unreadable from offset next.
 func damagedAt(next int64, format string, args ...any) error {
 	return &damagedError{next: next, err: fmt.Errorf(format, args...)}
 }

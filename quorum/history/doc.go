@@ -1,16 +1,13 @@
-// Package history keeps every entry that took effect on a quorum node, beyond what Raft keeps, so that what was so at an
-// earlier metadata offset, and why it changed, can be told later.
+// Package history stores the entries that a quorum node has applied, for longer than Raft keeps them. It lets `skiff
+// history` and `skiff explain` show past metadata and the reason for each change.
 //
-// A Log is a row of segments. Each begins with the image before its first entry and holds the entries that follow
-// without a gap; between two segments there may be a [Hole], when the node was given a snapshot instead of the entries, or
-// when a file was damaged. Readers see what has been flushed, and read files without a lock. One goroutine writes.
+// A [Log] is a sequence of segment files. Each starts with a base image, followed by consecutive entries. The
+// [Recorder] follows the node's feed and is the only writer. Readers see flushed entries and take no lock during I/O.
 //
-// A [Recorder] is that goroutine: it follows the node's feed. A [Fill] is written by another, beside the log: entries that
-// came from elsewhere become a part of it when they have led from the image before a hole to the image behind it.
+// A [Hole] appears when the node catches up from a snapshot, or when a file is damaged. The [Backfiller] downloads the
+// missing entries from other nodes into a [Fill]. They join the log only if they turn the image before the hole into
+// the image after it.
 //
-// A [Piece] is a run of entries as a file holds it, for those who fold for themselves: other nodes' histories, and
-// followers that are behind the feed.
-//
-// The files are described in docs/formats/history.md. They are evidence and not state: a node whose history is damaged or
-// gone goes on, and says what it cannot tell.
+// The history is not part of the replicated state. A node keeps working if it is damaged or lost.
+// docs/formats/history.md describes the files.
 package history

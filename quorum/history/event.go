@@ -10,21 +10,20 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Filter says which changes are asked for. Its zero value asks for all.
+// Filter selects changes. The zero value selects all.
 type Filter struct {
-	// Topic is a name, Partition one of its partitions, -1 (or without a topic) all.
+	// Topic selects a topic by name. Partition selects one of its partitions, or all if it is -1.
 	Topic     string
 	Partition int32
-	// Brokers are asked for: their registrations, and the partitions that they led, lead or replicate.
+	// Brokers selects these brokers and the partitions that they lead or replicate.
 	Brokers []int32
-	// Registrations of the brokers only, not their partitions and configs.
+	// Registrations limits the result to changes of broker registrations.
 	Registrations bool
 }
 
-// all reports whether everything is asked for.
 func (f Filter) all() bool { return f.Topic == "" && len(f.Brokers) == 0 }
 
-// ExistsIn reports whether what is asked for is there in an image.
+// ExistsIn reports whether img contains the selected topic, partition or broker.
 func (f Filter) ExistsIn(img *fsm.Image) bool {
 	if f.all() {
 		return true
@@ -38,8 +37,8 @@ func (f Filter) ExistsIn(img *fsm.Image) bool {
 	return ok && f.Partition < t.NumPartitions()
 }
 
-// Events are the changes of an entry on the image before it that a filter asks for, a batch an event. Batches without one
-// are left out. The cost follows the batches: a comparison of whole images would cost what exists, at every entry.
+// Events applies e to the image before it and returns one event for each batch that matches f. It reads the batches'
+// deltas, because comparing whole images at every entry would be too slow.
 func Events(before *fsm.Image, e *controllerv1.EntryApplied, f Filter) ([]*quorumv1.HistoryEvent, error) {
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
@@ -61,7 +60,8 @@ func Events(before *fsm.Image, e *controllerv1.EntryApplied, f Filter) ([]*quoru
 	return events, nil
 }
 
-// foldBatch folds one batch of an entry. One that stands alone is folded as the entry: a claim folds no other way.
+// foldBatch applies batch i of an entry. An entry with a single batch is applied as a whole, because it may be a claim,
+// which fsm.FoldBatches does not accept.
 func foldBatch(img *fsm.Image, envelope *metadatav1.Envelope, i int, e *controllerv1.EntryApplied) (*fsm.Image, *fsm.Delta, error) {
 	if len(envelope.GetBatches()) > 1 {
 		return fsm.FoldBatches(img, envelope.GetBatches()[i:i+1], e.GetControllerEpoch())
@@ -70,7 +70,7 @@ func foldBatch(img *fsm.Image, envelope *metadatav1.Envelope, i int, e *controll
 	return r.Image, r.Delta, err
 }
 
-// eventOf is what a batch changed, nil if it is nothing that is asked for.
+// eventOf describes the changes of one batch. It returns nil if none matches f.
 func eventOf(before, after *fsm.Image, d *fsm.Delta, b *metadatav1.Batch, f Filter) *quorumv1.HistoryEvent {
 	event := &quorumv1.HistoryEvent{
 		MetadataOffset: before.NextOffset(), NextMetadataOffset: after.NextOffset(), TimeMs: b.GetTimeMs(),
@@ -82,7 +82,7 @@ func eventOf(before, after *fsm.Image, d *fsm.Delta, b *metadatav1.Batch, f Filt
 	return event
 }
 
-// changesOf words a delta.
+// changesOf describes the parts of d that match f.
 func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.HistoryChange {
 	var list []*quorumv1.HistoryChange
 	for _, b := range d.Brokers {
@@ -120,7 +120,7 @@ func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
 	case b.Old.Fenced != b.New.Fenced:
 		c.Text = fmt.Sprintf("broker %d was %s", b.ID, map[bool]string{true: "fenced", false: "unfenced"}[b.New.Fenced])
 		if b.New.HeldFenced() {
-			c.Text += ", and is held so"
+			c.Text += " by an operator"
 		}
 	default:
 		c.Text = fmt.Sprintf("broker %d: %s -> %s", b.ID, c.GetBefore(), c.GetAfter())
@@ -128,7 +128,7 @@ func brokerChange(b fsm.BrokerDelta) *quorumv1.HistoryChange {
 	return c
 }
 
-// formatBroker is a registration in a few words.
+// formatBroker summarises a registration, for example "broker epoch 12, fenced".
 func formatBroker(b *fsm.Broker) string {
 	if b == nil {
 		return ""
@@ -165,7 +165,7 @@ func topicChanges(t fsm.TopicDelta, f Filter) []*quorumv1.HistoryChange {
 		list = append(list, wholeTopicChange(t))
 	}
 	if f.all() && wholeTopic {
-		return list // its partitions are what a creation and a removal say already
+		return list // do not list every partition of a created or deleted topic
 	}
 	for _, p := range t.Partitions {
 		if f.Topic != "" && f.Partition >= 0 && p.Partition != f.Partition || len(f.Brokers) > 0 && !concerns(p, f.Brokers) {
@@ -176,7 +176,7 @@ func topicChanges(t fsm.TopicDelta, f Filter) []*quorumv1.HistoryChange {
 	return list
 }
 
-// hasPartition reports whether a topic had, or has, a partition; -1 stands for any.
+// hasPartition reports whether the partition exists before or after the change. -1 matches any.
 func hasPartition(t fsm.TopicDelta, partition int32) bool {
 	return t.Old != nil && partition < t.Old.NumPartitions() || t.New != nil && partition < t.New.NumPartitions()
 }
@@ -193,7 +193,7 @@ func wholeTopicChange(t fsm.TopicDelta) *quorumv1.HistoryChange {
 	return c
 }
 
-// concerns reports whether one of the brokers has, or had, anything to do with a partition.
+// concerns reports whether one of the brokers is a replica of the partition, before or after the change.
 func concerns(p fsm.PartitionDelta, brokers []int32) bool {
 	for _, side := range []*fsm.Partition{p.Old, p.New} {
 		if side == nil {
@@ -239,15 +239,15 @@ func quorumChanges(d *fsm.Delta, before, after *fsm.Image) []*quorumv1.HistoryCh
 	for _, id := range d.Controllers {
 		add("controller", fmt.Sprint(id), fmt.Sprintf("quorum node %d registered", id))
 	}
-	// An active controller that repeats its claim, to prove that it still leads, changes nothing.
+	// Skip claims that keep the epoch: the controller repeats its claim only to prove that it still leads.
 	if claim, ok := after.Claim(); ok && d.Claimed && before.ControllerEpoch() != after.ControllerEpoch() {
 		add("claim", fmt.Sprint(claim.NodeID), fmt.Sprintf("quorum node %d is the active controller, controller epoch %d", claim.NodeID, after.ControllerEpoch()))
 	}
 	if d.ProducerIDs {
-		add("producer ids", "", fmt.Sprintf("producer ids below %d are given out", after.NextProducerID()))
+		add("producer ids", "", fmt.Sprintf("producer ids below %d are allocated", after.NextProducerID()))
 	}
 	if d.Confirmed {
-		add("lineage", after.Lineage().ID.String(), "the lineage was confirmed")
+		add("lineage", after.Lineage().ID.String(), "the restore was confirmed")
 	}
 	return list
 }

@@ -13,31 +13,30 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Errors of a Fill.
 var (
-	// ErrMismatch is returned for entries that are not those of this history: what they lead to is not what is behind the hole,
-	// or they do not follow one another.
-	ErrMismatch = errors.New("these are not the entries that are missing")
-	// ErrOverLimit is returned when what is filled in would be removed at once, because the bounds leave no room for it.
-	ErrOverLimit = errors.New("the history's bound leaves no room for the entries that are missing")
+	// ErrMismatch is returned when entries are not consecutive or do not produce the image after the hole.
+	ErrMismatch = errors.New("entries do not match the local history")
+	// ErrOverLimit is returned when the missing entries would exceed Options.MaxBytes. Retention would delete them
+	// again.
+	ErrOverLimit = errors.New("the missing entries would exceed metadata.history.retention.bytes")
 )
 
-// fillSuffix marks a segment that is not verified yet. What is left of one after a crash is removed at the next start.
+// fillSuffix marks an unverified segment. Open deletes such files.
 const fillSuffix = ".fill" + tempSuffix
 
-// Fill gathers the entries of a hole beside the history. They become a part of it all at once, when they lead from the image
-// before the hole to the image behind it. One goroutine uses it; nothing that readers or the writer see changes before Install.
+// Fill collects the entries of a hole in temporary files. Readers do not see them until Verify and Recorder.Install
+// have succeeded. A Fill is not safe for concurrent use.
 type Fill struct {
 	log        *Log
 	hole       Hole
-	image      *fsm.Image // after the last entry that was added
-	wantDigest fsm.Digest // of the image after the hole
+	image      *fsm.Image // state after the last added entry
+	wantDigest fsm.Digest // digest of the image after the hole
 	remaining  int64      // bytes that may still be written
-	done       []segment  // complete, each at its path with fillSuffix
-	file       *os.File   // of the last of them; nil when none is open
+	done       []segment  // segments written so far; their files still have fillSuffix
+	file       *os.File   // open file of the last segment, or nil
 }
 
-// Fill begins to fill a hole. Discard or Install ends it.
+// Fill starts filling a hole. The caller must discard or install the result.
 func (l *Log) Fill(ctx context.Context, h Hole) (*Fill, error) {
 	remaining, err := l.bytesAvailable(h)
 	if err != nil {
@@ -57,7 +56,7 @@ func (l *Log) Fill(ctx context.Context, h Hole) (*Fill, error) {
 	return &Fill{log: l, hole: h, image: before, wantDigest: after.Digest(), remaining: remaining}, nil
 }
 
-// bytesAvailable is how much the bound leaves for what is before a hole's end.
+// bytesAvailable returns Options.MaxBytes minus the size of the segments after the hole.
 func (l *Log) bytesAvailable(h Hole) (int64, error) {
 	remaining := l.o.MaxBytes
 	for _, s := range l.copySegments() {
@@ -71,16 +70,16 @@ func (l *Log) bytesAvailable(h Hole) (int64, error) {
 	return remaining, nil
 }
 
-// Next is the metadata offset of the first entry that is still missing.
+// Next returns the first metadata offset that is still missing.
 func (f *Fill) Next() int64 { return f.image.NextOffset() }
 
-// Complete tells that no entry is missing any more.
+// Complete reports whether all missing entries have been added.
 func (f *Fill) Complete() bool { return f.Next() == f.hole.Next }
 
-// Add takes a piece that holds the next entry. Entries before it and behind the hole are left out.
+// Add adds a piece, which must contain the offset Next. Entries outside the missing range are skipped.
 func (f *Fill) Add(p Piece) error {
 	if p.First > f.Next() || p.Next <= f.Next() {
-		return fmt.Errorf("%w: a piece from metadata offset %d to %d, want one with %d", ErrMismatch, p.First, p.Next-1, f.Next())
+		return fmt.Errorf("%w: got metadata offsets %d to %d, want a range that includes %d", ErrMismatch, p.First, p.Next-1, f.Next())
 	}
 	entries, err := p.Entries()
 	if err != nil {
@@ -101,7 +100,7 @@ func (f *Fill) Add(p Piece) error {
 	return f.write(b)
 }
 
-// fold folds an entry as the node itself would have, its digest included.
+// fold applies e, checks the digest that it carries, and adds it to b.
 func (f *Fill) fold(b *block, e *controllerv1.EntryApplied) error {
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
@@ -114,7 +113,7 @@ func (f *Fill) fold(b *block, e *controllerv1.EntryApplied) error {
 	case r.Alarm != nil:
 		return fmt.Errorf("%w: before the entry at metadata offset %d: %w", ErrMismatch, e.GetFirstMetadataOffset(), r.Alarm)
 	case r.Image.NextOffset() > f.hole.Next:
-		return fmt.Errorf("%w: the entry at metadata offset %d reaches to %d, the hole ends at %d",
+		return fmt.Errorf("%w: the entry at metadata offset %d ends at %d, but the hole ends at %d",
 			ErrMismatch, e.GetFirstMetadataOffset(), r.Image.NextOffset()-1, f.hole.Next-1)
 	}
 	if err := b.add(e, r.Image.NextOffset(), r.Image.LastBatchTimeMs()); err != nil {
@@ -129,7 +128,7 @@ func (f *Fill) fold(b *block, e *controllerv1.EntryApplied) error {
 	return nil
 }
 
-// begin starts a segment at the image.
+// begin starts a segment with the current image as its base.
 func (f *Fill) begin() error {
 	path := segmentPath(f.log.o.Dir, f.image.NextOffset())
 	size, err := writeBase(path+fillSuffix, f.image, f.log.encoder)
@@ -142,7 +141,7 @@ func (f *Fill) begin() error {
 	return err
 }
 
-// write writes what was folded, and ends the segment when it is full.
+// write appends b to the current segment and closes the segment if it is full.
 func (f *Fill) write(b block) error {
 	if len(b.entries) == 0 {
 		return nil
@@ -162,7 +161,7 @@ func (f *Fill) write(b block) error {
 	return f.end()
 }
 
-// end makes the segment that is being written durable.
+// end syncs and closes the current segment.
 func (f *Fill) end() error {
 	if f.file == nil {
 		return nil
@@ -172,21 +171,21 @@ func (f *Fill) end() error {
 	return err
 }
 
-// Verify ends the writing, and tells whether the entries lead to the image behind the hole.
+// Verify syncs the files and checks that the entries produce the image after the hole.
 func (f *Fill) Verify() error {
 	if err := f.end(); err != nil {
 		return err
 	}
 	if !f.Complete() {
-		return fmt.Errorf("%w: they end before metadata offset %d, the hole ends at %d", ErrMismatch, f.Next(), f.hole.Next-1)
+		return fmt.Errorf("%w: the entries stop before metadata offset %d, but the hole ends at %d", ErrMismatch, f.Next(), f.hole.Next-1)
 	}
 	if got := f.image.Digest(); got != f.wantDigest {
-		return fmt.Errorf("%w: they lead to digest %s at metadata offset %d, the image behind the hole has %s", ErrMismatch, got, f.hole.Next, f.wantDigest)
+		return fmt.Errorf("%w: got digest %s at metadata offset %d, want %s", ErrMismatch, got, f.hole.Next, f.wantDigest)
 	}
 	return nil
 }
 
-// Discard removes what was gathered.
+// Discard deletes the temporary files. It does nothing after a successful install.
 func (f *Fill) Discard() error {
 	var errs []error
 	if f.file != nil {
@@ -200,7 +199,7 @@ func (f *Fill) Discard() error {
 	return errors.Join(errs...)
 }
 
-// install makes verified segments a part of the history. It is the writer's. A crash between two of them leaves a smaller hole.
+// install renames verified segments into the log. Only the writer may call it. A crash part-way leaves a smaller hole.
 func (l *Log) install(f *Fill) error {
 	for len(f.done) > 0 {
 		s := f.done[0]
@@ -213,7 +212,7 @@ func (l *Log) install(f *Fill) error {
 	return disk.SyncDir(l.o.Dir)
 }
 
-// insert puts a segment in its place. An empty one before the hole has the same path and is replaced.
+// insert adds s in offset order. It replaces an empty segment before the hole, which has the same path.
 func (l *Log) insert(s segment) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

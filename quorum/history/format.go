@@ -8,7 +8,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// formatPartitionChange says what is another in a partition's state.
+// formatPartitionChange lists the fields that differ, for example "ISR [1 2 3] -> [1 2]".
 func formatPartitionChange(old, now *fsm.Partition) string {
 	var parts []string
 	if old.Leader != now.Leader || old.LeaderEpoch != now.LeaderEpoch {
@@ -29,10 +29,10 @@ func formatPartitionChange(old, now *fsm.Partition) string {
 		}
 	}
 	if old.AwaitingInventory != now.AwaitingInventory {
-		parts = append(parts, map[bool]string{true: "awaits inventories", false: "no longer awaits inventories"}[now.AwaitingInventory])
+		parts = append(parts, map[bool]string{true: "waiting for replicas to report their logs", false: "no longer waiting for replica reports"}[now.AwaitingInventory])
 	}
 	if old.Recovering != now.Recovering {
-		parts = append(parts, map[bool]string{true: "its leader recovers", false: "its leader has recovered"}[now.Recovering])
+		parts = append(parts, map[bool]string{true: "leader is recovering", false: "leader has recovered"}[now.Recovering])
 	}
 	if len(parts) == 0 {
 		parts = append(parts, fmt.Sprintf("partition epoch %d -> %d", old.PartitionEpoch, now.PartitionEpoch))

@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// The head of a file: a magic and the version of the format.
+// Every file starts with this magic and the format version.
 const (
 	magic   = "SKFHIST\n"
 	version = 1
@@ -17,38 +17,37 @@ const (
 const (
 	preambleBytes  = len(magic) + 4
 	frameHeadBytes = 1 + 4 + 4
-	// payloadMax bounds a frame (I20): a block of one entry of the largest size that did not become smaller, or a piece of an image.
+	// payloadMax limits a frame's payload (I20). It fits a block with the largest entry even if that does not compress.
 	payloadMax = 2 << 20
 )
 
-// frameKind says what a frame holds.
 type frameKind byte
 
 const (
-	frameImage    frameKind = 1 // a piece of the image at the segment's start
-	frameImageEnd frameKind = 2 // the image is complete
-	frameBlock    frameKind = 3 // entries
-	frameHead     frameKind = 4 // what the segment begins with; the first frame of a file
+	frameImage    frameKind = 1 // a chunk of the base image
+	frameImageEnd frameKind = 2 // end of the base image
+	frameBlock    frameKind = 3 // a block of entries
+	frameHead     frameKind = 4 // the segment header; always the first frame
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errTorn is returned for what a crash leaves at the end of a file: less than a frame, or a frame that was not written whole.
-var errTorn = errors.New("the file ends within a frame")
+// errTorn is returned for an incomplete frame, such as a crash leaves at the end of a file.
+var errTorn = errors.New("truncated or corrupt frame")
 
 func preamble() []byte { return binary.BigEndian.AppendUint32([]byte(magic), version) }
 
 func checkPreamble(b []byte) error {
 	if string(b[:len(magic)]) != magic {
-		return fmt.Errorf("no history file: it begins with %q, want %q", b[:len(magic)], magic)
+		return fmt.Errorf("not a history file: it starts with %q, want %q", b[:len(magic)], magic)
 	}
 	if v := binary.BigEndian.Uint32(b[len(magic):]); v != version {
-		return fmt.Errorf("format %d of the history is unknown, this version reads %d", v, version)
+		return fmt.Errorf("unsupported history format %d; this version reads format %d", v, version)
 	}
 	return nil
 }
 
-// appendFrame appends a frame: kind, length, checksum of both and of the payload, payload.
+// appendFrame appends a frame: kind (1 byte), length (4), checksum (4), payload. The checksum covers the other three.
 func appendFrame(to []byte, kind frameKind, payload []byte) []byte {
 	to = append(to, byte(kind))
 	to = binary.BigEndian.AppendUint32(to, uint32(len(payload))) //nolint:gosec // at most payloadMax
@@ -60,8 +59,8 @@ func checksum(head, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, payload)
 }
 
-// readFrame reads one frame. It returns io.EOF at the end of the file, and errTorn for less than a frame or one whose
-// checksum is another, which a crash and a damage leave alike.
+// readFrame reads one frame. It returns io.EOF at the end of the file, and errTorn if the frame is short or its
+// checksum is wrong.
 func readFrame(r io.Reader) (frameKind, []byte, error) {
 	var head [frameHeadBytes]byte
 	if n, err := io.ReadFull(r, head[:]); err != nil {
@@ -72,7 +71,7 @@ func readFrame(r io.Reader) (frameKind, []byte, error) {
 	}
 	length := binary.BigEndian.Uint32(head[1:])
 	if length > payloadMax {
-		return 0, nil, fmt.Errorf("%w: a frame of %d bytes, at most %d", errTorn, length, payloadMax)
+		return 0, nil, fmt.Errorf("%w: length %d exceeds the limit of %d bytes", errTorn, length, payloadMax)
 	}
 	payload := make([]byte, length)
 	if _, err := io.ReadFull(r, payload); err != nil {

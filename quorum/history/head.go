@@ -11,10 +11,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// headBytes of a head: metadata offset, time, lineage number, lineage uuid.
+// headBytes is the size of an encoded head: metadata offset, time, lineage number, lineage UUID.
 const headBytes = 3*8 + 16
 
-// head is what a segment begins with, so that a start need not read the image behind it.
+// head is the segment header. It lets Open list the segments without decoding their base images.
 type head struct {
 	first, firstMs int64
 	lineage        fsm.LineageID
@@ -24,14 +24,14 @@ func headOf(img *fsm.Image) head {
 	return head{first: img.NextOffset(), firstMs: img.LastBatchTimeMs(), lineage: img.Lineage().ID}
 }
 
-// span of a segment of that head without an entry.
+// span returns the Span of a segment that has no entries yet.
 func (h head) span(size int64) Span {
 	return Span{First: h.first, Next: h.first, FirstMs: h.firstMs, LastMs: h.firstMs, Lineage: h.lineage, Bytes: size, Base: size}
 }
 
 func (h head) payload() []byte {
 	b := make([]byte, 0, headBytes)
-	for _, v := range []uint64{uint64(h.first), uint64(h.firstMs), h.lineage.Number} { //nolint:gosec // the bits are kept
+	for _, v := range []uint64{uint64(h.first), uint64(h.firstMs), h.lineage.Number} { //nolint:gosec // a bit-for-bit conversion
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
 	return append(b, h.lineage.UUID[:]...)
@@ -53,15 +53,15 @@ func readHead(r io.Reader) (head, error) {
 	case err != nil:
 		return head{}, err
 	case kind != frameHead || len(b) != headBytes:
-		return head{}, fmt.Errorf("the first frame is of kind %d with %d bytes, want a head of %d", kind, len(b), headBytes)
+		return head{}, fmt.Errorf("first frame has kind %d and %d bytes, want a segment header of %d bytes", kind, len(b), headBytes)
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
-	h := head{first: int64(at(0)), firstMs: int64(at(1)), lineage: fsm.LineageID{Number: at(2)}} //nolint:gosec // the bits are kept
+	h := head{first: int64(at(0)), firstMs: int64(at(1)), lineage: fsm.LineageID{Number: at(2)}} //nolint:gosec // a bit-for-bit conversion
 	copy(h.lineage.UUID[:], b[24:])
 	return h, nil
 }
 
-// skim finds out what a segment holds from the heads of its frames alone. Its cost is a few bytes for each frame.
+// skim finds a segment's offset range by reading only the frame headers.
 func skim(path string) (segment, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -80,7 +80,7 @@ func skim(path string) (segment, error) {
 	return s, s.skimFrames(f)
 }
 
-// skimFrames takes the last block's end. What is not whole is found when the segment is read.
+// skimFrames advances s to the end of the last block. It does not verify checksums; readers do that later.
 func (s *segment) skimFrames(f *os.File) error {
 	r := bufio.NewReaderSize(f, 64)
 	for {

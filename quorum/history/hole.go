@@ -6,19 +6,20 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Hole is a part of a lineage of which the history has what is before and what is behind, and nothing between.
+// Hole is a range of metadata offsets that is missing between two segments of the same lineage.
 type Hole struct {
-	// From is the metadata offset of the first entry that is missing, Next the one at which the history goes on.
+	// The missing range is [From, Next).
 	From, Next int64
 	Lineage    fsm.LineageID
 }
 
-// String names it.
+// String describes the missing range.
 func (h Hole) String() string {
 	return fmt.Sprintf("metadata offsets %d to %d of lineage %s", h.From, h.Next-1, h.Lineage)
 }
 
-// Holes lists the holes, oldest first. A lineage that follows another leaves none: between them there is nothing.
+// Holes returns the holes, oldest first. The jump in offsets at a restore is not a hole, because those entries never
+// existed.
 func (l *Log) Holes() []Hole {
 	var holes []Hole
 	segments := l.copySegments()

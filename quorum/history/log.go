@@ -16,27 +16,24 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Bounds by default.
+// Defaults for Options.
 const (
-	// DefaultMaxBytes of all segments.
-	DefaultMaxBytes = 1 << 30
-	// DefaultMaxAge of the last entry of a segment.
-	DefaultMaxAge = 30 * 24 * time.Hour
-	// DefaultSegmentBytes after which a new segment begins.
+	DefaultMaxBytes     = 1 << 30
+	DefaultMaxAge       = 30 * 24 * time.Hour
 	DefaultSegmentBytes = 64 << 20
-	// blockBytes of entries make a block, however little time has passed.
+	// blockBytes is the amount of pending entries that triggers a flush.
 	blockBytes = 256 << 10
 )
 
-// Options of a Log; what is 0 takes its default.
+// Options configures a Log. Zero values select the defaults.
 type Options struct {
-	// Dir is where the segments are. It is made if it is not there.
+	// Dir holds the segments. It is created if it is missing.
 	Dir string
-	// MaxBytes of all segments: the oldest go first, the newest never.
+	// MaxBytes limits the total size. The oldest segments are deleted first, and the newest is always kept.
 	MaxBytes int64
-	// MaxAge of a segment's last entry.
+	// MaxAge is how long a segment is kept after its last entry.
 	MaxAge time.Duration
-	// SegmentBytes after which a new segment begins.
+	// SegmentBytes is the size at which a new segment starts.
 	SegmentBytes int64
 	Logger       hclog.Logger
 }
@@ -57,27 +54,27 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Log is the history on disk. Begin, Append, Flush, Sync, Retain and Close are the writer's; all else is for any goroutine.
+// Log is the history on disk. Only the writer goroutine may call Begin, Append, Flush, Sync, Retain, Abandon, Image and
+// Close. The other methods are safe for concurrent use.
 type Log struct {
 	o       Options
 	encoder *zstd.Encoder
 
-	// What follows is the writer's.
-	image   *fsm.Image // after the last entry that was appended; nil before the first Begin
-	file    *os.File   // of the last segment, nil before the first Begin
+	// Owned by the writer goroutine.
+	image   *fsm.Image // state after the last appended entry; nil without a segment
+	file    *os.File   // the active segment, or nil
 	pending block      // appended and not yet written
-	written bool       // to file and not yet synced
+	written bool       // file has unsynced data
 
 	// mu guards the following. It is never held across I/O.
 	mu sync.Mutex
-	// segments by metadata offset, as far as they are written.
+	// segments is sorted by metadata offset and covers flushed entries only.
 	segments []segment
-	// damage says of a segment that a reader found damaged how far it is sound: see wounds.
-	damage damageMap
+	damage   damageMap
 }
 
-// Open opens the history in a directory and reads its last segment. What a crash left unfinished at its end is cut off; an
-// older segment is read when somebody asks for it.
+// Open opens the history and truncates a torn write at the end of the newest segment. Older segments are verified when
+// they are read.
 func Open(o Options) (*Log, error) {
 	o = o.withDefaults()
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
@@ -94,7 +91,7 @@ func Open(o Options) (*Log, error) {
 	return l, nil
 }
 
-// load finds the segments. One that cannot be read is left where it is and not used.
+// load lists the segments. It skips unreadable ones without deleting them.
 func (l *Log) load() error {
 	offsets, leftovers, err := segmentFiles(l.o.Dir)
 	if err != nil {
@@ -108,7 +105,7 @@ func (l *Log) load() error {
 	for _, first := range offsets {
 		s, err := skim(segmentPath(l.o.Dir, first))
 		if err != nil {
-			l.o.Logger.Warn("a segment of the history cannot be read and is left out", "error", err)
+			l.o.Logger.Warn("skipping unreadable history segment", "error", err)
 			continue
 		}
 		l.segments = append(l.segments, s)
@@ -116,7 +113,7 @@ func (l *Log) load() error {
 	return l.loadLast()
 }
 
-// loadLast reads the newest segment that is sound at its head, and goes on behind what is whole of it.
+// loadLast finds the newest segment with a readable base image, and resumes writing after its last valid block.
 func (l *Log) loadLast() error {
 	decoder, err := newDecoder()
 	if err != nil {
@@ -126,12 +123,12 @@ func (l *Log) loadLast() error {
 	for n := len(l.segments) - 1; n >= 0; n-- {
 		s, err := scan(l.segments[n].path, decoder)
 		if err != nil {
-			l.o.Logger.Warn("a segment of the history cannot be read and is left out", "error", err)
+			l.o.Logger.Warn("skipping unreadable history segment", "error", err)
 			l.segments = l.segments[:n]
 			continue
 		}
 		if s.fault != nil {
-			l.o.Logger.Warn("the history is cut off behind what is whole of it", "file", s.path, "next_metadata_offset", s.Next, "error", s.fault)
+			l.o.Logger.Warn("truncating history segment after its last valid block", "path", s.path, "next_metadata_offset", s.Next, "error", s.fault)
 		}
 		l.segments[n] = s.segment
 		return l.resume(s)
@@ -139,7 +136,7 @@ func (l *Log) loadLast() error {
 	return nil
 }
 
-// resume makes the last segment the one that is written.
+// resume opens the segment for appending.
 func (l *Log) resume(last *scanned) error {
 	f, err := os.OpenFile(last.path, os.O_WRONLY, 0)
 	if err != nil {
@@ -155,10 +152,10 @@ func (l *Log) resume(last *scanned) error {
 	return nil
 }
 
-// Image is the image after the last entry, nil if there is no segment yet.
+// Image returns the image after the last appended entry, or nil if no segment is open.
 func (l *Log) Image() *fsm.Image { return l.image }
 
-// Spans lists what is there, oldest first.
+// Spans returns the range of each segment, oldest first.
 func (l *Log) Spans() []Span {
 	segments := l.copySegments()
 	spans := make([]Span, 0, len(segments))
@@ -168,14 +165,14 @@ func (l *Log) Spans() []Span {
 	return spans
 }
 
-// copySegments returns the segments as they are now, as far as they are known to be sound.
+// copySegments returns the current segments without their damaged parts.
 func (l *Log) copySegments() []segment {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.damage.apply(l.segments)
 }
 
-// Begin starts a new segment at an image: the first one, or after a gap.
+// Begin closes the active segment and starts a new one with img as its base.
 func (l *Log) Begin(img *fsm.Image) error {
 	if err := l.finish(); err != nil {
 		return err
@@ -192,7 +189,7 @@ func (l *Log) Begin(img *fsm.Image) error {
 	return l.resume(&scanned{segment: s, image: img})
 }
 
-// finish writes what is pending and closes the segment that is being written.
+// finish syncs and closes the active segment.
 func (l *Log) finish() error {
 	if l.file == nil {
 		return nil
@@ -202,7 +199,7 @@ func (l *Log) finish() error {
 	return err
 }
 
-// Append takes the entry that follows the image. It is written with the next Flush, or when enough has come together.
+// Append buffers the next entry. It flushes when the buffer reaches blockBytes.
 func (l *Log) Append(e *controllerv1.EntryApplied) error {
 	img, err := follow(l.image, e)
 	if err != nil {
@@ -218,7 +215,8 @@ func (l *Log) Append(e *controllerv1.EntryApplied) error {
 	return l.Flush()
 }
 
-// Flush writes what is pending, so that readers see it, and begins a new segment when the present one is full.
+// Flush writes the buffered entries, which makes them visible to readers. It starts a new segment if the active one is
+// full.
 func (l *Log) Flush() error {
 	if len(l.pending.entries) == 0 {
 		return nil
@@ -240,7 +238,7 @@ func (l *Log) Flush() error {
 	return l.Begin(l.image)
 }
 
-// Sync makes everything that was appended survive a power cut.
+// Sync flushes and makes all appended entries durable.
 func (l *Log) Sync() error {
 	if err := l.Flush(); err != nil || !l.written {
 		return err
@@ -252,10 +250,10 @@ func (l *Log) Sync() error {
 	return nil
 }
 
-// Retain removes the oldest segments beyond the bounds and returns how many. The newest one stays.
+// Retain deletes the segments that exceed the size or age limit, except the newest. It returns how many it deleted.
 func (l *Log) Retain(now time.Time) (int, error) {
 	l.mu.Lock()
-	segments := slices.Clone(l.segments) // damaged ones take room, too
+	segments := slices.Clone(l.segments) // not copySegments: damaged segments use disk space too
 	l.mu.Unlock()
 	bytes := int64(0)
 	for _, s := range segments {
@@ -280,8 +278,8 @@ func (l *Log) Retain(now time.Time) (int, error) {
 	return removed, nil
 }
 
-// Abandon gives up what is pending and the segment that is being written, after a fault of the disk: the next Begin starts
-// another one. What is written of it stays.
+// Abandon drops the buffered entries and closes the active segment after a disk error. Call Begin before appending
+// again.
 func (l *Log) Abandon() {
 	if l.file != nil {
 		l.file.Close()
@@ -289,5 +287,5 @@ func (l *Log) Abandon() {
 	l.file, l.image, l.pending, l.written = nil, nil, block{}, false
 }
 
-// Close writes and syncs what is pending.
+// Close syncs the buffered entries and closes the log.
 func (l *Log) Close() error { return l.finish() }

@@ -17,21 +17,22 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// FrameBytesMax bounds the frame of a piece (I20).
+// FrameBytesMax is the largest valid Piece.Frame (I20).
 const FrameBytesMax = frameHeadBytes + payloadMax
 
-// Piece is a block of entries as a file holds it, for those who fold the entries themselves.
+// Piece is a block of entries in its on-disk form. Pieces are read for other nodes' backfill and for brokers that have
+// fallen behind the feed.
 type Piece struct {
-	// First is the metadata offset of its first entry, Next the one behind its last.
+	// The piece covers the metadata offsets [First, Next).
 	First, Next int64
-	// Frame is what the file holds, its checksum included.
+	// Frame is the encoded block, including its checksum.
 	Frame []byte
 }
 
-// PieceOf reads a frame that came from elsewhere. The error says that it is not whole, not sound, or no block.
+// PieceOf checks that frame is exactly one block with a valid checksum.
 func PieceOf(frame []byte) (Piece, error) {
 	if len(frame) > FrameBytesMax {
-		return Piece{}, fmt.Errorf("a frame of %d bytes, at most %d", len(frame), FrameBytesMax)
+		return Piece{}, fmt.Errorf("frame has %d bytes, the limit is %d", len(frame), FrameBytesMax)
 	}
 	r := bytes.NewReader(frame)
 	kind, payload, err := readFrame(r)
@@ -39,13 +40,13 @@ func PieceOf(frame []byte) (Piece, error) {
 	case err != nil:
 		return Piece{}, err
 	case kind != frameBlock || r.Len() > 0:
-		return Piece{}, fmt.Errorf("a frame of kind %d with %d bytes behind it, want one block", kind, r.Len())
+		return Piece{}, fmt.Errorf("got a frame of kind %d and %d trailing bytes, want exactly one block", kind, r.Len())
 	}
 	b, _, err := blockHead(payload)
 	return Piece{First: b.first, Next: b.next, Frame: frame}, err
 }
 
-// Entries decodes the entries.
+// Entries decompresses and decodes the piece.
 func (p Piece) Entries() ([]*controllerv1.EntryApplied, error) {
 	decoder, err := newDecoder()
 	if err != nil {
@@ -55,9 +56,8 @@ func (p Piece) Entries() ([]*controllerv1.EntryApplied, error) {
 	return decodeBlock(p.Frame[frameHeadBytes:], decoder)
 }
 
-// Pieces hands on the pieces that hold the entries of a lineage from a metadata offset on, as far as they are flushed and
-// without a gap; what is damaged is one. The first one may begin before the offset. Nothing is folded, and one piece is in memory at a time; visit
-// may keep it. ErrStop ends it without an error.
+// Pieces calls visit for each piece of the lineage, starting with the one that contains the offset from. It stops at
+// the first hole or damaged block, or when visit returns ErrStop. visit may keep the piece.
 func (l *Log) Pieces(ctx context.Context, lineage fsm.LineageID, from int64, visit func(Piece) error) error {
 	for _, s := range l.contiguous(lineage, from) {
 		err := s.pieces(ctx, from, visit)
@@ -71,7 +71,7 @@ func (l *Log) Pieces(ctx context.Context, lineage fsm.LineageID, from int64, vis
 	return nil
 }
 
-// contiguous returns the segments of a lineage that follow one another without a gap, the first of which holds the entry at from.
+// contiguous returns the segment that contains the offset from, and those that follow it without a gap.
 func (l *Log) contiguous(lineage fsm.LineageID, from int64) []segment {
 	segments := l.copySegments()
 	at := sort.Search(len(segments), func(i int) bool { return segments[i].First > from }) - 1
@@ -85,8 +85,8 @@ func (l *Log) contiguous(lineage fsm.LineageID, from int64) []segment {
 	return segments[at:end]
 }
 
-// Cost tells how many bytes the entries of a lineage from a metadata offset to the end have, uncompressed. It looks no further
-// than limit. It is false when the entry at the offset is not there, or a hole is behind it.
+// Cost returns the uncompressed size of the entries from the given offset to the end of the log. It stops counting
+// above limit. It returns false if any of these entries is missing.
 func (l *Log) Cost(ctx context.Context, lineage fsm.LineageID, from, limit int64) (int64, bool, error) {
 	run := l.contiguous(lineage, from)
 	if len(run) == 0 {
@@ -116,7 +116,7 @@ func (l *Log) Cost(ctx context.Context, lineage fsm.LineageID, from, limit int64
 	return bytes, true, nil
 }
 
-// pieces reads the blocks of a segment that end behind a metadata offset.
+// pieces reads the segment's blocks, starting with the one that contains the offset from.
 func (s segment) pieces(ctx context.Context, from int64, visit func(Piece) error) error {
 	return s.frames(ctx, from, func(f *frameCursor, b block, length int64) error {
 		frame, err := f.read(length)
@@ -127,7 +127,7 @@ func (s segment) pieces(ctx context.Context, from int64, visit func(Piece) error
 	})
 }
 
-// frames tells visit of the blocks that end behind a metadata offset, up to where the segment was written when it was copied.
+// frames calls visit with the header of each block that overlaps the offsets [from, s.Next).
 func (s segment) frames(ctx context.Context, from int64, visit func(f *frameCursor, b block, length int64) error) error {
 	file, err := os.Open(s.path)
 	if err != nil {
@@ -147,7 +147,7 @@ func (s segment) frames(ctx context.Context, from int64, visit func(f *frameCurs
 			return damagedAt(next, "%w", err)
 		}
 		if b.first != next {
-			return damagedAt(next, "a block from metadata offset %d, want %d", b.first, next)
+			return damagedAt(next, "block starts at metadata offset %d, want %d", b.first, next)
 		}
 		if next = b.next; next > from {
 			if err := visit(f, b, length); err != nil {
@@ -161,17 +161,17 @@ func (s segment) frames(ctx context.Context, from int64, visit func(f *frameCurs
 	return nil
 }
 
-// frameCursor stands at the beginning of a block's frame in a file.
+// frameCursor points to the start of a block's frame in a segment file.
 type frameCursor struct {
 	file *os.File
 	r    *bufio.Reader
 	at   int64
 }
 
-// peekBytes are enough to tell of a block what it is, and its size before it was compressed.
+// peekBytes covers the frame header, the block header and the zstd header, which has the uncompressed size.
 const peekBytes = frameHeadBytes + blockHeadBytes + zstd.HeaderMaxSize
 
-// peek reads what the block is and how long its frame is, and stays where it is.
+// peek returns the block's header and the frame's length without advancing.
 func (f *frameCursor) peek() (b block, length int64, err error) {
 	start, err := f.r.Peek(peekBytes)
 	if len(start) < frameHeadBytes+blockHeadBytes {
@@ -179,7 +179,7 @@ func (f *frameCursor) peek() (b block, length int64, err error) {
 	}
 	size := binary.BigEndian.Uint32(start[1:])
 	if frameKind(start[0]) != frameBlock || size > payloadMax || size < blockHeadBytes {
-		return block{}, 0, fmt.Errorf("a frame of kind %d with %d bytes among the entries", start[0], size)
+		return block{}, 0, fmt.Errorf("got a frame of kind %d with %d bytes, want a block", start[0], size)
 	}
 	b, compressed, err := blockHead(start[frameHeadBytes:])
 	b.raw = int64(size)
@@ -190,7 +190,7 @@ func (f *frameCursor) peek() (b block, length int64, err error) {
 	return b, frameHeadBytes + int64(size), err
 }
 
-// read reads the frame and checks it, and stays where it is.
+// read returns the verified frame without advancing.
 func (f *frameCursor) read(length int64) ([]byte, error) {
 	frame := make([]byte, length)
 	if _, err := f.file.ReadAt(frame, f.at); err != nil {

@@ -16,21 +16,20 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// ErrNotKept is returned when what is asked for is older than the history, newer than it, or in a gap of it.
+// ErrNotKept is returned for an offset or time that is outside the history or in a hole.
 var ErrNotKept = errors.New("not in the history")
 
-// ErrBeforeRestore is returned with ErrNotKept when what is asked for is older than the restore that the history begins with: no
-// node has it.
-var ErrBeforeRestore = errors.New("the metadata was restored after that")
+// ErrBeforeRestore accompanies ErrNotKept if the requested point precedes a restore. No other node has it either.
+var ErrBeforeRestore = errors.New("the cluster was restored after that point")
 
-// Visit is told of an entry: the image before it, and the one after it. It may keep both, and must not change the entry.
+// Visit receives an entry and the images before and after it. It may keep the images but must not modify the entry.
 type Visit func(before, after *fsm.Image, e *controllerv1.EntryApplied) error
 
 // ErrStop ends a walk without an error.
 var ErrStop = errors.New("stop")
 
-// At returns the image with all records below the metadata offset next. An entry takes effect whole: the one that next lies in is
-// in the image.
+// At returns the image that contains all records before the offset next. Entries are atomic, so an offset inside an
+// entry is rounded up to the entry's end.
 func (l *Log) At(ctx context.Context, next int64) (*fsm.Image, error) {
 	segments := l.copySegments()
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].First > next }) - 1
@@ -42,12 +41,12 @@ func (l *Log) At(ctx context.Context, next int64) (*fsm.Image, error) {
 	}
 	image, err := segments[i].at(ctx, next)
 	if err != nil && l.noteDamage(segments[i], err) {
-		return l.At(ctx, next) // at most once for each segment
+		return l.At(ctx, next) // retry without the damaged part
 	}
 	return image, err
 }
 
-// at is At in a segment.
+// at implements Log.At for one segment.
 func (s segment) at(ctx context.Context, next int64) (*fsm.Image, error) {
 	image, err := s.base()
 	if err != nil || image.NextOffset() == next {
@@ -63,8 +62,7 @@ func (s segment) at(ctx context.Context, next int64) (*fsm.Image, error) {
 	return image, err
 }
 
-// OffsetAt returns the metadata offset next such that the records below it are those of batches decided until a time,
-// Unix milliseconds.
+// OffsetAt returns the metadata offset after the last entry at or before timeMs (Unix milliseconds).
 func (l *Log) OffsetAt(ctx context.Context, timeMs int64) (int64, error) {
 	segments := l.copySegments()
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].FirstMs > timeMs }) - 1
@@ -80,13 +78,13 @@ func (l *Log) OffsetAt(ctx context.Context, timeMs int64) (int64, error) {
 		return nil
 	})
 	if err != nil && l.noteDamage(segments[i], err) {
-		return l.OffsetAt(ctx, timeMs) // at most once for each segment
+		return l.OffsetAt(ctx, timeMs) // retry without the damaged part
 	}
 	return next, err
 }
 
-// Walk visits every entry from a metadata offset on, in order, as far as it is flushed. Over a gap it goes on with the next
-// segment: the image before is then another one than the image after the entry before. What it finds damaged is such a gap.
+// Walk visits the flushed entries in order, starting at the offset from. It skips holes and damaged blocks, so one
+// entry's before image may differ from the previous entry's after image.
 func (l *Log) Walk(ctx context.Context, from int64, visit Visit) error {
 	stopped := false
 	for _, s := range l.copySegments() {
@@ -108,8 +106,8 @@ func (l *Log) Walk(ctx context.Context, from int64, visit Visit) error {
 	return nil
 }
 
-// tooOld refuses what is older than all of the history. The first image of a restored lineage, which nobody has claimed yet, has
-// nothing before it anywhere.
+// tooOld returns the error for a point before the first segment. It adds ErrBeforeRestore if the history starts with a
+// restored image, which has ancestors and no claim.
 func tooOld(what string, segments []segment) error {
 	err := fmt.Errorf("%s is %w, which has %s", what, ErrNotKept, formatSpans(segments))
 	if len(segments) == 0 {
@@ -122,7 +120,7 @@ func tooOld(what string, segments []segment) error {
 	return fmt.Errorf("%w: %w", err, ErrBeforeRestore)
 }
 
-// formatSpans says of which moments there is an image: the last metadata offset that each of them has.
+// formatSpans lists the available ranges, for example "metadata offsets 0 to 41, 90 to 120".
 func formatSpans(segments []segment) string {
 	if len(segments) == 0 {
 		return "nothing"
@@ -138,7 +136,7 @@ func formatSpans(segments []segment) string {
 	return "metadata offsets " + strings.Join(parts, ", ")
 }
 
-// base reads the image at the head.
+// base reads the segment's base image.
 func (s segment) base() (*fsm.Image, error) {
 	decoder, err := newDecoder()
 	if err != nil {
@@ -152,16 +150,16 @@ func (s segment) base() (*fsm.Image, error) {
 	return img, f.Close()
 }
 
-// headDamage takes what openSegment says: a file that is there and does not begin as it should is damaged.
+// headDamage turns a decoding error of openSegment into a damagedError.
 func headDamage(err error) error {
 	var path *os.PathError
 	if errors.As(err, &path) {
-		return err // it is gone, by retention, or the system fails
+		return err // deleted by retention, or an I/O error
 	}
 	return &damagedError{next: -1, err: err}
 }
 
-// walk visits the entries of a segment, up to where it was written when the segment was copied. ErrStop ends it.
+// walk visits the segment's entries up to s.Next, or until visit returns ErrStop.
 func (s segment) walk(ctx context.Context, visit Visit) error {
 	decoder, err := newDecoder()
 	if err != nil {
@@ -215,7 +213,7 @@ func readEntries(r *bufio.Reader, decoder *zstd.Decoder) ([]*controllerv1.EntryA
 	case err != nil:
 		return nil, err
 	case kind != frameBlock:
-		return nil, fmt.Errorf("a frame of kind %d among the entries", kind)
+		return nil, fmt.Errorf("got a frame of kind %d, want a block", kind)
 	}
 	return decodeBlock(payload, decoder)
 }

@@ -13,40 +13,38 @@ import (
 	"github.com/skiffmq/skiff/quorum/feed"
 )
 
-// How often the recorder does what it need not do at once.
 const (
-	// flushInterval after which readers see an entry.
+	// flushInterval is the longest delay until readers see an entry.
 	flushInterval = 200 * time.Millisecond
-	// syncInterval after which an entry survives a power cut, and the bounds are looked at.
+	// syncInterval is the longest delay until an entry is durable. Retention runs at the same interval.
 	syncInterval = time.Second
-	// retryInterval after a fault of the disk.
+	// retryInterval is the pause after a disk error.
 	retryInterval = 10 * time.Second
 )
 
 // SyncTimeout is how long a snapshot or a reader should wait in Recorder.Sync.
 const SyncTimeout = 10 * time.Second
 
-// Recorder writes what a node's feed publishes into a Log. A fault of the disk ends neither it nor the node: it is
-// logged, what is missed becomes a gap, and recording begins anew after a while.
+// Recorder copies a node's feed into a Log. After a disk error it pauses and retries, and the node keeps running.
+// Entries that leave the feed in the meantime become a hole.
 type Recorder struct {
 	log    *Log
 	feed   *feed.Feed
 	logger hclog.Logger
-	// syncRequests receives the channel of a caller that waits until everything published so far is synced.
+	// syncRequests carries the reply channels of Sync calls.
 	syncRequests chan chan<- error
-	// verified receives what shall become a part of the log.
+	// verified carries the requests of Install calls.
 	verified chan installation
-	// fault of the disk, nil while the history is written.
+	// fault is the current disk error, or nil.
 	fault atomic.Pointer[error]
 }
 
-// installation is a Fill that was verified, and who waits for it.
 type installation struct {
 	fill *Fill
 	done chan<- error
 }
 
-// NewRecorder makes a recorder; Run runs it.
+// NewRecorder returns a Recorder. Call Run to start it.
 func NewRecorder(l *Log, f *feed.Feed, logger hclog.Logger) *Recorder {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
@@ -54,10 +52,10 @@ func NewRecorder(l *Log, f *feed.Feed, logger hclog.Logger) *Recorder {
 	return &Recorder{log: l, feed: f, logger: logger, syncRequests: make(chan chan<- error), verified: make(chan installation)}
 }
 
-// Log is what the recorder writes.
+// Log returns the log that r writes.
 func (r *Recorder) Log() *Log { return r.log }
 
-// Fault is why the history is not written at present, nil if it is.
+// Fault returns the error that currently prevents recording, or nil.
 func (r *Recorder) Fault() error {
 	if f := r.fault.Load(); f != nil {
 		return *f
@@ -65,8 +63,7 @@ func (r *Recorder) Fault() error {
 	return nil
 }
 
-// Sync waits until every entry that was published before the call is synced. It returns the fault of the disk if the
-// recorder cannot, and the error of ctx if nobody runs it.
+// Sync waits until every entry published before the call is durable. It fails on a disk error or when ctx is done.
 func (r *Recorder) Sync(ctx context.Context) error {
 	done := make(chan error, 1)
 	select {
@@ -82,7 +79,7 @@ func (r *Recorder) Sync(ctx context.Context) error {
 	}
 }
 
-// Install makes a Fill that Verify has found right a part of the log.
+// Install adds f to the log. f must have passed Verify.
 func (r *Recorder) Install(ctx context.Context, f *Fill) error {
 	done := make(chan error, 1)
 	select {
@@ -90,10 +87,10 @@ func (r *Recorder) Install(ctx context.Context, f *Fill) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	return <-done // the recorder does it at once
+	return <-done // Run uses f until it replies, so ctx must not end this wait
 }
 
-// Run records until ctx ends, and closes the log.
+// Run records until ctx is done, then closes the log.
 func (r *Recorder) Run(ctx context.Context) error {
 	flush, sync := time.NewTicker(flushInterval), time.NewTicker(syncInterval)
 	defer flush.Stop()
@@ -125,13 +122,13 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 }
 
-// setFault notes whether the history can be written, and says so when that changes.
+// setFault stores err, and logs when recording stops or resumes.
 func (r *Recorder) setFault(err error) {
 	switch failed := r.Fault() != nil; {
 	case err != nil && !failed:
-		r.logger.Error("the history is not written; what is missed will be a gap in it", "error", err)
+		r.logger.Error("history recording paused; missed entries will leave a hole", "error", err)
 	case err == nil && failed:
-		r.logger.Info("the history is written again")
+		r.logger.Info("history recording resumed")
 	}
 	if err == nil {
 		r.fault.Store(nil)
@@ -140,13 +137,13 @@ func (r *Recorder) setFault(err error) {
 	}
 }
 
-// end writes what was published last.
+// end records the remaining entries and closes the log.
 func (r *Recorder) end() error {
 	_, err := r.catchUp()
 	return errors.Join(err, r.log.Close())
 }
 
-// maintain makes what is written durable, leaves a segment that was damaged behind the writer's back, and removes what is too old.
+// maintain syncs the log, replaces the active segment if a reader found it damaged, and applies retention.
 func (r *Recorder) maintain(now time.Time) error {
 	if err := r.log.Sync(); err != nil {
 		return err
@@ -158,7 +155,7 @@ func (r *Recorder) maintain(now time.Time) error {
 	}
 	removed, err := r.log.Retain(now)
 	if removed > 0 {
-		r.logger.Info("removed the oldest of the history", "segments", removed)
+		r.logger.Info("deleted old history segments", "segments", removed)
 	}
 	return err
 }
@@ -172,13 +169,13 @@ func (r *Recorder) syncFor(done chan<- error) error {
 	return err
 }
 
-// abandon gives up the segment that cannot be written; the next entry begins another one.
+// abandon closes the active segment after a failed write. catchUp then starts a new one.
 func (r *Recorder) abandon(err error) {
-	r.logger.Error("the history cannot be written", "error", err)
+	r.logger.Error("history write failed", "error", err)
 	r.log.Abandon()
 }
 
-// pause waits after a fault, answers who asks meanwhile, and reports whether to go on.
+// pause waits for retryInterval and fails all requests in the meantime. It returns false if ctx is done.
 func (r *Recorder) pause(ctx context.Context, fault error) bool {
 	r.log.Abandon()
 	retry := time.NewTimer(retryInterval)
@@ -197,7 +194,7 @@ func (r *Recorder) pause(ctx context.Context, fault error) bool {
 	}
 }
 
-// catchUp appends what has been published, and returns a channel that is closed when there is more.
+// catchUp appends all published entries. It returns a channel that is closed when there are more.
 func (r *Recorder) catchUp() (<-chan struct{}, error) {
 	for {
 		changed := r.feed.Changed()
@@ -227,8 +224,8 @@ func (r *Recorder) catchUp() (<-chan struct{}, error) {
 	}
 }
 
-// ensureSegment begins a segment at the present image if the log has none that leads to it. A log that is ahead waits: a node
-// that starts folds anew what it had folded before.
+// ensureSegment starts a segment unless one of the current lineage is open. The log may be ahead of current, because a
+// restarted node replays entries that are already recorded.
 func (r *Recorder) ensureSegment(current *fsm.Image) error {
 	if own := r.log.Image(); own != nil && own.Lineage().ID == current.Lineage().ID {
 		return nil
@@ -236,7 +233,7 @@ func (r *Recorder) ensureSegment(current *fsm.Image) error {
 	return r.log.Begin(current)
 }
 
-// appendAll appends an entry and those that are there behind it.
+// appendAll appends e and the entries that the cursor has ready.
 func (r *Recorder) appendAll(cursor *feed.Cursor, e *controllerv1.EntryApplied) error {
 	for e != nil {
 		if err := r.log.Append(e); err != nil {
@@ -244,7 +241,7 @@ func (r *Recorder) appendAll(cursor *feed.Cursor, e *controllerv1.EntryApplied) 
 		}
 		next, _, err := cursor.TryNext()
 		if err != nil {
-			return nil //nolint:nilerr // the next look judges the position anew
+			return nil //nolint:nilerr // catchUp handles the error with a new cursor
 		}
 		e = next
 	}

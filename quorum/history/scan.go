@@ -14,16 +14,16 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// scanned is what a look through a whole segment found.
+// scanned is the result of reading a whole segment.
 type scanned struct {
 	segment
-	// image after the last whole block.
+	// image is the state after the last valid block.
 	image *fsm.Image
-	// fault is why the rest of the file is not used; nil if all of it is.
+	// fault is the error that stopped the scan early, or nil.
 	fault error
 }
 
-// scan reads a segment to its end, or to the first frame that is not whole and sound, and folds what it holds.
+// scan applies a segment's entries up to the first invalid frame.
 func scan(path string, decoder *zstd.Decoder) (*scanned, error) {
 	f, r, img, err := openSegment(path, decoder)
 	if err != nil {
@@ -50,7 +50,7 @@ func scan(path string, decoder *zstd.Decoder) (*scanned, error) {
 	return s, nil
 }
 
-// readPosition is how much of the file has been used, given what its reader holds beyond that.
+// readPosition returns the position in f of a buffered reader that has read ahead by the given number of bytes.
 func readPosition(f *os.File, buffered int) (int64, error) {
 	at, err := f.Seek(0, io.SeekCurrent)
 	return at - int64(buffered), err
@@ -58,7 +58,7 @@ func readPosition(f *os.File, buffered int) (int64, error) {
 
 func (s *scanned) applyBlock(kind frameKind, payload []byte, decoder *zstd.Decoder) error {
 	if kind != frameBlock {
-		return fmt.Errorf("a frame of kind %d among the entries", kind)
+		return fmt.Errorf("got a frame of kind %d, want a block", kind)
 	}
 	entries, err := decodeBlock(payload, decoder)
 	if err != nil {
@@ -74,7 +74,7 @@ func (s *scanned) applyBlock(kind frameKind, payload []byte, decoder *zstd.Decod
 	return nil
 }
 
-// follow folds an entry as a broker does.
+// follow decodes e and applies it to img.
 func follow(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error) {
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
@@ -90,13 +90,13 @@ func followEnvelope(img *fsm.Image, envelope *metadatav1.Envelope, e *controller
 	case fsm.Applied:
 		return r, nil
 	case fsm.Dropped:
-		return fsm.Result{}, fmt.Errorf("entry at metadata offset %d does not follow: %w", e.GetFirstMetadataOffset(), r.Mismatch)
+		return fsm.Result{}, fmt.Errorf("entry at metadata offset %d does not continue the previous one: %w", e.GetFirstMetadataOffset(), r.Mismatch)
 	case fsm.Broken:
 	}
-	return fsm.Result{}, fmt.Errorf("entry at metadata offset %d does not fold: %w", e.GetFirstMetadataOffset(), r.Err)
+	return fsm.Result{}, fmt.Errorf("entry at metadata offset %d cannot be applied: %w", e.GetFirstMetadataOffset(), r.Err)
 }
 
-// segmentFiles lists the segments of a directory by metadata offset, and the leftovers of a crash.
+// segmentFiles returns the sorted first offsets of the segments in dir, and the names of leftover temporary files.
 func segmentFiles(dir string) (offsets []int64, leftovers []string, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {

@@ -7,8 +7,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// securityChanges words what changed of access control entries, credentials and tokens. Of a credential it says that it
-// was set, and nothing of what it is.
+// securityChanges describes changes of ACLs, SCRAM credentials and delegation tokens. It never includes a secret.
 func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1.HistoryChange {
 	var list []*quorumv1.HistoryChange
 	add := func(kind, subject, was, is, text string) {
@@ -32,13 +31,13 @@ func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1
 		was, _ := before.Token(id)
 		is, _ := after.Token(id)
 		switch {
-		case is == nil && was == nil: // made and removed in one batch
+		case is == nil && was == nil: // created and removed in one batch
 		case is == nil:
 			add("token", id, was.String(), "", "delegation token removed: "+was.String())
 		case was == nil:
-			add("token", id, "", is.String(), "delegation token made: "+is.String())
+			add("token", id, "", is.String(), "delegation token created: "+is.String())
 		default:
-			add("token", id, was.String(), is.String(), fmt.Sprintf("delegation token %s of %s expires at %d, before at %d", id, is.Owner, is.ExpiryTimeMs, was.ExpiryTimeMs))
+			add("token", id, was.String(), is.String(), fmt.Sprintf("delegation token %s of %s expires at %d (was %d)", id, is.Owner, is.ExpiryTimeMs, was.ExpiryTimeMs))
 		}
 	}
 	return list

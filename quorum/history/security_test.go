@@ -34,8 +34,8 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveUserScramCredential{RemoveUserScramCredential: &metadatav1.RemoveUserScramCredential{
 			Name: "ann", Mechanism: 1,
 		}}}, "credential removed: SCRAM-SHA-256 of user ann"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: token}}, "delegation token made: token t of User:ann by User:ann renewers [] issued 1 expires 2 at most 9"},
-		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: renewed}}, "delegation token t of User:ann expires at 5, before at 2"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: token}}, "delegation token created: token t of User:ann by User:ann renewers [] issued 1 expires 2 at most 9"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: renewed}}, "delegation token t of User:ann expires at 5 (was 2)"},
 		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: "t"}}},
 			"delegation token removed: token t of User:ann by User:ann renewers [] issued 1 expires 5 at most 9"},
 	} {

@@ -19,23 +19,22 @@ import (
 const (
 	suffix     = ".history"
 	tempSuffix = ".tmp"
-	// imageChunkBytes is the size of a piece of an image before it is compressed.
+	// imageChunkBytes is the uncompressed size of one frame of the base image.
 	imageChunkBytes = 1 << 20
 )
 
-// Span is what a segment holds.
+// Span describes the contents of a segment.
 type Span struct {
-	// First is the metadata offset of its first entry, Next the one after its last; they are equal while it has none.
+	// The segment covers the metadata offsets [First, Next), which may be empty.
 	First, Next int64
-	// FirstMs and LastMs are the times of the last batch before First and before Next, Unix milliseconds.
+	// FirstMs is the time of the base image and LastMs the time of the last entry, in Unix milliseconds.
 	FirstMs, LastMs int64
-	// Lineage of all of it.
-	Lineage fsm.LineageID
-	// Bytes of the file that hold it, Base those of them before the first entry: the image.
+	Lineage         fsm.LineageID
+	// Bytes is the size of the file. Base is the position of the first block, after the base image.
 	Bytes, Base int64
 }
 
-// segment is a file and what is known of it. Invariant: it is a value that readers copy; only the writer makes new ones.
+// segment describes one file. Readers work on copies, so they do not see later appends.
 type segment struct {
 	path string
 	Span
@@ -45,7 +44,7 @@ func segmentPath(dir string, first int64) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", first, suffix))
 }
 
-// segmentOffset reads the metadata offset out of a file name.
+// segmentOffset parses the first metadata offset from a file name.
 func segmentOffset(name string) (int64, bool) {
 	digits, ok := strings.CutSuffix(name, suffix)
 	if !ok || len(digits) != 20 {
@@ -55,7 +54,7 @@ func segmentOffset(name string) (int64, bool) {
 	return first, err == nil
 }
 
-// create writes a segment that begins with img and holds no entry. It is there whole after a crash, or not at all.
+// create atomically writes an empty segment with img as its base.
 func create(dir string, img *fsm.Image, encoder *zstd.Encoder) (segment, error) {
 	path := segmentPath(dir, img.NextOffset())
 	temp := path + tempSuffix
@@ -92,7 +91,7 @@ func writeBase(path string, img *fsm.Image, encoder *zstd.Encoder) (int64, error
 	return pieces.bytes, errors.Join(err, f.Close())
 }
 
-// imageWriter writes each piece of an image as a compressed frame.
+// imageWriter writes a base image as compressed frames.
 type imageWriter struct {
 	file    io.Writer
 	encoder *zstd.Encoder
@@ -107,7 +106,7 @@ func (w *imageWriter) put(b []byte) {
 	}
 }
 
-// Write takes a piece of at most pieceBytes, which is what the buffer before it makes of longer ones.
+// Write splits p into frames of at most imageChunkBytes.
 func (w *imageWriter) Write(p []byte) (int, error) {
 	for rest := p; len(rest) > 0; {
 		n := min(len(rest), imageChunkBytes)
@@ -117,7 +116,7 @@ func (w *imageWriter) Write(p []byte) (int, error) {
 	return len(p), w.err
 }
 
-// imageReader reads the image at the head of a segment.
+// imageReader reads a segment's base image.
 type imageReader struct {
 	file    io.Reader
 	decoder *zstd.Decoder
@@ -125,7 +124,7 @@ type imageReader struct {
 	ended   bool
 }
 
-// Read returns io.EOF after the image's last piece; what follows in the file is left there.
+// Read returns io.EOF at the end of the image and does not consume the blocks after it.
 func (r *imageReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 {
 		if r.ended {
@@ -151,13 +150,13 @@ func (r *imageReader) next() error {
 		r.ended = true
 		return nil
 	case kind != frameImage:
-		return fmt.Errorf("a frame of kind %d within the image", kind)
+		return fmt.Errorf("unexpected frame of kind %d in the base image", kind)
 	}
 	r.rest, err = r.decoder.DecodeAll(payload, nil)
 	return err
 }
 
-// openSegment opens a file, checks its preamble and reads the image at its head.
+// openSegment reads a segment's base image and returns a reader positioned at the first block.
 func openSegment(path string, decoder *zstd.Decoder) (*os.File, *bufio.Reader, *fsm.Image, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -179,7 +178,7 @@ func readBase(r *bufio.Reader, decoder *zstd.Decoder) (*fsm.Image, error) {
 	pieces := &imageReader{file: r, decoder: decoder}
 	img, err := fsm.ReadSnapshot(pieces)
 	if err != nil {
-		return nil, fmt.Errorf("the image at the head: %w", err)
+		return nil, fmt.Errorf("read the base image: %w", err)
 	}
 	if !pieces.ended {
 		if err := pieces.next(); err != nil {
@@ -187,10 +186,10 @@ func readBase(r *bufio.Reader, decoder *zstd.Decoder) (*fsm.Image, error) {
 		}
 	}
 	if !pieces.ended {
-		return nil, errors.New("the image at the head does not end where its snapshot ends")
+		return nil, errors.New("base image has trailing data")
 	}
 	if got := headOf(img); got != head {
-		return nil, fmt.Errorf("the image at the head is %+v, the head says %+v", got, head)
+		return nil, fmt.Errorf("base image is %+v, but the segment header has %+v", got, head)
 	}
 	return img, nil
 }

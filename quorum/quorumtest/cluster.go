@@ -20,19 +20,19 @@ import (
 )
 
 const (
-	// firstNodeID is the id of the first node; the others follow it.
+	// firstNodeID is the lowest node id. Ids are consecutive.
 	firstNodeID = 101
 	// quorumPort is the port of every node, each on its own host.
 	quorumPort = 9093
-	// waitTimeout bounds every wait, in the clock of the test.
+	// waitTimeout limits every wait. In a synctest bubble it is virtual time.
 	waitTimeout = 60 * time.Second
 )
 
 // Cluster is a quorum of real nodes in this process.
 type Cluster struct {
-	// Net is the network between them.
+	// Net connects the nodes.
 	Net *Network
-	// Nodes by their place: node 101 is Nodes[0].
+	// Nodes is sorted by id: node 101 is Nodes[0].
 	Nodes []*Node
 
 	t      testing.TB
@@ -41,17 +41,16 @@ type Cluster struct {
 
 // Node is one node, running or not.
 type Node struct {
-	// Quorum is the running node; nil while it is stopped.
+	// Node is nil while the node is stopped.
 	*quorum.Node
-	// ID of the node.
 	ID int32
-	// Name of its host.
+	// Name is the host name.
 	Name string
-	// Dir is its data directory.
+	// Dir is the data directory.
 	Dir string
 	// Addr is host:port on the network.
 	Addr string
-	// Port that it binds at its next start.
+	// Port is the port to bind at the next start.
 	Port int
 
 	host   *Host
@@ -59,13 +58,13 @@ type Node struct {
 	done   chan error
 }
 
-// New starts n empty nodes, initialises them, and waits for an open claim. change may alter each node's configuration;
-// it may be nil. Everything ends with the test.
+// New starts and initialises n nodes and waits for an active controller. change, if not nil, edits each node's
+// configuration. The nodes stop when the test ends.
 func New(t testing.TB, n int, change func(*quorum.Config)) *Cluster {
 	t.Helper()
 	c := Start(t, n, change)
 	c.Init()
-	c.Await("an open claim", func() bool { return c.Active() != nil })
+	c.Await("an active controller", func() bool { return c.Active() != nil })
 	return c
 }
 
@@ -98,7 +97,7 @@ func (c *Cluster) Init() {
 	}
 }
 
-// Voters are the nodes as init is told of them.
+// Voters returns the nodes in the form that bootstrap.Init takes.
 func (c *Cluster) Voters() []bootstrap.Voter {
 	var out []bootstrap.Voter
 	for _, n := range c.Nodes {
@@ -107,7 +106,7 @@ func (c *Cluster) Voters() []bootstrap.Voter {
 	return out
 }
 
-// BootstrapOptions reach the nodes from the host "tool".
+// BootstrapOptions returns options that dial from the host "tool".
 func (c *Cluster) BootstrapOptions() bootstrap.Options {
 	return bootstrap.Options{Dial: c.Net.Host("tool").Dial}
 }
@@ -120,13 +119,13 @@ func (c *Cluster) Start(n *Node) {
 	}
 }
 
-// Move gives a stopped node another address. Nothing else learns of it.
+// Move gives a stopped node a new address without informing the other nodes.
 func (c *Cluster) Move(n *Node) {
 	n.Port++
 	n.Addr = net.JoinHostPort(n.Name, fmt.Sprint(n.Port))
 }
 
-// TryStart starts a node that is stopped, or gives the reason why it does not start.
+// TryStart is like Start but returns the error.
 func (c *Cluster) TryStart(n *Node) error {
 	l, err := n.host.Listen(n.Port)
 	if err != nil {
@@ -163,7 +162,7 @@ func (c *Cluster) Terminate(n *Node) error {
 	return err
 }
 
-// Crash stops a node without a word to anybody: nothing is handed over, its port refuses and its connections are reset.
+// Crash stops a node as SIGKILL does: its connections are reset, its port refuses, and leadership is not transferred.
 func (c *Cluster) Crash(n *Node) {
 	if n.Node == nil {
 		return
@@ -175,15 +174,15 @@ func (c *Cluster) Crash(n *Node) {
 	n.cancel()
 	select {
 	case <-n.done:
-	case <-time.After(waitTimeout): // a test that took its end
+	case <-time.After(waitTimeout): // the test has already received from Done
 	}
 	n.Node = nil
 }
 
-// Done delivers the error with which the node's Run ends, once.
+// Done returns a channel that delivers the result of the node's Run once.
 func (n *Node) Done() <-chan error { return n.done }
 
-// Ended gives the error with which a node's Run ended by itself, and marks it stopped.
+// Ended waits for a node to exit on its own, marks it stopped, and returns its error.
 func (c *Cluster) Ended(n *Node) error {
 	c.t.Helper()
 	select {
@@ -191,7 +190,7 @@ func (c *Cluster) Ended(n *Node) error {
 		n.Node = nil
 		return err
 	case <-time.After(waitTimeout):
-		c.t.Fatalf("%s does not end", n.Name)
+		c.t.Fatalf("%s did not exit", n.Name)
 		return nil
 	}
 }
@@ -203,7 +202,7 @@ func (c *Cluster) Stop() {
 	}
 }
 
-// Running are the nodes that run.
+// Running returns the nodes that are not stopped.
 func (c *Cluster) Running() []*Node {
 	var out []*Node
 	for _, n := range c.Nodes {
@@ -214,7 +213,7 @@ func (c *Cluster) Running() []*Node {
 	return out
 }
 
-// Active is the node that holds an open claim and the highest controller epoch of those who do; nil if nobody does.
+// Active returns the active controller, or nil. If several nodes report the role, the highest term wins.
 func (c *Cluster) Active() *Node {
 	var best *Node
 	for _, n := range c.Running() {
@@ -225,7 +224,7 @@ func (c *Cluster) Active() *Node {
 	return best
 }
 
-// Others are the running nodes but this one.
+// Others returns the running nodes except n.
 func (c *Cluster) Others(n *Node) []*Node {
 	var out []*Node
 	for _, o := range c.Running() {
@@ -236,7 +235,7 @@ func (c *Cluster) Others(n *Node) []*Node {
 	return out
 }
 
-// Isolate cuts a node from every other one, both ways.
+// Isolate partitions n from all other nodes.
 func (c *Cluster) Isolate(n *Node) {
 	for _, o := range c.Nodes {
 		if o != n {
@@ -245,7 +244,7 @@ func (c *Cluster) Isolate(n *Node) {
 	}
 }
 
-// Heal ends Isolate.
+// Heal undoes Isolate.
 func (c *Cluster) Heal(n *Node) {
 	for _, o := range c.Nodes {
 		if o != n {
@@ -260,13 +259,14 @@ func (c *Cluster) Await(what string, ok func() bool) {
 	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("waited in vain for %s\n%s", what, c.Describe())
+			c.t.Fatalf("timed out waiting for %s\n%s", what, c.Describe())
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
-// AwaitSame waits until every running node has one (lineage, metadata offset, digest) and none of them is frozen (I1).
+// AwaitSame waits until all running nodes have the same lineage, metadata offset and digest (I1). A frozen node fails
+// the test.
 func (c *Cluster) AwaitSame() {
 	c.t.Helper()
 	c.Await("equal images", func() bool {
@@ -289,7 +289,7 @@ func position(s quorum.Status) string {
 	return fmt.Sprintf("%s %d %s", s.Image.Lineage().ID, s.Image.NextOffset(), s.Image.Digest())
 }
 
-// Describe says where every node stands.
+// Describe returns one status line per node.
 func (c *Cluster) Describe() string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
@@ -304,7 +304,7 @@ func (c *Cluster) Describe() string {
 	return b.String()
 }
 
-// Conn is a gRPC connection from a host to an address.
+// Conn returns a gRPC connection from a host to an address.
 func (c *Cluster) Conn(from, addr string) *grpc.ClientConn {
 	c.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+addr,
@@ -315,7 +315,7 @@ func (c *Cluster) Conn(from, addr string) *grpc.ClientConn {
 	return conn
 }
 
-// Logger writes to stderr if SKIFF_TEST_LOG is set to a level, else nowhere.
+// Logger returns a logger that is silent unless SKIFF_TEST_LOG names a level.
 func Logger(t testing.TB, name string) hclog.Logger {
 	level := os.Getenv("SKIFF_TEST_LOG")
 	if level == "" {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// halfBytesMax is what one direction of a connection holds before its writer waits, like a socket's buffers.
+// halfBytesMax models the socket buffers: a writer blocks when this many bytes are unread.
 const halfBytesMax = 1 << 20
 
 // conn is one end of a connection.
@@ -78,7 +78,7 @@ type chunk struct {
 
 func newHalf(l *link) *half { return &half{link: l, changed: make(chan struct{})} }
 
-// change runs f under the lock and wakes everybody who waits.
+// change runs f under the lock and wakes all waiters.
 func (h *half) change(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -94,9 +94,8 @@ func (h *half) wake() {
 
 func (h *half) finish() { h.change(func() { h.finished = true }) }
 
-// leave tells that nobody reads any more. The writer learns of it when the link lets it: across a cut it goes on
-// writing into nothing, as TCP does. If it failed at once while its own reads still hang, gRPC would take the
-// connection for usable and try it again and again without a pause.
+// leave closes the reading side. While the link is cut, writes still succeed, as with TCP. If they failed while reads
+// still block, gRPC would consider the connection usable and retry in a busy loop.
 func (h *half) leave() { h.change(func() { h.left = true }) }
 
 func (h *half) abort(err error) {
@@ -107,7 +106,7 @@ func (h *half) abort(err error) {
 	})
 }
 
-// write queues the bytes; what the reader gets when is the link's business.
+// write queues p. The link's delay and cuts apply when it is read.
 func (h *half) write(p []byte, d *deadline) (int, error) {
 	for {
 		expired := d.wait()
@@ -143,7 +142,7 @@ func (h *half) tryWrite(p []byte, down bool) (done bool, changed <-chan struct{}
 	return true, nil, len(p), nil
 }
 
-// read gives the bytes that have arrived.
+// read blocks until data has arrived.
 func (h *half) read(p []byte, d *deadline) (int, error) {
 	for {
 		expired := d.wait()
@@ -163,7 +162,7 @@ func (h *half) read(p []byte, d *deadline) (int, error) {
 	}
 }
 
-// waitAny waits for news, for at most d if d is positive.
+// waitAny waits for one of the channels, or for d if it is positive.
 func waitAny(d time.Duration, changed, healed, expired <-chan struct{}) error {
 	var arrived <-chan time.Time
 	if d > 0 {
@@ -210,14 +209,14 @@ func (h *half) tryRead(p []byte, down bool, delay time.Duration) (done bool, arr
 	return true, 0, nil, n, nil
 }
 
-// deadline is a point in time that can be moved while somebody waits for it.
+// deadline is an I/O deadline that can be changed while a call is blocked.
 type deadline struct {
 	mu      sync.Mutex
 	timer   *time.Timer
-	expired chan struct{} // closed when the time has come; guarded by mu
+	expired chan struct{} // closed at the deadline; guarded by mu
 }
 
-// wait gives a channel that is closed when the time has come.
+// wait returns a channel that is closed at the deadline.
 func (d *deadline) wait() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -231,7 +230,7 @@ func (d *deadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.timer != nil && !d.timer.Stop() {
-		<-d.expired // the timer has run, or runs now without the lock
+		<-d.expired // wait for the timer's function, which does not need mu
 	}
 	d.timer = nil
 	if d.expired == nil || isClosed(d.expired) {

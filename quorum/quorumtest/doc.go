@@ -1,14 +1,13 @@
-// Package quorumtest runs quorums of real nodes on an in-memory network: real hashicorp/raft, real stores in a
-// temporary directory, real gRPC. Inside a testing/synctest bubble their timeouts take no time.
+// Package quorumtest runs real quorum nodes, with Raft, stores on disk and gRPC, on an in-memory network. In a
+// testing/synctest bubble their timeouts take no real time.
 //
 //	synctest.Test(t, func(t *testing.T) {
-//	    c := quorumtest.New(t, 3)      // empty nodes, initialised, with an open claim
-//	    c.Net.Isolate(c.Active().Name) // the others elect
-//	    ...
+//		c := quorumtest.New(t, 3, nil)
+//		c.Isolate(c.Active()) // the other two elect a leader
+//		...
 //	})
 //
-// In a bubble the clock moves only when every goroutine waits for it. A goroutine that waits for a mutex does not count
-// as waiting, so a mutex that is held across a wait stops the clock without a report: nothing here or in the nodes may
-// do that. Disk syncs take real time and no virtual time. The order of goroutines differs between runs; only the pure
-// packages replay exactly.
+// A bubble's clock advances only when all goroutines are durably blocked, and waiting for a mutex does not count.
+// Holding a mutex across a wait therefore hangs the test. Disk syncs take real time but no virtual time. Runs are not
+// reproducible, because goroutine scheduling varies.
 package quorumtest

@@ -13,31 +13,31 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// History puts together what followers and callers were told, and finds what cannot all be true:
+// History records what followers and callers received, and checks that it is consistent:
 //
-//   - each stream is dense, folds, and never falls in controller epoch (I6);
-//   - all streams tell one history: the same bytes, epoch and digest at the same metadata offset (I1, I21), so that an
-//     entry that was sent and never committed meets the one that was committed in its place;
-//   - a caller that was answered as done finds its decision in the history at the offset that it was told, and one that
-//     was told "not done" does not (I4); "outcome unknown" may be either.
+//   - Each stream has no gaps, applies cleanly, and its controller epoch never decreases (I6).
+//   - All streams have the same entry, epoch and digest at each metadata offset (I1, I21). This catches an entry that
+//     was sent but never committed.
+//   - A successful request is in the log at the returned offset, and a failed one is absent (I4). A request with an
+//     unknown outcome may be either.
 //
-// It may be used from any goroutine.
+// It is safe for concurrent use.
 type History struct {
-	mu sync.Mutex // guards what follows
-	// entries are the entries by their first metadata offset.
+	mu sync.Mutex // guards the following
+	// entries is keyed by the entry's first metadata offset.
 	entries map[int64]seenEntry
-	// digests of the image by its next metadata offset.
+	// digests is keyed by the image's next metadata offset.
 	digests map[int64]seenDigest
-	// decisions are the batches of the history, by request id.
+	// decisions is keyed by request id.
 	decisions map[fsm.UUID]decision
 	answers   []answer
 	streams   []*Stream
 	faults    []error
-	// base is the least next offset of a snapshot: what was decided before it is not in the history.
+	// base is the next offset of the oldest snapshot received. Earlier entries are not checked.
 	base int64
 }
 
-// seenEntry is an entry as the first stream told it.
+// seenEntry is an entry as it was first received.
 type seenEntry struct {
 	by       string
 	epoch    int64
@@ -50,24 +50,24 @@ type seenDigest struct {
 	digest fsm.Digest
 }
 
-// decision is where a batch stands.
+// decision holds the last metadata offset of a request's batch.
 type decision struct{ last int64 }
 
-// answer is what a caller was told.
+// answer is the response that a caller received.
 type answer struct {
 	request fsm.UUID
 	offset  int64
 	err     error
 }
 
-// NewHistory gives an empty history.
+// NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
 		entries: make(map[int64]seenEntry), digests: make(map[int64]seenDigest), decisions: make(map[fsm.UUID]decision), base: -1,
 	}
 }
 
-// Stream is what one follower is told, over as many connections with one source as it takes.
+// Stream records what one follower receives from one node, across reconnects.
 type Stream struct {
 	name    string
 	history *History
@@ -75,7 +75,7 @@ type Stream struct {
 	entries int        // guarded by history.mu
 }
 
-// Stream begins a stream.
+// Stream adds a stream.
 func (h *History) Stream(name string) *Stream {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,7 +84,7 @@ func (h *History) Stream(name string) *Stream {
 	return s
 }
 
-// Position is where the follower stands: what it asks for when it connects. The lineage is zero before the first snapshot.
+// Position returns where the follower resumes. The lineage is zero before the first snapshot.
 func (s *Stream) Position() (fsm.LineageID, int64) {
 	s.history.mu.Lock()
 	defer s.history.mu.Unlock()
@@ -94,16 +94,16 @@ func (s *Stream) Position() (fsm.LineageID, int64) {
 	return s.image.Lineage().ID, s.image.NextOffset()
 }
 
-// Snapshot was sent.
+// Snapshot records a received snapshot.
 func (s *Stream) Snapshot(img *fsm.Image) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.image != nil && img.NextOffset() < s.image.NextOffset() {
-		h.fault("I6: %s is sent a snapshot that ends at %d when it is at %d", s.name, img.AppliedOffset(), s.image.AppliedOffset())
+		h.fault("I6: %s received a snapshot that ends at %d after reaching %d", s.name, img.AppliedOffset(), s.image.AppliedOffset())
 	}
 	if s.image != nil && img.ControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s is sent a snapshot of controller epoch %d after epoch %d", s.name, img.ControllerEpoch(), s.image.ControllerEpoch())
+		h.fault("I6: %s received a snapshot of controller epoch %d after epoch %d", s.name, img.ControllerEpoch(), s.image.ControllerEpoch())
 	}
 	s.image = img
 	if h.base < 0 || img.NextOffset() < h.base {
@@ -112,27 +112,27 @@ func (s *Stream) Snapshot(img *fsm.Image) {
 	h.compareDigest(s.name, img)
 }
 
-// Entry was sent.
+// Entry records a received entry.
 func (s *Stream) Entry(e *controllerv1.EntryApplied) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	first := e.GetFirstMetadataOffset()
 	if s.image == nil || first != s.image.NextOffset() {
-		h.fault("I6: %s is sent the entry at %d out of turn", s.name, first)
+		h.fault("I6: %s received the entry at %d out of order", s.name, first)
 		return
 	}
 	if e.GetControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s is sent controller epoch %d at %d after epoch %d", s.name, e.GetControllerEpoch(), first, s.image.ControllerEpoch())
+		h.fault("I6: %s received controller epoch %d at %d after epoch %d", s.name, e.GetControllerEpoch(), first, s.image.ControllerEpoch())
 	}
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
-		h.fault("%s is sent an entry at %d that does not decode: %w", s.name, first, err)
+		h.fault("%s received an entry at %d that does not decode: %w", s.name, first, err)
 		return
 	}
 	res := fsm.Follow(s.image, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: first})
 	if res.Outcome != fsm.Applied || res.Alarm != nil {
-		h.fault("I3: %s is sent an entry at %d that it cannot fold: %s %v %v %v", s.name, first, res.Outcome, res.Mismatch, res.Err, res.Alarm)
+		h.fault("I3: %s received an entry at %d that it cannot fold: %s %v %v %v", s.name, first, res.Outcome, res.Mismatch, res.Err, res.Alarm)
 		return
 	}
 	s.image = res.Image
@@ -142,24 +142,24 @@ func (s *Stream) Entry(e *controllerv1.EntryApplied) {
 	h.recordBatches(envelope, first)
 }
 
-// Beat was sent.
+// Beat records a received keepalive.
 func (s *Stream) Beat(b *controllerv1.Beat) {
 	h := s.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if s.image != nil && !b.GetBehind() && b.GetControllerEpoch() < s.image.ControllerEpoch() {
-		h.fault("I6: %s is told of controller epoch %d after epoch %d", s.name, b.GetControllerEpoch(), s.image.ControllerEpoch())
+		h.fault("I6: %s received controller epoch %d after epoch %d", s.name, b.GetControllerEpoch(), s.image.ControllerEpoch())
 	}
 }
 
-// Answered is what a caller was told, err being nil or a *controller.Refusal. Each call has a request id of its own.
+// Answered records the response to a request. err is nil or a *controller.Refusal. Request ids must be unique.
 func (h *History) Answered(request fsm.UUID, metadataOffset int64, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.answers = append(h.answers, answer{request, metadataOffset, err})
 }
 
-// Check says what is wrong, given the image on which all nodes agree in the end.
+// Check returns all violations. final is the image that the nodes converged on.
 func (h *History) Check(final *fsm.Image) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -173,7 +173,7 @@ func (h *History) Check(final *fsm.Image) error {
 	return errors.Join(faults...)
 }
 
-// Counts says how much was seen: a check of nothing proves nothing.
+// Counts returns how much was recorded, so that a test can rule out an empty check.
 func (h *History) Counts() (entries, done, notDone, unknown int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -190,22 +190,22 @@ func (h *History) Counts() (entries, done, notDone, unknown int) {
 	return len(h.entries), done, notDone, unknown
 }
 
-// checkChain walks from the base to the end: every entry that was told must be on the way.
+// checkChain checks that the received entries form exactly one chain from base to final.
 func (h *History) checkChain(final *fsm.Image) []error {
 	var faults []error
 	at, steps := h.base, 0
 	for at < final.NextOffset() {
 		e, ok := h.entries[at]
 		if !ok {
-			return append(faults, fmt.Errorf("nobody was told the entry at %d; the nodes agree up to %d", at, final.AppliedOffset()))
+			return append(faults, fmt.Errorf("no stream received the entry at %d; the nodes agree up to %d", at, final.AppliedOffset()))
 		}
 		at, steps = e.next, steps+1
 	}
 	if at != final.NextOffset() || steps != len(h.entries) {
-		faults = append(faults, fmt.Errorf("I21: %d entries were told up to %d, and %d of them lead to the agreed end at %d", len(h.entries), at-1, steps, final.AppliedOffset()))
+		faults = append(faults, fmt.Errorf("I21: %d entries were received up to %d, and %d of them lead to the final offset %d", len(h.entries), at-1, steps, final.AppliedOffset()))
 	}
 	if d, ok := h.digests[final.NextOffset()]; ok && d.digest != final.Digest() {
-		faults = append(faults, fmt.Errorf("I1: digest %s after %d as told by %s, the nodes agree on %s", d.digest, final.AppliedOffset(), d.by, final.Digest()))
+		faults = append(faults, fmt.Errorf("I1: digest %s after %d on stream %s, but the nodes agree on %s", d.digest, final.AppliedOffset(), d.by, final.Digest()))
 	}
 	return faults
 }
@@ -214,11 +214,11 @@ func (h *History) checkAnswer(a answer) error {
 	at, in := h.decisions[a.request]
 	switch {
 	case a.err == nil && !in:
-		return fmt.Errorf("I4: request %s was answered as done at %d, and is not in the history", a.request, a.offset)
+		return fmt.Errorf("I4: request %s succeeded at %d but is not in the history", a.request, a.offset)
 	case a.err == nil && at.last != a.offset:
-		return fmt.Errorf("I4: request %s was answered as done at %d, and stands at %d", a.request, a.offset, at.last)
+		return fmt.Errorf("I4: request %s succeeded at %d but is recorded at %d", a.request, a.offset, at.last)
 	case a.err != nil && in && codeOf(a.err) != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN:
-		return fmt.Errorf("I4: request %s was answered as not done (%w), and stands at %d", a.request, a.err, at.last)
+		return fmt.Errorf("I4: request %s failed (%w) but is recorded at %d", a.request, a.err, at.last)
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func codeOf(err error) controllerv1.ErrorCode {
 }
 
 func (h *History) fault(format string, args ...any) {
-	const faultsMax = 20 // one cause has many consequences
+	const faultsMax = 20 // later violations usually follow from the first
 	if len(h.faults) < faultsMax {
 		h.faults = append(h.faults, fmt.Errorf(format, args...))
 	}
@@ -246,7 +246,7 @@ func (h *History) compareEntry(by string, e *controllerv1.EntryApplied, next int
 		return
 	}
 	if known.epoch != e.GetControllerEpoch() || !bytes.Equal(known.envelope, e.GetEnvelope()) {
-		h.fault("I21: two entries at %d: %s was told one of epoch %d, %s one of epoch %d", first, known.by, known.epoch, by, e.GetControllerEpoch())
+		h.fault("I21: two entries at %d: %s received epoch %d, %s received epoch %d", first, known.by, known.epoch, by, e.GetControllerEpoch())
 	}
 }
 
@@ -257,11 +257,11 @@ func (h *History) compareDigest(by string, img *fsm.Image) {
 		return
 	}
 	if known.digest != img.Digest() {
-		h.fault("I1: after %d the digest is %s by %s and %s by %s", img.AppliedOffset(), known.digest, known.by, img.Digest(), by)
+		h.fault("I1: after %d the digest is %s on %s and %s on %s", img.AppliedOffset(), known.digest, known.by, img.Digest(), by)
 	}
 }
 
-// recordBatches notes where the batches of an entry end.
+// recordBatches stores the last offset of each batch under its request id.
 func (h *History) recordBatches(envelope *metadatav1.Envelope, first int64) {
 	at := first
 	for _, b := range envelope.GetBatches() {

@@ -108,11 +108,11 @@ func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 			h.Answered(request(5), 0, refused(unknown))
 			h.Answered(request(6), 0, refused(notDone))
 		}, ""},
-		"done, and lost": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(5), 5, nil) }, "answered as done at 5, and is not"},
-		"done elsewhere": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(1), 2, nil) }, "done at 2, and stands at 3"},
+		"done, and lost": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
+		"done elsewhere": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
 		"not done, and yet in force": {func(_ *testing.T, _ *tale, h *History) {
 			h.Answered(request(1), 0, refused(notDone))
-		}, "answered as not done"},
+		}, ") but is recorded at"},
 		"another entry in its place": {func(t *testing.T, s *tale, h *History) {
 			other := newTale(t)
 			other.entries, other.final = other.entries[:1], imageAfter(t, other, 1)
@@ -128,9 +128,9 @@ func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 			s.add(t, 5, s.registration(7))
 			s.tell(h, "c", s.entries...)
 			s.final = final
-		}, "lead to the agreed end"},
-		"a gap":          {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[2]) }, "out of turn"},
-		"an entry twice": {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[0]) }, "out of turn"},
+		}, "lead to the final offset"},
+		"a gap":          {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[2]) }, "out of order"},
+		"an entry twice": {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[0]) }, "out of order"},
 		"an epoch that falls": {func(_ *testing.T, s *tale, h *History) {
 			fallen := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 4, Envelope: s.entries[1].Envelope}
 			s.tell(h, "c", s.entries[0], fallen)
@@ -140,14 +140,14 @@ func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 		}, "epoch 4 after epoch 5"},
 		"a snapshot of the past": {func(_ *testing.T, s *tale, h *History) {
 			s.tell(h, "c", s.entries...).Snapshot(s.base)
-		}, "sent a snapshot that ends at 0"},
+		}, "received a snapshot that ends at 0"},
 		"a snapshot with another content": {func(t *testing.T, s *tale, h *History) {
 			other := newTale(t)
 			other.entries, other.final = other.entries[:3], imageAfter(t, other, 3)
 			other.add(t, 5, other.registration(7))
 			h.Stream("c").Snapshot(other.final)
 		}, "the digest is"},
-		"an end that nobody was told": {func(t *testing.T, s *tale, _ *History) { s.add(t, 5, s.registration(7)) }, "nobody was told the entry at 5"},
+		"a last entry that no stream received": {func(t *testing.T, s *tale, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

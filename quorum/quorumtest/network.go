@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Network connects hosts by name. It can cut, delay, refuse and close; it never reorders or loses bytes of a
-// connection, as TCP does not: what is sent into a cut arrives when the cut heals, if the connection lives so long.
+// Network is an in-memory network of named hosts. Links can be cut or delayed, and connections reset. Like TCP, it
+// never drops or reorders bytes: data sent over a cut link arrives after the link heals.
 type Network struct {
 	mu        sync.Mutex
 	listeners map[string]*listener // by address; guarded by mu
@@ -21,10 +21,9 @@ type Network struct {
 	nextPort  int                  // guarded by mu
 }
 
-// direction is one way between two hosts.
 type direction struct{ from, to string }
 
-// NewNetwork gives a network without hosts, on which everything works.
+// NewNetwork returns an empty network without faults.
 func NewNetwork() *Network {
 	return &Network{
 		listeners: make(map[string]*listener), links: make(map[direction]*link),
@@ -32,14 +31,14 @@ func NewNetwork() *Network {
 	}
 }
 
-// Host is a place on the network.
+// Host is a machine on the network.
 type Host struct {
-	// Name of the host: the host part of its addresses.
+	// Name is the host part of the machine's addresses.
 	Name string
 	net  *Network
 }
 
-// Host gives the host of that name.
+// Host returns the host with the given name.
 func (n *Network) Host(name string) *Host { return &Host{Name: name, net: n} }
 
 // Listen opens a port; 0 chooses one.
@@ -61,7 +60,7 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects to host:port. Where nothing listens it is refused; across a cut it hangs until ctx ends.
+// Dial connects to host:port. It is refused if the port is closed, and blocks while the link is cut.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	n := h.net
 	host, _, err := net.SplitHostPort(addr)
@@ -123,13 +122,13 @@ func (n *Network) link(from, to string) *link {
 	return l
 }
 
-// Cut stops everything from one host to another, in that direction only.
+// Cut blocks traffic in one direction.
 func (n *Network) Cut(from, to string) { n.link(from, to).set(func(l *link) { l.down = true }) }
 
-// Heal ends a cut.
+// Heal undoes Cut.
 func (n *Network) Heal(from, to string) { n.link(from, to).set(func(l *link) { l.down = false }) }
 
-// Delay makes every byte from one host to another take that long, in that direction only.
+// Delay sets the latency in one direction.
 func (n *Network) Delay(from, to string, d time.Duration) {
 	n.link(from, to).set(func(l *link) { l.delay = d })
 }
@@ -140,14 +139,14 @@ func (n *Network) Partition(a, b string) {
 	n.Cut(b, a)
 }
 
-// Rejoin heals a and b both ways.
+// Rejoin undoes Partition.
 func (n *Network) Rejoin(a, b string) {
 	n.Heal(a, b)
 	n.Heal(b, a)
 }
 
-// Kill does to the network what the system does when a host's process is killed: its ports refuse, and then its
-// connections are reset. It ends when the host listens again.
+// Kill simulates the death of the host's process. Its connections are reset, and dials are refused until it listens
+// again.
 func (n *Network) Kill(host string) {
 	n.mu.Lock()
 	n.dead[host] = true
@@ -155,7 +154,7 @@ func (n *Network) Kill(host string) {
 	n.Reset(host)
 }
 
-// KillSeenBy is a Kill of which only one peer has learned yet: the connections with the others are still to be reset.
+// KillSeenBy is like Kill but resets only the connections to one peer.
 func (n *Network) KillSeenBy(host, peer string) {
 	n.mu.Lock()
 	n.dead[host] = true

@@ -9,11 +9,10 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// watchPause lies between two attempts to follow a node that does not serve.
+// watchPause is the delay before reconnecting.
 const watchPause = 20 * time.Millisecond
 
-// Watch follows every node by itself from now on, as a client would that knows only this node, and gives the history of
-// what it is told. It ends with the test.
+// Watch follows each node on a separate stream until the test ends, and records the streams in a History.
 func (c *Cluster) Watch() *History {
 	h := NewHistory()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -35,16 +34,16 @@ func (c *Cluster) Watch() *History {
 	return h
 }
 
-// CheckHistory waits until all nodes agree and every stream has told it, and reports what is wrong with the history.
+// CheckHistory waits until all nodes and streams have converged, and fails the test if h is inconsistent.
 func (c *Cluster) CheckHistory(h *History) {
 	c.t.Helper()
 	c.AwaitSame()
-	c.Await("every stream to tell what the nodes agree on", func() bool {
+	c.Await("every stream to catch up", func() bool {
 		active := c.Active()
 		return active != nil && h.arrived(active.Image().NextOffset())
 	})
 	if err := h.Check(c.Active().Image()); err != nil {
-		c.t.Errorf("what followers and callers were told is not one history:\n%v\n%s", err, c.Describe())
+		c.t.Errorf("inconsistent history:\n%v\n%s", err, c.Describe())
 	}
 }
 
@@ -61,7 +60,7 @@ func (h *History) began() int {
 	return n
 }
 
-// arrived tells whether every stream is at the offset.
+// arrived reports whether every stream has reached the offset.
 func (h *History) arrived(next int64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -80,7 +79,7 @@ type watcher struct {
 	stream  *Stream
 }
 
-// run connects again and again: the node may be stopped, frozen, or have ended the stream.
+// run reconnects until ctx is done.
 func (w *watcher) run(ctx context.Context) {
 	conn := w.cluster.Conn("watcher", w.addr)
 	defer conn.Close()
@@ -94,7 +93,7 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-// follow takes what one stream tells until it ends.
+// follow records one connection's messages.
 func (w *watcher) follow(ctx context.Context, service controllerv1.MetadataServiceClient) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 	"runtime"
 )
 
-// Layout of a file, by bbolt's page.go and meta.go. Numbers are of the machine's byte order.
+// The file layout, from bbolt's page.go and meta.go. Numbers use the machine's byte order.
 const (
 	pageHeaderBytes = 16
 	elementBytes    = 16
@@ -28,42 +28,36 @@ const (
 	boltVersion = 2
 )
 
-// Bounds (I20): a damaged file must not cost memory or time.
+// These limits keep a damaged file from using unbounded memory or time (I20).
 const (
-	// maxPageBytes bounds a page with its overflow: entries of 1 MiB share one only with few others.
+	// maxPageBytes limits a page including its overflow. A page holds only a few 1 MiB entries.
 	maxPageBytes = 64 << 20
-	// maxDepth bounds the tree; one of 4 KiB pages that is deeper would not fit a disk.
+	// maxDepth stops cycles. A real tree of this depth would not fit on a disk.
 	maxDepth = 32
-	// maxLeafRetries is how often one leaf may be read in vain, because the writer committed meanwhile.
+	// maxLeafRetries limits how often a leaf is reread because the writer committed during the read.
 	maxLeafRetries = 10_000
 )
 
-// Errors of this package.
 var (
-	// errBoltDamaged is returned when the file is no whole bbolt file.
 	errBoltDamaged = errors.New("the file is damaged")
-	// errNoBucket is returned when the file has no such bucket.
-	errNoBucket = errors.New("no such bucket")
-	// errBoltBusy is returned when the writer commits so fast that nothing can be read between.
+	errNoBucket    = errors.New("no such bucket")
+	// errBoltBusy is returned after maxLeafRetries.
 	errBoltBusy = errors.New("the file changes too fast to be read")
 )
 
-// boltReader reads a bbolt file beside the process that writes it: without its lock, without a write, without a wait on
-// either side. It is for people who look at a node that runs, and for disks that bbolt itself would repair.
+// boltReader reads a bbolt file while another process writes it. bbolt's own read-only mode cannot do this, because it
+// waits for the writer's file lock (ADR 0028).
 //
-// bbolt never overwrites a page that its last committed state reaches. It writes the changed pages of a transaction elsewhere,
-// then one of two meta pages, and only the transaction after that may use the pages which became free. So what is read of a state
-// is that state if the meta pages say before and after the reading that it is still the last. The file is read a leaf at a time,
-// each so: a leaf is exact, and a reader that is overtaken by a commit reads that one leaf again. What a scan gives as a whole is
-// exact as far as the writer only appends meanwhile.
+// bbolt is copy-on-write: it never overwrites a page that the last committed transaction references. A read is
+// therefore valid if the meta pages show the same transaction before and after it. boltReader checks this for each leaf
+// and retries the leaf otherwise. A scan of several leaves is consistent only if the writer does nothing but append.
 //
-// A File is used by one goroutine.
+// A boltReader is not safe for concurrent use.
 type boltReader struct {
 	f        *os.File
 	pageSize int64
 }
 
-// openBoltReader opens a file for reading.
 func openBoltReader(path string) (*boltReader, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -79,13 +73,14 @@ func openBoltReader(path string) (*boltReader, error) {
 // Close closes the file.
 func (b *boltReader) Close() error { return b.f.Close() }
 
-// boltMeta is what a meta page says.
+// boltMeta holds the fields of a meta page that the reader needs.
 type boltMeta struct {
 	root uint64 // page of the root bucket
-	tx   uint64 // transaction that wrote it
+	tx   uint64 // transaction id
 }
 
-// findPageSize reads it from the first meta page, or looks for the second, which lies one page further.
+// findPageSize reads the page size from the first meta page. If that is damaged, it searches for the second one at each
+// possible page size.
 func (b *boltReader) findPageSize() error {
 	for _, at := range []int64{0, 1 << 10, 1 << 11, 1 << 12, 1 << 13, 1 << 14, 1 << 15, 1 << 16} {
 		if _, size, err := b.metaAt(at); err == nil && (at == 0 || at == size) {
@@ -108,14 +103,14 @@ func (b *boltReader) metaAt(at int64) (boltMeta, int64, error) {
 	size := int64(order.Uint32(m[8:]))
 	switch {
 	case order.Uint16(page[8:])&metaPage == 0, order.Uint32(m) != boltMagic, order.Uint32(m[4:]) != boltVersion, order.Uint64(m[56:]) != sum.Sum64():
-		return boltMeta{}, 0, fmt.Errorf("%w: meta page at byte %d", errBoltDamaged, at)
+		return boltMeta{}, 0, fmt.Errorf("%w: invalid meta page at byte %d", errBoltDamaged, at)
 	case size < 512 || size > 1<<16 || size&(size-1) != 0:
-		return boltMeta{}, 0, fmt.Errorf("%w: pages of %d bytes", errBoltDamaged, size)
+		return boltMeta{}, 0, fmt.Errorf("%w: invalid page size %d", errBoltDamaged, size)
 	}
 	return boltMeta{root: order.Uint64(m[16:]), tx: order.Uint64(m[48:])}, size, nil
 }
 
-// last is the last state that was committed.
+// last returns the meta page of the last committed transaction.
 func (b *boltReader) last() (boltMeta, error) {
 	first, _, errFirst := b.metaAt(0)
 	second, _, errSecond := b.metaAt(b.pageSize)
@@ -128,7 +123,7 @@ func (b *boltReader) last() (boltMeta, error) {
 	return first, nil
 }
 
-// Each visits the keys of a bucket from one on, in order. Key and value may be kept. The bucket is one of the file's root.
+// Each visits the keys >= from of a top-level bucket, in order. visit may keep key and value.
 func (b *boltReader) Each(bucket string, from []byte, visit func(key, value []byte) error) error {
 	for {
 		l, err := b.stableLeaf(bucket, from)
@@ -144,13 +139,13 @@ func (b *boltReader) Each(bucket string, from []byte, visit func(key, value []by
 			return nil
 		}
 		if bytes.Compare(l.next, from) <= 0 {
-			return fmt.Errorf("%w: a branch leads back", errBoltDamaged)
+			return fmt.Errorf("%w: branch keys are out of order", errBoltDamaged)
 		}
 		from = l.next
 	}
 }
 
-// Get returns the value of a key, nil if there is none.
+// Get returns the value of key, or nil.
 func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
 	l, err := b.stableLeaf(bucket, key)
 	if err != nil {
@@ -162,7 +157,7 @@ func (b *boltReader) Get(bucket string, key []byte) ([]byte, error) {
 	return nil, nil
 }
 
-// stableLeaf reads the leaf in which a key belongs, from that key on, as it is in one committed state.
+// stableLeaf calls leafFrom until no commit happens during the read.
 func (b *boltReader) stableLeaf(bucket string, from []byte) (boltLeaf, error) {
 	before, err := b.last()
 	for range maxLeafRetries {
@@ -180,10 +175,10 @@ func (b *boltReader) stableLeaf(bucket string, from []byte) (boltLeaf, error) {
 	return boltLeaf{}, errBoltBusy
 }
 
-// readPage reads a page with its overflow and checks that it is the page that was asked for.
+// readPage reads a page with its overflow and checks its id.
 func (b *boltReader) readPage(id uint64) ([]byte, error) {
 	if id > uint64(1<<62)/uint64(b.pageSize) {
-		return nil, fmt.Errorf("%w: page %d cannot be", errBoltDamaged, id)
+		return nil, fmt.Errorf("%w: page id %d is out of range", errBoltDamaged, id)
 	}
 	at := int64(id) * b.pageSize
 	page := make([]byte, b.pageSize)
@@ -191,7 +186,7 @@ func (b *boltReader) readPage(id uint64) ([]byte, error) {
 		return nil, err
 	}
 	if got := binary.NativeEndian.Uint64(page); got != id {
-		return nil, fmt.Errorf("%w: page %d says that it is %d", errBoltDamaged, id, got)
+		return nil, fmt.Errorf("%w: page %d has id %d in its header", errBoltDamaged, id, got)
 	}
 	overflow := int64(binary.NativeEndian.Uint32(page[12:]))
 	if overflow == 0 {

@@ -13,15 +13,15 @@ type boltElement struct {
 	bucket     bool
 }
 
-// boltLeaf is what a search ended at.
+// boltLeaf is the result of a search.
 type boltLeaf struct {
-	// elements from the key that was searched on.
+	// elements holds the leaf's keys at or after the search key.
 	elements []boltElement
-	// next is where the leaf after it begins; nil for the last.
+	// next is the first key of the next leaf, or nil.
 	next []byte
 }
 
-// leafFrom finds the leaf of a bucket in which a key belongs, in the tree of one state.
+// leafFrom searches a bucket for the key from, in the tree of one transaction.
 func (b *boltReader) leafFrom(state boltMeta, bucket string, from []byte) (boltLeaf, error) {
 	found, err := b.search(state.root, []byte(bucket))
 	if err != nil {
@@ -38,14 +38,14 @@ func (b *boltReader) leafFrom(state boltMeta, bucket string, from []byte) (boltL
 	if root != 0 {
 		return b.search(root, from)
 	}
-	elements, err := leafElements(value[bucketBytes:]) // a small bucket lies in its parent's leaf
+	elements, err := leafElements(value[bucketBytes:]) // small buckets are stored inline
 	if err != nil {
 		return boltLeaf{}, err
 	}
 	return boltLeaf{elements: elementsFrom(elements, from)}, nil
 }
 
-// search goes down from a page to the leaf in which a key belongs.
+// search descends from page to the leaf that covers key.
 func (b *boltReader) search(page uint64, key []byte) (boltLeaf, error) {
 	var next []byte
 	for range maxDepth {
@@ -70,13 +70,13 @@ func (b *boltReader) search(page uint64, key []byte) (boltLeaf, error) {
 				next = after
 			}
 		default:
-			return boltLeaf{}, fmt.Errorf("%w: page %d is of kind %#x where the tree goes on", errBoltDamaged, page, flags)
+			return boltLeaf{}, fmt.Errorf("%w: page %d has flags %#x, want a branch or leaf", errBoltDamaged, page, flags)
 		}
 	}
 	return boltLeaf{}, fmt.Errorf("%w: the tree is deeper than %d pages", errBoltDamaged, maxDepth)
 }
 
-// elementsFrom are the elements from a key on.
+// elementsFrom returns the elements with keys >= from.
 func elementsFrom(elements []boltElement, from []byte) []boltElement {
 	i := sort.Search(len(elements), func(i int) bool { return bytes.Compare(elements[i].key, from) >= 0 })
 	return elements[i:]
@@ -96,7 +96,7 @@ func leafElements(page []byte) ([]boltElement, error) {
 		flags, pos, keyLen, valueLen := order.Uint32(head), uint64(order.Uint32(head[4:])), uint64(order.Uint32(head[8:])), uint64(order.Uint32(head[12:]))
 		start := uint64(at) + pos
 		if start+keyLen+valueLen > uint64(len(page)) {
-			return nil, fmt.Errorf("%w: element %d goes beyond its page", errBoltDamaged, i)
+			return nil, fmt.Errorf("%w: element %d extends past its page", errBoltDamaged, i)
 		}
 		list[i] = boltElement{key: page[start : start+keyLen], value: page[start+keyLen : start+keyLen+valueLen], bucket: flags&bucketElement != 0}
 		if i > 0 && bytes.Compare(list[i-1].key, list[i].key) >= 0 {
@@ -106,7 +106,7 @@ func leafElements(page []byte) ([]boltElement, error) {
 	return list, nil
 }
 
-// branchChild finds the page below a branch page in which a key belongs, and the key with which the page after it begins.
+// branchChild returns the child page that covers key, and the first key of the next child.
 func branchChild(page, key []byte) (child uint64, next []byte, err error) {
 	n, err := elementCount(page)
 	if err != nil {
@@ -119,7 +119,7 @@ func branchChild(page, key []byte) (child uint64, next []byte, err error) {
 		head := page[at:]
 		start, keyLen := uint64(at)+uint64(order.Uint32(head)), uint64(order.Uint32(head[4:]))
 		if start+keyLen > uint64(len(page)) {
-			return 0, nil, fmt.Errorf("%w: element %d goes beyond its page", errBoltDamaged, i)
+			return 0, nil, fmt.Errorf("%w: element %d extends past its page", errBoltDamaged, i)
 		}
 		keys[i], pages[i] = page[start:start+keyLen], order.Uint64(head[8:])
 		if i > 0 && bytes.Compare(keys[i-1], keys[i]) >= 0 {
@@ -127,9 +127,9 @@ func branchChild(page, key []byte) (child uint64, next []byte, err error) {
 		}
 	}
 	if n == 0 {
-		return 0, nil, fmt.Errorf("%w: a branch without a child", errBoltDamaged)
+		return 0, nil, fmt.Errorf("%w: empty branch page", errBoltDamaged)
 	}
-	// A key before the first child belongs into the first child.
+	// The first child also covers keys smaller than its own first key.
 	after := max(sort.Search(n, func(i int) bool { return bytes.Compare(keys[i], key) > 0 }), 1)
 	if after < n {
 		next = keys[after]
@@ -137,10 +137,10 @@ func branchChild(page, key []byte) (child uint64, next []byte, err error) {
 	return pages[after-1], next, nil
 }
 
-// elementCount is the number of a page's elements, whose heads must fit it.
+// elementCount returns the number of elements in a page and checks that their headers fit.
 func elementCount(page []byte) (int, error) {
 	if len(page) < pageHeaderBytes {
-		return 0, fmt.Errorf("%w: page of %d bytes", errBoltDamaged, len(page))
+		return 0, fmt.Errorf("%w: page has only %d bytes", errBoltDamaged, len(page))
 	}
 	n := int(binary.NativeEndian.Uint16(page[10:]))
 	if pageHeaderBytes+n*elementBytes > len(page) {

@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Where every history begins: a snapshot of the first image, at the first index of the first term.
+// A new store has an empty log and one snapshot at this index and term.
 const (
 	genesisIndex = 1
 	genesisTerm  = 1
@@ -38,8 +38,8 @@ func (g Genesis) configuration() raft.Configuration {
 	return c
 }
 
-// Create makes the raft store that the plan says, from nothing: whatever an interrupted attempt left in the
-// directory is removed first. It must not be called once meta says that the node is formatted.
+// Create writes a new store into the data directory dir. It first deletes any existing store, so that an interrupted
+// init can be repeated. Never call it on a formatted directory.
 func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
 	raftDir := filepath.Join(dir, DirName)
 	if err := os.RemoveAll(raftDir); err != nil {
@@ -62,7 +62,7 @@ func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
 	return nil
 }
 
-// makeStore makes an empty store that carries its pin and Raft's first term.
+// makeStore creates an empty log and writes the pin and the first term.
 func makeStore(raftDir string, pin Pin, logger hclog.Logger) (err error) {
 	store, err := openEngine(pin.Kind, raftDir, true, logger)
 	if err != nil {
@@ -74,7 +74,7 @@ func makeStore(raftDir string, pin Pin, logger hclog.Logger) (err error) {
 		}
 	}()
 	if err := pin.write(store); err != nil {
-		return fmt.Errorf("write the pin of the new raft store: %w", err)
+		return fmt.Errorf("write the id of the new raft store: %w", err)
 	}
 	if err := store.SetUint64(keyCurrentTerm, genesisTerm); err != nil {
 		return fmt.Errorf("write the first term: %w", err)
@@ -82,19 +82,18 @@ func makeStore(raftDir string, pin Pin, logger hclog.Logger) (err error) {
 	return nil
 }
 
-// writeGenesisSnapshot writes the snapshot of the plan's first image, which names the voters.
 func writeGenesisSnapshot(dir string, first Genesis, logger hclog.Logger) error {
 	snapshots, err := OpenSnapshots(dir, logger)
 	if err != nil {
 		return err
 	}
-	_, encoder := raft.NewInmemTransport("") // only its encoding of peers is asked
+	_, encoder := raft.NewInmemTransport("") // Create uses the transport only to encode peer addresses
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, genesisTerm, first.configuration(), genesisIndex, encoder)
 	if err != nil {
 		return fmt.Errorf("create the first snapshot: %w", err)
 	}
 	if err := first.WriteImage(sink); err != nil {
-		sink.Cancel() //nolint:errcheck // the fault that matters is returned
+		sink.Cancel() //nolint:errcheck // the write error is the one to report
 		return fmt.Errorf("write the first snapshot: %w", err)
 	}
 	if err := sink.Close(); err != nil {

@@ -21,36 +21,36 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
-// Kind names the store that holds Raft's log, its term and its vote.
+// Kind selects the library that stores Raft's log, term and vote.
 type Kind string
 
 // Kinds of store.
 const (
 	// Bolt is raft-boltdb/v2: the default.
 	Bolt Kind = "bolt"
-	// WAL is raft-wal: half the commit latency, experimental by its own word.
+	// WAL is raft-wal. It halves the commit latency, but its authors call it experimental.
 	WAL Kind = "wal"
 )
 
 // boltLockTimeout is how long another process may hold the file's lock before opening fails.
 const boltLockTimeout = 2 * time.Second
 
-// Engine is a store as its library gives it: raft-boltdb or raft-wal, or a test's.
+// Engine is the underlying store: raft-boltdb, raft-wal, or a test's wrapper.
 type Engine interface {
 	raft.LogStore
 	raft.StableStore
 	io.Closer
 }
 
-// raftDir, and the files in it. docs/formats/raft-store.md describes them.
+// Names of the store's directory and files. See docs/formats/raft-store.md.
 const (
 	DirName      = "raft"
 	boltFileName = "raft.db"
 	walDirName   = "wal"
 )
 
-// openEngine opens the store of that kind in dir, creating it if create is set. A file that is locked by another
-// process, missing or unreadable is refused.
+// openEngine opens the store in dir. Unless create is set, a missing store is an error: a node that restarted with an
+// empty one could vote twice in a term.
 func openEngine(kind Kind, dir string, create bool, logger hclog.Logger) (Engine, error) {
 	path := enginePath(kind, dir)
 	if !create {
@@ -65,7 +65,7 @@ func openEngine(kind Kind, dir string, create bool, logger hclog.Logger) (Engine
 	case WAL:
 		return openWAL(path, logger)
 	}
-	return nil, exit.Refused("set raft.log.store to bolt or wal", "raft.log.store is %q", kind)
+	return nil, exit.Refused("set raft.log.store to bolt or wal", "unknown raft.log.store %q", kind)
 }
 
 func enginePath(kind Kind, dir string) string {
@@ -75,7 +75,7 @@ func enginePath(kind Kind, dir string) string {
 	return filepath.Join(dir, boltFileName)
 }
 
-// openBolt opens raft-boltdb. Without the freelist on disk a commit does not grow with the free pages of the file.
+// openBolt opens raft-boltdb. NoFreelistSync keeps commits fast after a compaction has freed many pages.
 func openBolt(path string) (Engine, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: path,
@@ -86,7 +86,7 @@ func openBolt(path string) (Engine, error) {
 		},
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, exit.Refused("stop the other process, or give this one another directory", "raft store %s is held by another process", path)
+		return nil, exit.Refused("stop the other process, or give this one another directory", "raft store %s is locked by another process", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
@@ -96,7 +96,7 @@ func openBolt(path string) (Engine, error) {
 
 func openWAL(path string, logger hclog.Logger) (Engine, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make raft store %s: %w", path, err)
+		return nil, fmt.Errorf("create raft store %s: %w", path, err)
 	}
 	meta := &metadb.BoltMetaDB{}
 	store, err := wal.Open(path, wal.WithLogger(logger), wal.WithMetaStore(meta))
@@ -106,23 +106,23 @@ func openWAL(path string, logger hclog.Logger) (Engine, error) {
 	return walEngine{WAL: store, meta: meta}, nil
 }
 
-// walEngine closes the file of stable values too, which raft-wal leaves open and locked.
+// walEngine also closes the meta database, which raft-wal leaves open and locked.
 type walEngine struct {
 	*wal.WAL
 	meta *metadb.BoltMetaDB
 }
 
-// Close closes the log, then the stable values.
+// Close closes the log and the meta database.
 func (e walEngine) Close() error { return errors.Join(e.WAL.Close(), e.meta.Close()) }
 
-// Pin is what identifies a store: `meta` holds its twin. A store that was swapped for another is found so.
+// Pin identifies a store. The store and the meta file each hold a copy, so a store from another directory is detected.
 type Pin struct {
 	Kind   Kind
 	UUID   fsm.UUID
 	Format byte
 }
 
-// Format is the version of what this package keeps in a store.
+// Format is the version of the keys that this package adds to a store.
 const Format = 1
 
 // pinKey holds the format (one byte) and the uuid (16 bytes) of the store.
@@ -132,25 +132,25 @@ func (p Pin) write(e Engine) error {
 	return e.Set(pinKey, append([]byte{p.Format}, p.UUID[:]...))
 }
 
-// check compares the pin with what the store holds.
+// check compares p with the pin in the store.
 func (p Pin) check(e Engine, path string) error {
 	const fix = "restore the directory that belongs to this node, " + exit.OrLeaveStopped
 	value, err := e.Get(pinKey)
 	if err != nil && !isNotFound(err) {
-		return fmt.Errorf("read the pin of raft store %s: %w", path, err)
+		return fmt.Errorf("read the id of raft store %s: %w", path, err)
 	}
 	if len(value) == 0 {
-		return exit.Refused(fix, "raft store %s holds no store id; meta expects %s", path, p.UUID)
+		return exit.Refused(fix, "raft store %s has no store id; the meta file expects %s", path, p.UUID)
 	}
 	if value[0] > Format {
-		return exit.Refused("start the newer version again", "raft store %s has format %d, this version knows up to %d", path, value[0], Format)
+		return exit.Refused("run the newer Skiff version that wrote this directory", "raft store %s has format %d; this version supports up to %d", path, value[0], Format)
 	}
 	if !bytes.Equal(value[1:], p.UUID[:]) {
 		found, err := fsm.UUIDFromBytes(value[1:])
 		if err != nil {
-			return exit.Refused(fix, "raft store %s holds a store id of %d bytes; meta expects %s", path, len(value)-1, p.UUID)
+			return exit.Refused(fix, "raft store %s has an invalid store id of %d bytes; the meta file expects %s", path, len(value)-1, p.UUID)
 		}
-		return exit.Refused(fix, "raft store %s is store %s; meta expects %s", path, found, p.UUID)
+		return exit.Refused(fix, "raft store %s has id %s; the meta file expects %s", path, found, p.UUID)
 	}
 	return nil
 }

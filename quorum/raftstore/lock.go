@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LockFile is held for as long as the process owns the directory.
+// LockFile is the file in the data directory that a running node keeps locked.
 const LockFile = "lock"
 
 // ErrDirectoryInUse is returned when another process owns the data directory.
 var ErrDirectoryInUse = errors.New("another process uses the directory")
 
-// Lock makes this process the only owner of dir until the file is closed.
+// Lock locks dir exclusively until the returned file is closed.
 func Lock(dir string) (*os.File, error) {
 	path := filepath.Join(dir, LockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
@@ -33,11 +33,11 @@ func Lock(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// lockShared makes sure that no process owns the directory, by a lock that any number of readers may have.
+// lockShared keeps a node from starting in dir, and fails if one is running. Other readers are not excluded.
 func lockShared(dir string) (unlock func(), err error) {
 	f, err := os.Open(filepath.Join(dir, LockFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return func() {}, nil // a copy of a directory has none
+		return func() {}, nil // a copied directory may have no lock file
 	}
 	if err != nil {
 		return nil, fmt.Errorf("lock the data directory: %w", err)

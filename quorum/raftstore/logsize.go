@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// entryOverheadBytes is what an entry takes in the store beside its data: keys, times, framing.
+	// entryOverheadBytes estimates the store's overhead per entry: key, timestamp and framing.
 	entryOverheadBytes = 64
-	// markBytes and markEntries bound the piece of log between two marks, and so the error of every answer.
+	// markBytes and markEntries limit the distance between two marks, and with it the error of the estimates.
 	markBytes   = 1 << 20
 	markEntries = 4096
 )
 
-// logSize knows how many bytes of log lie behind an index. It keeps one mark for each piece of the log, not one for
-// each entry: with 320 MiB of log there are some hundred marks.
+// logSize estimates the size of a suffix of the log. To save memory it keeps a sparse index: 320 MiB of log need a few
+// hundred marks.
 type logSize struct {
 	mu    sync.Mutex
 	marks []logMark // ascending; guarded by mu
@@ -25,14 +25,14 @@ type logSize struct {
 	total uint64    // bytes ever appended; guarded by mu
 }
 
-// logMark says how many bytes were appended before the entry at index.
+// logMark records how many bytes were appended before the entry at index.
 type logMark struct{ index, before uint64 }
 
 func entryBytes(log *raft.Log) uint64 {
 	return uint64(len(log.Data)+len(log.Extensions)) + entryOverheadBytes
 }
 
-// append counts entries and gives their bytes.
+// append adds entries and returns their size.
 func (s *logSize) append(logs []*raft.Log) (bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,7 +45,7 @@ func (s *logSize) append(logs []*raft.Log) (bytes int) {
 	return int(s.total - before)
 }
 
-// mark opens a piece at index when the last one is full, or when the log has a gap there.
+// mark adds a mark at index if the previous one is far enough back, or if the log has a gap here.
 func (s *logSize) mark(index uint64) {
 	if n := len(s.marks); n > 0 {
 		last := s.marks[n-1]
@@ -56,7 +56,7 @@ func (s *logSize) mark(index uint64) {
 	s.marks = append(s.marks, logMark{index: index, before: s.total})
 }
 
-// deleteRange forgets a prefix or a suffix.
+// deleteRange removes a prefix or a suffix.
 func (s *logSize) deleteRange(first, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +66,7 @@ func (s *logSize) deleteRange(first, last uint64) {
 	}
 	keep, found := slices.BinarySearchFunc(s.marks, last+1, func(m logMark, i uint64) int { return cmp.Compare(m.index, i) })
 	if !found && keep > 0 {
-		keep-- // the piece that last+1 lies in stays
+		keep-- // keep the mark that covers last+1
 	}
 	s.marks = slices.Delete(s.marks, 0, keep)
 }
@@ -80,7 +80,6 @@ func (s *logSize) deleteSuffix(first uint64) {
 	s.last = first - 1
 }
 
-// since gives the bytes of the entries after index, and up to one piece more.
 func (s *logSize) since(index uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +93,6 @@ func (s *logSize) since(index uint64) uint64 {
 	return s.total - s.marks[at].before
 }
 
-// trailing gives how many of the last entries fit in limit bytes.
 func (s *logSize) trailing(limit uint64) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// operations are those of the raft store that have begun and not returned.
+// operations tracks the store calls in progress, so that the node can detect a hung disk.
 type operations struct {
 	mu      sync.Mutex
-	last    uint64               // id of the operation that began last; guarded by mu
-	running map[uint64]Operation // by id; guarded by mu. As many as goroutines of Raft use the store at once: a handful
+	last    uint64               // most recent id; guarded by mu
+	running map[uint64]Operation // by id, at most one per goroutine; guarded by mu
 }
 
-// Operation is one of them.
+// Operation is a store call in progress.
 type Operation struct {
 	What  string
 	Since time.Time
 }
 
-// begin notes an operation until the function that it returns is called.
+// begin registers an operation. Call end when it returns.
 func (o *operations) begin(what string) (end func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -35,7 +35,6 @@ func (o *operations) begin(what string) (end func()) {
 	}
 }
 
-// oldest gives the operation that began first and its id; 0 if none is running.
 func (o *operations) oldest() (id uint64, op Operation) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -13,9 +13,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// StartState is what a node's disk holds when it starts.
+// StartState is the position from which Raft will start.
 type StartState struct {
-	// Snapshot is the newest one that can be read back.
+	// Snapshot is the newest readable snapshot.
 	Snapshot raft.SnapshotMeta
 	// LastIndex is the index of the last entry, or of the snapshot.
 	LastIndex uint64
@@ -37,11 +37,11 @@ func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, 
 		return StartState{}, cannotStart(self, "%w", err)
 	}
 	if base.Index != newest && last < newest {
-		return StartState{}, cannotStart(self, "missing [%d,%d]: the snapshot that held them cannot be read, and the log ends before it", last+1, newest)
+		return StartState{}, cannotStart(self, "raft entries [%d,%d] are missing: the newest snapshot is unreadable and the log does not have them", last+1, newest)
 	}
 	if last > base.Index {
 		if first > base.Index+1 {
-			return StartState{}, cannotStart(self, "missing [%d,%d]: the log begins after the last snapshot's end", base.Index+1, first-1)
+			return StartState{}, cannotStart(self, "raft entries [%d,%d] are missing between the last snapshot and the start of the log", base.Index+1, first-1)
 		}
 		if err := checkLog(logs, base.Index+1, last, self); err != nil {
 			return StartState{}, err
@@ -68,14 +68,14 @@ func LogBounds(logs raft.LogStore) (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// newestReadable gives the newest snapshot that can be read back, and the index of the newest that exists.
+// newestReadable returns the newest readable snapshot, and the index of the newest snapshot whether readable or not.
 func newestReadable(snapshots raft.SnapshotStore, logger hclog.Logger) (*raft.SnapshotMeta, uint64, error) {
 	metas, err := snapshots.List()
 	if err != nil {
 		return nil, 0, fmt.Errorf("list the snapshots: %w", err)
 	}
 	if len(metas) == 0 {
-		return nil, 0, errors.New("no snapshot is left; every node has at least the one that its init wrote")
+		return nil, 0, errors.New("no snapshot found; an initialised node always has at least one")
 	}
 	var faults []error
 	for _, m := range metas {
@@ -83,7 +83,7 @@ func newestReadable(snapshots raft.SnapshotStore, logger hclog.Logger) (*raft.Sn
 		if err == nil {
 			return m, metas[0].Index, nil
 		}
-		logger.Error("a snapshot cannot be read", "snapshot", m.ID, "error", err)
+		logger.Error("snapshot is unreadable", "snapshot", m.ID, "error", err)
 		faults = append(faults, fmt.Errorf("snapshot %s: %w", m.ID, err))
 	}
 	return nil, 0, errors.Join(faults...)
@@ -108,18 +108,18 @@ func checkLog(logs raft.LogStore, first, last uint64, self transport.PeerID) err
 		var entry raft.Log
 		switch err := logs.GetLog(index, &entry); {
 		case errors.Is(err, raft.ErrLogNotFound):
-			return cannotStart(self, "missing [%d]: the log goes from %d to %d without it", index, first, last)
+			return cannotStart(self, "raft entry [%d] is missing from the log, which covers %d to %d", index, first, last)
 		case err != nil:
 			return cannotStart(self, "read log entry %d: %w", index, err)
 		case entry.Index != index:
-			return cannotStart(self, "log entry %d says that it is %d", index, entry.Index)
+			return cannotStart(self, "log entry %d contains the wrong index %d", index, entry.Index)
 		}
 	}
 	return nil
 }
 
-// measureLog counts the bytes of the log's last unbroken run. What an installed snapshot left before a gap does not
-// count: it goes with the next compaction.
+// measureLog adds the entries after the log's last gap to size. Installing a snapshot can leave older entries before a
+// gap. They are ignored, because the next compaction deletes them.
 func measureLog(logs raft.LogStore, size *logSize, first, last uint64) error {
 	if last == 0 {
 		return nil
@@ -138,7 +138,7 @@ func measureLog(logs raft.LogStore, size *logSize, first, last uint64) error {
 	return nil
 }
 
-// runStart gives the first index of the unbroken run that ends at last.
+// runStart returns the first index after the log's last gap.
 func runStart(logs raft.LogStore, first, last uint64) (uint64, error) {
 	var entry raft.Log
 	for index := last; index > first; index-- {
@@ -152,8 +152,8 @@ func runStart(logs raft.LogStore, first, last uint64) (uint64, error) {
 	return first, nil
 }
 
-// Diverged tells whether the log holds another entry where a snapshot ends. Raft would go on with the rest of that
-// log and could never agree with its leader (hashicorp/raft#697).
+// Diverged reports whether the log's entry at a snapshot's index has a different term. Raft would keep such a log and
+// never match its leader again (hashicorp/raft#697).
 func Diverged(logs raft.LogStore, index, term uint64) (bool, error) {
 	var entry raft.Log
 	err := logs.GetLog(index, &entry)

@@ -12,30 +12,29 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// EntriesInFlight is how many entries the active controller has in the log and not yet applied. ReadDisk tells by it what is
-// certainly committed; a log that was written with more must not be read with less.
+// EntriesInFlight is how many proposed entries the active controller may have outstanding. ReadDisk relies on it to
+// work out which entries are committed. Lowering it would make ReadDisk wrong for existing logs.
 const EntriesInFlight = 1
 
-// DiskState is what the disk of a stopped quorum node holds.
+// DiskState is the metadata on the disk of a stopped quorum node.
 type DiskState struct {
-	// SnapshotIndex and SnapshotTerm are those of the snapshot that the log continues, SnapshotOffset its metadata offset.
+	// SnapshotIndex, SnapshotTerm and SnapshotOffset are the position of the newest readable snapshot.
 	SnapshotIndex, SnapshotTerm uint64
 	SnapshotOffset              int64
-	// LastIndex and LastTerm are those of the last entry that was read.
+	// LastIndex and LastTerm identify the last entry read.
 	LastIndex, LastTerm uint64
-	// Image holds everything: the snapshot and all entries of the log after it that take effect.
+	// Image is the snapshot with all later entries applied, committed or not.
 	Image *fsm.Image
-	// Committed holds what a majority of the quorum certainly has. What Image has beyond it may be on this disk alone. It was
-	// never told to anybody as done unless a majority has it.
+	// Committed includes only entries that are known to be committed. The later ones may exist on this disk alone.
 	Committed *fsm.Image
-	// Unknown is the number of entries beyond Committed.
+	// Unknown is the number of entries that are in Image but not in Committed.
 	Unknown int
-	// Trouble is why the rest of the disk could not be read; nil when all of it was.
+	// Trouble is set if part of the data was unreadable.
 	Trouble error
 }
 
-// ReadDisk reads the metadata from the data directory of a quorum node that is stopped, and changes nothing there. A node that
-// runs is ErrDirectoryInUse; it cannot be started meanwhile.
+// ReadDisk reads the metadata from a stopped node's data directory without modifying it. It returns ErrDirectoryInUse
+// if the node is running. The node cannot start during the read.
 func ReadDisk(dir string) (*DiskState, error) {
 	unlock, err := lockShared(dir)
 	if err != nil {
@@ -45,7 +44,7 @@ func ReadDisk(dir string) (*DiskState, error) {
 	return ReadOwnDisk(dir)
 }
 
-// ReadOwnDisk reads the metadata from a directory that is this process's own, or that nobody runs in.
+// ReadOwnDisk is ReadDisk for a caller that already holds the directory's lock.
 func ReadOwnDisk(dir string) (*DiskState, error) {
 	d, err := readNewestSnapshot(filepath.Join(dir, DirName, "snapshots"))
 	if err != nil {
@@ -63,8 +62,8 @@ type snapshotDir struct {
 	ms          int64
 }
 
-// readNewestSnapshot reads the newest snapshot that can be read back. It does not go through Raft's own store, which writes
-// into the directory when it opens it.
+// readNewestSnapshot loads the newest readable snapshot. It avoids raft.FileSnapshotStore, which writes a test file
+// when it is opened.
 func readNewestSnapshot(dir string) (*DiskState, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -93,7 +92,7 @@ func readNewestSnapshot(dir string) (*DiskState, error) {
 		}, nil
 	}
 	if faults == nil {
-		return nil, fmt.Errorf("%s holds no snapshot; every node has at least the one that its init wrote", dir)
+		return nil, fmt.Errorf("no snapshot found in %s; an initialised node always has at least one", dir)
 	}
 	return nil, faults
 }
@@ -111,20 +110,22 @@ func readSnapshotFile(path string) (*fsm.Image, error) {
 	return img, nil
 }
 
-// diskReader folds a log and sees what of it is certainly committed: a controller decides an entry only after the entries
-// before it, but for the last entriesInFlight, have taken effect on it. So an entry of a claim shows that the one before it in
-// the same claim, or the claim itself, is committed. A claim shows nothing: it is written by whoever wins a term.
+// diskReader applies a log and infers the commit index, which Raft does not store.
+//
+// A controller has at most EntriesInFlight entries outstanding. With a limit of 1, it proposes entry 8 only after entry
+// 7 is committed, so finding 8 on disk proves that 7 is committed. A new claim proves nothing about earlier entries,
+// because a new leader proposes it without waiting for them.
 type diskReader struct {
 	*DiskState
 	next uint64
-	// latest are the images after the last entries of the present claim, oldest first, at most entriesInFlight+1.
+	// latest holds the images after the last EntriesInFlight entries of the current claim, oldest first.
 	latest []*fsm.Image
 }
 
-// entry takes in the next entry of the log.
+// entry processes the next log entry.
 func (r *diskReader) entry(e LogEntry) error {
 	if e.Index != r.next {
-		return fmt.Errorf("missing [%d,%d]: the log goes on with entry %d", r.next, e.Index-1, e.Index)
+		return fmt.Errorf("raft entries [%d,%d] are missing; the log continues at %d", r.next, e.Index-1, e.Index)
 	}
 	r.next++
 	if e.Kind == "LogCommand" {
@@ -145,7 +146,7 @@ func (r *diskReader) fold(e LogEntry) error {
 	result := fsm.Apply(r.Image, fsm.Entry{Envelope: envelope, ControllerEpoch: r.Image.EpochBase() + int64(e.Term)})
 	switch result.Outcome {
 	case fsm.Broken:
-		return fmt.Errorf("it passes the guard and does not fold: %w", result.Err)
+		return fmt.Errorf("cannot be applied: %w", result.Err)
 	case fsm.Dropped:
 		return nil
 	case fsm.Applied:

@@ -12,25 +12,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ErrNoRaftLog is returned by ReadLog where a directory holds no log that it can read.
+// ErrNoRaftLog is returned by ReadLog if the directory has no Raft store.
 var ErrNoRaftLog = errors.New("no raft log")
 
-// LogEntry is one entry of a Raft log as a person looks at it.
+// LogEntry is a Raft log entry, for tools that do not import Raft.
 type LogEntry struct {
-	// Index and Term are Raft's.
 	Index, Term uint64
-	// Kind is what Raft calls the entry: LogCommand, LogNoop, LogBarrier, LogConfiguration.
+	// Kind is Raft's entry type: LogCommand, LogNoop, LogBarrier or LogConfiguration.
 	Kind string
-	// AppendedAt is the leader's clock when it took the entry.
+	// AppendedAt is the leader's time when it appended the entry.
 	AppendedAt time.Time
-	// Data of a LogCommand is an envelope.
+	// Data is an encoded envelope if Kind is LogCommand.
 	Data []byte
 }
 
-// ReadLog reads the Raft log in the data directory of a node, from an index on, and changes nothing. Not every entry need be
-// committed. The node may run: neither side waits for the other, no lock is taken, and the node's disk is only read. What a
-// running node appends or removes meanwhile may be among what is read or not. Entries come in order; an index that is missing
-// in the log is passed over.
+// ReadLog calls each for the entries with index >= from, in order. It includes uncommitted entries and skips gaps.
+//
+// It takes no lock and writes nothing, so the node may be running. Concurrent appends and deletions may or may not be
+// seen.
 func ReadLog(dir string, from uint64, each func(LogEntry) error) error {
 	raftDir := filepath.Join(dir, DirName)
 	decode := func(entry *raft.Log) error {
@@ -42,7 +41,7 @@ func ReadLog(dir string, from uint64, each func(LogEntry) error) error {
 	if path := enginePath(WAL, raftDir); exists(path) {
 		return readWAL(path, from, decode)
 	}
-	return fmt.Errorf("%w in %s: neither %s nor %s is there", ErrNoRaftLog, dir, enginePath(Bolt, raftDir), enginePath(WAL, raftDir))
+	return fmt.Errorf("%w in %s: neither %s nor %s exists", ErrNoRaftLog, dir, enginePath(Bolt, raftDir), enginePath(WAL, raftDir))
 }
 
 func exists(path string) bool {
@@ -68,10 +67,10 @@ func readBoltLog(path string, from uint64, each func(*raft.Log) error) error {
 	return errors.Join(err, file.Close())
 }
 
-// decodeBoltLog reads an entry as raft-boltdb writes it.
+// decodeBoltLog decodes an entry in raft-boltdb's format.
 func decodeBoltLog(key, value []byte) (*raft.Log, error) {
 	if len(key) != 8 {
-		return nil, fmt.Errorf("an index of the raft log has %d bytes", len(key))
+		return nil, fmt.Errorf("raft log key has %d bytes, want 8", len(key))
 	}
 	index := binary.BigEndian.Uint64(key)
 	var entry raft.Log
@@ -79,7 +78,7 @@ func decodeBoltLog(key, value []byte) (*raft.Log, error) {
 		return nil, fmt.Errorf("raft log at index %d: %w", index, err)
 	}
 	if entry.Index != index {
-		return nil, fmt.Errorf("raft log at index %d: the entry says that it is %d", index, entry.Index)
+		return nil, fmt.Errorf("raft log at index %d: entry contains the wrong index %d", index, entry.Index)
 	}
 	return &entry, nil
 }

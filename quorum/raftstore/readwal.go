@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// walReader reads a raft-wal beside the process that writes it: the list of segments from its meta database, and the segments'
-// files, which only grow. What the list says is removed from a segment is not read.
+// walReader reads a raft-wal while another process writes it. This is safe because segment files are append-only. The
+// meta database lists the segments and the valid index range of each.
 type walReader struct {
 	dir   string
 	filer *segment.Filer
@@ -27,7 +27,7 @@ type walReader struct {
 	each func(*raft.Log) error
 }
 
-// readWAL reads the log in a wal directory from an index on.
+// readWAL visits the entries with index >= from.
 func readWAL(dir string, from uint64, each func(*raft.Log) error) error {
 	r := &walReader{dir: dir, filer: segment.NewFiler(dir, walfs.New()), next: from, each: each}
 	var missing error
@@ -43,7 +43,7 @@ func readWAL(dir string, from uint64, each func(*raft.Log) error) error {
 		case missing != nil && missing.Error() == err.Error():
 			return fmt.Errorf("read raft log in %s: %w", dir, err)
 		}
-		missing = err // the writer has removed the segment since the list was read, or it is lost
+		missing = err // retry with a fresh list: the writer may have just deleted the segment
 	}
 }
 
@@ -57,7 +57,7 @@ func (r *walReader) all(segments []types.SegmentInfo) error {
 	return nil
 }
 
-// segments are those that the log consists of, in order.
+// segments returns the log's segments in index order.
 func (r *walReader) segments() ([]types.SegmentInfo, error) {
 	file, err := openBoltReader(filepath.Join(r.dir, metadb.FileName))
 	if err != nil {
@@ -78,8 +78,8 @@ func (r *walReader) segments() ([]types.SegmentInfo, error) {
 	return state.Segments, nil
 }
 
-// segment reads what the log has in one segment. The last one is not sealed and has no end yet. Of a batch whose end is cut off
-// the library's own bound would skip all, so the bound is looked at here.
+// segment reads one segment. MaxIndex is 0 for the last one, which is still open. The upper bound is checked here,
+// because DumpSegment would skip all of a batch that is only partly truncated.
 func (r *walReader) segment(s types.SegmentInfo) error {
 	first := max(r.next, s.MinIndex, 1)
 	if s.MaxIndex > 0 && first > s.MaxIndex {
@@ -102,7 +102,7 @@ func (r *walReader) segment(s types.SegmentInfo) error {
 	return err
 }
 
-// decodeWALEntry reads an entry as raft-wal writes it. Its decoder trusts the bytes and panics on some that are damaged.
+// decodeWALEntry decodes an entry in raft-wal's format. The library's decoder panics on some damaged input.
 func decodeWALEntry(e types.LogEntry) (entry *raft.Log, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -114,7 +114,7 @@ func decodeWALEntry(e types.LogEntry) (entry *raft.Log, err error) {
 		return nil, err
 	}
 	if entry.Index != e.Index {
-		return nil, fmt.Errorf("the entry says that it is %d", entry.Index)
+		return nil, fmt.Errorf("entry contains the wrong index %d", entry.Index)
 	}
 	return entry, nil
 }

@@ -16,12 +16,12 @@ import (
 // snapshotsKept is how many snapshots stay on disk: the newest, and one to fall back to.
 const snapshotsKept = 2
 
-// Snapshots is raft's file store whose sinks verify what they are given while it is written, so that a snapshot
-// that cannot be read back is never counted as one.
+// Snapshots wraps Raft's file snapshot store and verifies each snapshot while it is written. Otherwise Raft could
+// compact the log behind a snapshot that cannot be loaded.
 type Snapshots struct {
 	raft.SnapshotStore
-	// Completed is called when a snapshot is on disk, before Raft learns of it; an error takes it back from Raft, not
-	// from the disk. It may be nil.
+	// Completed, if set, is called after a snapshot is on disk and before Raft uses it. An error is passed to Raft, but
+	// the files stay.
 	Completed func(index, term uint64) error
 }
 
@@ -35,7 +35,7 @@ func OpenSnapshots(dataDir string, logger hclog.Logger) (*Snapshots, error) {
 	return &Snapshots{SnapshotStore: files}, nil
 }
 
-// Create opens a sink that verifies.
+// Create returns a sink that verifies the snapshot.
 func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
@@ -50,27 +50,26 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	return sink, nil
 }
 
-// verifyingSink checks a snapshot as its bytes pass. Raft closes a sink twice, and compacts the log behind the
-// snapshot after the second Close says that all is well: so every Close repeats the first fault.
+// verifyingSink verifies a snapshot while it is written. Raft may close a sink twice, and compacts the log if the
+// second Close succeeds. Every Close therefore returns the first error.
 type verifyingSink struct {
 	inner     raft.SnapshotSink
 	verifier  *fsm.SnapshotVerifier
-	completed func() error // see snapshotStore
+	completed func() error // see Snapshots.Completed
 
-	mu       sync.Mutex // Close and Cancel may come from different goroutines of Raft
-	err      error      // the first fault; guarded by mu
+	mu       sync.Mutex // Raft may call Close and Cancel from different goroutines
+	err      error      // the first error; guarded by mu
 	finished bool       // Close or Cancel has run; guarded by mu
 }
 
 var _ raft.SnapshotSink = (*verifyingSink)(nil)
 
-// ID of the snapshot.
+// ID implements raft.SnapshotSink.
 func (s *verifyingSink) ID() string { return s.inner.ID() }
 
-// errSinkClosed is returned when bytes come after the end.
 var errSinkClosed = errors.New("the snapshot is already complete or cancelled")
 
-// Write passes the bytes on if they can still become a snapshot.
+// Write verifies p and writes it. All writes fail after the first error.
 func (s *verifyingSink) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -94,7 +93,7 @@ func (s *verifyingSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Close completes the snapshot if every byte of it was right, else it cancels it.
+// Close completes a valid snapshot and cancels an invalid one.
 func (s *verifyingSink) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +109,8 @@ func (s *verifyingSink) Close() error {
 	return s.err
 }
 
-// complete closes the inner sink if the stream is whole. mu is held; nobody waits for it but Raft's second Close.
+// complete finishes the verification and closes the inner sink. It does I/O with mu held, which blocks only another
+// Close or Cancel.
 func (s *verifyingSink) complete() error {
 	if err := s.verifier.Close(); err != nil {
 		return errors.Join(fmt.Errorf("verify the snapshot: %w", err), s.inner.Cancel())
@@ -124,7 +124,7 @@ func (s *verifyingSink) complete() error {
 	return nil
 }
 
-// Cancel throws the snapshot away. A sink that was closed stays what it is.
+// Cancel discards the snapshot. It does nothing after Close.
 func (s *verifyingSink) Cancel() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -15,23 +15,25 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// Store stands between Raft and its store. It measures every append, counts the bytes of the log, writes a vote as
-// one value, and treats a failed write as the end: after a failed fsync the next one may falsely succeed, so nothing
-// is written any more and the process stops.
+// Store is Raft's log store and stable store. It wraps an Engine to write votes atomically and to measure latency and
+// size.
+//
+// The first failed write is final: all later writes fail, and the node exits. Retrying would be unsafe, because after a
+// failed fsync the next one can succeed although the data is lost.
 type Store struct {
-	inner  Engine
-	vote   vote
-	size   logSize
-	place  disk.PathWatch // where the files were at Open
-	ops    operations
-	fatal  func(error) // called once, with the first failed write
-	failed atomic.Pointer[error]
-	// latency of the writes, and how many run.
+	inner   Engine
+	vote    vote
+	size    logSize
+	place   disk.PathWatch // where the files were at Open
+	ops     operations
+	fatal   func(error) // called once, with the first failed write
+	failed  atomic.Pointer[error]
 	latency writeLatency
 	writing atomic.Int32
-	// OnAppend is told what each append took, and its bytes.
+	// OnAppend receives the duration and size of each append. It must not block. Set it before Raft starts.
 	OnAppend func(took time.Duration, bytes int)
-	// Silence ends what this node sends to its peers. It is called before Raft learns of the first failed write.
+	// Silence must stop all Raft traffic to peers. It is called before a write error is returned to Raft, so that the
+	// node cannot acknowledge data it has not stored. Set it before Raft starts.
 	Silence func()
 }
 
@@ -86,7 +88,7 @@ func newStore(inner Engine, fatal func(error)) *Store {
 	return s
 }
 
-// write runs one write of the store, unless one failed before.
+// write runs do, unless an earlier write has failed.
 func (s *Store) write(what string, do func() error) error {
 	if failed := s.failed.Load(); failed != nil {
 		return *failed
@@ -108,19 +110,19 @@ func (s *Store) write(what string, do func() error) error {
 	return err
 }
 
-// IsMonotonic tells whether the store can hold a log with a gap; raft-wal cannot.
+// IsMonotonic reports whether the engine forbids gaps in the log, as raft-wal does.
 func (s *Store) IsMonotonic() bool {
 	monotonic, ok := s.inner.(raft.MonotonicLogStore)
 	return ok && monotonic.IsMonotonic()
 }
 
-// FirstIndex of the log, 0 if it is empty.
+// FirstIndex returns the first index, or 0 if the log is empty.
 func (s *Store) FirstIndex() (uint64, error) {
 	defer s.ops.begin("a read of the first index")()
 	return s.inner.FirstIndex()
 }
 
-// LastIndex of the log, 0 if it is empty.
+// LastIndex returns the last index, or 0 if the log is empty.
 func (s *Store) LastIndex() (uint64, error) {
 	defer s.ops.begin("a read of the last index")()
 	return s.inner.LastIndex()
@@ -135,7 +137,7 @@ func (s *Store) GetLog(index uint64, log *raft.Log) error {
 // StoreLog appends one entry.
 func (s *Store) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// StoreLogs appends entries and measures it.
+// StoreLogs appends entries and calls OnAppend.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	start := time.Now()
 	if err := s.write("entries", func() error { return s.inner.StoreLogs(logs) }); err != nil {
@@ -145,11 +147,11 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// deleteMax bounds the entries that one write removes when the log is compacted. Appends wait for it.
+// deleteMax limits the entries deleted in one write during compaction, because appends wait for that write.
 const deleteMax = 4096
 
-// DeleteRange removes entries from either end of the log. A compaction takes several writes, the oldest entries first:
-// after each the log is whole, and what is left is removed by the next one.
+// DeleteRange deletes a prefix or a suffix of the log. A prefix is deleted in several writes, oldest first, so a crash
+// leaves no gap.
 func (s *Store) DeleteRange(first, last uint64) error {
 	if newest, err := s.LastIndex(); err != nil || newest <= last {
 		return s.deleteRange(first, last)
@@ -170,7 +172,7 @@ func (s *Store) deleteRange(first, last uint64) error {
 	return err
 }
 
-// Set writes a stable value; the candidate of a vote completes the vote.
+// Set writes a value to the stable store. Setting the vote's candidate writes the whole vote.
 func (s *Store) Set(key, value []byte) error {
 	if bytes.Equal(key, keyLastVoteCand) {
 		return s.vote.setCandidate(value)
@@ -178,7 +180,7 @@ func (s *Store) Set(key, value []byte) error {
 	return s.write("a stable value", func() error { return s.inner.Set(key, value) })
 }
 
-// Get reads a stable value. Absence is an error that reads exactly "not found".
+// Get reads a value from the stable store. For a missing key it returns the error "not found", as Raft expects.
 func (s *Store) Get(key []byte) ([]byte, error) {
 	if bytes.Equal(key, keyLastVoteCand) {
 		return s.vote.candidate()
@@ -195,22 +197,23 @@ func (s *Store) get(key []byte) ([]byte, error) {
 	return value, err
 }
 
-// SetUint64 writes a stable number; the term of a vote waits for its candidate. Raft panics if it cannot save its
-// current term, and a panic would bury the one line that the operator needs: the goroutine ends here instead, with
-// its deferred answers given, while the process stops with that line.
+// SetUint64 writes a number to the stable store. The vote's term is buffered until its candidate is set.
+//
+// If the write fails, SetUint64 ends the calling goroutine. Raft would panic on the error, and the stack trace would
+// hide the disk error with which the node is already exiting.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	if bytes.Equal(key, keyLastVoteTerm) {
 		s.vote.setTerm(value)
 		return nil
 	}
-	err := s.write("a stable number", func() error { return s.inner.SetUint64(key, value) })
+	err := s.write("the term", func() error { return s.inner.SetUint64(key, value) })
 	if err != nil {
 		runtime.Goexit()
 	}
 	return nil
 }
 
-// GetUint64 reads a stable number. Absence is an error that reads exactly "not found".
+// GetUint64 is like Get for numbers.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	if bytes.Equal(key, keyLastVoteTerm) {
 		return s.vote.term()

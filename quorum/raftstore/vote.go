@@ -6,25 +6,26 @@ import (
 	"fmt"
 )
 
-// Keys under which hashicorp/raft keeps its stable values.
+// The two keys under which hashicorp/raft stores a vote.
 var (
 	keyLastVoteTerm = []byte("LastVoteTerm")
 	keyLastVoteCand = []byte("LastVoteCand")
 )
 
-// voteKey holds both as one value: the term (8 bytes, big endian) and the candidate.
+// voteKey replaces both keys. Its value is the term (8 bytes, big endian) followed by the candidate.
 var voteKey = []byte("skiff-vote")
 
-// errNotFound is the absence of a stable value. hashicorp/raft compares its text.
+// errNotFound reports a missing key. Do not reword it: hashicorp/raft compares the text.
 var errNotFound = errors.New("not found")
 
-// isNotFound tells absence from a fault, in the words of every store.
+// isNotFound compares the text, because each engine has its own error value.
 func isNotFound(err error) bool { return err != nil && err.Error() == errNotFound.Error() }
 
-// vote is whom this node voted for last. hashicorp/raft writes it in two steps, the term first; a crash between them
-// would pair the new term with the previous term's candidate, who could then have the vote without the check of its
-// log. So the term is held back until the candidate comes, and both are written as one value.
-// Owned by Raft's main goroutine, but for term and candidate, which read the store and may be called from any.
+// vote makes Raft's vote atomic (ADR 0017). hashicorp/raft writes the term first and the candidate second. A crash in
+// between would pair the new term with the previous candidate, which would then get the vote without the log check of
+// Raft §5.4.1. So vote buffers the term and writes both as one value.
+//
+// Only Raft's main goroutine calls the setters. The getters are safe for concurrent use.
 type vote struct {
 	held     uint64
 	holding  bool
@@ -38,7 +39,7 @@ func (v *vote) setTerm(term uint64) {
 
 func (v *vote) setCandidate(candidate []byte) error {
 	if !v.holding {
-		return errors.New("write a vote: its candidate came without its term")
+		return errors.New("write the vote: the candidate was set before the term")
 	}
 	value := append(binary.BigEndian.AppendUint64(nil, v.held), candidate...)
 	if err := v.store(voteKey, value); err != nil {
@@ -58,14 +59,14 @@ func (v *vote) candidate() ([]byte, error) {
 	return candidate, err
 }
 
-// read gives the vote that is on disk; one that is held back has not been cast.
+// read returns the vote on disk and ignores a buffered term.
 func (v *vote) read() (term uint64, candidate []byte, err error) {
 	value, err := v.retrieve(voteKey)
 	if err != nil {
 		return 0, nil, err
 	}
 	if len(value) < 8 {
-		return 0, nil, fmt.Errorf("read the vote: %d bytes where at least 8 are expected", len(value))
+		return 0, nil, fmt.Errorf("read the vote: got %d bytes, want at least 8", len(value))
 	}
 	return binary.BigEndian.Uint64(value), value[8:], nil
 }

@@ -8,15 +8,14 @@ import (
 // latencyWindow is the length of one window. A slow write is remembered for one to two windows.
 const latencyWindow = time.Minute
 
-// writeLatency remembers the slowest write of the store of late.
+// writeLatency tracks the slowest write in the current and the previous window.
 type writeLatency struct {
-	mu       sync.Mutex // guards what follows
-	rotated  time.Time  // when recent began
+	mu       sync.Mutex // guards the following
+	rotated  time.Time  // start of the current window
 	recent   time.Duration
-	previous time.Duration // the slowest of the span before recent
+	previous time.Duration
 }
 
-// record is told what a write took.
 func (p *writeLatency) record(took time.Duration, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -24,7 +23,6 @@ func (p *writeLatency) record(took time.Duration, now time.Time) {
 	p.recent = max(p.recent, took)
 }
 
-// slowest is what the slowest write of late took.
 func (p *writeLatency) slowest(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -32,7 +30,7 @@ func (p *writeLatency) slowest(now time.Time) time.Duration {
 	return max(p.recent, p.previous)
 }
 
-// rotate begins a new span when the present one is over. mu is held.
+// rotate starts a new window if the current one has ended. The caller holds mu.
 func (p *writeLatency) rotate(now time.Time) {
 	switch since := now.Sub(p.rotated); {
 	case since < latencyWindow:

@@ -14,15 +14,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// Entries sends what this node has of a span, for the history of another node. It folds nothing, and holds one piece at a time.
+// Entries streams a range of the history to another node for its backfill. It holds one block in memory at a time.
 func (s *HistoryService) Entries(req *quorumv1.EntriesRequest, stream grpc.ServerStreamingServer[quorumv1.EntriesResponse]) error {
 	uuid, err := fsm.UUIDFromBytes(req.GetLineage().GetUuid())
 	if err != nil || req.GetFrom() < 0 || req.GetNext() <= req.GetFrom() {
-		return status.Errorf(codes.InvalidArgument, "entries from metadata offset %d to %d of lineage %x", req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
+		return status.Errorf(codes.InvalidArgument, "invalid request: metadata offsets %d to %d of lineage %x", req.GetFrom(), req.GetNext(), req.GetLineage().GetUuid())
 	}
 	if f := s.deps.Fault(); f != nil {
 		return Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
-			fmt.Sprintf("node %d gives no entries: %v", s.deps.NodeID, f), "")
+			fmt.Sprintf("node %d cannot serve history entries: %v", s.deps.NodeID, f), "")
 	}
 	release, err := s.acquire(s.senders)
 	if err != nil {
@@ -55,13 +55,13 @@ func (s *HistoryService) sendPieces(ctx context.Context, l *history.Log, lineage
 	return nil
 }
 
-// acquire takes one of those that read the history; release gives it back.
-func (s *HistoryService) acquire(among chan struct{}) (release func(), err error) {
+// acquire takes a slot of the semaphore, or fails immediately if all are in use.
+func (s *HistoryService) acquire(slots chan struct{}) (release func(), err error) {
 	select {
-	case among <- struct{}{}:
-		return func() { <-among }, nil
+	case slots <- struct{}{}:
+		return func() { <-slots }, nil
 	default:
 		return nil, Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
-			fmt.Sprintf("node %d reads its history for %d callers already", s.deps.NodeID, cap(among)), "")
+			fmt.Sprintf("node %d is already serving %d history requests; try again later", s.deps.NodeID, cap(slots)), "")
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// syncedLog returns the history with all that is applied in it.
+// syncedLog returns the log once it contains every applied entry.
 func (s *HistoryService) syncedLog(ctx context.Context) (*history.Log, error) {
 	if s.deps.Recorder == nil {
 		return nil, Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
@@ -23,12 +23,12 @@ func (s *HistoryService) syncedLog(ctx context.Context) (*history.Log, error) {
 	defer cancel()
 	if err := s.deps.Recorder.Sync(ctx); err != nil {
 		return nil, Refusal(codes.Unavailable, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
-			fmt.Sprintf("the history of node %d is not written: %v", s.deps.NodeID, err), "")
+			fmt.Sprintf("node %d cannot write its history: %v", s.deps.NodeID, err), "")
 	}
 	return s.deps.Recorder.Log(), nil
 }
 
-// ImageAsOf returns the image at a moment; the present one without a moment.
+// ImageAsOf returns the image at a past offset or time, or the current image if at is nil.
 func (s *HistoryService) ImageAsOf(ctx context.Context, at *quorumv1.AsOf) (*fsm.Image, error) {
 	if at == nil {
 		return s.deps.Image(), nil
@@ -39,7 +39,7 @@ func (s *HistoryService) ImageAsOf(ctx context.Context, at *quorumv1.AsOf) (*fsm
 	}
 	if newest := s.deps.Image().AppliedOffset(); at.GetMetadataOffset() > newest {
 		return nil, Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("metadata offset %d is not there yet: the newest is %d", at.GetMetadataOffset(), newest), "")
+			fmt.Sprintf("metadata offset %d does not exist yet: the newest is %d", at.GetMetadataOffset(), newest), "")
 	}
 	next, err := nextOffset(ctx, l, at)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *HistoryService) ImageAsOf(ctx context.Context, at *quorumv1.AsOf) (*fsm
 	return img, nil
 }
 
-// nextOffset is the metadata offset behind a moment.
+// nextOffset returns the first metadata offset after at.
 func nextOffset(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, error) {
 	if t, ok := at.GetMoment().(*quorumv1.AsOf_TimeMs); ok {
 		return l.OffsetAt(ctx, t.TimeMs)
@@ -60,11 +60,11 @@ func nextOffset(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, 
 	return at.GetMetadataOffset() + 1, nil
 }
 
-// statusOf words why a moment cannot be told.
+// statusOf converts a read error to a gRPC status with a next step for the user.
 func (s *HistoryService) statusOf(err error) error {
 	if errors.Is(err, history.ErrBeforeRestore) {
 		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			fmt.Sprintf("node %d: %v, and no node knows more; `skiff snapshot inspect FILE` shows what a snapshot of that time has", s.deps.NodeID, err), "")
+			fmt.Sprintf("node %d: %v; to see older metadata, run `skiff snapshot inspect FILE` on a snapshot from that time", s.deps.NodeID, err), "")
 	}
 	if errors.Is(err, history.ErrNotKept) {
 		return Refusal(codes.OutOfRange, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,

@@ -13,16 +13,16 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// Bounds of one answer (I20).
+// Limits of the history service (I20).
 const (
-	// historyReadersMax is how many requests are read for at a time: each folds entries anew.
+	// historyReadersMax limits concurrent History calls. They are expensive, because each replays entries.
 	historyReadersMax = 2
-	// historySendersMax is how many nodes are given entries at a time; nothing is folded for them.
+	// historySendersMax limits concurrent Entries calls, which only copy blocks.
 	historySendersMax = 4
-	// historyEventsMax and historyBytesMax bound the events of an answer; the newest are kept.
+	// historyEventsMax and historyBytesMax limit a response. The oldest events are dropped first.
 	historyEventsMax = 10_000
 	historyBytesMax  = 16 << 20
-	// historyChangesMax bounds the changes of one event: the loss of a broker changes every partition that it led.
+	// historyChangesMax limits the changes in one event. Fencing a broker, for example, changes all of its partitions.
 	historyChangesMax = 1000
 )
 
@@ -39,11 +39,11 @@ type HistoryDeps struct {
 	HoleReason func(history.Hole) string
 }
 
-// HistoryService answers out of the node's own history.
+// HistoryService serves the node's local metadata history over gRPC.
 type HistoryService struct {
 	quorumv1.UnimplementedHistoryServiceServer
 	deps HistoryDeps
-	// readers and givers hold one token for each request.
+	// readers and senders are separate semaphores, so that operators' queries cannot starve backfill.
 	readers, senders chan struct{}
 }
 
@@ -52,7 +52,7 @@ func NewHistoryService(deps HistoryDeps) *HistoryService {
 	return &HistoryService{deps: deps, readers: make(chan struct{}, historyReadersMax), senders: make(chan struct{}, historySendersMax)}
 }
 
-// History reads from the moment that is asked for to the end, and sends the newest events of those that are asked for.
+// History streams the newest events that match the request.
 func (s *HistoryService) History(req *quorumv1.HistoryRequest, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
 	release, err := s.acquire(s.readers)
 	if err != nil {
@@ -76,19 +76,19 @@ func (s *HistoryService) History(req *quorumv1.HistoryRequest, stream grpc.Serve
 	return a.send(s.deps.NodeID, l, stream)
 }
 
-// historyQuery gathers the newest events of a request.
+// historyQuery collects the response to one History call.
 type historyQuery struct {
 	filter      history.Filter
-	from, until int64 // metadata offsets; until is the next one
+	from, until int64 // the metadata offsets [from, until)
 	newest      int
 
 	events  []*quorumv1.HistoryEvent // oldest first
 	bytes   int
 	leftOut int64
-	known   bool // see HistoryEnd
+	known   bool // the filter's topic or broker existed at some point
 	gaps    []*quorumv1.HistoryGap
 
-	first, last *fsm.Image // before the first entry that was looked at, and after the last; nil if there was none
+	first, last *fsm.Image // images before and after the visited entries; nil if there were none
 }
 
 func newHistoryQuery(ctx context.Context, l *history.Log, req *quorumv1.HistoryRequest) (*historyQuery, error) {
@@ -102,7 +102,7 @@ func newHistoryQuery(ctx context.Context, l *history.Log, req *quorumv1.HistoryR
 			return nil, err
 		}
 		if a.from = next; at.GetTimeMs() == 0 {
-			a.from-- // the record at the offset itself is the first one
+			a.from-- // the requested offset is inclusive
 		}
 	}
 	if at := req.GetUntil(); at != nil {
@@ -115,7 +115,7 @@ func newHistoryQuery(ctx context.Context, l *history.Log, req *quorumv1.HistoryR
 	return a, nil
 }
 
-// boundary is the metadata offset behind a moment; a time before the history begins is its beginning.
+// boundary is like nextOffset, but returns 0 for a time before the history starts.
 func boundary(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, error) {
 	next, err := nextOffset(ctx, l, at)
 	if errors.Is(err, history.ErrNotKept) {
@@ -135,7 +135,7 @@ func filterOf(req *quorumv1.HistoryRequest) history.Filter {
 	return f
 }
 
-// visit takes the events of an entry.
+// visit collects the events of one entry.
 func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryApplied) error {
 	if before.NextOffset() >= a.until {
 		return history.ErrStop
@@ -144,7 +144,7 @@ func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryAppl
 		a.first = before
 	}
 	if a.last == nil || a.last.NextOffset() != before.NextOffset() {
-		a.known = a.known || a.filter.ExistsIn(before) // the beginning, or the far side of a hole
+		a.known = a.known || a.filter.ExistsIn(before) // first entry overall, or first after a hole
 	}
 	a.last = after
 	events, err := history.Events(before, e, a.filter)
@@ -160,7 +160,7 @@ func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryAppl
 	return nil
 }
 
-// add keeps an event, and drops the oldest beyond the bounds.
+// add appends an event and drops the oldest ones if a limit is exceeded.
 func (a *historyQuery) add(event *quorumv1.HistoryEvent) {
 	a.known = true
 	a.events = append(a.events, event)
@@ -172,7 +172,7 @@ func (a *historyQuery) add(event *quorumv1.HistoryEvent) {
 	}
 }
 
-// findGaps names the holes within what was asked for.
+// findGaps collects the holes in the requested range.
 func (a *historyQuery) findGaps(l *history.Log, reason func(history.Hole) string) {
 	for _, h := range l.Holes() {
 		if from, next := max(h.From, a.from), min(h.Next, a.until); from < next {
@@ -181,7 +181,7 @@ func (a *historyQuery) findGaps(l *history.Log, reason func(history.Hole) string
 	}
 }
 
-// send sends events and gaps as they follow one another.
+// send streams events and gaps in offset order.
 func (a *historyQuery) send(node int32, l *history.Log, stream grpc.ServerStreamingServer[quorumv1.HistoryResponse]) error {
 	gaps := a.gaps
 	sendGaps := func(before int64) error {
@@ -206,7 +206,7 @@ func (a *historyQuery) send(node int32, l *history.Log, stream grpc.ServerStream
 	return stream.Send(&quorumv1.HistoryResponse{Kind: &quorumv1.HistoryResponse_End{End: a.end(node, l.Spans())}})
 }
 
-// end says what was looked at.
+// end returns the final message, which states the range that was searched.
 func (a *historyQuery) end(node int32, spans []history.Span) *quorumv1.HistoryEnd {
 	end := &quorumv1.HistoryEnd{NodeId: node, LeftOut: a.leftOut, Known: a.known}
 	if len(spans) > 0 {
@@ -218,7 +218,7 @@ func (a *historyQuery) end(node int32, spans []history.Span) *quorumv1.HistoryEn
 		return end
 	}
 	end.FromMetadataOffset, end.FromTimeMs = a.first.NextOffset(), a.first.LastBatchTimeMs()
-	if a.until < end.GetNextMetadataOffset() { // else it was looked at to the end, where a segment may have no entry yet
+	if a.until < end.GetNextMetadataOffset() { // otherwise keep the log's end: its last segment may be empty
 		end.NextMetadataOffset, end.NextTimeMs = a.last.NextOffset(), a.last.LastBatchTimeMs()
 	}
 	return end
