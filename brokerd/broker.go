@@ -204,7 +204,8 @@ func (b *Broker) assemble() (err error) {
 		return b.refuseReplicas(err)
 	}
 	b.groups = group.New(group.Config{
-		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, CommitTimeout: b.cfg.CommitTimeout, Logger: b.logger.Named("group"),
+		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, CommitTimeout: b.cfg.CommitTimeout,
+		MemberBytesMax: BudgetsFor(b.cfg.MemoryLimit).Groups, Logger: b.logger.Named("group"),
 	})
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,

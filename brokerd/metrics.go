@@ -58,6 +58,7 @@ var metrics = []metric{
 	gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed or were unusable at startup.", func(s Status) float64 { return float64(s.Replicas.DirectoriesOffline) }),
 	gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Consumer groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Groups) }),
 	gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Committed offsets of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Offsets) }),
+	gauge("skiff_broker_group_member_bytes", "Memory used by the members of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.MemberBytes) }),
 	gauge("skiff_broker_group_partitions_loading", "Partitions of __consumer_offsets that this broker is still loading.", func(s Status) float64 { return float64(s.Groups.Loading) }),
 	gauge("skiff_broker_connections", "Open connections from clients and other brokers.", func(s Status) float64 { return float64(s.Kafka.Connections) }),
 	counter("skiff_broker_connections_refused_total", "Connections rejected because of max.connections or max.connections.per.ip.", func(s Status) int64 { return s.Kafka.ConnectionsRefused }),

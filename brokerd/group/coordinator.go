@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/loglimit"
 )
 
 // OffsetsTopic holds the groups' records.
@@ -26,6 +28,8 @@ type Config struct {
 	Replicas Replicas
 	// Limits of the groups.
 	Limits state.Limits
+	// MemberBytesMax bounds the memory of the members of all groups. Default 256 MiB.
+	MemberBytesMax int64
 	// CommitTimeout is how long a client waits for the in-sync replicas to have what it commits
 	// (offsets.commit.timeout.ms). Default 5 s.
 	CommitTimeout time.Duration
@@ -42,7 +46,8 @@ type Replicas interface {
 
 // Coordinator coordinates the groups whose partitions this broker leads.
 type Coordinator struct {
-	cfg Config
+	cfg    Config
+	budget *memberBudget
 	// topic is the offsets topic that the shards stand by. apply: owned by the goroutine that calls Apply.
 	topic *fsm.Topic
 	// running counts the shards' goroutines.
@@ -61,7 +66,11 @@ func New(cfg Config) *Coordinator {
 	if cfg.CommitTimeout <= 0 {
 		cfg.CommitTimeout = 5 * time.Second
 	}
-	return &Coordinator{cfg: cfg, shards: map[int32]*shard{}}
+	budget := &memberBudget{
+		limit: cmp.Or(cfg.MemberBytesMax, defaultMemberBytes), byHost: map[string]int64{},
+		log: loglimit.New(cfg.Logger, loglimit.DefaultInterval),
+	}
+	return &Coordinator{cfg: cfg, budget: budget, shards: map[int32]*shard{}}
 }
 
 // PartitionOf is the partition that a group belongs to, of that many: Java's hash of the name without its sign bit. Kafka takes the
@@ -183,13 +192,15 @@ type Stats struct {
 	Groups, Offsets int64
 	// Loading are the partitions whose groups are not known yet.
 	Loading int
+	// MemberBytes is the memory that group members use.
+	MemberBytes int64
 }
 
 // Stats may be called from any goroutine.
 func (c *Coordinator) Stats() Stats {
+	all := Stats{MemberBytes: c.budget.inUse()}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	var all Stats
 	for _, s := range c.shards {
 		all.Groups += s.numGroups.Load()
 		all.Offsets += s.numOffsets.Load()

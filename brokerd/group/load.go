@@ -27,7 +27,7 @@ const (
 func (s *shard) load() bool {
 	begun := time.Now()
 	for {
-		s.groups = state.New(s.limits, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are no secrets
+		s.groups = state.New(s.limits, s.budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are no secrets
 		records, err := s.read()
 		if s.life.Err() != nil {
 			return false

@@ -19,6 +19,7 @@ type shard struct {
 	leaderEpoch int32
 	replicas    Replicas
 	limits      state.Limits
+	budget      *memberBudget
 	logger      hclog.Logger
 
 	life   context.Context //nolint:containedctx // it is the shard's life, not a call's
@@ -41,13 +42,15 @@ type shard struct {
 // service is the time from one loading of the partition to its end.
 type service struct {
 	calls chan *state.Call
+	// abandoned receives calls whose client stopped waiting.
+	abandoned chan *state.Call
 	// ended is closed when nobody answers any more.
 	ended chan struct{}
 }
 
 func (c *Coordinator) newShard(id fsm.PartitionID, leaderEpoch int32) *shard {
 	s := &shard{
-		id: id, leaderEpoch: leaderEpoch, replicas: c.cfg.Replicas, limits: c.cfg.Limits, batchBytes: batchBytesMax,
+		id: id, leaderEpoch: leaderEpoch, replicas: c.cfg.Replicas, limits: c.cfg.Limits, budget: c.budget, batchBytes: batchBytesMax,
 		logger: c.cfg.Logger.With("partition", id.Partition, "leader_epoch", leaderEpoch),
 	}
 	s.life, s.resign = context.WithCancel(context.Background())
@@ -68,14 +71,21 @@ func (s *shard) ask(ctx context.Context, call state.Call) kmsg.Response {
 	case <-ctx.Done():
 		return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 	}
+	if call.Accepted != nil {
+		call.Accepted()
+	}
 	select {
 	case resp := <-call.Answer:
 		return resp
 	case <-now.ended:
 		return state.Refuse(call.Request, kerr.NotCoordinator)
 	case <-ctx.Done():
-		return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 	}
+	select {
+	case now.abandoned <- &call:
+	case <-now.ended:
+	}
+	return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 }
 
 // whileLoading answers before it is known which groups there are. Members keep their sessions, and whoever waits for an assignment
@@ -97,6 +107,7 @@ func (s *shard) run() {
 	defer s.resign()
 	for s.load() {
 		s.serve()
+		s.groups.Release()
 		s.queue, s.queued = nil, 0
 		if !s.pause(reloadPause) {
 			return
@@ -106,7 +117,7 @@ func (s *shard) run() {
 
 // serve answers calls until the shard ends, or a write fails in a way that leaves open what the log has.
 func (s *shard) serve() {
-	now := &service{calls: make(chan *state.Call), ended: make(chan struct{})}
+	now := &service{calls: make(chan *state.Call), abandoned: make(chan *state.Call), ended: make(chan struct{})}
 	s.count()
 	s.service.Store(now)
 	defer close(now.ended)
@@ -122,6 +133,8 @@ func (s *shard) serve() {
 			return
 		case call := <-now.calls:
 			s.act(s.groups.Ask(time.Now(), call))
+		case call := <-now.abandoned:
+			s.act(s.groups.Abandon(time.Now(), call))
 		case b := <-s.appended:
 			s.appended = nil
 			if !s.settle(b) {

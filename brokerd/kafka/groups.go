@@ -27,7 +27,13 @@ func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.R
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
 	// Kafka writes an address as Java does, with a slash.
-	return s.config.Groups.Ask(ctx, group, state.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host})
+	groupCall := state.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host}
+	switch req.(type) {
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
+		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.
+		groupCall.Accepted = c.frame.giveBack
+	}
+	return s.config.Groups.Ask(ctx, group, groupCall)
 }
 
 // needsMember tells whether a request is one of members.

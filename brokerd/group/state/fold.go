@@ -28,6 +28,7 @@ func (s *Groups) Loaded(now time.Time) {
 		for _, m := range g.members {
 			s.touch(g, m)
 		}
+		s.account(g)
 		s.forgetVoid(g)
 	}
 }

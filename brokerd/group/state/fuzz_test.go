@@ -26,7 +26,7 @@ func FuzzLoad(f *testing.F) {
 		if !given {
 			r.Value = nil
 		}
-		s := New(Limits{}.WithDefaults(), rand.New(rand.NewPCG(1, 2)))
+		s := New(Limits{}.WithDefaults(), ledger{}, rand.New(rand.NewPCG(1, 2)))
 		if err := s.Load(r); err != nil {
 			return
 		}

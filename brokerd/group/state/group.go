@@ -41,7 +41,9 @@ type group struct {
 	// static are the ids of static members by their instance id (KIP-345). Invariant: members.
 	static map[string]string
 	// pending are ids that were given out and not yet used, with the time at which they expire (KIP-394).
-	pending map[string]time.Time
+	pending map[string]pendingMember
+	// charged is the usage that the budget has recorded for this group, by host.
+	charged map[string]int
 	// joined numbers members, so that they have an order.
 	joined int64
 
@@ -69,7 +71,7 @@ type group struct {
 
 func newGroup(id string, now time.Time) *group {
 	return &group{
-		id: id, phase: empty, since: now, alarm: -1, members: map[string]*member{}, static: map[string]string{}, pending: map[string]time.Time{},
+		id: id, phase: empty, since: now, alarm: -1, members: map[string]*member{}, static: map[string]string{}, pending: map[string]pendingMember{},
 		offsets: map[Partition]Offset{}, committing: map[Partition]int{},
 	}
 }
@@ -243,8 +245,8 @@ func (g *group) next() (at time.Time, ok bool) {
 			consider(m.deadline)
 		}
 	}
-	for _, t := range g.pending {
-		consider(t)
+	for _, p := range g.pending {
+		consider(p.expiry)
 	}
 	if g.phase == preparingRebalance {
 		consider(g.joinBy)

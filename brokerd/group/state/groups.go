@@ -10,12 +10,15 @@ import (
 
 // Call is a request to one group, and who made it.
 type Call struct {
-	// Request of one of the types that [Groups.Ask] knows. Nothing that it reaches is written later.
+	// Request of one of the types that [Groups.Ask] knows. When a JoinGroup or SyncGroup has to wait, its
+	// large fields are cleared, so that it does not keep the request frame in memory.
 	Request kmsg.Request
 	// ClientID of the client, and Host that it connects from.
 	ClientID, Host string
 	// Answer has room for one: the owner of the groups sends the reply there.
 	Answer chan kmsg.Response
+	// Accepted, if not nil, runs on the caller's goroutine once the coordinator has received the call.
+	Accepted func()
 }
 
 // Reply is the answer to a call, perhaps to one that was made long ago.
@@ -42,6 +45,7 @@ type Write struct {
 // Groups are the groups of one partition of __consumer_offsets. They are owned by one goroutine.
 type Groups struct {
 	limits Limits
+	budget Budget
 	dice   *rand.Rand
 	groups map[string]*group
 	alarms alarms
@@ -56,8 +60,8 @@ type Groups struct {
 }
 
 // New returns the state of a partition without records. Member ids are drawn from dice.
-func New(limits Limits, dice *rand.Rand) *Groups {
-	return &Groups{limits: limits, dice: dice, groups: map[string]*group{}}
+func New(limits Limits, budget Budget, dice *rand.Rand) *Groups {
+	return &Groups{limits: limits, budget: budget, dice: dice, groups: map[string]*group{}}
 }
 
 // Size is how many groups and committed offsets there are.
@@ -70,12 +74,14 @@ func (s *Groups) Ask(now time.Time, c *Call) Effects {
 	switch req := c.Request.(type) {
 	case *kmsg.JoinGroupRequest:
 		s.join(c, req)
+		s.account(s.groups[req.Group])
 	case *kmsg.SyncGroupRequest:
 		s.sync(c, req)
 	case *kmsg.HeartbeatRequest:
 		s.heartbeat(c, req)
 	case *kmsg.LeaveGroupRequest:
 		s.leave(c, req)
+		s.account(s.groups[req.Group])
 	case *kmsg.OffsetCommitRequest:
 		s.commit(c, req)
 	case *kmsg.OffsetFetchRequest:
@@ -131,6 +137,7 @@ func (s *Groups) Tick(now time.Time) Effects {
 			break
 		}
 		s.elapse(g)
+		s.account(g)
 		if at, ok := g.next(); ok {
 			s.alarms.set(g, at)
 		}
@@ -183,6 +190,7 @@ func (s *Groups) forgetVoid(g *group) {
 		return
 	}
 	s.alarms.remove(g)
+	s.charge(g, nil)
 	delete(s.groups, g.id)
 }
 

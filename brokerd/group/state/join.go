@@ -21,7 +21,11 @@ const (
 // join handles JoinGroup (classicGroupJoin of Kafka's GroupMetadataManager). It is answered when the rebalance has ended.
 func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
 	g := s.groups[req.Group]
-	if refusal := s.mayJoin(g, req); refusal != nil {
+	refusal := s.mayJoin(g, req)
+	if refusal == nil {
+		refusal = s.checkJoinBudget(g, c, req)
+	}
+	if refusal != nil {
 		s.refuse(c, refusal)
 		return
 	}
@@ -52,7 +56,8 @@ func (s *Groups) mayJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 		return kerr.InvalidSessionTimeout
 	case req.InstanceID != nil && (*req.InstanceID == "" || len(*req.InstanceID) > instanceBytesMax):
 		return kerr.InvalidRequest
-	case len(req.ProtocolType) > nameBytesMax || len(req.Protocols) > protocolsMax:
+	case len(req.ProtocolType) > nameBytesMax || len(req.Protocols) > protocolsMax,
+		slices.ContainsFunc(req.Protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return len(p.Name) > nameBytesMax }):
 		return kerr.InconsistentGroupProtocol
 	case g == nil && req.MemberID != "":
 		return kerr.UnknownMemberID
@@ -95,7 +100,7 @@ func (s *Groups) hasRoom(g *group, id string) bool {
 func (s *Groups) requireID(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	id := s.memberID(c.ClientID)
 	expiry := s.now.Add(millis(req.SessionTimeoutMillis))
-	g.pending[id] = expiry
+	g.pending[id] = pendingMember{host: c.Host, expiry: expiry}
 	s.arm(g, expiry)
 	resp := Refuse(req, kerr.MemberIDRequired).(*kmsg.JoinGroupResponse)
 	resp.MemberID = id
@@ -149,6 +154,7 @@ func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
 		m.rebalanceTimeout = millis(req.RebalanceTimeoutMillis)
 	}
 	m.protocols = protocolsOf(req)
+	req.Protocols, req.Reason, req.UnknownTags = nil, nil, kmsg.Tags{} // see Call.Request
 }
 
 // answerParked answers what a member has parked: it asks anew, or somebody else has its place.
@@ -166,8 +172,7 @@ func protocolsOf(req *kmsg.JoinGroupRequest) []kmsg.JoinGroupRequestProtocol {
 	list := make([]kmsg.JoinGroupRequestProtocol, 0, len(req.Protocols))
 	for _, p := range req.Protocols {
 		if !slices.ContainsFunc(list, func(q kmsg.JoinGroupRequestProtocol) bool { return q.Name == p.Name }) {
-			p.Metadata = slices.Clone(p.Metadata)
-			list = append(list, p)
+			list = append(list, kmsg.JoinGroupRequestProtocol{Name: p.Name, Metadata: slices.Clone(p.Metadata)})
 		}
 	}
 	return list

@@ -55,6 +55,26 @@ func (s *Groups) leaveOne(groupID, id string, instance *string) *kerr.Error {
 	return nil
 }
 
+// Abandon handles a JoinGroup whose connection closed before the response. A new member is removed at once: it cannot
+// send heartbeats, so it would hold memory and partitions until its session expired. An established member stays,
+// because it may reconnect.
+func (s *Groups) Abandon(now time.Time, c *Call) Effects {
+	s.now = now
+	req, ok := c.Request.(*kmsg.JoinGroupRequest)
+	if !ok || s.groups[req.Group] == nil {
+		return Effects{}
+	}
+	g := s.groups[req.Group]
+	for _, m := range g.members {
+		if m.joining == c && m.fresh {
+			s.expel(g, m)
+			s.account(g)
+			break
+		}
+	}
+	return s.effects()
+}
+
 // expel ends a membership, and has the others share out anew.
 func (s *Groups) expel(g *group, m *member) {
 	s.answerParked(m, kerr.UnknownMemberID)
@@ -65,8 +85,8 @@ func (s *Groups) expel(g *group, m *member) {
 
 // elapse does what is due in one group.
 func (s *Groups) elapse(g *group) {
-	for id, expiry := range g.pending {
-		if !s.now.Before(expiry) {
+	for id, p := range g.pending {
+		if !s.now.Before(p.expiry) {
 			delete(g.pending, id)
 		}
 	}

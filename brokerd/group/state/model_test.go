@@ -24,12 +24,13 @@ func TestWhateverHappensGenerationsAndOffsetsOnlyGrow(t *testing.T) {
 		m.heard = m.judge
 		client := rapid.SampledFrom(modelClients)
 		t.Repeat(map[string]func(*rapid.T){
-			"join":      func(t *rapid.T) { m.join(client.Draw(t, "who"), rapid.Bool().Draw(t, "old client")) },
-			"sync":      func(t *rapid.T) { m.sync(client.Draw(t, "who")) },
-			"heartbeat": func(t *rapid.T) { m.beat(client.Draw(t, "who")) },
-			"commit":    func(t *rapid.T) { m.commit(client.Draw(t, "who")) },
-			"leave":     func(t *rapid.T) { m.leave(client.Draw(t, "who")) },
-			"wait":      func(t *rapid.T) { m.wait(time.Duration(rapid.IntRange(1, 30).Draw(t, "seconds")) * time.Second) },
+			"join":       func(t *rapid.T) { m.join(client.Draw(t, "who"), rapid.Bool().Draw(t, "old client")) },
+			"sync":       func(t *rapid.T) { m.sync(client.Draw(t, "who")) },
+			"heartbeat":  func(t *rapid.T) { m.beat(client.Draw(t, "who")) },
+			"commit":     func(t *rapid.T) { m.commit(client.Draw(t, "who")) },
+			"leave":      func(t *rapid.T) { m.leave(client.Draw(t, "who")) },
+			"disconnect": func(t *rapid.T) { m.disconnect(client.Draw(t, "who")) },
+			"wait":       func(t *rapid.T) { m.wait(time.Duration(rapid.IntRange(1, 30).Draw(t, "seconds")) * time.Second) },
 			"share out": func(t *rapid.T) {
 				m.shareOut(rapid.SliceOfNDistinct(client, 1, len(modelClients), rapid.ID).Draw(t, "who"))
 			},
@@ -121,6 +122,17 @@ func (m *model) sync(client string) {
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: member.MemberID, MemberAssignment: []byte(text)})
 	}
 	m.ask(client, req)
+}
+
+// disconnect abandons the JoinGroup requests that a client is waiting for.
+func (m *model) disconnect(client string) {
+	if g := m.groups.groups["g"]; g != nil {
+		for _, member := range g.inOrder() {
+			if m.calls[member.joining] == client {
+				m.act(m.groups.Abandon(m.now, member.joining))
+			}
+		}
+	}
 }
 
 func (m *model) beat(client string) {

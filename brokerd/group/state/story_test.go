@@ -76,7 +76,7 @@ func newWorld(t tester) *world {
 
 // restart has another coordinator load the log.
 func (w *world) restart() {
-	w.groups = New(w.limits, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
+	w.groups = New(w.limits, ledger{}, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
 	for _, r := range w.log {
 		if err := w.groups.Load(r); err != nil {
 			w.t.Fatalf("load: %v", err)

@@ -34,6 +34,7 @@ func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 	if m.id == g.leader {
 		s.assign(g, req.GroupAssignment)
 	}
+	req.GroupAssignment, req.UnknownTags = nil, kmsg.Tags{} // see Call.Request
 }
 
 // synced takes note that a member has asked for its assignment.
@@ -55,6 +56,11 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 			assignments[a.MemberID] = slices.Clone(a.MemberAssignment)
 		}
 	}
+	if !s.allowsAssignments(g, assignments) {
+		s.refuseSyncs(g, kerr.CoordinatorNotAvailable)
+		s.rebalance(g)
+		return
+	}
 	generation := g.generation
 	s.write(g, []Record{g.record(s.now, assignments)}, func(refusal *kerr.Error) {
 		if g.phase != completingRebalance || g.generation != generation {
@@ -74,6 +80,7 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 				s.reply(waiting, g.assigned(m, waiting.Request.(*kmsg.SyncGroupRequest)))
 			}
 		}
+		s.account(g)
 	})
 }
 

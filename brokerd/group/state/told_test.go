@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -127,6 +128,7 @@ func (w *world) recordText(r Record) string {
 
 // check looks for broken invariants.
 func (s *Groups) check(t tester) {
+	s.checkBudget(t)
 	for id, g := range s.groups {
 		if g.id != id {
 			t.Errorf("group %s is called %s", id, g.id)
@@ -153,5 +155,29 @@ func (s *Groups) check(t tester) {
 		if len(g.members)+len(g.pending)+len(g.offsets)+g.writes == 0 && !g.recorded {
 			t.Errorf("group %s is void and still there", id)
 		}
+	}
+}
+
+// ledger is a Budget without a limit.
+type ledger map[string]int
+
+func (ledger) Allows(string, int) bool { return true }
+
+func (l ledger) Add(host string, bytes int) {
+	if l[host] += bytes; l[host] == 0 {
+		delete(l, host)
+	}
+}
+
+// checkBudget compares the budget with a recount of all groups.
+func (s *Groups) checkBudget(t tester) {
+	want := ledger{}
+	for _, g := range s.groups {
+		for host, bytes := range g.usage() {
+			want.Add(host, bytes)
+		}
+	}
+	if !maps.Equal(s.budget.(ledger), want) {
+		t.Errorf("the budget has %v, the groups use %v", s.budget, want)
 	}
 }

@@ -1,0 +1,96 @@
+package group
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// sizedJoin returns a JoinGroup with this many bytes of metadata and timeouts of 30 minutes.
+func sizedJoin(group string, bytes int) *kmsg.JoinGroupRequest {
+	return &kmsg.JoinGroupRequest{
+		Version: 1, Group: group, SessionTimeoutMillis: 1_800_000, RebalanceTimeoutMillis: 1_800_000, ProtocolType: "consumer",
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, bytes)}},
+	}
+}
+
+func joinFrom(ctx context.Context, c *Coordinator, host string, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
+	return c.Ask(ctx, req.Group, state.Call{Request: req, Host: host}).(*kmsg.JoinGroupResponse)
+}
+
+func TestANewMemberLeavesWithItsConnection(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // within the initial rebalance delay
+		defer cancel()
+		joinFrom(ctx, c, "a", sizedJoin("g", 900_000))
+		synctest.Wait()
+		if s := c.Stats(); s != (Stats{}) {
+			t.Errorf("left behind: %+v", s)
+		}
+	})
+}
+
+func TestOneHostCannotExhaustTheMemberBudget(t *testing.T) {
+	for name, fill := range map[string]func(ctx context.Context, c *Coordinator, group string) int16{
+		"metadata": func(ctx context.Context, c *Coordinator, group string) int16 {
+			return joinFrom(ctx, c, "a", sizedJoin(group, 30_000)).ErrorCode
+		},
+		"unused member ids": func(ctx context.Context, c *Coordinator, group string) int16 {
+			req := sizedJoin(group+strings.Repeat("x", 30_000), 0)
+			req.Version = 9
+			return joinFrom(ctx, c, "a", req).ErrorCode
+		},
+		"assignments": func(ctx context.Context, c *Coordinator, group string) int16 {
+			id := joinFrom(ctx, c, "a", sizedJoin(group, 0)).MemberID
+			req := &kmsg.SyncGroupRequest{Group: group, MemberID: id, Generation: 1}
+			req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: id, MemberAssignment: make([]byte, 30_000)}}
+			return c.Ask(ctx, group, state.Call{Request: req}).(*kmsg.SyncGroupResponse).ErrorCode
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+				c.budget.limit = 1 << 20
+				var code int16
+				for i := range 40 {
+					code = fill(t.Context(), c, strconv.Itoa(i))
+				}
+				if used := c.Stats().MemberBytes; code != kerr.CoordinatorNotAvailable.Code || used > c.budget.limit/2 {
+					t.Errorf("last error code %d with %d bytes in use", code, used)
+				}
+				for host, bytes := range map[string]int{"a": 100, "b": 300_000} {
+					if code := joinFrom(t.Context(), c, host, sizedJoin(host, bytes)).ErrorCode; code != 0 {
+						t.Errorf("host %s cannot join with %d bytes: error code %d", host, bytes, code)
+					}
+				}
+				c.lead(fsm.UUID{1}, 1, nil)
+				synctest.Wait()
+				if used := c.Stats().MemberBytes; used != 0 {
+					t.Errorf("%d bytes in use after the partition moved away", used)
+				}
+			})
+		})
+	}
+}
+
+func TestOversizedMembersAreRejected(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+		if code := joinFrom(t.Context(), c, "a", sizedJoin("g", 3_900_000)).ErrorCode; code != kerr.MessageTooLarge.Code {
+			t.Errorf("3.9 MB of metadata: error code %d", code)
+		}
+		// The group record has a 16-bit length for the name. A longer name would make the record unreadable.
+		req := sizedJoin("h", 0)
+		req.Protocols[0].Name = strings.Repeat("x", 1<<15)
+		if code := joinFrom(t.Context(), c, "a", req).ErrorCode; code != kerr.InconsistentGroupProtocol.Code {
+			t.Errorf("a protocol name of 32 KiB: error code %d", code)
+		}
+	})
+}

@@ -1,0 +1,112 @@
+package state
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	// protocolBytesMax bounds the protocol names and metadata of one member. The whole group is stored as one record,
+	// which must fit into max.message.bytes (1 MiB by default).
+	protocolBytesMax = 1 << 20
+	// memberOverhead approximates the structs and map entries of a member and of a group that it may be alone in.
+	memberOverhead = 1 << 10
+	// protocolOverhead approximates the struct that holds one protocol.
+	protocolOverhead = 48
+)
+
+// Budget accounts for the memory of group members, by client host. All partitions of a broker share one (ADR 0051).
+type Budget interface {
+	// Allows reports whether the members of host may use this many more bytes.
+	Allows(host string, bytes int) bool
+	// Add records a change in the usage of host. bytes is negative for a release.
+	Add(host string, bytes int)
+}
+
+// pendingMember is a client that has received a member id and has not joined with it yet (KIP-394).
+type pendingMember struct {
+	host   string
+	expiry time.Time
+}
+
+func protocolBytes(protocols []kmsg.JoinGroupRequestProtocol) int {
+	size := 0
+	for _, p := range protocols {
+		size += protocolOverhead + len(p.Name) + len(p.Metadata)
+	}
+	return size
+}
+
+// checkJoinBudget rejects a JoinGroup that needs too much memory. g is nil if the group does not exist. A member that
+// does not grow always passes, so existing groups can rebalance while the budget is exhausted.
+func (s *Groups) checkJoinBudget(g *group, c *Call, req *kmsg.JoinGroupRequest) *kerr.Error {
+	growth := protocolBytes(req.Protocols)
+	if growth > protocolBytesMax {
+		return kerr.MessageTooLarge
+	}
+	growth += len(c.ClientID)
+	if g != nil && g.members[req.MemberID] != nil {
+		m := g.members[req.MemberID]
+		growth -= protocolBytes(m.protocols) + len(m.clientID)
+	} else {
+		growth += memberOverhead + len(req.Group) + len(req.ProtocolType) + len(c.ClientID) // the member id repeats the client id
+	}
+	if growth > 0 && !s.budget.Allows(c.Host, growth) {
+		return kerr.CoordinatorNotAvailable // clients retry
+	}
+	return nil
+}
+
+// allowsAssignments reports whether the budget has space for the assignments that the group leader sent.
+func (s *Groups) allowsAssignments(g *group, assignments map[string][]byte) bool {
+	growth := 0
+	for id, m := range g.members {
+		growth += len(assignments[id]) - len(m.assignment)
+	}
+	return growth <= 0 || s.budget.Allows(g.members[g.leader].host, growth)
+}
+
+// usage returns the bytes that the group's members hold, by host.
+func (g *group) usage() map[string]int {
+	usage := map[string]int{}
+	fixed := memberOverhead + len(g.id) + len(g.protocolType)
+	for id, m := range g.members {
+		usage[m.host] += fixed + len(id) + len(m.clientID) + protocolBytes(m.protocols) + len(m.assignment)
+	}
+	for id, p := range g.pending {
+		usage[p.host] += fixed + len(id)
+	}
+	return usage
+}
+
+// account updates the budget after the members of a group changed. It recounts the group instead of tracking each
+// change, so that errors cannot accumulate. g may be nil.
+func (s *Groups) account(g *group) {
+	if g != nil {
+		s.charge(g, g.usage())
+	}
+}
+
+// charge replaces the usage that the budget has recorded for a group.
+func (s *Groups) charge(g *group, usage map[string]int) {
+	for host, bytes := range usage {
+		if change := bytes - g.charged[host]; change != 0 {
+			s.budget.Add(host, change)
+		}
+	}
+	for host, bytes := range g.charged {
+		if usage[host] == 0 {
+			s.budget.Add(host, -bytes)
+		}
+	}
+	g.charged = usage
+}
+
+// Release returns all memory to the budget. The groups must not be used afterwards.
+func (s *Groups) Release() {
+	for _, g := range s.groups {
+		s.charge(g, nil)
+	}
+}
