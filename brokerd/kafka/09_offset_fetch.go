@@ -28,7 +28,11 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 	resp := answer[*kmsg.OffsetFetchResponse](req)
 	if req.Version >= severalGroupsVersion {
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{}
+		var seen repeats[string]
 		for _, g := range req.Groups {
+			if seen.skip(g.Group) {
+				continue
+			}
 			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, g))
 		}
 		return resp, nil
@@ -60,8 +64,13 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 // fetchOffsets asks the coordinator of one group.
 func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	img := s.config.Image()
+	var seen repeats[fsm.PartitionID]
 	for i := range asked.Topics {
-		asked.Topics[i].TopicID = topicID(img, asked.Topics[i].Topic)
+		t := &asked.Topics[i]
+		t.TopicID = topicID(img, t.Topic)
+		t.Partitions = slices.DeleteFunc(t.Partitions, func(p int32) bool {
+			return t.TopicID != fsm.UUID{} && seen.skip(fsm.PartitionID{Topic: t.TopicID, Partition: p})
+		})
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{asked}

@@ -23,7 +23,11 @@ const groupOperations int32 = opRead | opDelete | opDescribe | opDescribeConfigs
 func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) (kmsg.Response, error) {
 	resp := answer[*kmsg.DescribeGroupsResponse](req)
 	resp.Groups = []kmsg.DescribeGroupsResponseGroup{}
+	var seen repeats[string]
 	for _, id := range req.Groups {
+		if seen.skip(id) {
+			continue
+		}
 		one := *req
 		one.Groups = []string{id}
 		resp.Groups = append(resp.Groups, s.askGroup(ctx, c, id, &one).(*kmsg.DescribeGroupsResponse).Groups...)

@@ -48,7 +48,7 @@ func (s *Server) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRec
 		}
 		resp.Topics[i] = out
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(max(req.TimeoutMillis, 0))*time.Millisecond, adminTimeoutMax))
 	defer cancel()
 	for i, deleted := range s.config.Replicas.DeleteRecords(ctx, deletions) {
 		outs[i].LowWatermark, outs[i].ErrorCode = deleted.LowWatermark, s.code(deleted.Err)

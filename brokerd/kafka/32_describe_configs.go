@@ -35,7 +35,11 @@ func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeC
 		documented: req.IncludeDocumentation && req.Version >= 3, synonyms: req.IncludeSynonyms && req.Version >= 1,
 	}
 	resp.Resources = make([]kmsg.DescribeConfigsResponseResource, 0, len(req.Resources))
+	var seen repeats[[2]string]
 	for _, r := range req.Resources {
+		if seen.skip([2]string{r.ResourceType.String(), r.ResourceName}) {
+			continue
+		}
 		out := kmsg.NewDescribeConfigsResponseResource()
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 		out.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}

@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"context"
-	"regexp"
+	"regexp/syntax"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,7 +28,8 @@ func (s *Server) listTransactions(_ context.Context, _ *call, req *kmsg.ListTran
 	resp := answer[*kmsg.ListTransactionsResponse](req)
 	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}
 	if req.TransactionalIDPattern != nil {
-		if _, err := regexp.Compile(*req.TransactionalIDPattern); err != nil {
+		// Only parse the pattern: compiling expands repetitions such as x{1000}.
+		if _, err := syntax.Parse(*req.TransactionalIDPattern, syntax.Perl); err != nil {
 			resp.ErrorCode = kerr.InvalidRegularExpression.Code
 			return resp, nil
 		}

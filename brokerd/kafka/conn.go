@@ -201,7 +201,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	}
 	body := kmsg.RequestForKey(req.header.Key)
 	body.SetVersion(req.header.Version)
-	if err := wire.DecodeRequest(body, req.frame.body); err != nil {
+	if err := c.server.decode(ctx, body, req.frame.body); err != nil {
 		return nil, err
 	}
 	if req.api.detached {

@@ -154,7 +154,7 @@ func (c *conn) readPiece(f *frame, size int, patience time.Time) error {
 	end := min(size, cap(f.bytes), begin+paceBytes)
 	within := paceWindow
 	if !patience.IsZero() {
-		within = min(within, time.Until(patience))
+		within = min(within, max(time.Until(patience), 0)) // a negative duration would mean no deadline
 	}
 	if err := c.expectBytes(within); err != nil {
 		return err

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"net"
+	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,6 +21,9 @@ func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.R
 	if len(group) > groupIDBytesMax || group == "" && needsMember(req) {
 		return state.Refuse(req, kerr.InvalidGroupID)
 	}
+	if keysTooLarge(group, req) {
+		return state.Refuse(req, kerr.InvalidCommitOffsetSize)
+	}
 	host, _, err := net.SplitHostPort(c.peer)
 	if err != nil {
 		host = c.peer
@@ -34,6 +38,19 @@ func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.R
 		groupCall.Accepted = c.frame.giveBack
 	}
 	return s.config.Groups.Ask(ctx, group, groupCall)
+}
+
+// offsetKeyBytesMax bounds the copies of the group id in the records of one request.
+const offsetKeyBytesMax = 32 << 20
+
+// keysTooLarge reports whether a request would exceed offsetKeyBytesMax. Every offset record repeats the group id.
+func keysTooLarge(group string, req kmsg.Request) bool {
+	switch req.(type) {
+	case *kmsg.OffsetCommitRequest, *kmsg.OffsetDeleteRequest:
+		return len(group) > offsetKeyBytesMax/requestItemsMax && countItems(reflect.ValueOf(req)) > offsetKeyBytesMax/len(group)
+	default:
+		return false
+	}
 }
 
 // needsMember tells whether a request is one of members.

@@ -45,6 +45,8 @@ type Server struct {
 	autoCreate                       *autoCreator
 	producerIDs                      *producerIDs
 
+	// decoding is a semaphore for decoding large requests; see decode.
+	decoding chan struct{}
 	// opened is closed by Open.
 	opened chan struct{}
 
@@ -79,6 +81,7 @@ func New(config Config) (*Server, error) {
 		listeners: map[net.Listener]struct{}{},
 		conns:     map[*conn]struct{}{},
 		byAddress: map[netip.Addr]int{},
+		decoding:  make(chan struct{}, 1),
 		opened:    make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
