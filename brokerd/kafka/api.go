@@ -104,6 +104,7 @@ func allAPIs() []api {
 		describeQuorumAPI,
 		updateFeaturesAPI,
 		describeClusterAPI,
+		describeProducersAPI,
 		unregisterBrokerAPI,
 		describeTransactionsAPI,
 		listTransactionsAPI,

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/group"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -63,6 +64,8 @@ type Replicas interface {
 	EpochEnd(id fsm.PartitionID, currentLeaderEpoch, leaderEpoch int32) (replica.EpochEnd, error)
 	// LogDirs describes what this broker holds, by log directory.
 	LogDirs() []replica.LogDir
+	// Producers returns the idempotent producers of a replica.
+	Producers(id fsm.PartitionID) ([]partlog.ActiveProducer, error)
 }
 
 // Controller is what the server asks of the active controller; quorum/client's Client finds it and retries what is

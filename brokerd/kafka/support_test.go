@@ -15,6 +15,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/brokerd/group/state"
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/wire"
@@ -257,6 +258,8 @@ func (f *fakeReplicas) EpochEnd(id fsm.PartitionID, current, epoch int32) (repli
 	defer f.mu.Unlock()
 	return replica.EpochEnd{Epoch: epoch, EndOffset: f.log(id).end}, nil
 }
+
+func (f *fakeReplicas) Producers(fsm.PartitionID) ([]partlog.ActiveProducer, error) { return nil, nil }
 
 // lastFetch returns the newest fetch.
 func (f *fakeReplicas) lastFetch(tb testing.TB) replica.FetchRequest {
