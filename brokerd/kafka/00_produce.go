@@ -151,7 +151,7 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 	}
 	appended, err := s.config.Replicas.Append(id, p.records, replica.AppendOptions{Acks: req.Acks, LeaderEpoch: -1})
 	if err != nil {
-		p.fail(s.code(err), err.Error())
+		p.fail(s.code(err), clientMessage(err))
 		p.out.ErrorRecords = errorRecords(err)
 		return
 	}
@@ -170,7 +170,7 @@ func checkRecords(records []byte, version int16) (code int16, message string) {
 		return kerr.InvalidRecord.Code, "no record batch"
 	case err != nil:
 		code, _ := codeOf(err)
-		return code, err.Error()
+		return code, clientMessage(err)
 	case h.Size() < int64(len(records)):
 		return kerr.InvalidRecord.Code, "more than one record batch"
 	case h.IsTransactional():
@@ -211,7 +211,7 @@ func (s *Server) awaitReplicated(ctx context.Context, partitions []*produced, ti
 	defer cancel()
 	for i, err := range s.config.Replicas.AwaitReplicated(ctx, appended) {
 		if err != nil { // the offsets stay in the answer, as in Kafka: the records are in the log
-			waiting[i].out.ErrorCode, waiting[i].out.ErrorMessage = s.code(err), messageOf(err.Error())
+			waiting[i].out.ErrorCode, waiting[i].out.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		}
 	}
 }

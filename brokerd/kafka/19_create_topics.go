@@ -48,7 +48,7 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 	if err != nil {
 		code := s.code(err)
 		for _, t := range once {
-			resp.Topics = append(resp.Topics, createFailed(t.Topic, code, err.Error()))
+			resp.Topics = append(resp.Topics, createFailed(t.Topic, code, clientMessage(err)))
 		}
 		return resp, nil
 	}

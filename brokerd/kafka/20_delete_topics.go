@@ -56,7 +56,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 	if err != nil {
 		code := s.code(err)
 		for _, d := range once {
-			resp.Topics = append(resp.Topics, deleteFailed(d, code, err.Error()))
+			resp.Topics = append(resp.Topics, deleteFailed(d, code, clientMessage(err)))
 		}
 		return resp, nil
 	}

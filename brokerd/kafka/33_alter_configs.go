@@ -66,7 +66,7 @@ func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *
 		code := s.code(err)
 		list := make([]alteredResource, 0, len(ask.GetResources()))
 		for _, r := range ask.GetResources() {
-			list = append(list, alteredResource{resourceType(r.GetType()), r.GetName(), code, err.Error()})
+			list = append(list, alteredResource{resourceType(r.GetType()), r.GetName(), code, clientMessage(err)})
 		}
 		return list
 	}

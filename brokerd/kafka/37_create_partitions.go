@@ -44,7 +44,7 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 	if err != nil {
 		code := s.code(err)
 		for _, t := range req.Topics {
-			add(t.Topic, code, err.Error())
+			add(t.Topic, code, clientMessage(err))
 		}
 		return resp, nil
 	}

@@ -56,7 +56,7 @@ func (s *Server) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeade
 	})
 	if err != nil {
 		resp.ErrorCode = s.code(err)
-		addElections(resp, asked, resp.ErrorCode, err.Error())
+		addElections(resp, asked, resp.ErrorCode, clientMessage(err))
 		return resp, nil
 	}
 	s.awaitMetadata(ctx, elected.GetMetadataOffset())

@@ -45,7 +45,7 @@ func (s *Server) alterReassignments(ctx context.Context, c *call, req *kmsg.Alte
 	ask.Context = c.requestContext("AlterPartitionReassignments", timeout, names...)
 	altered, err := s.config.Controller.AlterReassignments(ctx, ask)
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		return resp, nil
 	}
 	s.awaitMetadata(ctx, altered.GetMetadataOffset())

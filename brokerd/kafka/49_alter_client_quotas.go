@@ -36,7 +36,7 @@ func (s *Server) alterClientQuotas(ctx context.Context, c *call, req *kmsg.Alter
 	if err != nil {
 		code := s.code(err)
 		for _, e := range ask.GetEntries() {
-			resp.Entries = append(resp.Entries, quotasAltered(e.GetEntity(), code, err.Error()))
+			resp.Entries = append(resp.Entries, quotasAltered(e.GetEntity(), code, clientMessage(err)))
 		}
 		return resp, nil
 	}

@@ -38,7 +38,7 @@ func (s *Server) alterScrams(ctx context.Context, c *call, req *kmsg.AlterUserSC
 		for _, user := range scramUsers(req) {
 			if !told[user] {
 				told[user] = true
-				add(user, code, err.Error())
+				add(user, code, clientMessage(err))
 			}
 		}
 		return resp, nil

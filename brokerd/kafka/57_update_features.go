@@ -37,7 +37,7 @@ func (s *Server) updateFeatures(ctx context.Context, c *call, req *kmsg.UpdateFe
 	}
 	updated, err := s.config.Controller.UpdateFeatures(ctx, ask)
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		return resp, nil
 	}
 	if !ask.GetValidateOnly() {

@@ -25,7 +25,7 @@ func (s *Server) unregisterBroker(ctx context.Context, c *call, req *kmsg.Unregi
 		Context: c.requestContext("UnregisterBroker", adminTimeoutDefault), BrokerId: req.BrokerID,
 	})
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(err.Error())
+		resp.ErrorCode, resp.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		return resp, nil
 	}
 	s.awaitMetadata(ctx, forgotten.GetMetadataOffset())

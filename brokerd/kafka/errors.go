@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -105,7 +107,38 @@ func (s *Server) code(err error) int16 {
 	if !known {
 		s.limited.Warn("answering UNKNOWN_SERVER_ERROR", "error", err)
 	}
+	if code == kerr.KafkaStorageError.Code || client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
+		s.limited.Warn("request failed", "error", err) // clientMessage hides the details
+	}
 	return code
+}
+
+// detailedCodes are errors that describe the client's own records or the ISR, so the client gets their full text.
+var detailedCodes = []*kerr.Error{
+	kerr.MessageTooLarge, kerr.CorruptMessage, kerr.InvalidRecord, kerr.InvalidTimestamp, kerr.UnsupportedCompressionType,
+	kerr.OutOfOrderSequenceNumber, kerr.InvalidProducerEpoch, kerr.NotEnoughReplicas, kerr.NotEnoughReplicasAfterAppend,
+}
+
+// internalNames removes the prefixes of Go packages and protobuf enums from a message.
+var internalNames = strings.NewReplacer("partlog: ", "", "recordbatch: ", "", "ERROR_CODE_", "")
+
+// clientMessage returns the text that a client may see for an error. Wrapped errors can contain file paths, so most
+// errors are reduced to the fixed text of their sentinel.
+func clientMessage(err error) string {
+	var refused *client.Error
+	if errors.As(err, &refused) && refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
+		return internalNames.Replace(refused.Message)
+	}
+	for _, e := range errorCodes {
+		switch {
+		case !errors.Is(err, e.err):
+		case slices.Contains(detailedCodes, e.code):
+			return internalNames.Replace(err.Error())
+		default:
+			return internalNames.Replace(e.err.Error())
+		}
+	}
+	return "internal error; see the broker's log"
 }
 
 // controllerCode returns Kafka's code for one of the controller's.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"go/ast"
@@ -10,8 +11,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
@@ -154,4 +157,43 @@ func TestUnforeseenErrorsAreUnknownServerError(t *testing.T) {
 	if code, _ := codeOf(fmt.Errorf("wait: %w", context.DeadlineExceeded)); code != kerr.RequestTimedOut.Code {
 		t.Errorf("deadline: code %d", code)
 	}
+}
+
+func TestClientsSeeNoPathsOrInternalNames(t *testing.T) {
+	const path = "/var/lib/skiff/0.log"
+	for want, err := range map[string]error{
+		replica.ErrStorage.Error(): fmt.Errorf("%w: write %s", replica.ErrStorage, path),
+		replica.ErrNoSpace.Error(): fmt.Errorf("%w: %s", replica.ErrNoSpace, path),
+		"internal error":           errors.New(path),
+		"see the broker's log":     &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, Message: path},
+		"expected 7":               fmt.Errorf("%w: expected 7", partlog.ErrOutOfOrderSequence),
+		"broker 99":                &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED, Message: "broker 99"},
+	} {
+		ts := newTestServer(t, nil)
+		ts.replicas.appendErr = err
+		resp := ask[*kmsg.ProduceResponse](t, ts, produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, "a")), 9)
+		got := *resp.Topics[0].Partitions[0].ErrorMessage
+		if !strings.Contains(got, want) || strings.ContainsAny(got, "/_") || strings.Contains(got, "partlog") {
+			t.Errorf("the client sees %q, want %q", got, want)
+		}
+		if strings.Contains(err.Error(), path) && !strings.Contains(strings.Join(ts.logged.all(), ""), path) {
+			t.Errorf("%q was not logged", err)
+		}
+	}
+}
+
+func TestTLSAndHTTPClientsAreNamedInTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		if err := tls.Client(ts.pipe("PLAINTEXT"), &tls.Config{ServerName: "broker"}).HandshakeContext(t.Context()); err == nil {
+			t.Fatal("the TLS handshake succeeded")
+		}
+		if _, err := ts.pipe("PLAINTEXT").Write([]byte("GET /metrics HTTP/1.1\r\n\r\n")); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if log := strings.Join(ts.logged.all(), ""); !strings.Contains(log, "uses TLS") || !strings.Contains(log, "uses HTTP") {
+			t.Errorf("logged:\n%s", log)
+		}
+	})
 }

@@ -253,6 +253,12 @@ func (s *Server) run(c *conn) {
 	s.logEnd(c, c.serve(s.closing))
 }
 
+// The first bytes of other protocols. The server reads them as an oversized frame length.
+const (
+	tlsHandshakePrefix = 0x1603     // record type handshake, major version 3
+	httpGetPrefix      = 0x47455420 // "GET "
+)
+
 // logEnd says why a connection ended, if that is worth a line.
 func (s *Server) logEnd(c *conn, err error) {
 	if errors.Is(err, errGone) {
@@ -266,6 +272,12 @@ func (s *Server) logEnd(c *conn, err error) {
 	switch {
 	case errors.As(err, &slow):
 		s.limited.Warn("connection closed: a request arrived too slowly", "peer", c.peer(), "arrived", slow.arrived, "size", slow.size)
+	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
+		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "peer", c.peer(), "listener", c.listener,
+			"fix", "set security.protocol=PLAINTEXT in the client")
+	case errors.As(err, &size) && size.Size == httpGetPrefix:
+		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "peer", c.peer(), "listener", c.listener,
+			"fix", "use the admin port for health checks and metrics")
 	case errors.As(err, &size):
 		s.limited.Warn("connection closed: bad frame size", "peer", c.peer(), "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
