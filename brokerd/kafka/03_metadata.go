@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,9 +33,35 @@ var metadataAPI = api{
 }
 
 // metadata answers from the image.
-func (s *Server) metadata(_ context.Context, c *call, req *kmsg.MetadataRequest) (kmsg.Response, error) {
+func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) (kmsg.Response, error) {
+	resp, unknown := s.describeMetadata(c, req)
+	if len(unknown) == 0 || !s.config.AutoCreateTopics || req.Version >= 4 && !req.AllowAutoTopicCreation {
+		return resp, nil
+	}
+	if started := s.autoCreate.start(unknown, c); len(started) > 0 {
+		ctx, cancel := context.WithTimeout(ctx, metadataCreateWait)
+		defer cancel()
+		s.autoCreate.await(ctx, started[0].GetName()) // one controller request creates them all
+	}
+	// Check for running creations before reading the image, or a topic created in between would appear in neither.
+	creating := s.autoCreate.inFlight(unknown)
+	resp, _ = s.describeMetadata(c, req)
+	for i, t := range resp.Topics {
+		if t.ErrorCode == kerr.UnknownTopicOrPartition.Code && creating[*t.Topic] {
+			resp.Topics[i].ErrorCode = kerr.LeaderNotAvailable.Code
+		}
+	}
+	return resp, nil
+}
+
+// metadataCreateWait is how long a Metadata request waits for the topics that it creates. It is short because later
+// requests on the connection wait too.
+const metadataCreateWait = 250 * time.Millisecond
+
+// describeMetadata builds the response from the current image. It also returns the unknown topics that could be created.
+func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kmsg.MetadataResponse, unknown []*controllerv1.CreatableTopic) {
 	img := s.config.Image()
-	resp := answer[*kmsg.MetadataResponse](req)
+	resp = answer[*kmsg.MetadataResponse](req)
 	resp.ClusterID = kmsg.StringPtr(img.ClusterID())
 	resp.ControllerID = s.adminBroker(img, c.listener)
 	resp.Brokers = metadataBrokers(img, c.listener)
@@ -46,12 +73,8 @@ func (s *Server) metadata(_ context.Context, c *call, req *kmsg.MetadataRequest)
 		resp.Topics = d.all()
 		return resp, nil
 	}
-	var unknown []*controllerv1.CreatableTopic
 	resp.Topics, unknown = d.named(req.Topics)
-	if s.config.AutoCreateTopics && (req.Version < 4 || req.AllowAutoTopicCreation) {
-		s.autoCreate.start(unknown, c)
-	}
-	return resp, nil
+	return resp, unknown
 }
 
 // wantsAllTopics tells whether the request names no topics in the way that means all: version 0 had no null.

@@ -206,6 +206,10 @@ func TestMetadataAutoCreates(t *testing.T) {
 					return &controllerv1.CreateTopicsResponse{}, nil
 				}
 				c := ts.conn(t)
+				wantCode := kerr.UnknownTopicOrPartition.Code
+				if tt.want > 0 {
+					wantCode = kerr.LeaderNotAvailable.Code
+				}
 				for range 3 { // two of them while the first is in flight
 					req := metadataFor("new", "bad/name", "foo")
 					req.AllowAutoTopicCreation = tt.allowed
@@ -214,7 +218,7 @@ func TestMetadataAutoCreates(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if got := resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode; got != kerr.UnknownTopicOrPartition.Code {
+					if got := resp.(*kmsg.MetadataResponse).Topics[0].ErrorCode; got != wantCode {
 						t.Fatalf("error %d", got)
 					}
 				}
@@ -266,4 +270,18 @@ func TestAutoCreateIsBounded(t *testing.T) {
 		t.Fatalf("took %v with room", got)
 	}
 	ts.autoCreate.running.Done()
+}
+
+func TestMetadataReturnsTheResultOfAQuickCreation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, func(c *Config) { c.AutoCreateTopics = true })
+		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+			ts.setImage(withTopic(t, ts.image(), "new", 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
+			return &controllerv1.CreateTopicsResponse{}, nil
+		}
+		got := ask[*kmsg.MetadataResponse](t, ts, metadataFor("new", "rejected"), 3).Topics
+		if got[0].ErrorCode != 0 || len(got[0].Partitions) != 1 || got[1].ErrorCode != kerr.UnknownTopicOrPartition.Code {
+			t.Errorf("%+v", got)
+		}
+	})
 }

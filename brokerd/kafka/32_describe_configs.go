@@ -145,6 +145,10 @@ func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err 
 	return topicconfig.Server(d.img, d.static.On(d.self)), ""
 }
 
+// nullDefaults are broker configs whose default is null in Kafka, because another key supplies the value (for example
+// log.retention.hours). Kafka does not list a null default as a synonym.
+var nullDefaults = []string{"log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms"}
+
 // config translates one key: the value in force, and if asked every value that it has.
 func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsResponseResourceConfig {
 	v := list[0]
@@ -170,7 +174,7 @@ func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsR
 		if v.Source == topicconfig.SourceTopic {
 			synonym.Name = v.Key.Name
 		}
-		if synonym.Name == "" {
+		if synonym.Name == "" || v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
 			continue // a default that brokers have no name for
 		}
 		c.ConfigSynonyms = append(c.ConfigSynonyms, synonym)

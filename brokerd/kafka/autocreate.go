@@ -43,10 +43,10 @@ func byDefaults(name string) *controllerv1.CreatableTopic {
 }
 
 // start begins to create those topics that are not being created already, as far as there is room. It does not wait.
-func (a *autoCreator) start(topics []*controllerv1.CreatableTopic, c *call) {
+func (a *autoCreator) start(topics []*controllerv1.CreatableTopic, c *call) []*controllerv1.CreatableTopic {
 	taken := a.take(topics)
 	if len(taken) == 0 {
-		return
+		return nil
 	}
 	req := &controllerv1.CreateTopicsRequest{Context: c.spending("AutoCreateTopics", autoCreateTimeout, math.MaxInt16), Topics: taken}
 	go func() {
@@ -55,6 +55,20 @@ func (a *autoCreator) start(topics []*controllerv1.CreatableTopic, c *call) {
 		defer a.server.panics.Recover("AutoCreateTopics")
 		a.create(req)
 	}()
+	return taken
+}
+
+// inFlight reports, by name, which of the topics are being created.
+func (a *autoCreator) inFlight(topics []*controllerv1.CreatableTopic) map[string]bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	names := map[string]bool{}
+	for _, t := range topics {
+		if _, ok := a.creating[t.GetName()]; ok {
+			names[t.GetName()] = true
+		}
+	}
+	return names
 }
 
 // create asks the controller. Failures are for the log: the client sees that the topic is still unknown, and asks again.

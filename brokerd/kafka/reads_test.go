@@ -264,3 +264,13 @@ func TestDescribeConfigs(t *testing.T) {
 		}
 	})
 }
+
+func TestNullDefaultsAreNotSynonyms(t *testing.T) {
+	for key, want := range map[string]int{"retention.ms": 0, "segment.ms": 0, "segment.jitter.ms": 0, "flush.ms": 0, "retention.bytes": 1} {
+		req := &kmsg.DescribeConfigsRequest{IncludeSynonyms: true}
+		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "foo", ConfigNames: []string{key}}}
+		if got := ask[*kmsg.DescribeConfigsResponse](t, newTestServer(t, nil), req, 4).Resources[0].Configs[0].ConfigSynonyms; len(got) != want {
+			t.Errorf("%s has the synonyms %+v, want %d", key, got, want)
+		}
+	}
+}
