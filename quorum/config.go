@@ -115,6 +115,8 @@ type Config struct {
 	hint func()
 	// depth is how many entries may be in flight, where a test wants more.
 	depth int
+	// hideDigestVersion makes the node report its status like an older build. Only tests set it.
+	hideDigestVersion bool
 	// feed bounds what is kept for those who follow, where a test wants less.
 	feed feed.Options
 	// backfillInterval is how often holes of the history are looked for, where a test wants it otherwise.

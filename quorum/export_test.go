@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -42,3 +43,12 @@ func SmallFeed(cfg *Config, entries int) { cfg.feed.MaxEntries = entries }
 
 // NeverFills has a node leave the holes of its history.
 func NeverFills(cfg *Config) { cfg.backfillInterval = never }
+
+// TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.
+func (n *Node) TransferUnchecked(nodeID int32) error {
+	m := n.member.Load()
+	return m.transferUnchecked(m.voters()[slices.Index(m.voterIDs(), nodeID)])
+}
+
+// HideDigestVersion makes a node report its status like a build that knows only digest version 0.
+func HideDigestVersion(cfg *Config) { cfg.hideDigestVersion = true }

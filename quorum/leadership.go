@@ -1,7 +1,9 @@
 package quorum
 
 import (
+	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -47,6 +49,9 @@ func (m *member) hintLeadership() {
 		m.resign(f)
 		return
 	}
+	if leading {
+		m.digestVersion.Store(int32(m.negotiateDigestVersion()))
+	}
 	m.loop.Leadership(leading, term)
 	m.registrar.wake.set()
 }
@@ -58,15 +63,6 @@ func (m *member) resign(f *fault) {
 		m.failFrozen(f)
 	}
 }
-
-// Bounds of a hand-over.
-const (
-	transferAttempts = 3
-	transferTimeout  = 5 * time.Second
-)
-
-// errNoPeer is returned when there is nobody to hand leadership to.
-var errNoPeer = errors.New("no other voter")
 
 // handOver gives leadership to a peer before the node stops, if it leads and there is one.
 func (m *member) handOver() {
@@ -82,44 +78,41 @@ func (m *member) handOver() {
 	}
 }
 
-// transfer hands leadership to the target, or to the most caught up voter if it is nil.
-func (m *member) transfer(target *transport.PeerID) error {
-	if !m.hasPeer() {
-		return errNoPeer
+// verifyLeader returns nil if a majority of the voters was still in term at some moment after the call. This node must
+// have been the leader of term. See [active.Config.VerifyLeader].
+func (m *member) verifyLeader(ctx context.Context, term uint64) error {
+	if !m.leadsIn(term) {
+		return raft.ErrNotLeader
 	}
-	var err error
-	for range transferAttempts {
-		if err = m.awaitTransfer(m.startTransfer(target)); err == nil || m.raft.State() != raft.Leader {
-			return nil
+	voters := m.voters()
+	return m.awaitFollowers(ctx, term, func(followers transport.Followers) bool {
+		votes := 0
+		for _, p := range voters {
+			if _, ok := followers[p.ServerID()]; ok || p == m.self {
+				votes++
+			}
 		}
-	}
-	return err
+		return votes > len(voters)/2
+	})
 }
 
-func (m *member) startTransfer(target *transport.PeerID) raft.Future {
-	if target == nil {
-		return m.raft.LeadershipTransfer()
-	}
-	return m.raft.LeadershipTransferToServer(target.ServerID(), target.ServerAddress())
+// leadsIn reports whether the local Raft state is that of the leader of term.
+func (m *member) leadsIn(term uint64) bool {
+	return m.raft.State() == raft.Leader && m.raft.CurrentTerm() == term
 }
 
-// awaitTransfer waits with a bound of its own: the future may come back after the leader has stopped leading only.
-func (m *member) awaitTransfer(future raft.Future) error {
-	over := make(chan struct{})
-	timer := time.AfterFunc(transferTimeout, func() { close(over) })
-	defer timer.Stop()
-	cancelWaitOn(future, over)
-	return future.Error()
+// replicatesTo implements [transport.Replicating].
+func (m *member) replicatesTo(id raft.ServerID, term uint64) bool {
+	return m.leadsIn(term) && slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return s.ID == id })
 }
 
-// hasPeer tells whether the configuration has another voter.
-func (m *member) hasPeer() bool {
-	for _, s := range m.servers() {
-		if s.Suffrage == raft.Voter && s.ID != m.self.ServerID() {
-			return true
-		}
+// voterIDs returns the node ids of the voters.
+func (m *member) voterIDs() []int32 {
+	var ids []int32
+	for _, p := range m.voters() {
+		ids = append(ids, p.NodeID)
 	}
-	return false
+	return ids
 }
 
 // servers are the members of the latest configuration.

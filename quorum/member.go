@@ -61,6 +61,10 @@ type member struct {
 	metrics   *metrics
 	// hints are addresses in the log that the image has not got to yet; nil before they are needed.
 	hints atomic.Pointer[map[transport.PeerID]loggedAddress]
+	// transferDeadline is when the latest leadership transfer must be over; nil before the first.
+	transferDeadline atomic.Pointer[time.Time]
+	// digestVersion is the latest result of negotiateDigestVersion.
+	digestVersion atomic.Int32
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
 	// superseded is set when a lineage that replaced this node's was confirmed.
@@ -133,6 +137,9 @@ func (m *member) loopConfig() active.Config {
 		NodeID: m.self.NodeID, DirectoryID: m.self.Directory, IncarnationID: m.node.incarnation,
 		Log: m.log(), Depth: max(m.cfg.depth, raftstore.EntriesInFlight), Image: m.machine.image.Load, Env: m.env,
 		Registration:   m.registrar.own,
+		VerifyLeader:   m.verifyLeader,
+		Voters:         m.voterIDs,
+		DigestVersion:  func() fsm.DigestVersion { return fsm.DigestVersion(m.digestVersion.Load()) },
 		SessionTimeout: m.cfg.SessionTimeout,
 		Dial:           m.dialBroker,
 		Logger:         m.logger.Named("active"),
@@ -193,6 +200,7 @@ func (m *member) openRaft() error {
 	if err := m.startRaft(snapshots); err != nil {
 		return err
 	}
+	m.network.RetryAppendsWhile(m.replicatesTo)
 	m.network.WhenHeldUp(m.blockedOnDisk)
 	return nil
 }
@@ -236,7 +244,7 @@ func diskFailed(err error) *exit.Error {
 
 // run starts everything above Raft, opens the port to peers, and returns.
 func (m *member) run() {
-	m.proposer.start(m.raft)
+	m.proposer.start(m.raft, m.exitIfTransferStuck)
 	m.snaps.offset = m.machine.image.Load().NextOffset()
 	m.server = m.newServer()
 	listener := m.node.mux.GRPC()

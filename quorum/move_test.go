@@ -178,3 +178,24 @@ func TestOverriddenAddressIsForDialingOnly(t *testing.T) {
 		}
 	})
 }
+
+// Another program listens at the leader's old address. Only the address that the leader used last shows that it is dead.
+func TestKilledLeaderThatHadMovedIsReplacedBeforeATimeout(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
+			cfg.Peers = map[int32]string{101: "old:1", 102: "old:1", 103: "old:1"}
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if address != "old:1" {
+					return dial(ctx, address)
+				}
+				conn, other := net.Pipe()
+				return conn, other.Close()
+			}
+		})
+		awaitRegistered(c)
+		c.AwaitSame()
+		c.Crash(c.Active())
+		mustWriteWithin(t, c, 1, electionTimeout/2)
+	})
+}

@@ -25,6 +25,9 @@ type proposer struct {
 	stop    chan struct{}
 	stopped sync.Once
 	wg      sync.WaitGroup
+
+	// blockedByTransfer is called when Raft rejects an entry because a leadership transfer is in progress.
+	blockedByTransfer func()
 }
 
 var _ active.Log = (*proposer)(nil)
@@ -34,8 +37,8 @@ func newProposer() *proposer {
 }
 
 // start begins to hand entries to Raft. It is called once, before anything is proposed.
-func (p *proposer) start(r *raft.Raft) {
-	p.raft = r
+func (p *proposer) start(r *raft.Raft, blockedByTransfer func()) {
+	p.raft, p.blockedByTransfer = r, blockedByTransfer
 	p.wg.Go(p.run)
 }
 
@@ -121,7 +124,12 @@ func (p *proposer) submit(pr *proposal) {
 	}
 	future := p.raft.Apply(pr.entry, left)
 	cancelWaitOn(future, pr.done)
-	p.wg.Go(func() { pr.complete(answerOf(future)) })
+	p.wg.Go(func() {
+		pr.complete(answerOf(future))
+		if errors.Is(future.Error(), raft.ErrLeadershipTransferInProgress) {
+			p.blockedByTransfer()
+		}
+	})
 }
 
 // cancelWaitOn makes future.Error return when over is closed. Raft never answers some of the futures that are on their

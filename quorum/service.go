@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -99,7 +100,7 @@ func (s *service) TransferLeadership(ctx context.Context, req *quorumv1.Transfer
 	if err != nil {
 		return nil, err
 	}
-	target, err := m.transferTarget(req.GetNodeId())
+	target, err := m.transferTarget(ctx, req.GetNodeId())
 	if err != nil {
 		return nil, err
 	}
@@ -139,17 +140,27 @@ func (s *service) leading() (*member, error) {
 	return m, nil
 }
 
-// transferTarget finds the voter; nil stands for the most caught up one.
-func (m *member) transferTarget(nodeID int32) (*transport.PeerID, error) {
+// transferTarget returns the voter with the given id, or nil if the id is negative and this node should choose. It
+// rejects a voter that would give leadership away again at once.
+func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.PeerID, error) {
 	if nodeID < 0 {
 		return nil, nil
 	}
-	for _, server := range m.servers() {
-		if p, err := transport.ParsePeerID(string(server.ID)); err == nil && p.NodeID == nodeID {
-			return &p, nil
-		}
+	if nodeID == m.self.NodeID {
+		return nil, status.Errorf(codes.InvalidArgument, "node %d is already the leader", nodeID)
 	}
-	return nil, status.Errorf(codes.NotFound, "node %d is no voter of this quorum", nodeID)
+	voters := m.voters()
+	i := slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })
+	if i < 0 {
+		return nil, status.Errorf(codes.NotFound, "node %d is no voter of this quorum", nodeID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.timeout()/2)
+	defer cancel()
+	// An unreachable voter is not an error here: transfer checks that through Raft's own connections.
+	if found, err := m.find(ctx, voters[i]); err == nil && found.status.GetFrozen() != "" {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %d cannot lead: %s", nodeID, found.status.GetFrozen())
+	}
+	return &voters[i], nil
 }
 
 // RegisterController records where a quorum node is reached, if this node leads and reaches it there. A node that does not

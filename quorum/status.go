@@ -141,6 +141,9 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,
 		LeaderContactAgeMs: -1, Ready: s.Ready, NotReadyReason: s.NotReady,
 	}
+	if !n.cfg.hideDigestVersion {
+		out.NewestDigestVersion = int32(fsm.NewestDigest)
+	}
 	if s.LeaderContactAge >= 0 {
 		out.LeaderContactAgeMs = s.LeaderContactAge.Milliseconds()
 	}

@@ -79,7 +79,7 @@ func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *metadatav1.Envelope {
 	var digest fsm.DigestVersion
 	if img.ClaimOffset() < 0 {
-		digest = fsm.NewestDigest
+		digest = c.cfg.DigestVersion()
 	}
 	return &metadatav1.Envelope{
 		Format:    fsm.EnvelopeFormat,
@@ -327,5 +327,8 @@ func (c *Core) liveEnv(now time.Time) *controller.Env {
 	env.Liveness = c.liveness
 	env.Inventories = c.recovery.inventories
 	env.Mutations = c.mutations
+	if c.cfg.Voters != nil {
+		env.Voters = c.cfg.Voters()
+	}
 	return &env
 }

@@ -86,6 +86,13 @@ type Config struct {
 	// Registration returns how this node is described in the metadata; it is recorded after each claim, if the image says
 	// something else. Nil, also as its result, leaves it out.
 	Registration func() *metadatav1.ControllerRegistered
+	// VerifyLeader returns nil if a majority of the voters accepts a heartbeat of term that is sent after the call. It must
+	// return in bounded time. If it is nil or fails, leadership is proved by renewing the claim; see verify.go.
+	VerifyLeader func(ctx context.Context, term uint64) error
+	// Voters returns the node ids of the Raft voters, for [controller.Env.Voters]. It may be nil.
+	Voters func() []int32
+	// DigestVersion returns the digest version for the first claim of a lineage. The default is [fsm.NewestDigest].
+	DigestVersion func() fsm.DigestVersion
 	// SessionTimeout is how long an unfenced broker may be silent.
 	SessionTimeout time.Duration
 	// BalanceInterval is the pause between two runs that give partitions back to their preferred leaders; 0 means 5
@@ -123,6 +130,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.TokenCheckInterval <= 0 {
 		c.TokenCheckInterval = time.Hour
+	}
+	if c.DigestVersion == nil {
+		c.DigestVersion = func() fsm.DigestVersion { return fsm.NewestDigest }
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()

@@ -35,6 +35,12 @@ type ClaimAnswered struct {
 	Answer Answer
 }
 
+// LeaderVerified carries the result of the VerifyLeader effect with this id.
+type LeaderVerified struct {
+	ID  uint64
+	Err error
+}
+
 // Contacts brings the broker heartbeats that arrived since the last step, each with the time of its arrival.
 type Contacts struct{ Contacts []Contact }
 
@@ -95,6 +101,7 @@ func (LeadershipHint) event()   {}
 func (Submitted) event()        {}
 func (ProposalAnswered) event() {}
 func (ClaimAnswered) event()    {}
+func (LeaderVerified) event()   {}
 func (Contacts) event()         {}
 func (Closings) event()         {}
 func (BrokersChanged) event()   {}
@@ -150,6 +157,12 @@ type Propose struct {
 	Timeout time.Duration
 }
 
+// VerifyLeader requests a call of Config.VerifyLeader. The result comes back as LeaderVerified.
+type VerifyLeader struct {
+	ID   uint64
+	Term uint64
+}
+
 // Settle answers a request.
 type Settle struct {
 	Op      *Op
@@ -172,8 +185,9 @@ type Note struct {
 // Halt ends the loop: the node must not lead any longer.
 type Halt struct{ Err error }
 
-func (Propose) effect() {}
-func (Settle) effect()  {}
-func (Probe) effect()   {}
-func (Note) effect()    {}
-func (Halt) effect()    {}
+func (Propose) effect()      {}
+func (VerifyLeader) effect() {}
+func (Settle) effect()       {}
+func (Probe) effect()        {}
+func (Note) effect()         {}
+func (Halt) effect()         {}

@@ -104,6 +104,8 @@ func (l *Loop) step(ctx context.Context, events []Event) error {
 		switch e := e.(type) {
 		case Propose:
 			l.propose(ctx, e)
+		case VerifyLeader:
+			go func() { l.box.post(LeaderVerified{ID: e.ID, Err: l.cfg.VerifyLeader(ctx, e.Term)}) }()
 		case Settle:
 			e.Op.Deliver(e.Outcome)
 		case Probe:

@@ -43,6 +43,8 @@ type node struct {
 	answers map[*Op]Outcome
 	notes   []Note
 	halted  error
+	// verification is the latest VerifyLeader effect.
+	verification VerifyLeader
 }
 
 func newNode(t testing.TB, mutate ...func(*Config)) *node {
@@ -77,6 +79,8 @@ func (n *node) step(events ...Event) {
 				n.t.Fatalf("%s was answered twice: %+v, then %+v", e.Op.kind, had, e.Outcome)
 			}
 			n.answers[e.Op] = e.Outcome
+		case VerifyLeader:
+			n.verification = e
 		case Probe:
 			n.probes = append(n.probes, e)
 		case Note:

@@ -95,6 +95,8 @@ type simNode struct {
 	// queue holds what Raft has not taken yet, hints what the Core was not told yet.
 	queue []*simProposal
 	hints []LeadershipHint
+	// verified holds results of heartbeat rounds that the Core has not received yet.
+	verified []LeaderVerified
 }
 
 // simulate makes one run and returns the number of keys whose writing was acknowledged.
@@ -124,6 +126,9 @@ func (s *sim) newNode(i, depth int) *simNode {
 			return &controller.Env{Now: s.now, Rand: s.rnd, Limits: controller.DefaultLimits()}
 		},
 	})
+	if i != 1 { // one node always uses the fallback
+		withVerification(&n.core.cfg)
+	}
 	n.core.entryBytes = 300 // a few batches, so that requests span entries
 	return n
 }
@@ -132,6 +137,11 @@ func (s *sim) newNode(i, depth int) *simNode {
 func (s *sim) act() {
 	n := s.nodes[s.rnd.IntN(len(s.nodes))]
 	p := s.rnd.IntN(100)
+	if len(n.verified) > 0 && s.rnd.IntN(3) == 0 {
+		result := n.verified[0]
+		n.verified = n.verified[1:]
+		n.step(result)
+	}
 	if n.id == s.cut && p >= 25 && p < 91 {
 		return
 	}
@@ -238,6 +248,12 @@ func (n *simNode) step(events ...Event) {
 		switch e := e.(type) {
 		case Propose:
 			n.queue = append(n.queue, &simProposal{Propose: e, node: n})
+		case VerifyLeader:
+			result := LeaderVerified{ID: e.ID}
+			if e.Term != n.s.term || n.s.rnd.IntN(10) == 0 {
+				result.Err = errors.New("no majority")
+			}
+			n.verified = append(n.verified, result)
 		case Settle:
 			n.settled(e)
 		case Halt:

@@ -148,6 +148,8 @@ func (c *Core) take(now time.Time, ev Event) {
 		c.takeClaimAnswer(now, ev)
 	case ProposalAnswered:
 		c.takeAnswer(now, ev)
+	case LeaderVerified:
+		c.onLeaderVerified(ev)
 	case Contacts:
 		c.takeContacts(ev.Contacts)
 	case Closings:
@@ -267,7 +269,7 @@ func (c *Core) pump(now time.Time) {
 		c.propose(now)
 	}
 	if c.phase == Open && (len(c.barriers) > 0 || len(c.tip.held.decisions) > 0) && len(c.tip.flights) == 0 && len(c.tip.staged) == 0 {
-		c.renewClaim(now)
+		c.proveLeadership(now)
 	}
 }
 

@@ -28,6 +28,9 @@ type held struct {
 	decisions []*decided
 	// bytes is the size of their requests.
 	bytes int
+	// verifying is the round of heartbeats in flight, or nil. verifyFailed is set if the last one failed.
+	verifying    *verification
+	verifyFailed bool
 }
 
 // take empties it.

@@ -19,7 +19,7 @@ func finalizedLevel(img *fsm.Image, name string) int32 {
 }
 
 // UpdateFeatures changes levels of features (Kafka's UpdateFeatures, version 2): all of them or none. A level must be
-// one that this build, every registered quorum node and every registered broker supports. Downgrades must be asked for as
+// one that this build, every voter and every registered broker supports. Downgrades must be asked for as
 // such, and are made only while nothing depends on what the higher level wrote.
 func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRequest) Decision[*controllerv1.UpdateFeaturesResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
@@ -30,7 +30,7 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	seen := map[string]bool{}
 	good := true
 	for _, update := range req.GetUpdates() {
-		err := checkUpdate(img, update)
+		err := env.checkUpdate(img, update)
 		if err == nil && seen[update.GetName()] {
 			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice", update.GetName())
 		}
@@ -59,13 +59,19 @@ func updateReason(req *controllerv1.UpdateFeaturesRequest) *metadatav1.Reason {
 	return reason("features_updated", "%d features were updated", len(req.GetUpdates()))
 }
 
-func checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controllerv1.Error {
+func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION
 	name, level := update.GetName(), update.GetLevel()
-	if why := unsupported(img, name, level); why != "" {
+	if why := e.unsupported(img, name, level); why != "" {
 		return itemError(invalid, "%s", why)
 	}
 	now := finalizedLevel(img, name)
+	for _, id := range e.Voters {
+		// A voter that does not support the new level would freeze at the first record that needs it.
+		if _, registered := img.Controller(id); !registered && level > now {
+			return itemError(invalid, "quorum node %d has not registered, so it may not support level %d of %s; start it and retry", id, level, name)
+		}
+	}
 	switch update.GetType() {
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE:
 		if level < now {
@@ -85,7 +91,7 @@ func checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controller
 }
 
 // unsupported says who cannot do with a level of a feature, or nothing.
-func unsupported(img *fsm.Image, name string, level int32) string {
+func (e *Env) unsupported(img *fsm.Image, name string, level int32) string {
 	i := slices.IndexFunc(fsm.Supported(), func(f fsm.Feature) bool { return f.Name == name })
 	if i < 0 {
 		return fmt.Sprintf("feature %.60q is not known to this controller", name)
@@ -94,7 +100,7 @@ func unsupported(img *fsm.Image, name string, level int32) string {
 		return fmt.Sprintf("this controller supports %s from %d to %d, not %d", name, f.Min, f.Max, level)
 	}
 	for n := range img.Controllers() {
-		if !supports(n.Features, name, level) {
+		if (e.Voters == nil || slices.Contains(e.Voters, n.ID)) && !supports(n.Features, name, level) {
 			return fmt.Sprintf("quorum node %d does not support level %d of %s", n.ID, level, name)
 		}
 	}
@@ -170,7 +176,7 @@ func (e *Env) beginELR(img *fsm.Image, req *controllerv1.RegisterRequest) []*met
 	}
 	_, configured := img.ConfigValue(cluster, key)
 	own, err := fsm.FeaturesFromProto(req.GetFeatures())
-	if configured || len(img.Lineage().Ancestors) > 0 || req.GetMinInsyncReplicas() < 1 || err != nil || !supports(own, fsm.FeatureELR, 1) || unsupported(img, fsm.FeatureELR, 1) != "" {
+	if configured || len(img.Lineage().Ancestors) > 0 || req.GetMinInsyncReplicas() < 1 || err != nil || !supports(own, fsm.FeatureELR, 1) || e.unsupported(img, fsm.FeatureELR, 1) != "" {
 		return nil
 	}
 	minISR := max(req.GetMinInsyncReplicas(), e.Defaults.Topics.MinInSyncReplicas())

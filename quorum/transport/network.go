@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,8 @@ import (
 const (
 	// rpcTimeout bounds one RPC; a snapshot gets one more for each 256 KiB.
 	rpcTimeout = 10 * time.Second
+	// timeoutNowWait bounds the wait for the response to TimeoutNow.
+	timeoutNowWait = time.Second
 	// poolMax is the number of idle connections kept for each peer.
 	poolMax = 3
 	// rpcsInFlight of 1 switches pipelining off: with more a follower can be wedged for ever (hashicorp/raft#612).
@@ -36,6 +39,10 @@ type Network struct {
 	// stuck is called when a peer needs a snapshot that it has installed already.
 	stuck func()
 
+	logger      hclog.Logger
+	progress    progress
+	replicating atomic.Pointer[Replicating]
+
 	inbound chan raft.RPC
 	closed  chan struct{}
 	closing sync.Once
@@ -53,7 +60,7 @@ func NewNetwork(layer *Layer, logger hclog.Logger) *Network {
 	})
 	n := &Network{
 		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(), ear: ear{changes: make(chan struct{}, 1)}, stuck: func() {},
-		inbound: make(chan raft.RPC), closed: make(chan struct{}),
+		logger: logger, inbound: make(chan raft.RPC), closed: make(chan struct{}),
 	}
 	inner.SetHeartbeatHandler(n.heartbeat)
 	n.wg.Go(n.relay)
@@ -149,18 +156,19 @@ func freshly(ask func() error) error {
 // those that find the main goroutine held up, see heartbeat.
 func (n *Network) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// AppendEntriesPipeline is refused, so that every append passes AppendEntries, which remembers what was acknowledged.
-func (n *Network) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
-	return nil, raft.ErrPipelineReplicationNotSupported
-}
-
-// AppendEntries sends the entries and remembers what the peer acknowledged.
-func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := errors.Join(n.NetworkTransport.AppendEntries(id, target, args, resp), checkTerm(resp.Term, args.Term))
-	if err == nil && resp.Success {
-		n.acked.recordAppend(id, args)
+// TimeoutNow asks the target of a leadership transfer to start an election. Raft rejects all proposals until the call
+// returns, so it waits only for timeoutNowWait. The request itself continues until rpcTimeout.
+func (n *Network) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
+	done := make(chan error, 1)
+	go func() {
+		done <- freshly(func() error { return n.NetworkTransport.TimeoutNow(id, target, args, &raft.TimeoutNowResponse{}) })
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(timeoutNowWait):
+		return fmt.Errorf("no response within %s", timeoutNowWait)
 	}
-	return err
 }
 
 // OnStuck sets the function that is called when a peer needs a snapshot that it has installed already. The function must not

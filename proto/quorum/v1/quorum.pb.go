@@ -431,9 +431,11 @@ type StatusResponse struct {
 	// disk_low: the free space under the node's data is so low that it should not lead.
 	DiskLow bool `protobuf:"varint,24,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// observers are the registered brokers, if they were asked for and this node is the active controller.
-	Observers     []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Observers []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
+	// newest_digest_version is the highest digest version that the node can read. Older builds leave it at 0.
+	NewestDigestVersion int32 `protobuf:"varint,26,opt,name=newest_digest_version,json=newestDigestVersion,proto3" json:"newest_digest_version,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -639,6 +641,13 @@ func (x *StatusResponse) GetObservers() []*Observer {
 		return x.Observers
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetNewestDigestVersion() int32 {
+	if x != nil {
+		return x.NewestDigestVersion
+	}
+	return 0
 }
 
 // Observer is a broker that follows the metadata, as its heartbeats tell the active controller.
@@ -1534,7 +1543,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16known_controller_epoch\x18\a \x01(\x03R\x14knownControllerEpoch\x128\n" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x93\a\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xc7\a\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1562,7 +1571,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x11active_controller\x18\x16 \x01(\tR\x10activeController\x12 \n" +
 	"\vunconfirmed\x18\x17 \x01(\bR\vunconfirmed\x12\x19\n" +
 	"\bdisk_low\x18\x18 \x01(\bR\adiskLow\x121\n" +
-	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\"\xb9\x01\n" +
+	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
+	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\"\xb9\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +

@@ -1,0 +1,130 @@
+package quorum_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+)
+
+// requestTransfer does what `skiff quorum transfer --to` does.
+func requestTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.Node, to int32) error {
+	t.Helper()
+	conn := c.Conn("tool", leader.Addr)
+	defer conn.Close()
+	_, err := quorumv1.NewQuorumServiceClient(conn).TransferLeadership(t.Context(), &quorumv1.TransferLeadershipRequest{NodeId: to})
+	return err
+}
+
+// mustWriteWithin fails the test if a metadata write takes longer than limit in the bubble's virtual time.
+func mustWriteWithin(t *testing.T, c *quorumtest.Cluster, broker int32, limit time.Duration) {
+	t.Helper()
+	start := time.Now()
+	c.Await("an active controller", func() bool { return c.Active() != nil })
+	mustRegister(t, c, broker)
+	if took := time.Since(start); took > limit {
+		t.Errorf("a write took %s, want at most %s", took, limit)
+	}
+}
+
+func TestTransferToAnUnreachableNodeDelaysNoWrite(t *testing.T) {
+	for name, fail := range map[string]func(*quorumtest.Cluster, *quorumtest.Node){
+		"dead": (*quorumtest.Cluster).Crash, "cut off": (*quorumtest.Cluster).Isolate,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := quorumtest.New(t, 3, nil)
+				leader := c.Active()
+				target := c.Others(leader)[1]
+				fail(c, target)
+				mustRegister(t, c, 100)
+				time.Sleep(30 * time.Second)
+				result := make(chan error, 1)
+				go func() { result <- requestTransfer(t, c, leader, target.ID) }()
+				for broker := range int32(10) {
+					time.Sleep(100 * time.Millisecond)
+					mustWriteWithin(t, c, broker, 10*time.Millisecond)
+				}
+				if len(result) == 0 {
+					t.Error("the transfer was not rejected within a second")
+				}
+				if err := <-result; err == nil || !strings.Contains(err.Error(), "does not respond") {
+					t.Errorf("transfer: %v, want an error that says that the node does not respond", err)
+				}
+			})
+		})
+	}
+}
+
+// In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead one.
+func TestTransferWithoutATargetSkipsADeadVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		awaitRegistered(c)
+		c.AwaitSame()
+		leader := c.Active()
+		dead, alive := c.Others(leader)[0], c.Others(leader)[1]
+		c.Crash(dead)
+		if err := requestTransfer(t, c, leader, -1); err != nil {
+			t.Fatal(err)
+		}
+		c.Await("the live voter to lead", func() bool { return c.Active() == alive })
+	})
+}
+
+func TestTargetThatGoesSilentDuringATransferDelaysWritesBriefly(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		awaitRegistered(c)
+		c.AwaitSame()
+		leader := c.Active()
+		target := c.Others(leader)[0]
+		c.Isolate(target)
+		if err := leader.TransferUnchecked(target.ID); err == nil {
+			t.Fatal("the transfer succeeded")
+		}
+		time.Sleep(time.Second)
+		mustWriteWithin(t, c, 1, 10*time.Millisecond)
+		time.Sleep(15 * time.Second) // the abandoned request must time out before the bubble ends
+	})
+}
+
+// This test reproduces hashicorp/raft#696. It runs in real time, because the bug leaks a goroutine, which a bubble forbids.
+func TestLeaderWithAStuckTransferExits(t *testing.T) {
+	t.Parallel()
+	c := quorumtest.New(t, 3, nil)
+	leader := c.Active()
+	dead := c.Others(leader)[0]
+	c.Crash(dead)
+	mustRegister(t, c, 1)
+	broker := int32(10)
+	c.Await("Raft to reject writes", func() bool { // one transfer fills Raft's channel, the next one blocks on it
+		if err := leader.TransferUnchecked(dead.ID); err == nil {
+			t.Fatal("the transfer succeeded")
+		}
+		broker++
+		return register(t.Context(), leader.Loop(), broker) != nil && register(t.Context(), leader.Loop(), broker) != nil
+	})
+	if err := c.Ended(leader); err == nil || !strings.Contains(err.Error(), "transfer is stuck") {
+		t.Fatalf("the leader exited with %v", err)
+	}
+	c.Start(leader)
+	c.Await("an active controller", func() bool { return c.Active() != nil })
+	mustRegister(t, c, 3)
+}
+
+// A rolling restart: the second follower stops as soon as the first one is back. Raft's backoff has grown to 10 s by then.
+func TestReturningFollowerGetsEntriesAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		others := c.Others(c.Active())
+		c.Crash(others[0])
+		time.Sleep(23 * time.Second)
+		c.Start(others[0])
+		time.Sleep(electionTimeout)
+		c.Crash(others[1])
+		mustWriteWithin(t, c, 1, electionTimeout)
+	})
+}

@@ -1,0 +1,115 @@
+package transport
+
+import (
+	"context"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// Followers holds the followers that have accepted a request of the leader since some moment. The value is the index
+// up to which the follower's log matches the leader's, or 0 if the last append to it failed.
+type Followers map[raft.ServerID]uint64
+
+// progress tracks the responses to this node's AppendEntries requests. hashicorp/raft does not export that state.
+//
+// Requests are numbered when they are sent, because the time of a response proves nothing: a response can wait in a
+// socket buffer while this process is paused and another leader is elected.
+type progress struct {
+	// mu guards the following.
+	mu sync.Mutex
+	// sent is the number of the newest request.
+	sent uint64
+	// followers has at most one element for each member of the Raft configuration.
+	followers map[raft.ServerID]followerProgress
+	// changed is closed by the next response. It is nil while there are no waiters.
+	changed chan struct{}
+}
+
+// followerProgress is the state of one follower in one term.
+type followerProgress struct {
+	term uint64
+	// accepted is the number of the newest request that the follower accepted.
+	accepted uint64
+	// match is described at Followers.
+	match uint64
+}
+
+// next returns a number that is higher than the number of every request sent so far.
+func (p *progress) next() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sent++
+	return p.sent
+}
+
+// record stores the result of the request with the given number.
+func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntriesRequest, accepted bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f := p.followers[id]
+	if req.Term < f.term {
+		return
+	}
+	if req.Term > f.term {
+		f = followerProgress{term: req.Term}
+	}
+	if accepted {
+		f.accepted = max(f.accepted, number)
+	}
+	switch {
+	case isHeartbeat(req):
+	case accepted:
+		f.match = req.PrevLogEntry + uint64(len(req.Entries))
+	default:
+		f.match = 0
+	}
+	if p.followers == nil {
+		p.followers = map[raft.ServerID]followerProgress{}
+	}
+	p.followers[id] = f
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
+}
+
+// since returns the followers that accepted a request of term with a number above mark, and a channel that is closed
+// when that may have changed.
+func (p *progress) since(term, mark uint64) (Followers, <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	found := Followers{}
+	for id, f := range p.followers {
+		if f.term == term && f.accepted > mark {
+			found[id] = f.match
+		}
+	}
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
+	return found, p.changed
+}
+
+// isHeartbeat reports whether req comes from Raft's heartbeat goroutine, which sets only the term and the leader.
+func isHeartbeat(req *raft.AppendEntriesRequest) bool {
+	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
+}
+
+// AwaitFollowers calls sendHeartbeats and waits until enough returns true or ctx is done. It passes enough the
+// followers that have accepted a request of term that was sent after the call of AwaitFollowers.
+func (n *Network) AwaitFollowers(ctx context.Context, term uint64, sendHeartbeats func(), enough func(Followers) bool) error {
+	mark := n.progress.next()
+	sendHeartbeats()
+	for {
+		followers, changed := n.progress.since(term, mark)
+		if enough(followers) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
