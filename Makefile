@@ -97,6 +97,12 @@ verify: ## kill, pause and starve real nodes for a minute while records flow, th
 torture: ## the same for SECONDS=900 (SEED=42 OUT=report.md)
 	$(call TORTURE,$(SECONDS))
 
+MISTAKES ?= 200
+
+.PHONY: mistakes
+mistakes: ## make random operator mistakes on a real cluster and check each recovery; about 25 minutes (MISTAKES=200 SEED=42)
+	go test -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
+
 .PHONY: mutants
 mutants: ## take one line of defence after another out of the sources, and see that a test notices (ARGS="-suite guard")
 	go run ./cmd/test/mutants $(ARGS)

@@ -9,4 +9,6 @@
 // progress, and a stall is a violation too.
 //
 // A seed repeats the schedule and the workload. It does not repeat the timing of the processes.
+//
+// [RunMistakes] is a second kind of run. Its faults are the mistakes of an operator, such as a wrong id, address or clock.
 package torture
