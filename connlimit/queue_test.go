@@ -70,7 +70,7 @@ func TestKnownAddressesHaveReservedPlaces(t *testing.T) {
 	}
 }
 
-func TestHostsAreCountedByWhatTheyCannotChoose(t *testing.T) {
+func TestHostIgnoresPortAndIPv6Suffix(t *testing.T) {
 	for text, want := range map[string]string{
 		"10.1.2.3:99": "10.1.2.3", "[::ffff:10.1.2.3]:99": "10.1.2.3", "[2001:db8:1:2:3:4:5:6]:99": "2001:db8:1:2::/64",
 		"[fe80::1%eth0]:1": "fe80::/64", "c1:9093": "c1", "pipe": "pipe",

@@ -24,7 +24,7 @@ func sizedJoin(group string, bytes int) *kmsg.JoinGroupRequest {
 }
 
 func joinFrom(ctx context.Context, c *Coordinator, host string, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
-	return c.Ask(ctx, req.Group, state.Call{Request: req, Host: host}).(*kmsg.JoinGroupResponse)
+	return c.Handle(ctx, req.Group, state.Call{Request: req, Host: host}).(*kmsg.JoinGroupResponse)
 }
 
 func TestANewMemberLeavesWithItsConnection(t *testing.T) {
@@ -53,7 +53,7 @@ func TestOneHostCannotExhaustTheMemberBudget(t *testing.T) {
 			id := joinFrom(ctx, c, "a", sizedJoin(group, 0)).MemberID
 			req := &kmsg.SyncGroupRequest{Group: group, MemberID: id, Generation: 1}
 			req.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: id, MemberAssignment: make([]byte, 30_000)}}
-			return c.Ask(ctx, group, state.Call{Request: req}).(*kmsg.SyncGroupResponse).ErrorCode
+			return c.Handle(ctx, group, state.Call{Request: req}).(*kmsg.SyncGroupResponse).ErrorCode
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -139,9 +139,9 @@ func (c *Coordinator) Close() {
 	c.running.Wait()
 }
 
-// Ask has a request to one group answered by its coordinator, if that is this broker. It returns when there is an answer, which for
+// Handle has a request to one group answered by its coordinator, if that is this broker. It returns when there is an answer, which for
 // JoinGroup may take a rebalance, or when ctx ends.
-func (c *Coordinator) Ask(ctx context.Context, group string, call state.Call) kmsg.Response {
+func (c *Coordinator) Handle(ctx context.Context, group string, call state.Call) kmsg.Response {
 	s := c.shard(group)
 	if s == nil {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
@@ -153,7 +153,7 @@ func (c *Coordinator) Ask(ctx context.Context, group string, call state.Call) km
 		ctx, cancel = context.WithTimeout(ctx, c.cfg.CommitTimeout)
 		defer cancel()
 	}
-	return s.ask(ctx, call)
+	return s.submit(ctx, call)
 }
 
 // shard of a group, nil if another broker has it.
@@ -177,7 +177,7 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *km
 	all := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	all.Groups = []kmsg.ListGroupsResponseGroup{}
 	for _, s := range shards {
-		some := s.ask(ctx, state.Call{Request: req}).(*kmsg.ListGroupsResponse)
+		some := s.submit(ctx, state.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
 		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // one that has just gone elsewhere is listed there
 			all.ErrorCode = some.ErrorCode

@@ -39,7 +39,7 @@ func commit(t *testing.T, c *Coordinator, group string, offset int64) *kerr.Erro
 	p := kmsg.NewOffsetCommitRequestTopicPartition()
 	p.Offset = offset
 	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "foo", Partitions: []kmsg.OffsetCommitRequestTopicPartition{p}}}
-	resp := c.Ask(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetCommitResponse)
+	resp := c.Handle(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetCommitResponse)
 	return refusal(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
@@ -48,7 +48,7 @@ func committed(t *testing.T, c *Coordinator, group string) (int64, *kerr.Error) 
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = 8, []kmsg.OffsetFetchRequestGroup{{Group: group, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: "foo", Partitions: []int32{0}}}}}
-	g := c.Ask(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetFetchResponse).Groups[0]
+	g := c.Handle(t.Context(), group, state.Call{Request: req}).(*kmsg.OffsetFetchResponse).Groups[0]
 	if g.ErrorCode != 0 {
 		return -1, refusal(g.ErrorCode)
 	}
@@ -67,8 +67,8 @@ func wantOffset(t *testing.T, c *Coordinator, group string, want int64) {
 	}
 }
 
-// TestACommitIsToldWhenTheHighWatermarkHasPassedIt (I23): until then the offset is the last one, and heartbeats are answered.
-func TestACommitIsToldWhenTheHighWatermarkHasPassedIt(t *testing.T) {
+// TestACommitIsVisibleOnlyBelowTheHighWatermark (I23): until then the offset is the last one, and heartbeats are answered.
+func TestACommitIsVisibleOnlyBelowTheHighWatermark(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		if err := commit(t, c, "g", 5); err != nil {
 			t.Fatal(err)
@@ -81,7 +81,7 @@ func TestACommitIsToldWhenTheHighWatermarkHasPassedIt(t *testing.T) {
 		wantOffset(t, c, "g", 5)
 		beat := kmsg.NewPtrHeartbeatRequest()
 		beat.Group = "g"
-		if resp := c.Ask(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != kerr.UnknownMemberID.Code {
+		if resp := c.Handle(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != kerr.UnknownMemberID.Code {
 			t.Errorf("a heartbeat is answered %+v", resp)
 		}
 		l.change(func() { l.held = false })
@@ -105,7 +105,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 			t.Errorf("while it loads: %v", err)
 		}
 		beat := kmsg.NewPtrHeartbeatRequest()
-		if resp := c.Ask(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
+		if resp := c.Handle(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
 			t.Errorf("a heartbeat while it loads is answered %+v", resp)
 		}
 		time.Sleep(time.Minute)
@@ -121,8 +121,8 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 	})
 }
 
-// TestWhoeverWaitsLearnsThatTheCoordinatorIsAnother when the leadership goes, whichever of log and metadata knows it first.
-func TestWhoeverWaitsLearnsThatTheCoordinatorIsAnother(t *testing.T) {
+// TestWaitingRequestsGetNotCoordinator when the leadership goes, whichever of log and metadata knows it first.
+func TestWaitingRequestsGetNotCoordinator(t *testing.T) {
 	for name, lose := range map[string]func(*Coordinator, *fakeLog){
 		"metadata": func(c *Coordinator, _ *fakeLog) { c.lead(fsm.UUID{1}, 1, nil) },
 		"log":      func(_ *Coordinator, l *fakeLog) { l.change(func() { l.epoch = 2 }) },
@@ -163,8 +163,8 @@ func TestALogThatRefuses(t *testing.T) {
 	})
 }
 
-// TestWhatIsNotKnownIsReadAnew: after an error that leaves open whether a commit was written, the log says it, and this broker goes on.
-func TestWhatIsNotKnownIsReadAnew(t *testing.T) {
+// TestAnUnknownWriteOutcomeReloadsTheLog: after an error that leaves open whether a commit was written, the log says it, and this broker goes on.
+func TestAnUnknownWriteOutcomeReloadsTheLog(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.after = errors.New("nobody foresaw this") })
 		if err := commit(t, c, "g", 5); err != kerr.NotCoordinator {
@@ -179,8 +179,8 @@ func TestWhatIsNotKnownIsReadAnew(t *testing.T) {
 	})
 }
 
-// TestWritesGoTogether as far as the topic takes them.
-func TestWritesGoTogether(t *testing.T) {
+// TestWritesAreBatched as far as the topic takes them.
+func TestWritesAreBatched(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.held, l.bytesMax = true, 2000 })
 		var waiting sync.WaitGroup
@@ -204,8 +204,8 @@ func TestWritesGoTogether(t *testing.T) {
 	})
 }
 
-// TestWhatWaitsForTheLogIsBounded (I20): a write for which there is no room is refused at once.
-func TestWhatWaitsForTheLogIsBounded(t *testing.T) {
+// TestTheWriteQueueIsBounded (I20): a write for which there is no room is refused at once.
+func TestTheWriteQueueIsBounded(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.held = true })
 		group := strings.Repeat("g", 30_000)
@@ -216,7 +216,7 @@ func TestWhatWaitsForTheLogIsBounded(t *testing.T) {
 				req := kmsg.NewPtrOffsetCommitRequest()
 				req.Version, req.Group, req.Generation = 8, group, -1
 				req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "foo", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}
-				c.Ask(ctx, group, state.Call{Request: req})
+				c.Handle(ctx, group, state.Call{Request: req})
 			})
 		}
 		synctest.Wait()
@@ -241,7 +241,7 @@ func TestAThousandMembers(t *testing.T) {
 		running.Wait()
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"many"}
-		g := c.Ask(t.Context(), "many", state.Call{Request: describe}).(*kmsg.DescribeGroupsResponse).Groups[0]
+		g := c.Handle(t.Context(), "many", state.Call{Request: describe}).(*kmsg.DescribeGroupsResponse).Groups[0]
 		if g.State != "Stable" || len(g.Members) != members || l.appends != 1 {
 			t.Errorf("%s with %d members after %d writes", g.State, len(g.Members), l.appends)
 		}
@@ -253,22 +253,22 @@ func beOneOfMany(t *testing.T, c *Coordinator, client string) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Version, join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = 9, "many", 45_000, 60_000, "consumer"
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte(strings.Repeat("m", 1500))}}
-	joined := c.Ask(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
+	joined := c.Handle(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
 	join.MemberID = joined.MemberID
-	joined = c.Ask(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
+	joined = c.Handle(t.Context(), "many", state.Call{Request: join, ClientID: client}).(*kmsg.JoinGroupResponse)
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Version, sync.Group, sync.MemberID, sync.Generation = 5, "many", join.MemberID, joined.Generation
 	for _, m := range joined.Members {
 		sync.GroupAssignment = append(sync.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: m.MemberID, MemberAssignment: []byte(m.MemberID)})
 	}
-	synced := c.Ask(t.Context(), "many", state.Call{Request: sync}).(*kmsg.SyncGroupResponse)
+	synced := c.Handle(t.Context(), "many", state.Call{Request: sync}).(*kmsg.SyncGroupResponse)
 	if joined.ErrorCode != 0 || synced.ErrorCode != 0 || string(synced.MemberAssignment) != join.MemberID {
 		t.Errorf("%s joined with %v and was given %q, %v", join.MemberID, refusal(joined.ErrorCode), synced.MemberAssignment, refusal(synced.ErrorCode))
 	}
 	time.Sleep(10 * time.Second)
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.Group, beat.MemberID, beat.Generation = "many", join.MemberID, joined.Generation
-	if resp := c.Ask(t.Context(), "many", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
+	if resp := c.Handle(t.Context(), "many", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
 		t.Errorf("%s hears %v", join.MemberID, refusal(resp.ErrorCode))
 	}
 }

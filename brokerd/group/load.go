@@ -70,7 +70,7 @@ func (s *shard) read() (records int, err error) {
 			if err != nil {
 				return records, fmt.Errorf("read from offset %d: %w", offset, err)
 			}
-			n, next, err := s.take(b, offset)
+			n, next, err := s.loadBatch(b, offset)
 			if err != nil {
 				return records, err
 			}
@@ -80,9 +80,9 @@ func (s *shard) read() (records int, err error) {
 	return records, s.life.Err()
 }
 
-// take takes in one record batch from an offset on, and returns the offset after it. A record that is none of Kafka's is left out:
+// loadBatch takes in one record batch from an offset on, and returns the offset after it. A record that is none of Kafka's is left out:
 // it must not keep all groups of the partition from their offsets.
-func (s *shard) take(b []byte, from int64) (records int, next int64, err error) {
+func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err error) {
 	h, err := recordbatch.Parse(b)
 	if err != nil {
 		return 0, from, fmt.Errorf("batch at offset %d: %w", from, err)

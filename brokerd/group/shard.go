@@ -57,8 +57,8 @@ func (c *Coordinator) newShard(id fsm.PartitionID, leaderEpoch int32) *shard {
 	return s
 }
 
-// ask hands a call to the shard and waits for the answer.
-func (s *shard) ask(ctx context.Context, call state.Call) kmsg.Response {
+// submit hands a call to the shard and waits for the answer.
+func (s *shard) submit(ctx context.Context, call state.Call) kmsg.Response {
 	now := s.service.Load()
 	if now == nil {
 		return whileLoading(call.Request)
@@ -118,7 +118,7 @@ func (s *shard) run() {
 // serve answers calls until the shard ends, or a write fails in a way that leaves open what the log has.
 func (s *shard) serve() {
 	now := &service{calls: make(chan *state.Call), abandoned: make(chan *state.Call), ended: make(chan struct{})}
-	s.count()
+	s.updateStats()
 	s.service.Store(now)
 	defer close(now.ended)
 	defer s.service.Store(nil)
@@ -132,19 +132,19 @@ func (s *shard) serve() {
 			}
 			return
 		case call := <-now.calls:
-			s.act(s.groups.Ask(time.Now(), call))
+			s.applyEffects(s.groups.Handle(time.Now(), call))
 		case call := <-now.abandoned:
-			s.act(s.groups.Abandon(time.Now(), call))
+			s.applyEffects(s.groups.Abandon(time.Now(), call))
 		case b := <-s.appended:
 			s.appended = nil
-			if !s.settle(b) {
+			if !s.completeBatch(b) {
 				return
 			}
 		case <-timer.C:
-			s.act(s.groups.Tick(time.Now()))
+			s.applyEffects(s.groups.Tick(time.Now()))
 		}
 		s.appendNext()
-		s.count()
+		s.updateStats()
 		timer.Reset(time.Until(s.groups.Next()))
 	}
 }
@@ -161,22 +161,22 @@ func (s *shard) pause(d time.Duration) bool {
 	}
 }
 
-// count tells Stats what there is.
-func (s *shard) count() {
+// updateStats tells Stats what there is.
+func (s *shard) updateStats() {
 	groups, offsets := s.groups.Size()
 	s.numGroups.Store(int64(groups))
 	s.numOffsets.Store(int64(offsets))
 }
 
-// act does what the groups have decided.
-func (s *shard) act(e state.Effects) {
+// applyEffects does what the groups have decided.
+func (s *shard) applyEffects(e state.Effects) {
 	for _, r := range e.Replies {
 		r.To.Answer <- r.Response // there is room: a call is answered once
 	}
 	for _, w := range e.Writes {
 		size := sizeOf(w)
 		if s.queued+size > queueBytesMax {
-			s.act(s.groups.Settle(time.Now(), w, state.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
+			s.applyEffects(s.groups.CompleteWrite(time.Now(), w, state.Outcome{Refusal: kerr.CoordinatorNotAvailable}))
 			continue
 		}
 		s.queue = append(s.queue, w)

@@ -81,9 +81,9 @@ func (s *shard) append(writes []*state.Write) error {
 	return s.replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
 }
 
-// settle tells the groups what became of a batch. It returns false when it is not known what the log will have: somebody has to read
+// completeBatch tells the groups what became of a batch. It returns false when it is not known what the log will have: somebody has to read
 // it anew.
-func (s *shard) settle(b batch) bool {
+func (s *shard) completeBatch(b batch) bool {
 	o, known := outcome(b.err)
 	switch {
 	case !known:
@@ -98,7 +98,7 @@ func (s *shard) settle(b batch) bool {
 		return true
 	}
 	for _, w := range b.writes {
-		s.act(s.groups.Settle(time.Now(), w, o))
+		s.applyEffects(s.groups.CompleteWrite(time.Now(), w, o))
 	}
 	return true
 }

@@ -37,7 +37,7 @@ func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.R
 		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.
 		groupCall.Accepted = c.frame.giveBack
 	}
-	return s.config.Groups.Ask(ctx, group, groupCall)
+	return s.config.Groups.Handle(ctx, group, groupCall)
 }
 
 // offsetKeyBytesMax bounds the copies of the group id in the records of one request.

@@ -10,7 +10,7 @@ import (
 // commit handles OffsetCommit. It is answered when the log has the offsets.
 func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
-	if refusal := s.mayCommit(g, req); refusal != nil {
+	if refusal := s.checkCommit(g, req); refusal != nil {
 		s.refuse(c, refusal)
 		return
 	}
@@ -39,7 +39,7 @@ func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 	}
 	if len(records) == 0 {
 		s.reply(c, resp)
-		s.forgetVoid(g)
+		s.dropIfUnused(g)
 		return
 	}
 	s.writeOffsets(g, records, partitions, func(refusal *kerr.Error) {
@@ -55,7 +55,7 @@ func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 }
 
 // writeOffsets writes records of offsets. Until they are settled nobody takes these offsets for old.
-func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition, settled func(*kerr.Error)) {
+func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition, done func(*kerr.Error)) {
 	for _, p := range partitions {
 		g.committing[p]++
 	}
@@ -65,7 +65,7 @@ func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition
 				delete(g.committing, p)
 			}
 		}
-		settled(refusal)
+		done(refusal)
 	})
 }
 
@@ -81,8 +81,8 @@ func (s *Groups) committed(req *kmsg.OffsetCommitRequest, topic [16]byte, p kmsg
 	return o
 }
 
-// mayCommit judges who commits (ClassicGroup.validateOffsetCommit). g is nil if there is no such group.
-func (s *Groups) mayCommit(g *group, req *kmsg.OffsetCommitRequest) *kerr.Error {
+// checkCommit judges who commits (ClassicGroup.validateOffsetCommit). g is nil if there is no such group.
+func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest) *kerr.Error {
 	anonymous := req.Generation < 0 && req.MemberID == "" && req.InstanceID == nil
 	switch {
 	case slices.ContainsFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return len(t.Topic) > nameBytesMax }):

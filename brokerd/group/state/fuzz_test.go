@@ -18,7 +18,7 @@ func FuzzLoad(f *testing.F) {
 	g.protocolType, g.protocol, g.generation = consumerType, "range", 3
 	g.add(&member{id: "a", instance: "one", session: time.Second, protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("x")}}})
 	whole := g.record(now, map[string][]byte{"a": []byte("y")})
-	for _, r := range []Record{offset, whole, groupEnd("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
+	for _, r := range []Record{offset, whole, groupTombstone("g"), offsetRecord("g", Partition{"foo", 1}, nil), {Key: []byte{0, 3}, Value: []byte{1}}} {
 		f.Add(r.Key, r.Value, r.Value != nil)
 	}
 	f.Fuzz(func(t *testing.T, key, value []byte, given bool) {

@@ -95,11 +95,11 @@ type member struct {
 	unsynced bool
 }
 
-// waits tells whether the member waits for us, which is as good as a heartbeat.
-func (m *member) waits() bool { return !m.fresh && (m.joining != nil || m.syncing != nil) }
+// isParked tells whether the member waits for us, which is as good as a heartbeat.
+func (m *member) isParked() bool { return !m.fresh && (m.joining != nil || m.syncing != nil) }
 
-// offers returns what the member says beside a protocol.
-func (m *member) offers(protocol string) []byte {
+// metadataFor returns what the member says beside a protocol.
+func (m *member) metadataFor(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
 			return p.Metadata
@@ -108,8 +108,8 @@ func (m *member) offers(protocol string) []byte {
 	return nil
 }
 
-// same tells whether a member offers exactly this.
-func (m *member) same(protocols []kmsg.JoinGroupRequestProtocol) bool {
+// hasProtocols tells whether a member offers exactly this.
+func (m *member) hasProtocols(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, func(a, b kmsg.JoinGroupRequestProtocol) bool {
 		return a.Name == b.Name && string(a.Metadata) == string(b.Metadata)
 	})
@@ -202,8 +202,8 @@ func (g *group) candidates() map[string]int {
 	return offered
 }
 
-// fits tells whether somebody can be a member beside those that there are.
-func (g *group) fits(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
+// supportsProtocols tells whether somebody can be a member beside those that there are.
+func (g *group) supportsProtocols(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if len(g.members) == 0 {
 		return protocolType != "" && len(protocols) > 0
 	}
@@ -213,9 +213,9 @@ func (g *group) fits(protocolType string, protocols []kmsg.JoinGroupRequestProto
 	})
 }
 
-// elect chooses the protocol: each member votes for the first of its own that all others have too. Of two with as many
+// selectProtocol chooses the protocol: each member votes for the first of its own that all others have too. Of two with as many
 // votes the older member's wins.
-func (g *group) elect() string {
+func (g *group) selectProtocol() string {
 	offered, votes, best := g.candidates(), map[string]int{}, ""
 	members := g.inOrder()
 	for _, m := range members {
@@ -233,15 +233,15 @@ func (g *group) elect() string {
 	return best
 }
 
-// next is when something in the group is due.
-func (g *group) next() (at time.Time, ok bool) {
+// nextDeadline is when something in the group is due.
+func (g *group) nextDeadline() (at time.Time, ok bool) {
 	consider := func(t time.Time) {
 		if !t.IsZero() && (!ok || t.Before(at)) {
 			at, ok = t, true
 		}
 	}
 	for _, m := range g.members {
-		if !m.waits() {
+		if !m.isParked() {
 			consider(m.deadline)
 		}
 	}
@@ -263,7 +263,7 @@ func (g *group) subscribes(topic string) (subscribed, known bool) {
 	}
 	for _, m := range g.members {
 		var subscription kmsg.ConsumerMemberMetadata
-		if err := subscription.ReadFrom(m.offers(g.protocol)); err != nil {
+		if err := subscription.ReadFrom(m.metadataFor(g.protocol)); err != nil {
 			return true, false
 		}
 		if slices.Contains(subscription.Topics, topic) {

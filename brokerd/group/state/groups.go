@@ -38,15 +38,15 @@ type Effects struct {
 // Write is a list of records that go into the log together.
 type Write struct {
 	Records []Record
-	// settled is told what became of them, after they were folded.
-	settled func(refusal *kerr.Error)
+	// done is told what became of them, after they were folded.
+	done func(refusal *kerr.Error)
 }
 
 // Groups are the groups of one partition of __consumer_offsets. They are owned by one goroutine.
 type Groups struct {
 	limits Limits
 	budget Budget
-	dice   *rand.Rand
+	random *rand.Rand
 	groups map[string]*group
 	alarms alarms
 	// offsets counts the committed offsets of all groups.
@@ -60,16 +60,16 @@ type Groups struct {
 }
 
 // New returns the state of a partition without records. Member ids are drawn from dice.
-func New(limits Limits, budget Budget, dice *rand.Rand) *Groups {
-	return &Groups{limits: limits, budget: budget, dice: dice, groups: map[string]*group{}}
+func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
+	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}}
 }
 
 // Size is how many groups and committed offsets there are.
 func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets }
 
-// Ask handles a request: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch from version 8 on, DescribeGroups,
+// Handle handles a request: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch from version 8 on, DescribeGroups,
 // DeleteGroups, OffsetDelete, each for one group, or ListGroups.
-func (s *Groups) Ask(now time.Time, c *Call) Effects {
+func (s *Groups) Handle(now time.Time, c *Call) Effects {
 	s.now = now
 	switch req := c.Request.(type) {
 	case *kmsg.JoinGroupRequest:
@@ -108,15 +108,15 @@ type Outcome struct {
 	Refusal *kerr.Error
 }
 
-// Settle says what became of a write. Those that are in the log are settled in its order.
-func (s *Groups) Settle(now time.Time, w *Write, o Outcome) Effects {
+// CompleteWrite says what became of a write. Those that are in the log are settled in its order.
+func (s *Groups) CompleteWrite(now time.Time, w *Write, o Outcome) Effects {
 	s.now = now
 	if o.InLog {
 		for _, r := range w.Records {
 			s.fold(r)
 		}
 	}
-	w.settled(o.Refusal)
+	w.done(o.Refusal)
 	return s.effects()
 }
 
@@ -136,12 +136,12 @@ func (s *Groups) Tick(now time.Time) Effects {
 		if g == nil {
 			break
 		}
-		s.elapse(g)
+		s.handleTimeouts(g)
 		s.account(g)
-		if at, ok := g.next(); ok {
+		if at, ok := g.nextDeadline(); ok {
 			s.alarms.set(g, at)
 		}
-		s.forgetVoid(g)
+		s.dropIfUnused(g)
 	}
 	if !now.Before(s.cleanup) {
 		s.cleanup = now.Add(s.limits.CleanupInterval)
@@ -164,12 +164,12 @@ func (s *Groups) reply(c *Call, resp kmsg.Response) {
 func (s *Groups) refuse(c *Call, refusal *kerr.Error) { s.reply(c, Refuse(c.Request, refusal)) }
 
 // write has records of a group written. settled runs when it is known what became of them.
-func (s *Groups) write(g *group, records []Record, settled func(refusal *kerr.Error)) {
+func (s *Groups) write(g *group, records []Record, done func(refusal *kerr.Error)) {
 	g.writes++
-	s.out.Writes = append(s.out.Writes, &Write{Records: records, settled: func(refusal *kerr.Error) {
+	s.out.Writes = append(s.out.Writes, &Write{Records: records, done: func(refusal *kerr.Error) {
 		g.writes--
-		settled(refusal)
-		s.forgetVoid(g)
+		done(refusal)
+		s.dropIfUnused(g)
 	}})
 }
 
@@ -183,9 +183,9 @@ func (s *Groups) group(id string) *group {
 	return g
 }
 
-// forgetVoid forgets a group of which nothing is left. Kafka keeps it until its offsets are looked at; here a client that asks
+// dropIfUnused forgets a group of which nothing is left. Kafka keeps it until its offsets are looked at; here a client that asks
 // for group after group leaves nothing behind.
-func (s *Groups) forgetVoid(g *group) {
+func (s *Groups) dropIfUnused(g *group) {
 	if len(g.members)+len(g.pending)+len(g.offsets)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
 		return
 	}

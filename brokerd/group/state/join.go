@@ -14,14 +14,14 @@ const (
 	memberIDRequiredVersion = 4
 	// skipAssignmentVersion is the first version in which a leader can be told to leave the assignment as it is (KIP-814).
 	skipAssignmentVersion = 9
-	// absencePause is the least time between two looks at a group of which nobody has joined: members may ask for no time at all.
-	absencePause = time.Second
+	// joinRecheckMin is the least time between two looks at a group of which nobody has joined: members may ask for no time at all.
+	joinRecheckMin = time.Second
 )
 
 // join handles JoinGroup (classicGroupJoin of Kafka's GroupMetadataManager). It is answered when the rebalance has ended.
 func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
 	g := s.groups[req.Group]
-	refusal := s.mayJoin(g, req)
+	refusal := s.checkJoin(g, req)
 	if refusal == nil {
 		refusal = s.checkJoinBudget(g, c, req)
 	}
@@ -48,8 +48,8 @@ func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
 	s.completeIfAllJoined(g)
 }
 
-// mayJoin judges what does not depend on which member asks. g is nil if there is no such group.
-func (s *Groups) mayJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
+// checkJoin judges what does not depend on which member asks. g is nil if there is no such group.
+func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := millis(req.SessionTimeoutMillis)
 	switch {
 	case session < s.limits.SessionMin || session > s.limits.SessionMax:
@@ -64,18 +64,18 @@ func (s *Groups) mayJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 	case g == nil:
 		g = newGroup(req.Group, s.now)
 	}
-	if !s.hasRoom(g, req.MemberID) {
+	if !s.hasCapacity(g, req.MemberID) {
 		return kerr.GroupMaxSizeReached
 	}
-	if !g.fits(req.ProtocolType, req.Protocols) {
+	if !g.supportsProtocols(req.ProtocolType, req.Protocols) {
 		return kerr.InconsistentGroupProtocol
 	}
 	return nil
 }
 
-// hasRoom tells whether the group can take a member in. While it rebalances, only those who have joined count: the others may
+// hasCapacity tells whether the group can take a member in. While it rebalances, only those who have joined count: the others may
 // be gone (KAFKA-10284).
-func (s *Groups) hasRoom(g *group, id string) bool {
+func (s *Groups) hasCapacity(g *group, id string) bool {
 	m, known := g.members[id]
 	if _, expected := g.pending[id]; !known && !expected && len(g.pending) >= s.limits.MembersMax {
 		return false
@@ -118,7 +118,7 @@ func (s *Groups) admit(g *group, c *Call, req *kmsg.JoinGroupRequest, id string)
 	}
 	g.add(m)
 	s.parkJoin(m, c, req)
-	m.deadline = s.now.Add(newMemberPatience)
+	m.deadline = s.now.Add(newMemberTimeout)
 	s.arm(g, m.deadline)
 	if g.phase == preparingRebalance && g.initial {
 		g.newcomer = true
@@ -135,8 +135,8 @@ func (s *Groups) rejoin(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	}
 	// A follower that has nothing new to say missed our answer, or asks again in vain. Its leader is the one that may ask for
 	// a rebalance, for reasons of its own; until it has assigned, it too may just have missed the answer.
-	if m.same(req.Protocols) && (g.phase == completingRebalance || g.phase == stable && m.id != g.leader) {
-		s.reply(c, g.welcome(m, req))
+	if m.hasProtocols(req.Protocols) && (g.phase == completingRebalance || g.phase == stable && m.id != g.leader) {
+		s.reply(c, g.joinResponse(m, req))
 		return
 	}
 	s.parkJoin(m, c, req)
@@ -145,7 +145,7 @@ func (s *Groups) rejoin(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 
 // parkJoin keeps a member's JoinGroup until the rebalance ends.
 func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
-	s.answerParked(m, kerr.RebalanceInProgress)
+	s.failParked(m, kerr.RebalanceInProgress)
 	m.joining = c
 	m.clientID, m.host = c.ClientID, c.Host
 	m.session = millis(req.SessionTimeoutMillis)
@@ -157,8 +157,8 @@ func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
 	req.Protocols, req.Reason, req.UnknownTags = nil, nil, kmsg.Tags{} // see Call.Request
 }
 
-// answerParked answers what a member has parked: it asks anew, or somebody else has its place.
-func (s *Groups) answerParked(m *member, refusal *kerr.Error) {
+// failParked answers what a member has parked: it asks anew, or somebody else has its place.
+func (s *Groups) failParked(m *member, refusal *kerr.Error) {
 	for _, parked := range []**Call{&m.joining, &m.syncing} {
 		if *parked != nil {
 			s.refuse(*parked, refusal)
@@ -208,8 +208,8 @@ func (s *Groups) completeIfAllJoined(g *group) {
 	}
 }
 
-// joinTimeIsUp ends a rebalance without those who are missing, or gives newcomers some more time.
-func (s *Groups) joinTimeIsUp(g *group) {
+// joinTimedOut ends a rebalance without those who are missing, or gives newcomers some more time.
+func (s *Groups) joinTimedOut(g *group) {
 	if g.initial && g.newcomer && g.joinLeft > 0 {
 		more := min(max(0, s.limits.InitialRebalanceDelay), g.joinLeft)
 		g.joinLeft -= more
@@ -230,7 +230,7 @@ func (s *Groups) completeJoin(g *group) {
 	}
 	members := g.inOrder()
 	if !g.leaderJoined(members) && len(members) > 0 {
-		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), absencePause)) // nobody is here to assign; sessions end the wait
+		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), joinRecheckMin)) // nobody is here to assign; sessions end the wait
 		s.arm(g, g.joinBy)
 		return
 	}
@@ -242,10 +242,10 @@ func (s *Groups) completeJoin(g *group) {
 		if g.recorded || g.writes > 0 { // otherwise the log knows of no members that could be gone
 			s.write(g, []Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // if it is not written, they are found gone again
 		}
-		s.forgetVoid(g)
+		s.dropIfUnused(g)
 		return
 	}
-	g.protocol = g.elect()
+	g.protocol = g.selectProtocol()
 	g.enter(completingRebalance, s.now)
 	g.syncBy = s.now.Add(g.rebalanceTimeout())
 	s.arm(g, g.syncBy)
@@ -253,7 +253,7 @@ func (s *Groups) completeJoin(g *group) {
 		m.fresh, m.unsynced = false, true
 		if c := m.joining; c != nil {
 			m.joining = nil
-			s.reply(c, g.welcome(m, c.Request.(*kmsg.JoinGroupRequest)))
+			s.reply(c, g.joinResponse(m, c.Request.(*kmsg.JoinGroupRequest)))
 		}
 		s.touch(g, m)
 	}
@@ -277,8 +277,8 @@ func (s *Groups) touch(g *group, m *member) {
 	s.arm(g, m.deadline)
 }
 
-// welcome is the answer to a member of the generation: the leader gets the list of all, to assign them.
-func (g *group) welcome(m *member, req *kmsg.JoinGroupRequest) kmsg.Response {
+// joinResponse is the answer to a member of the generation: the leader gets the list of all, to assign them.
+func (g *group) joinResponse(m *member, req *kmsg.JoinGroupRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	resp.Generation, resp.LeaderID, resp.MemberID = g.generation, g.leader, m.id
 	resp.ProtocolType, resp.Protocol = kmsg.StringPtr(g.protocolType), kmsg.StringPtr(g.protocol)
@@ -295,7 +295,7 @@ func (g *group) roster() []kmsg.JoinGroupResponseMember {
 	for _, m := range g.inOrder() {
 		entry := kmsg.NewJoinGroupResponseMember()
 		entry.MemberID, entry.InstanceID = m.id, nullable(m.instance)
-		entry.ProtocolMetadata = m.offers(g.protocol)
+		entry.ProtocolMetadata = m.metadataFor(g.protocol)
 		list = append(list, entry)
 	}
 	return list
@@ -305,7 +305,7 @@ func (g *group) roster() []kmsg.JoinGroupResponseMember {
 func (s *Groups) memberID(prefix string) string {
 	var id [16]byte
 	for i := range id {
-		id[i] = byte(s.dice.Uint32())
+		id[i] = byte(s.random.Uint32())
 	}
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // a uuid of version 4
 	text := hex.EncodeToString(id[:])

@@ -41,7 +41,7 @@ func (s *Groups) leaveOne(groupID, id string, instance *string) *kerr.Error {
 	if _, expected := g.pending[id]; expected {
 		delete(g.pending, id)
 		s.completeIfAllJoined(g)
-		s.forgetVoid(g)
+		s.dropIfUnused(g)
 		return nil
 	}
 	if id == "" && instance != nil {
@@ -77,21 +77,21 @@ func (s *Groups) Abandon(now time.Time, c *Call) Effects {
 
 // expel ends a membership, and has the others share out anew.
 func (s *Groups) expel(g *group, m *member) {
-	s.answerParked(m, kerr.UnknownMemberID)
+	s.failParked(m, kerr.UnknownMemberID)
 	g.remove(m)
 	s.rebalance(g)
 	s.completeIfAllJoined(g)
 }
 
-// elapse does what is due in one group.
-func (s *Groups) elapse(g *group) {
+// handleTimeouts does what is due in one group.
+func (s *Groups) handleTimeouts(g *group) {
 	for id, p := range g.pending {
 		if !s.now.Before(p.expiry) {
 			delete(g.pending, id)
 		}
 	}
 	for _, m := range g.inOrder() {
-		if g.members[m.id] == m && !m.waits() && !s.now.Before(m.deadline) {
+		if g.members[m.id] == m && !m.isParked() && !s.now.Before(m.deadline) {
 			s.expel(g, m)
 		}
 	}
@@ -104,7 +104,7 @@ func (s *Groups) elapse(g *group) {
 		}
 	}
 	if g.phase == preparingRebalance && !s.now.Before(g.joinBy) {
-		s.joinTimeIsUp(g)
+		s.joinTimedOut(g)
 	}
 	s.completeIfAllJoined(g)
 }

@@ -22,9 +22,9 @@ type Limits struct {
 }
 
 const (
-	// newMemberPatience is how long a new member may be parked in its first JoinGroup. It has no session yet: its client
+	// newMemberTimeout is how long a new member may be parked in its first JoinGroup. It has no session yet: its client
 	// cannot send heartbeats before it is answered.
-	newMemberPatience = 5 * time.Minute
+	newMemberTimeout = 5 * time.Minute
 	// nameBytesMax is the longest string that Kafka's records can hold.
 	nameBytesMax = 1<<15 - 1
 	// instanceBytesMax is the longest group.instance.id.

@@ -11,17 +11,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestWhateverHappensGenerationsAndOffsetsOnlyGrow has clients join, assign, commit, fall silent and leave, while the log stalls, refuses and
+// TestGenerationsAndOffsetsOnlyGrow has clients join, assign, commit, fall silent and leave, while the log stalls, refuses and
 // changes hands, in any order. What they are told is held against what a dumb observer has written down:
 //
 //   - a member is given what the leader of its generation has assigned to it, and a generation has one leader;
 //   - no assignment is of an older generation than one that somebody was given before;
 //   - the committed offset is the last one in the log, and not below one that was answered (I23);
 //   - whoever waits is answered, and once.
-func TestWhateverHappensGenerationsAndOffsetsOnlyGrow(t *testing.T) {
+func TestGenerationsAndOffsetsOnlyGrow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{world: newWorld(t), rt: t, leaders: map[int32]string{}}
-		m.heard = m.judge
+		m.heard = m.checkResponse
 		client := rapid.SampledFrom(modelClients)
 		t.Repeat(map[string]func(*rapid.T){
 			"join":       func(t *rapid.T) { m.join(client.Draw(t, "who"), rapid.Bool().Draw(t, "old client")) },
@@ -32,7 +32,7 @@ func TestWhateverHappensGenerationsAndOffsetsOnlyGrow(t *testing.T) {
 			"disconnect": func(t *rapid.T) { m.disconnect(client.Draw(t, "who")) },
 			"wait":       func(t *rapid.T) { m.wait(time.Duration(rapid.IntRange(1, 30).Draw(t, "seconds")) * time.Second) },
 			"share out": func(t *rapid.T) {
-				m.shareOut(rapid.SliceOfNDistinct(client, 1, len(modelClients), rapid.ID).Draw(t, "who"))
+				m.rebalance(rapid.SliceOfNDistinct(client, 1, len(modelClients), rapid.ID).Draw(t, "who"))
 			},
 			"restart": func(t *rapid.T) {
 				who := client.Draw(t, "who")
@@ -50,11 +50,11 @@ func TestWhateverHappensGenerationsAndOffsetsOnlyGrow(t *testing.T) {
 			},
 			"the log refuses": func(*rapid.T) {
 				m.holding, m.refusal = false, kerr.CoordinatorNotAvailable
-				m.settle()
+				m.completeWrites()
 			},
 			"the log takes": func(*rapid.T) {
 				m.holding, m.refusal = false, nil
-				m.settle()
+				m.completeWrites()
 			},
 			"failover": func(*rapid.T) { m.cmdFailover(nil, nil) },
 			"": func(*rapid.T) {
@@ -101,8 +101,8 @@ func (m *model) join(client string, old bool) {
 	m.ask(client, req)
 }
 
-// shareOut has clients do what brings a group together, if nothing is in their way.
-func (m *model) shareOut(clients []string) {
+// rebalance has clients do what brings a group together, if nothing is in their way.
+func (m *model) rebalance(clients []string) {
 	for range 2 { // the second time with the id that they were given
 		for _, c := range clients {
 			m.join(c, false)
@@ -155,8 +155,8 @@ func (m *model) commit(client string) {
 	m.ask(client, req)
 }
 
-// judge looks at one answer.
-func (m *model) judge(client string, req kmsg.Request, resp kmsg.Response) {
+// checkResponse looks at one answer.
+func (m *model) checkResponse(client string, req kmsg.Request, resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.JoinGroupResponse:
 		if m.rosters == nil {
@@ -226,7 +226,7 @@ func (m *model) checkOffset() {
 // end lets the log take everything and a quarter of an hour pass: nobody waits then, and nobody is a member.
 func (m *model) end() {
 	m.holding, m.refusal = false, nil
-	m.settle()
+	m.completeWrites()
 	m.wait(15 * time.Minute)
 	for c, client := range m.calls {
 		m.rt.Fatalf("%s still waits for the answer to %T", client, c.Request)

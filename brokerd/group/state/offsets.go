@@ -13,17 +13,17 @@ import (
 // that is no error.
 func (s *Groups) fetch(c *Call, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
-	asked := req.Groups[0]
+	requested := req.Groups[0]
 	out := kmsg.NewOffsetFetchResponseGroup()
-	out.Group, out.Topics = asked.Group, []kmsg.OffsetFetchResponseGroupTopic{}
+	out.Group, out.Topics = requested.Group, []kmsg.OffsetFetchResponseGroupTopic{}
 	offsets := map[Partition]Offset{}
-	if g := s.groups[asked.Group]; g != nil {
+	if g := s.groups[requested.Group]; g != nil {
 		offsets = g.offsets
 	}
-	if asked.Topics == nil {
+	if requested.Topics == nil {
 		out.Topics = allOffsets(offsets)
 	}
-	for _, t := range asked.Topics {
+	for _, t := range requested.Topics {
 		topic := kmsg.NewOffsetFetchResponseGroupTopic()
 		topic.Topic, topic.TopicID = t.Topic, t.TopicID
 		for _, p := range t.Partitions {
@@ -109,7 +109,7 @@ func (s *Groups) deleteOffsets(c *Call, req *kmsg.OffsetDeleteRequest) {
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
-	s.end(g, partitions, false, func(refusal *kerr.Error) {
+	s.writeTombstones(g, partitions, false, func(refusal *kerr.Error) {
 		if refusal != nil {
 			s.refuse(c, refusal)
 			return
@@ -124,14 +124,14 @@ func (g *group) has(p Partition) bool {
 	return committed || g.committing[p] > 0
 }
 
-// end writes the end of offsets, and with whole that of the group. done is told at once if there is nothing to write.
-func (s *Groups) end(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
+// writeTombstones writes the end of offsets, and with whole that of the group. done is told at once if there is nothing to write.
+func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
 	var records []Record
 	for _, p := range partitions {
 		records = append(records, offsetRecord(g.id, p, nil))
 	}
 	if whole && g.recorded {
-		records = append(records, groupEnd(g.id))
+		records = append(records, groupTombstone(g.id))
 	}
 	if len(records) == 0 {
 		done(nil)
@@ -155,7 +155,7 @@ func (s *Groups) delete(c *Call, req *kmsg.DeleteGroupsRequest) {
 	for p := range g.committing {
 		partitions[p] = Offset{}
 	}
-	s.end(g, sorted(maps.Keys(partitions)), true, func(refusal *kerr.Error) {
+	s.writeTombstones(g, sorted(maps.Keys(partitions)), true, func(refusal *kerr.Error) {
 		if refusal != nil {
 			s.refuse(c, refusal)
 			return
@@ -180,7 +180,7 @@ func (s *Groups) expireOffsets() {
 		}
 		over := g.phase == empty && len(old) == len(g.offsets) && g.writes == 0
 		if len(old) > 0 || over && g.recorded {
-			s.end(g, old, over, func(*kerr.Error) {}) // what was not written is found again next time
+			s.writeTombstones(g, old, over, func(*kerr.Error) {}) // what was not written is found again next time
 		}
 	}
 }

@@ -52,9 +52,9 @@ type entry struct {
 	// partition of a committed offset; offset is nil for none any more.
 	partition *Partition
 	offset    *Offset
-	// whole says that the record is the group's own; members is nil when there is no group any more.
-	whole bool
-	value *kmsg.GroupMetadataValue
+	// isGroup says that the record is the group's own; members is nil when there is no group any more.
+	isGroup bool
+	value   *kmsg.GroupMetadataValue
 }
 
 // offsetRecord encodes a committed offset, or with nil its end.
@@ -75,8 +75,8 @@ func offsetRecord(group string, p Partition, o *Offset) Record {
 	return r
 }
 
-// groupEnd encodes that there is no group any more.
-func groupEnd(group string) Record {
+// groupTombstone encodes that there is no group any more.
+func groupTombstone(group string) Record {
 	return Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: group}).AppendTo(nil)}
 }
 
@@ -90,7 +90,7 @@ func (g *group) record(now time.Time, assignments map[string][]byte) Record {
 		entry := kmsg.NewGroupMetadataValueMember()
 		entry.MemberID, entry.InstanceID, entry.ClientID, entry.ClientHost = m.id, nullable(m.instance), m.clientID, m.host
 		entry.SessionTimeoutMillis, entry.RebalanceTimeoutMillis = int32(m.session.Milliseconds()), int32(m.rebalanceTimeout.Milliseconds())
-		entry.Subscription = m.offers(g.protocol)
+		entry.Subscription = m.metadataFor(g.protocol)
 		entry.Assignment = m.assignment
 		if assignments != nil {
 			entry.Assignment = assignments[m.id]
@@ -147,7 +147,7 @@ func decodeGroup(r Record) (entry, error) {
 	if err := key.ReadFrom(r.Key); err != nil {
 		return entry{}, fmt.Errorf("%w: key of a group: %w", ErrMalformed, err)
 	}
-	e := entry{group: key.Group, whole: true}
+	e := entry{group: key.Group, isGroup: true}
 	if r.Value == nil {
 		return e, nil
 	}

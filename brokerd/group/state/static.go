@@ -15,11 +15,11 @@ func (s *Groups) joinStatic(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 		return
 	}
 	leader := g.leader
-	s.answerParked(old, kerr.FencedInstanceID)
+	s.failParked(old, kerr.FencedInstanceID)
 	m := s.replace(g, old, id)
 	s.parkJoin(m, c, req)
 	s.touch(g, m)
-	if g.phase != stable || g.elect() != g.protocol {
+	if g.phase != stable || g.selectProtocol() != g.protocol {
 		// Those who are sharing out just now may have named the old id to the leader.
 		s.rebalance(g)
 		return
@@ -53,11 +53,11 @@ func (s *Groups) keepAssignment(g *group, m *member, leader string) {
 		m.joining = nil
 		s.touch(g, m)
 		if refusal != nil {
-			s.refuse(c, unwritten(refusal))
+			s.refuse(c, writeError(refusal))
 			return
 		}
 		req := c.Request.(*kmsg.JoinGroupRequest)
-		resp := g.welcome(m, req).(*kmsg.JoinGroupResponse)
+		resp := g.joinResponse(m, req).(*kmsg.JoinGroupResponse)
 		switch {
 		case req.Version < skipAssignmentVersion:
 			resp.LeaderID = leader

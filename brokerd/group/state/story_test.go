@@ -128,7 +128,7 @@ func (w *world) cmdSet(d *datadriven.TestData, _ []string) {
 			if value != "holds" && value != "takes" {
 				w.refusal = w.errorNamed(value)
 			}
-			w.settle()
+			w.completeWrites()
 			continue
 		default:
 			w.t.Fatalf("unknown setting %s", a.Key)
@@ -263,7 +263,7 @@ func (w *world) cmdLog(*datadriven.TestData, []string) { w.say("%d records", len
 func (w *world) ask(client string, req kmsg.Request) {
 	c := &Call{Request: req, ClientID: client, Host: "/10.0.0.1"}
 	w.calls[c] = client
-	w.act(w.groups.Ask(w.now, c))
+	w.act(w.groups.Handle(w.now, c))
 }
 
 // act does what the groups want.
@@ -280,11 +280,11 @@ func (w *world) act(e Effects) {
 		}
 	}
 	w.held = append(w.held, e.Writes...)
-	w.settle()
+	w.completeWrites()
 }
 
-// settle lets the log take, or refuse, what waits for it.
-func (w *world) settle() {
+// completeWrites lets the log take, or refuse, what waits for it.
+func (w *world) completeWrites() {
 	for len(w.held) > 0 && !w.holding {
 		next := w.held[0]
 		w.held = w.held[1:]
@@ -294,7 +294,7 @@ func (w *world) settle() {
 				w.say("log: %s", w.recordText(r))
 			}
 		}
-		w.act(w.groups.Settle(w.now, next, Outcome{InLog: w.refusal == nil, Refusal: w.refusal}))
+		w.act(w.groups.CompleteWrite(w.now, next, Outcome{InLog: w.refusal == nil, Refusal: w.refusal}))
 	}
 }
 

@@ -23,13 +23,13 @@ func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 		s.refuse(c, refusal)
 		return
 	}
-	s.synced(g, m)
+	s.markSynced(g, m)
 	if g.phase == stable {
 		s.touch(g, m)
-		s.reply(c, g.assigned(m, req))
+		s.reply(c, g.syncResponse(m, req))
 		return
 	}
-	s.answerParked(m, kerr.RebalanceInProgress)
+	s.failParked(m, kerr.RebalanceInProgress)
 	m.syncing = c
 	if m.id == g.leader {
 		s.assign(g, req.GroupAssignment)
@@ -37,8 +37,8 @@ func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 	req.GroupAssignment, req.UnknownTags = nil, kmsg.Tags{} // see Call.Request
 }
 
-// synced takes note that a member has asked for its assignment.
-func (s *Groups) synced(g *group, m *member) {
+// markSynced takes note that a member has asked for its assignment.
+func (s *Groups) markSynced(g *group, m *member) {
 	m.unsynced = false
 	for _, other := range g.members {
 		if other.unsynced {
@@ -67,7 +67,7 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 			return // a rebalance began meanwhile, and has answered
 		}
 		if refusal != nil {
-			s.refuseSyncs(g, unwritten(refusal))
+			s.refuseSyncs(g, writeError(refusal))
 			s.rebalance(g)
 			return
 		}
@@ -77,7 +77,7 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 			if waiting := m.syncing; waiting != nil {
 				m.syncing = nil
 				s.touch(g, m)
-				s.reply(waiting, g.assigned(m, waiting.Request.(*kmsg.SyncGroupRequest)))
+				s.reply(waiting, g.syncResponse(m, waiting.Request.(*kmsg.SyncGroupRequest)))
 			}
 		}
 		s.account(g)
@@ -96,8 +96,8 @@ func (s *Groups) refuseSyncs(g *group, refusal *kerr.Error) {
 	}
 }
 
-// assigned is the answer to SyncGroup.
-func (g *group) assigned(m *member, req *kmsg.SyncGroupRequest) kmsg.Response {
+// syncResponse is the answer to SyncGroup.
+func (g *group) syncResponse(m *member, req *kmsg.SyncGroupRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	resp.ProtocolType, resp.Protocol = kmsg.StringPtr(g.protocolType), kmsg.StringPtr(g.protocol)
 	resp.MemberAssignment = m.assignment
@@ -107,8 +107,8 @@ func (g *group) assigned(m *member, req *kmsg.SyncGroupRequest) kmsg.Response {
 	return resp
 }
 
-// unwritten is what members are told when the log does not take a group's record (appendGroupMetadataErrorToResponseError).
-func unwritten(refusal *kerr.Error) *kerr.Error {
+// writeError is what members are told when the log does not take a group's record (appendGroupMetadataErrorToResponseError).
+func writeError(refusal *kerr.Error) *kerr.Error {
 	if refusal == kerr.MessageTooLarge {
 		return kerr.UnknownServerError
 	}

@@ -111,9 +111,9 @@ func (w *world) recordText(r Record) string {
 	case err != nil:
 		w.t.Fatalf("decode: %v", err)
 		return ""
-	case e.whole && e.value == nil:
+	case e.isGroup && e.value == nil:
 		return "group " + e.group + " ended"
-	case e.whole:
+	case e.isGroup:
 		line := fmt.Sprintf("group %s generation=%d protocol=%q", e.group, e.value.Generation, text(e.value.Protocol))
 		for _, m := range e.value.Members {
 			line += fmt.Sprintf(" %s=%q", w.name(m.MemberID), m.Assignment)
@@ -149,7 +149,7 @@ func (s *Groups) check(t tester) {
 				t.Errorf("group %s is %s and member %s waits: to join %t, to sync %t", id, g.phase, m.id, m.joining != nil, m.syncing != nil)
 			}
 		}
-		if at, due := g.next(); due && (g.alarm < 0 || g.wake.After(at)) {
+		if at, due := g.nextDeadline(); due && (g.alarm < 0 || g.wake.After(at)) {
 			t.Errorf("group %s is looked at %s, something is due %s", id, g.wake, at)
 		}
 		if len(g.members)+len(g.pending)+len(g.offsets)+g.writes == 0 && !g.recorded {

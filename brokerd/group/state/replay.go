@@ -10,7 +10,7 @@ import (
 // Load takes in a record of the partition's log. Records are loaded in the log's order, before anything is asked.
 func (s *Groups) Load(r Record) error {
 	e, err := decode(r)
-	if err != nil || e.partition == nil && !e.whole {
+	if err != nil || e.partition == nil && !e.isGroup {
 		return err
 	}
 	s.apply(e)
@@ -29,7 +29,7 @@ func (s *Groups) Loaded(now time.Time) {
 			s.touch(g, m)
 		}
 		s.account(g)
-		s.forgetVoid(g)
+		s.dropIfUnused(g)
 	}
 }
 
@@ -48,7 +48,7 @@ func (s *Groups) apply(e entry) {
 	before := len(g.offsets)
 	defer func() { s.offsets += len(g.offsets) - before }()
 	switch {
-	case e.whole:
+	case e.isGroup:
 		g.recorded = e.value != nil
 	case e.offset != nil:
 		g.offsets[*e.partition] = *e.offset
