@@ -20,8 +20,8 @@ import (
 // Records are whole batches from the one that holds the offset on, up to the high watermark for clients. The request parks until
 // MinBytes are there, MaxWaitMillis have passed, a partition has an error, the client goes away or the server drains.
 //
-// There are no fetch sessions: every answer says session 0, which clients take as "none", and a request that claims to go on
-// with a session is FETCH_SESSION_ID_NOT_FOUND, so that it starts anew.
+// Only followers get fetch sessions; see fetchSession. Consumers get session id 0, which means "no session", or
+// FETCH_SESSION_ID_NOT_FOUND if they try to continue one.
 //
 // Versions 13 and above name topics by id (KIP-516): a consumer does not go on in a topic that was deleted and created again,
 // it gets UNKNOWN_TOPIC_ID. From version 16 on the answer names the leader if this broker is not (KIP-951).
@@ -33,7 +33,7 @@ import (
 // Batches of zstd below version 10 are UNSUPPORTED_COMPRESSION_TYPE. KAFKA_STORAGE_ERROR is NOT_LEADER_OR_FOLLOWER below
 // version 6, which does not know it.
 //
-// Left out: sessions (KIP-227), reading from followers (KIP-392), version 18, which has a field for followers only.
+// Left out: sessions for consumers (KIP-227), reading from followers (KIP-392), version 18, which has a field for followers only.
 var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
@@ -63,11 +63,6 @@ const (
 func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := answer[*kmsg.FetchResponse](req)
-	resp.Topics = []kmsg.FetchResponseTopic{}
-	if req.SessionEpoch > 0 {
-		resp.ErrorCode = kerr.FetchSessionIDNotFound.Code
-		return resp, nil
-	}
 	slots := fetchAnswer(req, resp)
 	ask, asked := s.fetchRequest(find, req, slots)
 	if refusal := s.checkFollower(c, req); refusal != nil {
@@ -77,7 +72,15 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		}
 		return resp, nil
 	}
+	if resp.ErrorCode = c.conn.updateSession(req, ask); resp.ErrorCode != 0 {
+		resp.Topics = []kmsg.FetchResponseTopic{}
+		return resp, nil
+	}
 	ask.Buffers = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID)
+	if session := c.conn.session; session != nil {
+		s.fetchInSession(ctx, session, ask, resp)
+		return resp, nil
+	}
 	if len(asked) == 0 {
 		return resp, nil
 	}

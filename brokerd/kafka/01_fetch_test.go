@@ -158,7 +158,7 @@ func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 	}
 }
 
-func TestFetchHasNoSessions(t *testing.T) {
+func TestConsumersGetNoFetchSessions(t *testing.T) {
 	for epoch, want := range map[int32]int16{-1: 0, 0: 0, 1: kerr.FetchSessionIDNotFound.Code} {
 		req := fetchOf("foo", 7, 0, 0)
 		req.SessionID, req.SessionEpoch, req.MaxWaitMillis = 5, epoch, 0

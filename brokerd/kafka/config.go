@@ -55,6 +55,8 @@ type Replicas interface {
 	// Fetch reads partitions, waiting for records as the request says; one result for each partition, in order. When ctx
 	// ends it returns at once with what there is.
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
+	// OpenFetchSession starts an incremental fetch session for a follower, or returns nil.
+	OpenFetchSession(follower int32) *replica.FetchSession
 	// DeleteRecords deletes the oldest records of partitions that this broker leads, and waits until every live replica has done
 	// so; one result for each, in order. It returns when ctx ends.
 	DeleteRecords(ctx context.Context, deletions []replica.RecordDeletion) []replica.RecordsDeleted

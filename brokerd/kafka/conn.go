@@ -54,6 +54,8 @@ type conn struct {
 	heard int64
 	// records holds the records of the current Fetch response.
 	records fetchMemory
+	// session is nil unless the peer is a follower that has opened a fetch session.
+	session *fetchSession
 }
 
 // request is a request as far as it is understood without its API.
@@ -72,6 +74,7 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 
 // serve handles requests until the connection ends, and returns why it ended.
 func (c *conn) serve(ctx context.Context) error {
+	defer c.closeSession()
 	for {
 		if c.br.Buffered() == 0 {
 			c.heard = c.server.applied()

@@ -8,25 +8,32 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 )
 
 // bring takes a whole answer: each partition stands alone, and one that failed rests for a moment.
-func (f *fetcher) bring(sent []fetchItem, resp *kmsg.FetchResponse) error {
+func (f *fetcher) bring(resp *kmsg.FetchResponse) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
-	items := make(map[fsm.PartitionID]fetchItem, len(sent))
-	for _, item := range sent {
-		items[item.sent.ID] = item
-	}
+	s := &f.session
+	s.id, s.epoch = resp.SessionID, wire.NextSessionEpoch(s.epoch)
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
 			q := &t.Partitions[j]
-			if item, ok := items[fsm.PartitionID{Topic: t.TopicID, Partition: q.Partition}]; ok {
-				f.bringOne(item, q)
+			id := fsm.PartitionID{Topic: t.TopicID, Partition: q.Partition}
+			item, ok := s.partitions[id]
+			if !ok {
+				continue
 			}
+			s.recheck = append(s.recheck, id)
+			if q.ErrorCode != 0 {
+				// The leader has dropped the partition from the session. Send its position again, even if it is unchanged.
+				s.partitions[id] = fetchItem{assignment: item.assignment}
+			}
+			f.bringOne(item, q)
 		}
 	}
 	return nil

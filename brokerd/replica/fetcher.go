@@ -48,6 +48,8 @@ type fetcher struct {
 	mu sync.Mutex
 	// mu guards the following.
 	set map[fsm.PartitionID]*assignment
+	// changed lists the partitions that were added or removed since the last round.
+	changed []fsm.PartitionID
 	// grown is set by add and cleared by update, which counts generations of the set.
 	grown      bool
 	generation int
@@ -56,6 +58,7 @@ type fetcher struct {
 
 	// loop: owned by run.
 	conn    *wire.Conn
+	session followerSession
 	backoff time.Duration
 	// complained is when a failure was last logged.
 	complained time.Time
@@ -76,6 +79,7 @@ func (f *fetcher) add(p *Partition, leaderEpoch int32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.set[p.id] = &assignment{p: p, leaderEpoch: leaderEpoch}
+	f.changed = append(f.changed, p.id)
 	f.grown = true
 }
 
@@ -83,6 +87,7 @@ func (f *fetcher) remove(id fsm.PartitionID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.set, id)
+	f.changed = append(f.changed, id)
 }
 
 // update wakes the loop if partitions were added, and returns how many there are.
@@ -110,8 +115,9 @@ func (f *fetcher) run(ctx context.Context) {
 			pause(ctx, registrationPoll)
 			continue
 		}
-		round := f.due(time.Now())
-		if len(round.items) == 0 {
+		round := f.nextRound(time.Now())
+		if len(f.session.partitions) == 0 {
+			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
 			f.rest(ctx, round.next)
 			continue
 		}
@@ -153,47 +159,6 @@ func (f *fetcher) rest(ctx context.Context, next time.Time) {
 	}
 }
 
-// round is what one request fetches.
-type round struct {
-	items []fetchItem
-	// next is when a partition is due that rests now, zero if none does.
-	next time.Time
-	// generation of the set that items were taken from.
-	generation int
-}
-
-// fetchItem is one partition of a request.
-type fetchItem struct {
-	*assignment
-	sent FetchPartition
-}
-
-// due lists what to fetch now.
-func (f *fetcher) due(now time.Time) round {
-	f.mu.Lock()
-	r := round{generation: f.generation}
-	assigned := make([]*assignment, 0, len(f.set))
-	for _, a := range f.set {
-		assigned = append(assigned, a)
-	}
-	f.mu.Unlock()
-	for _, a := range assigned {
-		if wait := f.m.receiving.wait(now); wait > 0 && f.m.throttledHere(a.p) {
-			a.notBefore = now.Add(wait)
-		}
-		if a.notBefore.After(now) {
-			if r.next.IsZero() || a.notBefore.Before(r.next) {
-				r.next = a.notBefore
-			}
-			continue
-		}
-		if pos, err := a.p.position(a.leaderEpoch); err == nil {
-			r.items = append(r.items, fetchItem{assignment: a, sent: pos})
-		}
-	}
-	return r
-}
-
 // copyRound sends one request and brings its answer into the logs.
 func (f *fetcher) copyRound(ctx context.Context, r round) error {
 	ctx, done := f.interruptible(ctx, r.generation)
@@ -205,8 +170,8 @@ func (f *fetcher) copyRound(ctx context.Context, r round) error {
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))
 	}
-	err := f.conn.Do(ctx, f.request(r.items, wait), func(resp kmsg.Response) error {
-		return f.bring(r.items, resp.(*kmsg.FetchResponse))
+	err := f.conn.Do(ctx, f.request(r, wait), func(resp kmsg.Response) error {
+		return f.bring(resp.(*kmsg.FetchResponse))
 	})
 	if err != nil {
 		return f.cause(ctx, err)
@@ -264,35 +229,9 @@ func (f *fetcher) connect(ctx context.Context) error {
 }
 
 func (f *fetcher) hangUp() {
+	f.session = followerSession{}
 	if f.conn != nil {
 		f.m.complain("a connection did not close", f.conn.Close())
 		f.conn = nil
 	}
-}
-
-// request writes a Fetch as a replica does: by topic id, with our broker epoch, without a session.
-func (f *fetcher) request(items []fetchItem, wait time.Duration) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.Version = wire.ReplicaFetchVersion
-	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, f.m.cfg.BrokerEpoch()
-	// Rounded up: what is left of a rest is less than a millisecond in the end, and must not be spent asking.
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32((wait + time.Millisecond - 1).Milliseconds()), 1, f.m.fetchers.responseBytesMax()
-	req.SessionID, req.SessionEpoch = 0, -1
-	topics := map[fsm.UUID]int{}
-	for _, item := range items {
-		i, ok := topics[item.sent.ID.Topic]
-		if !ok {
-			i = len(req.Topics)
-			topics[item.sent.ID.Topic] = i
-			t := kmsg.NewFetchRequestTopic()
-			t.TopicID = item.sent.ID.Topic
-			req.Topics = append(req.Topics, t)
-		}
-		q := kmsg.NewFetchRequestTopicPartition()
-		q.Partition, q.CurrentLeaderEpoch = item.sent.ID.Partition, item.sent.CurrentLeaderEpoch
-		q.FetchOffset, q.LogStartOffset = item.sent.Offset, item.sent.LogStartOffset
-		q.LastFetchedEpoch, q.PartitionMaxBytes = item.sent.LastFetchedEpoch, fetchPartitionBytesMax
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, q)
-	}
-	return req
 }

@@ -170,6 +170,8 @@ type Manager struct {
 	partitions map[fsm.PartitionID]*Partition
 	// unopened holds why a partition that the metadata gives us could not be opened. There may be a log of it.
 	unopened map[fsm.PartitionID]error
+	// sessions counts the open fetch sessions of each follower.
+	sessions map[int32]int
 	closed   bool
 }
 
@@ -179,7 +181,7 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), strayed: make(chan struct{}, 1),
-		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{},
+		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
 	}
 	if err := m.openDirectories(); err != nil {
 		return nil, err

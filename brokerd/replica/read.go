@@ -76,6 +76,7 @@ func (p *Partition) beginRead(f FetchPartition, who reader, res *FetchResult) (w
 		}
 		p.describe(res)
 	}
+	res.inSync = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(who.replicaID, end)
 	return w, end, nil
 }
 

@@ -86,6 +86,8 @@ type FetchResult struct {
 	Diverging *EpochEnd
 	// LeaderID and LeaderEpoch as this broker knows them, -1 if it does not.
 	LeaderID, LeaderEpoch int32
+	// inSync is true if the caller is in the ISR and the leader has recorded that its log is up to date.
+	inSync bool
 }
 
 // EpochEnd says that the records of Epoch, or of the greatest leader epoch below it, end before EndOffset. Both are

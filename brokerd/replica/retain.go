@@ -21,6 +21,7 @@ func (p *Partition) retain(now time.Time) error {
 	if s.Delete {
 		policy.Bytes, policy.Age = s.RetentionBytes, s.Retention
 	}
+	start := p.log.StartOffset()
 	if _, err := p.log.Retain(policy, now); err != nil {
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
@@ -29,6 +30,11 @@ func (p *Partition) retain(now time.Time) error {
 			p.mu.Unlock()
 		}
 		return fmt.Errorf("retain %s: %w", p.name(), err)
+	}
+	if p.log.StartOffset() != start {
+		p.mu.Lock()
+		p.waiters.wake(forEnd) // the fetch response carries the new start offset to the followers
+		p.mu.Unlock()
 	}
 	return nil
 }

@@ -147,6 +147,12 @@ func (l *leader) fetched(f followerFetch, v view) error {
 	return nil
 }
 
+// inISRAt reports whether a follower is in the committed ISR and last fetched at offset.
+func (l *leader) inISRAt(id int32, offset int64) bool {
+	p, ok := l.followers[id]
+	return ok && p.end == offset && l.isr.has(id)
+}
+
 // startOf returns the log start offset that a follower reported last, -1 if it did not yet.
 func (l *leader) startOf(id int32) int64 {
 	if p, ok := l.followers[id]; ok {

@@ -54,12 +54,12 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	}
 	f, now := newFetcher(s.Manager, 2), time.Now()
 	f.add(p, p.leaderEpoch)
-	if r := f.due(now); len(r.items) != 1 {
+	if r := f.nextRound(now); len(r.items) != 1 {
 		t.Fatalf("%d partitions are due", len(r.items))
 	}
 	s.receiving.set(1000)
 	s.receiving.took(3000, now)
-	if r := f.due(now); len(r.items) != 0 || r.next.Sub(now) != 2*time.Second {
+	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != 2*time.Second {
 		t.Errorf("%d partitions are due, the next after %s", len(r.items), r.next.Sub(now))
 	}
 }

@@ -31,6 +31,8 @@ const (
 // waitList holds the waiters of one partition; Partition.mu guards it.
 type waitList struct {
 	waiting map[*waiter]waitFor
+	// sessions are the fetch sessions that contain the partition. They are notified of every event.
+	sessions []*sessionEntry
 }
 
 // add enlists w and returns false when the list is full.
@@ -49,6 +51,9 @@ func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 
 // wake wakes those who wait for the news.
 func (l *waitList) wake(news waitFor) {
+	for _, e := range l.sessions {
+		e.notify(news == forEnd)
+	}
 	for w, want := range l.waiting {
 		if want == news {
 			w.signal()
@@ -58,6 +63,9 @@ func (l *waitList) wake(news waitFor) {
 
 // wakeAll wakes everybody: the role changed.
 func (l *waitList) wakeAll() {
+	for _, e := range l.sessions {
+		e.notify(true)
+	}
 	for w := range l.waiting {
 		w.signal()
 	}

@@ -1,0 +1,133 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// followerSession is the follower's side of a FetchSession. It ends with the connection.
+type followerSession struct {
+	// id is 0 until the leader has opened a session. Every request then lists all partitions and asks for one. A leader of
+	// an older release never opens one.
+	id, epoch int32
+	// brokerEpoch is this broker's epoch when the session began.
+	brokerEpoch int64
+	// partitions holds the position that was last sent for each partition in the session.
+	partitions map[fsm.PartitionID]fetchItem
+	// recheck lists the partitions whose position may have changed: those in the last response and those that are delayed.
+	recheck   []fsm.PartitionID
+	nextSweep time.Time
+}
+
+// round is the content of one fetch request.
+type round struct {
+	// items are the partitions that are new in the session or have a new position.
+	items []fetchItem
+	// forgotten are the partitions that leave the session.
+	forgotten []fsm.PartitionID
+	// next is when the first delayed partition may be fetched again, or zero if there is none.
+	next time.Time
+	// generation is the value of fetcher.generation when the round was built.
+	generation int
+}
+
+// fetchItem is one partition of a request.
+type fetchItem struct {
+	*assignment
+	sent FetchPartition
+}
+
+// nextRound compares the local logs with the positions that the leader has, and returns the difference.
+func (f *fetcher) nextRound(now time.Time) round {
+	s := &f.session
+	if brokerEpoch := f.m.cfg.BrokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {
+		*s = followerSession{brokerEpoch: brokerEpoch, partitions: map[fsm.PartitionID]fetchItem{}}
+	}
+	candidates, generation := f.candidates(now)
+	r := round{generation: generation, items: make([]fetchItem, 0, len(candidates))}
+	for id, a := range candidates {
+		old, inSession := s.partitions[id]
+		switch item, ok := f.itemFor(a, now, &r); {
+		case ok && item != old:
+			s.partitions[id] = item
+			r.items = append(r.items, item)
+		case !ok && inSession:
+			delete(s.partitions, id)
+			r.forgotten = append(r.forgotten, id)
+		}
+	}
+	return r
+}
+
+// candidates returns the partitions whose position may have changed, with a nil assignment for those that were removed.
+// It periodically returns all partitions, because retention and disk failures change a log without involving the fetcher.
+func (f *fetcher) candidates(now time.Time) (_ map[fsm.PartitionID]*assignment, generation int) {
+	s := &f.session
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s.recheck, f.changed = append(s.recheck, f.changed...), nil
+	if !now.Before(s.nextSweep) {
+		s.nextSweep = now.Add(f.m.cfg.LagMax / sweepsPerLagMax)
+		for id := range f.set {
+			s.recheck = append(s.recheck, id)
+		}
+	}
+	candidates := make(map[fsm.PartitionID]*assignment, len(s.recheck))
+	for _, id := range s.recheck {
+		candidates[id] = f.set[id]
+	}
+	s.recheck = s.recheck[:0]
+	return candidates, f.generation
+}
+
+// itemFor returns the position of a partition, or false if it must not be fetched now. A delayed partition lowers r.next.
+func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bool) {
+	if a == nil {
+		return fetchItem{}, false
+	}
+	if wait := f.m.receiving.wait(now); wait > 0 && f.m.throttledHere(a.p) {
+		a.notBefore = now.Add(wait)
+	}
+	if a.notBefore.After(now) {
+		if r.next.IsZero() || a.notBefore.Before(r.next) {
+			r.next = a.notBefore
+		}
+		f.session.recheck = append(f.session.recheck, a.p.id)
+		return fetchItem{}, false
+	}
+	position, err := a.p.position(a.leaderEpoch)
+	return fetchItem{assignment: a, sent: position}, err == nil // an error means that the follower role has ended
+}
+
+// request builds the Fetch request for a round.
+func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
+	req := kmsg.NewPtrFetchRequest()
+	req.Version = wire.ReplicaFetchVersion
+	req.ReplicaState.ID, req.ReplicaState.Epoch = f.m.cfg.NodeID, f.session.brokerEpoch
+	// Round up, or the fetcher would spin during the last millisecond of a partition's delay.
+	req.MaxWaitMillis = int32((wait + time.Millisecond - 1).Milliseconds())
+	req.MinBytes, req.MaxBytes = 1, f.m.fetchers.responseBytesMax()
+	req.SessionID, req.SessionEpoch = f.session.id, f.session.epoch
+	topics := map[fsm.UUID]int{}
+	for _, item := range r.items {
+		i, ok := topics[item.sent.ID.Topic]
+		if !ok {
+			i = len(req.Topics)
+			topics[item.sent.ID.Topic] = i
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{TopicID: item.sent.ID.Topic})
+		}
+		q := kmsg.NewFetchRequestTopicPartition()
+		q.Partition, q.CurrentLeaderEpoch = item.sent.ID.Partition, item.sent.CurrentLeaderEpoch
+		q.FetchOffset, q.LogStartOffset = item.sent.Offset, item.sent.LogStartOffset
+		q.LastFetchedEpoch, q.PartitionMaxBytes = item.sent.LastFetchedEpoch, fetchPartitionBytesMax
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions, q)
+	}
+	for _, id := range r.forgotten {
+		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{TopicID: id.Topic, Partitions: []int32{id.Partition}})
+	}
+	return req
+}

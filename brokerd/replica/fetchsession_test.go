@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// sessionTest is a leader with one partition, and an open session of its follower, broker 2.
+type sessionTest struct {
+	*story
+	session *FetchSession
+	p       *Partition
+}
+
+func runSessionTest(t *testing.T, test func(t *testing.T, s sessionTest)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(epochZero)) // the timestamp of the test's records
+		s := sessionTest{story: newStory(t)}
+		s.replicated(1)
+		s.p, s.session = s.held()[0], s.OpenFetchSession(2)
+		s.fetch(0)
+		test(t, s)
+		if s.session.Close(); len(s.p.waiters.sessions) != 0 {
+			t.Error("a closed session still watches the partition")
+		}
+	})
+}
+
+// fetch sends an incremental request, optionally with a new log end offset.
+func (s sessionTest) fetch(offset ...int64) []FetchResult {
+	b, _ := s.img.Broker(2)
+	req := FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxWait: DefaultFetchWaitMax, MinBytes: 1, MaxBytes: 1 << 20}
+	for _, end := range offset {
+		req.Partitions = append(req.Partitions, FetchPartition{ID: s.p.id, Offset: end, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+	}
+	return s.session.Fetch(s.t.Context(), req)
+}
+
+func TestASessionReadsOnlyChangedPartitions(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		if got := s.fetch(); len(got) != 0 || len(s.session.positions) != 0 {
+			t.Fatalf("an idle partition was read: %+v", got)
+		}
+		start := time.Now()
+		time.AfterFunc(time.Millisecond, func() { s.append(s.p.id) })
+		if got := s.fetch(); len(got) != 1 || len(got[0].Records) == 0 || time.Since(start) != time.Millisecond {
+			t.Fatalf("got %+v after %s, want the new records immediately", got, time.Since(start))
+		}
+		if got := s.fetch(3); len(got) != 1 || got[0].HighWatermark != 3 {
+			t.Fatalf("got %+v, want high watermark 3", got)
+		}
+		s.append(s.p.id)
+		s.session.Forget(s.p.id)
+		if got := s.fetch(); len(got) != 0 {
+			t.Fatalf("a forgotten partition was read: %+v", got)
+		}
+	})
+}
+
+func TestAnIdleSessionKeepsItsFollowerInTheISR(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		for range 3 * DefaultLagMax / DefaultFetchWaitMax {
+			s.fetch()
+		}
+		s.append(s.p.id)
+		if proposal, ok := s.p.shrink(); ok {
+			t.Fatalf("the leader proposed %+v", proposal)
+		}
+	})
+}
+
+func TestASessionNoticesISRAndLeaderChanges(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		s.change(s.p.id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
+		if s.fetch(); !s.p.leader.isr.pending() {
+			t.Error("the leader did not propose to add the idle follower again")
+		}
+		s.remove(s.p.id)
+		if got := s.fetch(); len(got) != 1 || got[0].Err == nil || len(s.session.entries) != 0 {
+			t.Errorf("got %+v, want an error that removes the partition from the session", got)
+		}
+	})
+}
+
+func TestSessionsAreLimited(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		var last *FetchSession
+		for range sessionsPerFollowerMax - 1 {
+			last = s.OpenFetchSession(2)
+		}
+		if s.OpenFetchSession(2) != nil || s.OpenFetchSession(99) != nil {
+			t.Error("opened a session above the limit or for an unknown broker")
+		}
+		if last.Close(); s.OpenFetchSession(2) == nil {
+			t.Error("a closed session still counts")
+		}
+	})
+}
+
+func TestAFollowerSendsOnlyChangedPositions(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		s.change(s.p.id, &metadatav1.PartitionChange{Leader: new(int32(2))})
+		f := newFetcher(s.Manager, 2)
+		// exchange checks the next request and delivers a response with the given session id.
+		exchange := func(name string, items, forgotten int, session int32, partitions ...kmsg.FetchResponseTopicPartition) {
+			t.Helper()
+			if r := f.nextRound(time.Now()); len(r.items) != items || len(r.forgotten) != forgotten {
+				t.Fatalf("%s: got %+v, want %d positions and %d forgotten partitions", name, r, items, forgotten)
+			}
+			topics := []kmsg.FetchResponseTopic{{TopicID: s.p.id.Topic, Partitions: partitions}}
+			if err := f.bring(&kmsg.FetchResponse{SessionID: session, Topics: topics}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		appended, failed := kmsg.NewFetchResponseTopicPartition(), kmsg.NewFetchResponseTopicPartition()
+		appended.RecordBatches, failed.ErrorCode = records(t, 0, 0, 3), kerr.UnknownLeaderEpoch.Code
+		f.add(s.p, s.p.leaderEpoch)
+		exchange("first request", 1, 0, 0)
+		exchange("leader without sessions", 1, 0, 1)
+		exchange("no change", 0, 0, 1, appended)
+		exchange("after records", 1, 0, 1, failed)
+		exchange("during the backoff", 0, 1, 1)
+		time.Sleep(partitionBackoff)
+		exchange("after the backoff", 1, 0, 1, failed)
+		time.Sleep(partitionBackoff)
+		exchange("backoff between two requests", 1, 0, 1)
+		f.remove(fsm.PartitionID{Topic: s.p.id.Topic})
+		exchange("removed", 0, 1, 1)
+	})
+}
