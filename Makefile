@@ -136,6 +136,10 @@ bench-diff: ## compare bin/bench.old with bin/bench.new
 bench-kafka: ## run Kafka's own metadata code and ours side by side for ten minutes (ROUNDS=3; needs a JDK and mvn)
 	cmd/skiff/bench/metadata-vs-kafka.sh $(ROUNDS)
 
+.PHONY: bench-brokers
+bench-brokers: ## compare produce, consume and latency with Apache Kafka, seven minutes a round (ROUNDS=3; needs java and mvn)
+	cmd/skiff/bench/brokers-vs-kafka.sh $(ROUNDS)
+
 .PHONY: check
 check: lint breaking race clean-tree ## what CI asks, but for fuzzing
 

@@ -17,6 +17,8 @@ import (
 )
 
 const (
+	// startTimeout is how long the cluster may take to start.
+	startTimeout = 2 * time.Minute
 	// settleTime passes after a topic was created, so that its first leaders are known everywhere.
 	settleTime = time.Second
 	// drainTime is how long records that were sent may wait for their answer after a run has ended.
@@ -83,9 +85,9 @@ func newLoader(ctx context.Context, o options) (*loader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := client.Ping(ctx); err != nil {
+	if err := awaitBrokers(ctx, kadm.NewClient(client), o.replicas); err != nil {
 		client.Close()
-		return nil, fmt.Errorf("no broker answers at %v: %w", o.brokers, err)
+		return nil, fmt.Errorf("wait for the cluster at %v: %w", o.brokers, err)
 	}
 	value := make([]byte, max(o.recordBytes, smallRecordBytes))
 	random := rand.New(rand.NewPCG(1, 2))
@@ -93,6 +95,33 @@ func newLoader(ctx context.Context, o options) (*loader, error) {
 		value[i] = byte(random.Uint32())
 	}
 	return &loader{options: o, admin: kadm.NewClient(client), value: value, made: map[string]bool{}}, nil
+}
+
+// awaitBrokers waits until the cluster reports at least n live brokers.
+func awaitBrokers(ctx context.Context, admin *kadm.Client, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for {
+		brokers, err := admin.ListBrokers(ctx)
+		if err == nil && len(brokers) >= n {
+			return nil
+		}
+		if pause(ctx, time.Second) != nil {
+			return errors.Join(fmt.Errorf("%d of %d brokers are live", len(brokers), n), err)
+		}
+	}
+}
+
+// warmUp runs the workloads in turn until -warm has passed. Its runs are smaller, so that they do not fill the page cache.
+func (l *loader) warmUp(ctx context.Context, names []string) error {
+	small := *l
+	small.bytesMax /= 4
+	for i, start := 0, time.Now(); time.Since(start) < l.warm; i++ {
+		if _, err := small.measure(ctx, workloads[names[i%len(names)]]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (l *loader) close() { l.admin.Close() }

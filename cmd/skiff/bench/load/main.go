@@ -53,6 +53,7 @@ type options struct {
 	compression          string
 	linger               time.Duration
 
+	warm     time.Duration
 	span     time.Duration
 	bytesMax int64
 	rounds   int
@@ -60,6 +61,9 @@ type options struct {
 
 // run runs the named workloads.
 func run(ctx context.Context, args []string) error {
+	if len(args) == 1 && args[0] == "compare" {
+		return compare(os.Stdin, os.Stdout)
+	}
 	o, names, err := parse(ctx, args)
 	if err != nil {
 		return err
@@ -69,6 +73,9 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer l.close()
+	if err := l.warmUp(ctx, names); err != nil {
+		return fmt.Errorf("warm up: %w", err)
+	}
 	out := json.NewEncoder(os.Stdout)
 	for round := range o.rounds {
 		for _, name := range names {
@@ -101,6 +108,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	flags.IntVar(&o.batchBytes, "batch", 1<<20, "largest record batch in bytes; the Java client's default is 16384")
 	flags.StringVar(&o.compression, "compression", "none", "none, lz4, snappy, gzip or zstd")
 	flags.DurationVar(&o.linger, "linger", 5*time.Millisecond, "how long the producer waits for more records before it sends a batch")
+	flags.DurationVar(&o.warm, "warm", 0, "run the workloads for this long before measuring")
 	flags.IntVar(&seconds, "seconds", 10, "longest time of one run")
 	flags.IntVar(&megabytes, "mb", 2000, "most values that one run produces or consumes, in MB")
 	flags.IntVar(&o.rounds, "rounds", 1, "how often the workloads run")

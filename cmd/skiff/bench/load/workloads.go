@@ -162,26 +162,35 @@ func consume(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 	if left == 0 {
 		return nil, errors.New("the topic is empty: name produce before consume")
 	}
-	left = min(left, l.bytesMax/int64(l.recordBytes))
 	return func(ctx context.Context) (moved, error) {
 		ctx, cancel := context.WithTimeout(ctx, l.span)
 		defer cancel()
-		client, err := kgo.NewClient(kgo.SeedBrokers(l.brokers...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}))
-		if err != nil {
-			return moved{}, err
-		}
-		defer client.Close()
 		var m moved
-		for m.records < left && ctx.Err() == nil {
-			fetches := client.PollFetches(ctx)
-			if err := fetches.Err0(); err != nil && ctx.Err() == nil {
+		for ctx.Err() == nil {
+			if err := l.readTopic(ctx, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}), left, &m); err != nil {
 				return m, err
 			}
-			fetches.EachRecord(func(r *kgo.Record) {
-				m.records++
-				m.bytes += int64(len(r.Value))
-			})
 		}
 		return m, nil
 	}, nil
+}
+
+// readTopic reads n records with a new consumer, or fewer if ctx ends, and adds them to m.
+func (l *loader) readTopic(ctx context.Context, from kgo.Opt, n int64, m *moved) error {
+	client, err := kgo.NewClient(kgo.SeedBrokers(l.brokers...), from)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	for end := m.records + n; m.records < end && ctx.Err() == nil; {
+		fetches := client.PollFetches(ctx)
+		if err := fetches.Err(); err != nil && ctx.Err() == nil {
+			return err
+		}
+		fetches.EachRecord(func(r *kgo.Record) {
+			m.records++
+			m.bytes += int64(len(r.Value))
+		})
+	}
+	return nil
 }

@@ -1,0 +1,88 @@
+#!/usr/bin/env bash
+# Compares Skiff's brokers with Apache Kafka's: produce, consume, latency and 1,000 partitions, on three brokers with three
+# replicas. Usage: brokers-vs-kafka.sh [ROUNDS]. Each round starts both clusters on empty disks, one after the other, and
+# the order alternates. It prints every run, then the medians and their ratios.
+#
+# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about seven minutes.
+#
+#   WARM_SECONDS=90  load on each cluster before measuring; the JVM needs that long to compile
+#   RUN_SECONDS=5    maximum duration of one run
+#   RUN_MB=600       maximum megabytes that one run produces
+#   RUNS=3           runs of each workload in a round
+#   KAFKA_LIBS=DIR   use these jars instead of downloading the version that the conformance tests use
+#   BIN=DIR          use the skiff and load binaries in DIR instead of building them
+#   PORT=29192       first of Kafka's four ports
+set -euo pipefail
+cd "$(dirname "$0")/../../.."
+rounds=${1:-2} port=${PORT:-29192}
+workloads=(produce consume latency partitions)
+work=$(mktemp -d)
+bin=${BIN:-$work/bin} libs=${KAFKA_LIBS:-$work/libs}
+pids=() target=() signal=TERM
+
+stop_cluster() {
+	if ((${#pids[@]})); then { kill "-$signal" "${pids[@]}" && wait "${pids[@]}"; } 2>/dev/null || true; fi
+	pids=()
+	rm -rf "$work/data"
+}
+trap 'stop_cluster; rm -rf "$work"' EXIT
+
+fail() {
+	echo "$1" >&2
+	tail -n 20 "$work"/data/*.log >&2
+	exit 1
+}
+
+start_skiff() {
+	"$bin/skiff" up --port 0 --data "$work/data/skiff" --ready-file "$work/data/ready" >"$work/data/skiff.log" 2>&1 &
+	pids=($!) signal=TERM target=(-data "$work/data/skiff")
+	until [[ -s $work/data/ready ]]; do
+		kill -0 "${pids[0]}" 2>/dev/null || fail "skiff up exited"
+		sleep 0.2
+	done
+}
+
+start_kafka_node() { # start_kafka_node ID ROLE LISTENER HEAP
+	local config=$work/data/$1.properties
+	cat >"$config" <<-END
+		node.id=$1
+		process.roles=$2
+		listeners=$3://127.0.0.1:$((port + $1))
+		controller.quorum.voters=0@127.0.0.1:$port
+		controller.listener.names=CONTROLLER
+		log.dirs=$work/data/$1
+	END
+	{
+		java -cp "$libs/*" kafka.tools.StorageTool format -t c2tpZmYtYmVuY2gtMDAwMQ -c "$config"
+		# The JVM settings of Kafka's start script.
+		exec java "-Xms$4" "-Xmx$4" -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
+			-cp "$libs/*" kafka.Kafka "$config"
+	} >"$work/data/$1.log" 2>&1 &
+	pids+=($!)
+}
+
+start_kafka() {
+	signal=KILL # a broker whose controller has exited takes minutes to shut down
+	start_kafka_node 0 controller CONTROLLER 512m
+	for id in 1 2 3; do start_kafka_node "$id" broker PLAINTEXT 1g; done
+	target=(-brokers "127.0.0.1:$((port + 1))" -pids "$(IFS=,; echo "${pids[*]}")")
+}
+
+measure() { # measure kafka|skiff
+	mkdir "$work/data"
+	"start_$1"
+	echo "$1: warming up" >&2
+	"$bin/load" "${target[@]}" -label "$1" -warm "${WARM_SECONDS:-90}s" -seconds "${RUN_SECONDS:-5}" -mb "${RUN_MB:-600}" \
+		-rounds "${RUNS:-3}" "${workloads[@]}" | tee -a "$work/results" || fail "the workloads failed on $1"
+	stop_cluster
+}
+
+[[ -n ${BIN:-} ]] || go build -o "$bin/" ./cmd/skiff ./cmd/skiff/bench/load
+[[ -n ${KAFKA_LIBS:-} ]] || mvn -q -B -f cmd/test/conformance/testdata/pom.xml dependency:copy-dependencies \
+	-DincludeScope=runtime -DoutputDirectory="$libs"
+echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --always --dirty), $(nproc) cores," \
+	"load average $(cut -d' ' -f1-3 /proc/loadavg)"
+for ((round = 0; round < rounds; round++)); do
+	if ((round % 2 == 0)); then measure kafka; measure skiff; else measure skiff; measure kafka; fi
+done
+"$bin/load" compare <"$work/results"
