@@ -3,80 +3,58 @@ package client
 import (
 	"context"
 
-	"google.golang.org/grpc"
-
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 // CreateTopics creates topics. See [identified].
 func (c *Client) CreateTopics(ctx context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.CreateTopicsRequest, ...grpc.CallOption) (*controllerv1.CreateTopicsResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).CreateTopics
-	}, req)
+	return invoke(ctx, c, services.CreateTopics, req, identified(req))
 }
 
 // DeleteTopics deletes topics. See [identified].
 func (c *Client) DeleteTopics(ctx context.Context, req *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.DeleteTopicsRequest, ...grpc.CallOption) (*controllerv1.DeleteTopicsResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).DeleteTopics
-	}, req)
+	return invoke(ctx, c, services.DeleteTopics, req, identified(req))
 }
 
 // ElectLeaders elects leaders. See [identified].
 func (c *Client) ElectLeaders(ctx context.Context, req *controllerv1.ElectLeadersRequest) (*controllerv1.ElectLeadersResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.ElectLeadersRequest, ...grpc.CallOption) (*controllerv1.ElectLeadersResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).ElectLeaders
-	}, req)
+	return invoke(ctx, c, services.ElectLeaders, req, identified(req))
 }
 
 // UnregisterBroker forgets a broker. See [identified].
 func (c *Client) UnregisterBroker(ctx context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.UnregisterBrokerRequest, ...grpc.CallOption) (*controllerv1.UnregisterBrokerResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).UnregisterBroker
-	}, req)
+	return invoke(ctx, c, services.UnregisterBroker, req, identified(req))
 }
 
 // HoldBroker keeps a broker from leading or from serving, or ends that. It is repeated even when its outcome is unknown: a
 // hold that the broker has is not given again.
 func (c *Client) HoldBroker(ctx context.Context, req *controllerv1.HoldBrokerRequest) (*controllerv1.HoldBrokerResponse, error) {
-	return ask(ctx, c, true, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.HoldBrokerRequest, ...grpc.CallOption) (*controllerv1.HoldBrokerResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).HoldBroker
-	}, req)
+	return invoke(ctx, c, services.HoldBroker, req, idempotent)
 }
 
 // AlterConfigs changes configs. See [identified].
 func (c *Client) AlterConfigs(ctx context.Context, req *controllerv1.AlterConfigsRequest) (*controllerv1.AlterConfigsResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.AlterConfigsRequest, ...grpc.CallOption) (*controllerv1.AlterConfigsResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).AlterConfigs
-	}, req)
+	return invoke(ctx, c, services.AlterConfigs, req, identified(req))
 }
 
 // CreatePartitions adds partitions to topics. See [identified].
 func (c *Client) CreatePartitions(ctx context.Context, req *controllerv1.CreatePartitionsRequest) (*controllerv1.CreatePartitionsResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.CreatePartitionsRequest, ...grpc.CallOption) (*controllerv1.CreatePartitionsResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).CreatePartitions
-	}, req)
+	return invoke(ctx, c, services.CreatePartitions, req, identified(req))
 }
 
 // AlterReassignments starts and cancels moves of replicas. See [identified].
 func (c *Client) AlterReassignments(ctx context.Context, req *controllerv1.AlterReassignmentsRequest) (*controllerv1.AlterReassignmentsResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.AlterReassignmentsRequest, ...grpc.CallOption) (*controllerv1.AlterReassignmentsResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).AlterReassignments
-	}, req)
+	return invoke(ctx, c, services.AlterReassignments, req, identified(req))
 }
 
 // AlterClientQuotas changes quotas. See [identified].
 func (c *Client) AlterClientQuotas(ctx context.Context, req *controllerv1.AlterClientQuotasRequest) (*controllerv1.AlterClientQuotasResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.AlterClientQuotasRequest, ...grpc.CallOption) (*controllerv1.AlterClientQuotasResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).AlterClientQuotas
-	}, req)
+	return invoke(ctx, c, services.AlterClientQuotas, req, identified(req))
 }
 
 // UpdateFeatures changes feature levels. See [identified].
 func (c *Client) UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error) {
-	return ask(ctx, c, identified(req), func(conn *grpc.ClientConn) func(context.Context, *controllerv1.UpdateFeaturesRequest, ...grpc.CallOption) (*controllerv1.UpdateFeaturesResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).UpdateFeatures
-	}, req)
+	return invoke(ctx, c, services.UpdateFeatures, req, identified(req))
 }
 
 // identified tells whether a request may be repeated after an unknown outcome: if it has an id, whoever decides it again

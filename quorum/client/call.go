@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // maxHops is how many hints in a row are followed before all nodes are asked: two nodes that take each other for the
@@ -168,12 +169,33 @@ func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc
 	}
 }
 
-// ask is call for a request with a response.
-func ask[Req, Resp any](ctx context.Context, c *Client, repeatable bool, method func(*grpc.ClientConn) func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+// Values for the parameter repeatable.
+const (
+	idempotent    = true
+	notIdempotent = false
+)
+
+// services has the methods of all generated clients for one connection.
+type services struct {
+	controllerv1.AdminServiceClient
+	controllerv1.BrokerServiceClient
+	controllerv1.SecurityServiceClient
+	quorumv1.QuorumServiceClient
+}
+
+func newServices(conn *grpc.ClientConn) services {
+	return services{
+		controllerv1.NewAdminServiceClient(conn), controllerv1.NewBrokerServiceClient(conn),
+		controllerv1.NewSecurityServiceClient(conn), quorumv1.NewQuorumServiceClient(conn),
+	}
+}
+
+// invoke calls a unary method on the active controller, with the retries of [Client.call].
+func invoke[Req, Resp any](ctx context.Context, c *Client, method func(services, context.Context, Req, ...grpc.CallOption) (Resp, error), req Req, repeatable bool) (Resp, error) {
 	var resp Resp
 	err := c.call(ctx, repeatable, func(ctx context.Context, conn *grpc.ClientConn) error {
 		var err error
-		resp, err = method(conn)(ctx, req)
+		resp, err = method(newServices(conn), ctx, req)
 		return err
 	})
 	if err != nil {

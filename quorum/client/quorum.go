@@ -11,9 +11,7 @@ import (
 
 // RegisterController records where a quorum node is reached. It is repeated even when its outcome is unknown.
 func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
-	return ask(ctx, c, true, func(conn *grpc.ClientConn) func(context.Context, *quorumv1.RegisterControllerRequest, ...grpc.CallOption) (*quorumv1.RegisterControllerResponse, error) {
-		return quorumv1.NewQuorumServiceClient(conn).RegisterController
-	}, req)
+	return invoke(ctx, c, services.RegisterController, req, idempotent)
 }
 
 // QuorumStatus asks the node at addr for its status.

@@ -48,38 +48,28 @@ func (c *Client) ReportInventory(ctx context.Context, brokerID int32, brokerEpoc
 // ConfirmLineage ends the time in which a restored or recovered cluster refuses its users' changes. It is repeated even
 // when its outcome is unknown: it can be confirmed only once.
 func (c *Client) ConfirmLineage(ctx context.Context, req *controllerv1.ConfirmLineageRequest) (*controllerv1.ConfirmLineageResponse, error) {
-	return ask(ctx, c, true, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.ConfirmLineageRequest, ...grpc.CallOption) (*controllerv1.ConfirmLineageResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).ConfirmLineage
-	}, req)
+	return invoke(ctx, c, services.ConfirmLineage, req, idempotent)
 }
 
 // ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of
 // them.
 func (c *Client) ListAwaiting(ctx context.Context, req *controllerv1.ListAwaitingRequest) (*controllerv1.ListAwaitingResponse, error) {
-	return ask(ctx, c, true, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.ListAwaitingRequest, ...grpc.CallOption) (*controllerv1.ListAwaitingResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).ListAwaiting
-	}, req)
+	return invoke(ctx, c, services.ListAwaiting, req, idempotent)
 }
 
 // ElectAwaiting elects leaders without waiting for the inventories that are still missing. After OUTCOME_UNKNOWN the
 // caller must look before it repeats the request.
 func (c *Client) ElectAwaiting(ctx context.Context, req *controllerv1.ElectAwaitingRequest) (*controllerv1.ElectAwaitingResponse, error) {
-	return ask(ctx, c, false, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.ElectAwaitingRequest, ...grpc.CallOption) (*controllerv1.ElectAwaitingResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).ElectAwaiting
-	}, req)
+	return invoke(ctx, c, services.ElectAwaiting, req, notIdempotent)
 }
 
 // ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
 func (c *Client) ListStrays(ctx context.Context, req *controllerv1.ListStraysRequest) (*controllerv1.ListStraysResponse, error) {
-	return ask(ctx, c, true, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.ListStraysRequest, ...grpc.CallOption) (*controllerv1.ListStraysResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).ListStrays
-	}, req)
+	return invoke(ctx, c, services.ListStrays, req, idempotent)
 }
 
 // UndeleteTopic brings a topic back from the strays of the brokers. After OUTCOME_UNKNOWN the caller must look before it
 // repeats the request.
 func (c *Client) UndeleteTopic(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {
-	return ask(ctx, c, false, func(conn *grpc.ClientConn) func(context.Context, *controllerv1.UndeleteTopicRequest, ...grpc.CallOption) (*controllerv1.UndeleteTopicResponse, error) {
-		return controllerv1.NewAdminServiceClient(conn).UndeleteTopic
-	}, req)
+	return invoke(ctx, c, services.UndeleteTopic, req, notIdempotent)
 }
