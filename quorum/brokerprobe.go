@@ -77,5 +77,5 @@ func (b *brokerMetrics) Collect(out chan<- prometheus.Metric) {
 	for r, n := range counts.Fencings {
 		out <- prometheus.MustNewConstMetric(b.fencings, prometheus.CounterValue, float64(n), active.Fencing(r).String())
 	}
-	out <- prometheus.MustNewConstMetric(b.herd, prometheus.CounterValue, float64(counts.Herds))
+	out <- prometheus.MustNewConstMetric(b.herd, prometheus.CounterValue, float64(counts.MassDisconnects))
 }

@@ -201,13 +201,13 @@ func (m *member) openRaft() error {
 		return err
 	}
 	m.network.RetryAppendsWhile(m.replicatesTo)
-	m.network.WhenHeldUp(m.blockedOnDisk)
+	m.network.SetBlockedOnDisk(m.blockedOnDisk)
 	return nil
 }
 
 // connect makes Raft's way to its peers.
 func (m *member) connect() {
-	gate := &transport.Gate{Self: m.self, Standing: m.standing, Acked: m.acked, Members: m.members}
+	gate := &transport.Gate{Self: m.self, Handshake: m.standing, Acked: m.acked, Members: m.members}
 	m.layer = transport.NewLayer(gate, m.node.book, m.cfg.Dial)
 	m.layer.OnRefused(m.exitIfWrongCluster)
 	m.layer.OnSuperseded(m.supersede)
@@ -294,7 +294,7 @@ func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Prob
 			continue
 		}
 		var refused *transport.RefusedError
-		if errors.As(problems[peer].Err, &refused) && refused.Verdict == transport.WrongCluster && m.node.book.IsGiven(refused.Address) {
+		if errors.As(problems[peer].Err, &refused) && refused.Result == transport.WrongCluster && m.node.book.IsGiven(refused.Address) {
 			strangers[refused.Theirs.ClusterID]++
 		}
 	}
@@ -308,8 +308,8 @@ func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Prob
 }
 
 // standing is what this node says of itself in a handshake.
-func (m *member) standing() (transport.Standing, bool) {
-	s := transport.Standing{ClusterID: m.plan.ClusterID, Lineage: m.plan.LineageID(), LastIndex: m.lastIndex}
+func (m *member) standing() (transport.Handshake, bool) {
+	s := transport.Handshake{ClusterID: m.plan.ClusterID, Lineage: m.plan.LineageID(), LastIndex: m.lastIndex}
 	if img := m.machine.image.Load(); img != nil {
 		lineage := img.Lineage()
 		s.Lineage, s.Ancestors, s.Claimed = lineage.ID, lineage.Ancestors, img.ClaimOffset() >= 0

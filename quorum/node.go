@@ -220,13 +220,13 @@ func (n *Node) publish() {
 // peer that means this node's id with another directory knows the disk that was here before.
 func (n *Node) refuseRaft(conn net.Conn) error {
 	defer conn.Close()
-	err := transport.Welcome(conn, func(p transport.Preamble) transport.Answer {
+	err := transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response {
 		self := n.view.Load().self
 		if p.To.NodeID == self.NodeID && p.To.Directory != self.Directory {
 			n.reportWiped(p, self)
 		}
-		return transport.Answer{
-			Verdict: transport.Unformatted, Self: self,
+		return transport.Response{
+			Result: transport.Unformatted, Self: self,
 			Refusal: fmt.Sprintf("this node (%s) is not initialised", self),
 		}
 	})

@@ -232,7 +232,7 @@ func (r *registrar) recordOwn() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, registerTimeout)
 	defer cancel()
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController"}
-	_, offset, err := active.DoPrompt(ctx, r.m.loop, controller.RegisterController, r.own(), cause, identity.NewUUID())
+	_, offset, err := active.DoAllowStale(ctx, r.m.loop, controller.RegisterController, r.own(), cause, identity.NewUUID())
 	if err == nil {
 		r.recordedAt = offset
 	}

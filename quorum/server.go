@@ -34,7 +34,7 @@ func (m *member) newServer() *grpc.Server {
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
 	rpc.RegisterServices(server, rpc.Deps{
-		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, Scarcity: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
+		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, Panics: m.cfg.Panics,
 	})
 	return server

@@ -19,7 +19,7 @@ import (
 type stranger struct{ *quorumtest.Host }
 
 // say sends one preamble to a node and returns the node's answer.
-func (s stranger) say(t *testing.T, addr string, p transport.Preamble) transport.Answer {
+func (s stranger) say(t *testing.T, addr string, p transport.Preamble) transport.Response {
 	t.Helper()
 	conn, err := s.Dial(t.Context(), addr)
 	if err != nil {
@@ -29,7 +29,7 @@ func (s stranger) say(t *testing.T, addr string, p transport.Preamble) transport
 	if _, err := conn.Write(p.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	answer, err := transport.ReadAnswer(conn)
+	answer, err := transport.ReadResponse(conn)
 	if err != nil {
 		t.Fatalf("answer of %s: %v", addr, err)
 	}
@@ -37,8 +37,8 @@ func (s stranger) say(t *testing.T, addr string, p transport.Preamble) transport
 }
 
 // descendant is the standing of a made-up node whose lineage replaced the one in the answer.
-func descendant(a transport.Answer) transport.Standing {
-	return transport.Standing{
+func descendant(a transport.Response) transport.Handshake {
+	return transport.Handshake{
 		ClusterID: a.ClusterID, Lineage: fsm.LineageID{Number: a.Lineage.Number + 1, UUID: fsm.UUID{66}},
 		Ancestors: []fsm.Ancestor{{UUID: a.Lineage.UUID, ForkOffset: 1}}, Claimed: true, LastIndex: 99,
 	}
@@ -67,12 +67,12 @@ func TestStrangersCannotEndAQuorum(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		s, me := stranger{c.Net.Host("stranger")}, transport.PeerID{NodeID: 1, Directory: fsm.UUID{1}}
 		for _, n := range c.Nodes {
-			told := s.say(t, n.Addr, transport.Preamble{Standing: transport.Standing{ClusterID: "x", Lineage: fsm.LineageID{Number: 1}}, From: me, To: me})
-			if told.Verdict != transport.WrongCluster {
+			told := s.say(t, n.Addr, transport.Preamble{Handshake: transport.Handshake{ClusterID: "x", Lineage: fsm.LineageID{Number: 1}}, From: me, To: me})
+			if told.Result != transport.WrongCluster {
 				t.Fatalf("%s answered %+v", n.Name, told)
 			}
-			s.say(t, n.Addr, transport.Preamble{Standing: descendant(told), From: me, To: me})
-			s.say(t, n.Addr, transport.Preamble{Standing: descendant(told), From: peerOf(c.Nodes[0]), To: told.Self})
+			s.say(t, n.Addr, transport.Preamble{Handshake: descendant(told), From: me, To: me})
+			s.say(t, n.Addr, transport.Preamble{Handshake: descendant(told), From: peerOf(c.Nodes[0]), To: told.Self})
 		}
 		time.Sleep(time.Minute)
 		checkUnharmed(t, c, 1)
@@ -94,8 +94,8 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 		who := peerOf(down)
 		c.Crash(down)
 		s := stranger{c.Net.Host("stranger")}
-		asked := s.impersonate(t, func(p transport.Preamble) transport.Answer {
-			return transport.Answer{Standing: descendant(transport.Answer{Standing: p.Standing}), Verdict: transport.LineageBehind, Self: p.To}
+		asked := s.impersonate(t, func(p transport.Preamble) transport.Response {
+			return transport.Response{Handshake: descendant(transport.Response{Handshake: p.Handshake}), Result: transport.LineageBehind, Self: p.To}
 		})
 		if err := s.register(t, c, c.Active(), who); err == nil {
 			t.Error("a false address was registered")
@@ -116,7 +116,9 @@ func TestStrangersCannotMoveALivingNode(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		awaitRegistered(c)
 		s := stranger{c.Net.Host("stranger")}
-		asked := s.impersonate(t, func(p transport.Preamble) transport.Answer { return transport.Answer{Standing: p.Standing, Self: p.To} })
+		asked := s.impersonate(t, func(p transport.Preamble) transport.Response {
+			return transport.Response{Handshake: p.Handshake, Self: p.To}
+		})
 		for _, target := range c.Nodes {
 			for _, n := range c.Nodes {
 				if err := s.register(t, c, n, peerOf(target)); err == nil {
@@ -148,7 +150,7 @@ func (s stranger) register(t *testing.T, c *quorumtest.Cluster, at *quorumtest.N
 }
 
 // impersonate listens on port 1, answers each preamble, and counts them.
-func (s stranger) impersonate(t *testing.T, answer func(transport.Preamble) transport.Answer) *atomic.Int32 {
+func (s stranger) impersonate(t *testing.T, answer func(transport.Preamble) transport.Response) *atomic.Int32 {
 	t.Helper()
 	listener, err := s.Listen(1)
 	if err != nil {
@@ -162,7 +164,7 @@ func (s stranger) impersonate(t *testing.T, answer func(transport.Preamble) tran
 			if err != nil {
 				return
 			}
-			transport.Welcome(conn, func(p transport.Preamble) transport.Answer { //nolint:errcheck // the caller's end is looked at
+			transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response { //nolint:errcheck // the caller's end is looked at
 				asked.Add(1)
 				return answer(p)
 			})

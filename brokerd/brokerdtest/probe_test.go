@@ -114,7 +114,7 @@ func TestAHerdOfBrokersWaitsForItsSessions(t *testing.T) {
 			t.Fatalf("two of three brokers closed at once, and one was fenced after %s", took)
 		}
 		c.Await("the other to be fenced", func() bool { return fenced(c, c.Brokers[1]) })
-		if n := counts(c); n.Herds == 0 || n.Fencings[active.FencedProbeRefused] != 0 || n.Fencings[active.FencedSessionExpired] != 2 {
+		if n := counts(c); n.MassDisconnects == 0 || n.Fencings[active.FencedProbeRefused] != 0 || n.Fencings[active.FencedSessionExpired] != 2 {
 			t.Fatalf("counts %+v", n)
 		}
 	})

@@ -14,7 +14,7 @@ import (
 func (c *checker) stepped(n *node) {
 	st := n.core.Status()
 	switch {
-	case st.Counts.Misfits > 0:
+	case st.Counts.FoldFailures > 0:
 		c.s.fail(3, "%s made a decision that does not fold", n.name)
 	case st.InFlight > c.s.opt.Depth:
 		c.s.fail(20, "%s has %d entries in flight, %d are allowed", n.name, st.InFlight, c.s.opt.Depth)

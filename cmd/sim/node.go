@@ -45,7 +45,7 @@ type node struct {
 	contacts []active.Contact
 	waiting  map[*active.Op]func(active.Outcome)
 	// desk and links are the sessions.
-	desk  *rpc.Desk[*beat]
+	desk  *rpc.HeartbeatCoalescer[*beat]
 	links []*link
 	// A session timeout counts from the latest of these times: the broker's last heartbeat, the start of the claim, and
 	// the end of a freeze.
@@ -74,7 +74,7 @@ func (n *node) boot() {
 	n.pumping, n.believes, n.applying, n.told, n.tickAt = false, false, false, nil, 0
 	n.heard = map[int32]int64{}
 	n.waiting, n.streams, n.order = map[*active.Op]func(active.Outcome){}, map[*stream]bool{}, nil
-	n.desk, n.links = rpc.NewDesk[*beat](), nil
+	n.desk, n.links = rpc.NewHeartbeatCoalescer[*beat](), nil
 	incarnation := s.uuid()
 	registration := &metadatav1.ControllerRegistered{
 		NodeId: n.id, DirectoryId: nodeDirectory(n.id).Bytes(), IncarnationId: incarnation.Bytes(),
@@ -120,11 +120,11 @@ func (n *node) step(events ...active.Event) {
 		switch e := e.(type) {
 		case active.Propose:
 			n.propose(e)
-		case active.Settle:
+		case active.Respond:
 			n.respond(e)
 		case active.Probe:
 			n.probe(e)
-		case active.Note:
+		case active.LogLine:
 			n.note(e)
 		case active.Halt:
 			n.s.fail(3, "%s halts: %v", n.name, e.Err)
@@ -134,7 +134,7 @@ func (n *node) step(events ...active.Event) {
 	n.s.check.stepped(n)
 }
 
-func (n *node) note(e active.Note) {
+func (n *node) note(e active.LogLine) {
 	n.s.tracef("%s: %s %v", n.name, e.Message, e.Args)
 	if strings.HasPrefix(e.Message, "claim opened") {
 		n.openedAt = n.s.agenda.now
@@ -167,7 +167,7 @@ func (n *node) planTick() {
 }
 
 // respond checks a response against I4 and delivers it.
-func (n *node) respond(e active.Settle) {
+func (n *node) respond(e active.Respond) {
 	done, ok := n.waiting[e.Op]
 	if !ok {
 		return // its caller is gone

@@ -105,7 +105,7 @@ func (p Plant) directory(b *broker, is fsm.UUID) fsm.UUID {
 // op makes a request answerable without proof of leadership.
 func (p Plant) op(op *active.Op) *active.Op {
 	if p == StaleRefusals {
-		return op.Prompt()
+		return op.AllowStale()
 	}
 	return op
 }

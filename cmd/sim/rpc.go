@@ -22,7 +22,7 @@ func ask[Req, Resp any](b *broker, decide func(*fsm.Image, *controller.Env, Req)
 	n := b.controller()
 	op := active.NewOp(decide, req, &metadatav1.Cause{Principal: b.name, RequestKind: kind}, b.s.uuid())
 	if kind != "Register" && kind != "AssignReplicas" { // as in quorum/rpc
-		op.Prompt()
+		op.AllowStale()
 	}
 	var none Resp
 	b.s.net.call(&b.proc, &n.proc, askTimeout, func(answer func(func())) {

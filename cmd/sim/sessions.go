@@ -68,7 +68,7 @@ func (n *node) ends(l *link, byPeer bool) {
 
 // closed notifies the Core that a broker's last session has closed.
 func (n *node) closed(broker int32, epoch int64) {
-	n.step(active.Closings{Closings: []active.Closing{{BrokerID: broker, BrokerEpoch: epoch, At: n.s.agenda.time()}}})
+	n.step(active.Disconnects{Disconnects: []active.Disconnect{{BrokerID: broker, BrokerEpoch: epoch, At: n.s.agenda.time()}}})
 }
 
 // pingSessions gives up the sessions whose peers cannot be reached.
@@ -97,8 +97,8 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 		n.links = append(n.links, l)
 	}
 	call := &beat{link: l, req: req, answer: answer}
-	h := n.desk.Take(&l.said, n.img, req, call)
-	if h.Heard {
+	h := n.desk.Accept(&l.said, n.img, req, call)
+	if h.RenewsSession {
 		n.heard[req.GetBrokerId()] = n.s.agenda.now
 		n.contacts = append(n.contacts, active.Contact{
 			BrokerID: req.GetBrokerId(), BrokerEpoch: req.GetBrokerEpoch(), MetadataOffset: req.GetMetadataOffset(), At: n.s.agenda.time(),
@@ -107,13 +107,13 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 	if req.GetGoodbye() {
 		n.s.check.saidGoodbye(n, req.GetBrokerId(), req.GetBrokerEpoch())
 	}
-	switch h.Fate {
-	case rpc.Answered:
-		answer(h.Answer)
-	case rpc.ToDecide:
+	switch h.Action {
+	case rpc.Respond:
+		answer(h.Response)
+	case rpc.Decide:
 		n.decide(call)
-	case rpc.Waits:
-	case rpc.Refused:
+	case rpc.Wait:
+	case rpc.Reject:
 		n.ends(l, false)
 		answer(nil)
 	}
@@ -121,18 +121,18 @@ func (n *node) heartbeat(l *link, req *controllerv1.SessionRequest, answer func(
 
 // decide submits a heartbeat to the Core, and then the broker's final heartbeat if that arrived meanwhile.
 func (n *node) decide(call *beat) {
-	op := active.NewOp(n.s.plant.heartbeat, call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).Prompt()
+	op := active.NewOp(n.s.plant.heartbeat, call.req, &metadatav1.Cause{RequestKind: "BrokerHeartbeat"}, fsm.UUID{}).AllowStale()
 	n.submit(op, heartbeatTimeout, func(out active.Outcome) {
 		id := call.req.GetBrokerId()
 		resp, _ := out.Reply.(*controllerv1.SessionResponse)
-		v := rpc.Judge(n.img, call.req, resp, out.Err)
-		if v.Over {
+		v := rpc.NewHeartbeatResult(n.img, call.req, resp, out.Err)
+		if v.NotActive {
 			n.ends(call.link, false)
 		}
 		if v.Gone {
 			n.closed(id, call.req.GetBrokerEpoch())
 		}
-		call.answer(v.Answer)
+		call.answer(v.Response)
 		if next, ok := n.desk.Decided(id); ok {
 			n.decide(next)
 		}

@@ -28,9 +28,9 @@ func (a *claimAttempt) continues(claimOffset int64) bool {
 	return a.renews != nil && claimOffset == a.renews.image.NextOffset()
 }
 
-// takeHint begins a claim, or ends it. A second "leading" in another term means that leadership was lost and won again
+// onLeadershipHint begins a claim, or ends it. A second "leading" in another term means that leadership was lost and won again
 // between two hints.
-func (c *Core) takeHint(now time.Time, h LeadershipHint) {
+func (c *Core) onLeadershipHint(now time.Time, h LeadershipHint) {
 	if c.leading && (!h.Leading || h.Term != c.term) {
 		c.endClaim(now, "leadership was lost")
 		c.failures = 0
@@ -72,7 +72,7 @@ func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 	c.claim = &claimAttempt{id: c.nextID, nonce: nonce, renews: renews, barriers: c.barriers}
 	c.barriers = nil
 	c.phase = Claiming
-	c.do(Propose{ID: c.claim.id, Claim: true, Entry: entry, Timeout: c.cfg.ProposeTimeout})
+	c.emit(Propose{ID: c.claim.id, Claim: true, Entry: entry, Timeout: c.cfg.ProposeTimeout})
 }
 
 // claimEnvelope leaves out what the claimant cannot know: where its entry lands.
@@ -112,8 +112,8 @@ func (c *Core) nonce() fsm.UUID {
 	return u
 }
 
-// takeClaimAnswer opens the claim, or tries again.
-func (c *Core) takeClaimAnswer(now time.Time, ev ClaimAnswered) {
+// onClaimResult opens the claim, or tries again.
+func (c *Core) onClaimResult(now time.Time, ev ClaimAnswered) {
 	if c.phase != Claiming || c.claim.id != ev.ID {
 		return // an attempt that was given up
 	}
@@ -125,7 +125,7 @@ func (c *Core) takeClaimAnswer(now time.Time, ev ClaimAnswered) {
 		c.retryClaim(now, "the claim was dropped: "+mismatch(res.Mismatch))
 	case res.Outcome == fsm.Broken:
 		c.retryClaim(now, "the claim does not fold: "+errorText(res.Err))
-		c.do(Halt{Err: brokenError(res.Err)})
+		c.emit(Halt{Err: brokenError(res.Err)})
 	default:
 		c.openClaim(now, res.Image)
 	}
@@ -142,28 +142,28 @@ func (c *Core) openClaim(now time.Time, img *fsm.Image) {
 	c.claim, c.phase = nil, Open
 	c.tip = &tip{epoch: img.ControllerEpoch(), claimOffset: img.ClaimOffset(), image: img}
 	for _, op := range attempt.barriers {
-		c.settle(op, Outcome{Image: img, MetadataOffset: img.AppliedOffset()})
+		c.complete(op, Outcome{Image: img, MetadataOffset: img.AppliedOffset()})
 	}
 	if attempt.continues(img.ClaimOffset()) {
 		c.counts.Renewals++
-		for _, d := range attempt.renews.held.take() {
-			c.answer(d)
+		for _, d := range attempt.renews.held.drain() {
+			c.respond(d)
 		}
 		return
 	}
-	c.interrupted(attempt, "another node decided before the claim was renewed")
+	c.abortRenewal(attempt, "another node decided before the claim was renewed")
 	c.counts.Claims++
-	c.note(hclog.Info, "claim opened: this node is the active controller", "controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
-	c.startDuties(now, img)
+	c.log(hclog.Info, "claim opened: this node is the active controller", "controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
+	c.startTasks(now, img)
 }
 
-// interrupted lets go of what was to continue over a renewal.
-func (c *Core) interrupted(attempt *claimAttempt, why string) {
-	c.memory.clear()
+// abortRenewal lets go of what was to continue over a renewal.
+func (c *Core) abortRenewal(attempt *claimAttempt, why string) {
+	c.retries.clear()
 	if attempt.renews == nil {
 		return
 	}
-	for _, d := range attempt.renews.held.take() {
+	for _, d := range attempt.renews.held.drain() {
 		c.abandon(d, why)
 	}
 }
@@ -174,20 +174,20 @@ func (c *Core) retryClaim(now time.Time, why string) {
 		c.failClaim("the claim failed")
 	}
 	c.claim, c.phase = nil, Idle
-	c.planClaim(now)
-	c.note(hclog.Warn, "claim failed", "why", why, "retry_in", c.claimAt.Sub(now))
+	c.scheduleClaim(now)
+	c.log(hclog.Warn, "claim failed", "why", why, "retry_in", c.claimAt.Sub(now))
 }
 
 // failClaim answers those who wait for the claim in flight.
 func (c *Core) failClaim(why string) {
 	for _, op := range c.claim.barriers {
-		c.settle(op, Outcome{Err: notDone(op.kind, why)})
+		c.complete(op, Outcome{Err: notDone(op.kind, why)})
 	}
-	c.interrupted(c.claim, why)
+	c.abortRenewal(c.claim, why)
 }
 
-// planClaim sets when to claim again: at once after a claim that worked, later and later when claims fail.
-func (c *Core) planClaim(now time.Time) {
+// scheduleClaim sets when to claim again: at once after a claim that worked, later and later when claims fail.
+func (c *Core) scheduleClaim(now time.Time) {
 	pause := time.Duration(0)
 	if c.failures > 0 {
 		pause = min(claimBackoffMin<<min(c.failures-1, 16), claimBackoffMax)
@@ -209,28 +209,28 @@ func (c *Core) endClaim(now time.Time, why string) {
 	}
 	t := c.tip
 	c.tip, c.phase = nil, Idle
-	c.memory.clear()
-	c.note(hclog.Warn, "claim ended", "why", why, "controller_epoch", t.epoch, "in_flight", len(t.flights))
-	c.scatter(t)
-	c.planClaim(now)
+	c.retries.clear()
+	c.log(hclog.Warn, "claim ended", "why", why, "controller_epoch", t.epoch, "in_flight", len(t.inFlight))
+	c.discardTip(t)
+	c.scheduleClaim(now)
 }
 
-// scatter lets go of a tip: what was not proposed is given up, what was becomes an orphan.
-func (c *Core) scatter(t *tip) {
+// discardTip lets go of a tip: what was not proposed is given up, what was becomes an orphan.
+func (c *Core) discardTip(t *tip) {
 	const why = "the claim ended before it was proposed"
 	for _, s := range t.staged {
 		if s.last {
 			c.abandon(s.owner, why)
 		}
-		for _, d := range s.riders {
+		for _, d := range s.waiters {
 			c.abandon(d, why)
 		}
 	}
-	for _, d := range t.held.take() {
+	for _, d := range t.held.drain() {
 		c.abandon(d, why)
 	}
-	for _, f := range t.flights {
-		c.orphan(f)
+	for _, f := range t.inFlight {
+		c.markInDoubt(f)
 	}
 }
 
@@ -238,16 +238,16 @@ func (c *Core) scatter(t *tip) {
 func (c *Core) abandon(d *decided, why string) {
 	for _, op := range d.ops {
 		if d.begun || d.unknown > 0 {
-			c.settle(op, Outcome{Err: unknownOutcome(op.kind, "the claim ended when a part of it was decided")})
+			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "the claim ended when a part of it was decided")})
 		} else {
-			c.settle(op, Outcome{Err: notDone(op.kind, why)})
+			c.complete(op, Outcome{Err: notDone(op.kind, why)})
 		}
 	}
 	d.ops = nil
 }
 
-// orphan keeps an entry of the claim that has just ended. Those who only rode on it changed nothing and may ask again.
-func (c *Core) orphan(f *flight) {
+// markInDoubt keeps an entry of the claim that has just ended. Those who only rode on it changed nothing and may ask again.
+func (c *Core) markInDoubt(f *proposal) {
 	var kept []*decided
 	for _, d := range f.waiters {
 		if d.writes {
@@ -258,16 +258,16 @@ func (c *Core) orphan(f *flight) {
 	}
 	f.waiters = kept
 	for _, op := range f.barriers {
-		c.settle(op, Outcome{Err: notDone(op.kind, "the claim ended")})
+		c.complete(op, Outcome{Err: notDone(op.kind, "the claim ended")})
 	}
 	f.barriers = nil
-	c.orphans = append(c.orphans, f)
+	c.inDoubt = append(c.inDoubt, f)
 }
 
-// takeObserved learns from an entry of the log what became of ours.
-func (c *Core) takeObserved(now time.Time, o Observed) {
+// onObserved learns from an entry of the log what became of ours.
+func (c *Core) onObserved(now time.Time, o Observed) {
 	if !o.Claim {
-		c.observeOrphan(o)
+		c.observeInDoubt(o)
 		return
 	}
 	if !o.Applied {
@@ -278,50 +278,50 @@ func (c *Core) takeObserved(now time.Time, o Observed) {
 	case c.phase == Open && o.ClaimOffset > c.tip.claimOffset:
 		c.endClaim(now, another)
 	case c.phase == Claiming && o.Nonce != c.claim.nonce:
-		c.interrupted(c.claim, another)
+		c.abortRenewal(c.claim, another)
 		c.claim.renews = nil // what comes of it is a new claim
 	}
 	// From here on no entry of an earlier claim passes the guard, and those that did pass were seen before.
-	for i := len(c.orphans) - 1; i >= 0; i-- {
-		if f := c.orphans[i]; f.claimOffset < o.ClaimOffset {
-			c.dropOrphan(i)
+	for i := len(c.inDoubt) - 1; i >= 0; i-- {
+		if f := c.inDoubt[i]; f.claimOffset < o.ClaimOffset {
+			c.removeInDoubt(i)
 			c.resolve(f, false)
 		}
 	}
 }
 
-// observeOrphan resolves an orphan whose entry was seen in the log.
-func (c *Core) observeOrphan(o Observed) {
-	i := slices.IndexFunc(c.orphans, func(f *flight) bool { return f.claimOffset == o.ClaimOffset && f.first == o.FirstOffset })
+// observeInDoubt resolves an orphan whose entry was seen in the log.
+func (c *Core) observeInDoubt(o Observed) {
+	i := slices.IndexFunc(c.inDoubt, func(f *proposal) bool { return f.claimOffset == o.ClaimOffset && f.first == o.FirstOffset })
 	if i < 0 {
 		return
 	}
-	f := c.orphans[i]
-	c.dropOrphan(i)
+	f := c.inDoubt[i]
+	c.removeInDoubt(i)
 	c.resolve(f, o.Applied)
 }
 
-// takeRestored ends the claim: a snapshot hides which entries took effect.
-func (c *Core) takeRestored(now time.Time) {
+// onRestored ends the claim: a snapshot hides which entries took effect.
+func (c *Core) onRestored(now time.Time) {
 	c.brokersChanged = true
 	c.endClaim(now, "the image was restored from a snapshot")
-	for _, f := range c.orphans {
-		c.lose(f, "the image was replaced by a snapshot")
+	for _, f := range c.inDoubt {
+		c.respondUnknown(f, "the image was replaced by a snapshot")
 	}
-	c.orphans = nil
+	c.inDoubt = nil
 }
 
-func (c *Core) dropOrphan(i int) { c.orphans = slices.Delete(c.orphans, i, i+1) }
+func (c *Core) removeInDoubt(i int) { c.inDoubt = slices.Delete(c.inDoubt, i, i+1) }
 
-// sweepOrphans forgets the entries that nobody waits for any longer.
-func (c *Core) sweepOrphans() {
-	c.orphans = slices.DeleteFunc(c.orphans, func(f *flight) bool {
+// pruneInDoubt forgets the entries that nobody waits for any longer.
+func (c *Core) pruneInDoubt() {
+	c.inDoubt = slices.DeleteFunc(c.inDoubt, func(f *proposal) bool {
 		return !slices.ContainsFunc(f.owners, func(d *decided) bool { return len(d.ops) > 0 })
 	})
 }
 
-// liveEnv returns the environment of decisions made at now.
-func (c *Core) liveEnv(now time.Time) *controller.Env {
+// decisionEnv returns the environment of decisions made at now.
+func (c *Core) decisionEnv(now time.Time) *controller.Env {
 	env := *c.cfg.Env()
 	env.Now = now
 	env.Liveness = c.liveness

@@ -26,8 +26,8 @@ const (
 	// DefaultProposeTimeout is how long an entry may take before its outcome counts as unknown.
 	DefaultProposeTimeout = 10 * time.Second
 
-	// maxRemembered is the number of answered requests of the open claim that a retry can be matched with.
-	maxRemembered = 4096
+	// maxRetryCache is the number of answered requests of the open claim that a retry can be matched with.
+	maxRetryCache = 4096
 	// envelopeOverhead is kept free in an entry for the fields of the envelope around its batches.
 	envelopeOverhead = 1024
 	// batchOverhead is the most that an envelope adds to one batch: a tag and a length.

@@ -52,11 +52,11 @@ type Contact struct {
 	At             time.Time
 }
 
-// Closings brings the sessions that brokers closed without a goodbye since the last step.
-type Closings struct{ Closings []Closing }
+// Disconnects brings the sessions that brokers closed without a goodbye since the last step.
+type Disconnects struct{ Disconnects []Disconnect }
 
-// Closing is the end of a broker's last session, at the time at which it was noticed.
-type Closing struct {
+// Disconnect is the end of a broker's last session, at the time at which it was noticed.
+type Disconnect struct {
 	BrokerID    int32
 	BrokerEpoch int64
 	At          time.Time
@@ -103,7 +103,7 @@ func (ProposalAnswered) event() {}
 func (ClaimAnswered) event()    {}
 func (LeaderVerified) event()   {}
 func (Contacts) event()         {}
-func (Closings) event()         {}
+func (Disconnects) event()      {}
 func (BrokersChanged) event()   {}
 func (ProbeAnswered) event()    {}
 func (Tick) event()             {}
@@ -113,7 +113,7 @@ func (OpDeadline) event()       {}
 
 // NewObserved describes an entry as the fold left it. Result must be Applied or Dropped.
 func NewObserved(res fsm.Result, env *metadatav1.Envelope) Observed {
-	if foreign(res) {
+	if isForeign(res) {
 		return Observed{ClaimOffset: -1, FirstOffset: -1}
 	}
 	o := Observed{
@@ -131,9 +131,9 @@ func NewObserved(res fsm.Result, env *metadatav1.Envelope) Observed {
 	return o
 }
 
-// foreign tells whether an entry is of another cluster or lineage. Its claim and offset say nothing about ours, even if
+// isForeign tells whether an entry is of another cluster or lineage. Its claim and offset say nothing about ours, even if
 // they are the same numbers.
-func foreign(res fsm.Result) bool {
+func isForeign(res fsm.Result) bool {
 	m := res.Mismatch
 	return res.Outcome == fsm.Dropped && m != nil && (m.Check == "cluster_id" || m.Check == "lineage")
 }
@@ -163,8 +163,8 @@ type VerifyLeader struct {
 	Term uint64
 }
 
-// Settle answers a request.
-type Settle struct {
+// Respond answers a request.
+type Respond struct {
 	Op      *Op
 	Outcome Outcome
 }
@@ -175,8 +175,8 @@ type Probe struct {
 	Timeout time.Duration
 }
 
-// Note wants a line in the log of the process.
-type Note struct {
+// LogLine wants a line in the log of the process.
+type LogLine struct {
 	Level   hclog.Level
 	Message string
 	Args    []any
@@ -187,7 +187,7 @@ type Halt struct{ Err error }
 
 func (Propose) effect()      {}
 func (VerifyLeader) effect() {}
-func (Settle) effect()       {}
+func (Respond) effect()      {}
 func (Probe) effect()        {}
-func (Note) effect()         {}
+func (LogLine) effect()      {}
 func (Halt) effect()         {}

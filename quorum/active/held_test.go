@@ -86,10 +86,10 @@ func TestARefusalBehindAWriteOfTheSameStepWaitsForItsEntryOnly(t *testing.T) {
 
 func TestAPromptAnswerWaitsOnlyForWhatItWasDecidedOn(t *testing.T) {
 	n := withKey(t, "a")
-	idle := putOp("a").Prompt()
+	idle := putOp("a").AllowStale()
 	n.step(Submitted{idle})
 	n.want(idle, exists)
-	write, busy := putOp("b"), putOp("b").Prompt()
+	write, busy := putOp("b"), putOp("b").AllowStale()
 	n.step(Submitted{write})
 	n.step(Submitted{busy})
 	n.wantUnanswered(busy)
@@ -183,7 +183,7 @@ func TestHeldAnswersOfAClaimThatEnds(t *testing.T) {
 		{"the image is restored", func(n *node) { n.step(Restored{}) }},
 		{"the node stops", func(n *node) {
 			for _, e := range n.core.Shutdown() {
-				s := e.(Settle)
+				s := e.(Respond)
 				n.answers[s.Op] = s.Outcome
 			}
 		}},

@@ -29,9 +29,9 @@ func (c *Core) updateSoftState(update func(*controller.SoftState), env *controll
 	}
 }
 
-// electInventoried has leaders elected of the partitions whose replicas have all reported, run after run until none is
+// electFromInventories has leaders elected of the partitions whose replicas have all reported, run after run until none is
 // left. A run follows a report, and a change of the brokers, which may be up now.
-func (c *Core) electInventoried() {
+func (c *Core) electFromInventories() {
 	r := &c.recovery
 	img := c.cfg.Image()
 	if !r.due || r.running || !c.active() || img == nil {
@@ -42,7 +42,7 @@ func (c *Core) electInventoried() {
 		return
 	}
 	r.running = true
-	c.addDuty("ElectFromInventories", routinely(controller.ElectFromInventories), func(out Outcome) {
+	c.submitInternal("ElectFromInventories", withoutRequest(controller.ElectFromInventories), func(out Outcome) {
 		r.running = false
 		if more, ok := out.Reply.(bool); ok && more {
 			r.due = true

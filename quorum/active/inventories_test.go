@@ -19,7 +19,7 @@ func (n *node) reportOp(b *fsm.Broker, topic fsm.UUID, ends ...int64) *Op {
 		}
 	}
 	r.Seal()
-	return NewOp(controller.ReportInventory, r, nil, fsm.UUID{}).Prompt()
+	return NewOp(controller.ReportInventory, r, nil, fsm.UUID{}).AllowStale()
 }
 
 // restoredNode is a node whose image was just born again, with a topic of two partitions on the brokers 1 and 2.

@@ -66,9 +66,9 @@ func (l *Loop) Run(ctx context.Context) error {
 			l.stop()
 			return nil
 		case <-l.box.wake:
-			events = l.box.take()
+			events = l.box.drain()
 		case <-timer.C:
-			events = append(l.box.take(), Tick{})
+			events = append(l.box.drain(), Tick{})
 		}
 		if err := l.step(ctx, events); err != nil {
 			l.stop()
@@ -95,7 +95,7 @@ func (l *Loop) step(ctx context.Context, events []Event) error {
 		events = append([]Event{Contacts{contacts}}, events...)
 	}
 	if len(closings) > 0 {
-		events = append(events, Closings{closings})
+		events = append(events, Disconnects{closings})
 	}
 	effects := l.core.Step(now, events...)
 	l.publish()
@@ -106,11 +106,11 @@ func (l *Loop) step(ctx context.Context, events []Event) error {
 			l.propose(ctx, e)
 		case VerifyLeader:
 			go func() { l.box.post(LeaderVerified{ID: e.ID, Err: l.cfg.VerifyLeader(ctx, e.Term)}) }()
-		case Settle:
+		case Respond:
 			e.Op.Deliver(e.Outcome)
 		case Probe:
 			l.probe(ctx, e)
-		case Note:
+		case LogLine:
 			l.cfg.Logger.Log(e.Level, e.Message, e.Args...)
 		case Halt:
 			err = e.Err
@@ -175,7 +175,7 @@ func (l *Loop) stop() {
 		}
 	}
 	for _, e := range l.core.Shutdown() {
-		if s, ok := e.(Settle); ok {
+		if s, ok := e.(Respond); ok {
 			s.Op.Deliver(s.Outcome)
 		}
 	}

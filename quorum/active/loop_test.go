@@ -322,7 +322,7 @@ func TestMailboxIsBoundedWhileTheLoopIsBusy(t *testing.T) {
 		m.post(LeadershipHint{Leading: i%2 == 1, Term: uint64(i)})
 		m.post(Observed{Claim: true, Applied: true, ClaimOffset: int64(i)})
 	}
-	events := m.take()
+	events := m.drain()
 	if len(events) != 3 {
 		t.Fatalf("%d events: %v", len(events), events)
 	}
@@ -348,7 +348,7 @@ func TestSessionsStampOnArrival(t *testing.T) {
 	s.Closed(3, 9)
 	s.Closed(3, 9)
 	contacts, closings := s.drain()
-	if len(contacts) != 0 || woken != 2 || len(closings) != 1 || closings[0] != (Closing{3, 9, now}) {
+	if len(contacts) != 0 || woken != 2 || len(closings) != 1 || closings[0] != (Disconnect{3, 9, now}) {
 		t.Fatalf("then %v and %v, woken %d times", contacts, closings, woken)
 	}
 	if _, closings = s.drain(); len(closings) != 0 {

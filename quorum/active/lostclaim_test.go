@@ -179,7 +179,7 @@ func TestDeadlineOfACallerOfALostClaim(t *testing.T) {
 	n.answer(n.takeProposal(), Answer{Err: ErrUnknown})
 	n.step(OpDeadline{op})
 	n.want(op, unknown)
-	if len(n.core.orphans) != 0 {
+	if len(n.core.inDoubt) != 0 {
 		t.Fatal("an entry is kept that nobody waits for")
 	}
 }

@@ -104,8 +104,8 @@ func (m *mailbox) signal() {
 	}
 }
 
-// take empties the mailbox.
-func (m *mailbox) take() []Event {
+// drain empties the mailbox.
+func (m *mailbox) drain() []Event {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	events := append(m.hints(), m.events...)

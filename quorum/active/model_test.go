@@ -41,7 +41,7 @@ type node struct {
 	// probes were asked for and are not answered yet, in order.
 	probes  []Probe
 	answers map[*Op]Outcome
-	notes   []Note
+	notes   []LogLine
 	halted  error
 	// verification is the latest VerifyLeader effect.
 	verification VerifyLeader
@@ -74,7 +74,7 @@ func (n *node) step(events ...Event) {
 		switch e := e.(type) {
 		case Propose:
 			n.proposals = append(n.proposals, e)
-		case Settle:
+		case Respond:
 			if had, twice := n.answers[e.Op]; twice {
 				n.t.Fatalf("%s was answered twice: %+v, then %+v", e.Op.kind, had, e.Outcome)
 			}
@@ -83,7 +83,7 @@ func (n *node) step(events ...Event) {
 			n.verification = e
 		case Probe:
 			n.probes = append(n.probes, e)
-		case Note:
+		case LogLine:
 			n.notes = append(n.notes, e)
 		case Halt:
 			n.halted = e.Err

@@ -26,14 +26,14 @@ type Op struct {
 	cause     *metadatav1.Cause
 	requestID fsm.UUID
 	// decide is nil for a barrier.
-	decide func(*fsm.Image, *controller.Env) verdict
+	decide func(*fsm.Image, *controller.Env) untypedDecision
 	// size in bytes, for the bound of the queue.
 	size int
-	// own marks one of the Core's own requests; duty, if set, is called with its outcome.
-	own  bool
-	duty func(Outcome)
-	// prompt lets an answer that wrote nothing go out without proof that this node still led when it was asked.
-	prompt bool
+	// internal marks one of the Core's own requests; duty, if set, is called with its outcome.
+	internal bool
+	callback func(Outcome)
+	// allowStale lets an answer that wrote nothing go out without proof that this node still led when it was asked.
+	allowStale bool
 
 	// state moves from opQueued to opTaken by the Core, or to opWithdrawn by the caller; whoever comes first.
 	state atomic.Int32
@@ -44,7 +44,7 @@ type Op struct {
 // Values of Op.state.
 const (
 	opQueued int32 = iota
-	opTaken
+	opAcquired
 	opWithdrawn
 )
 
@@ -66,8 +66,8 @@ type Outcome struct {
 	Err error
 }
 
-// verdict is a decision whose reply has lost its type.
-type verdict struct {
+// untypedDecision is a decision whose reply has lost its type.
+type untypedDecision struct {
 	batches []*metadatav1.Batch
 	reply   any
 	refused *controller.Refusal
@@ -76,8 +76,8 @@ type verdict struct {
 }
 
 // untyped takes the type off a decision.
-func untyped[Resp any](d controller.Decision[Resp]) verdict {
-	return verdict{batches: d.Batches, reply: d.Reply, refused: d.Refused, update: d.Update}
+func untyped[Resp any](d controller.Decision[Resp]) untypedDecision {
+	return untypedDecision{batches: d.Batches, reply: d.Reply, refused: d.Refused, update: d.Update}
 }
 
 // NewOp makes a request of a decision. The request must not be changed afterwards.
@@ -90,7 +90,7 @@ func NewOp[Req, Resp any](
 		cause:     cause,
 		requestID: requestID,
 		done:      make(chan Outcome, 1),
-		decide: func(img *fsm.Image, env *controller.Env) verdict {
+		decide: func(img *fsm.Image, env *controller.Env) untypedDecision {
 			return untyped(decide(img, env, req))
 		},
 	}
@@ -106,11 +106,11 @@ func NewOp[Req, Resp any](
 	return op
 }
 
-// Prompt makes the answer of a request that writes nothing go out as soon as what it was decided on is applied here. A
+// AllowStale makes the answer of a request that writes nothing go out as soon as what it was decided on is applied here. A
 // node that was deposed and does not know it yet then answers from its old state: such requests are those whose askers
 // ask again soon, or hold the answer against epochs of their own.
-func (op *Op) Prompt() *Op {
-	op.prompt = true
+func (op *Op) AllowStale() *Op {
+	op.allowStale = true
 	return op
 }
 
@@ -119,8 +119,8 @@ func NewBarrier() *Op {
 	return &Op{kind: "barrier", done: make(chan Outcome, 1)}
 }
 
-// take makes the request the Core's: from now on its effect can no longer be excluded.
-func (op *Op) take() bool { return op.state.CompareAndSwap(opQueued, opTaken) }
+// acquire makes the request the Core's: from now on its effect can no longer be excluded.
+func (op *Op) acquire() bool { return op.state.CompareAndSwap(opQueued, opAcquired) }
 
 // withdraw takes the request back before it was decided.
 func (op *Op) withdraw() bool { return op.state.CompareAndSwap(opQueued, opWithdrawn) }
@@ -151,13 +151,13 @@ func Do[Req, Resp any](
 	return await[Resp](ctx, l, NewOp(decide, req, cause, requestID))
 }
 
-// DoPrompt is Do for a request whose answer may be an old one when it changed nothing; see [Op.Prompt].
-func DoPrompt[Req, Resp any](
+// DoAllowStale is Do for a request whose answer may be an old one when it changed nothing; see [Op.Prompt].
+func DoAllowStale[Req, Resp any](
 	ctx context.Context, l *Loop,
 	decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp],
 	req Req, cause *metadatav1.Cause, requestID fsm.UUID,
 ) (Resp, int64, error) {
-	return await[Resp](ctx, l, NewOp(decide, req, cause, requestID).Prompt())
+	return await[Resp](ctx, l, NewOp(decide, req, cause, requestID).AllowStale())
 }
 
 // await runs a request and gives its reply a type.

@@ -21,11 +21,11 @@ type Sessions struct {
 	// brokers only, so it has no more keys than there are brokers.
 	news map[int32]Contact
 	// closings holds the last closing of each broker since then. The same invariant.
-	closings map[int32]Closing
+	closings map[int32]Disconnect
 }
 
 func newSessions(now func() time.Time, wake func()) *Sessions {
-	return &Sessions{now: now, wake: wake, news: map[int32]Contact{}, closings: map[int32]Closing{}}
+	return &Sessions{now: now, wake: wake, news: map[int32]Contact{}, closings: map[int32]Disconnect{}}
 }
 
 // Touch notes that a registered broker was heard now, in this broker epoch, with this metadata offset applied. It returns
@@ -44,23 +44,23 @@ func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time 
 func (s *Sessions) Closed(id int32, brokerEpoch int64) {
 	at := s.now()
 	s.mu.Lock()
-	s.closings[id] = Closing{BrokerID: id, BrokerEpoch: brokerEpoch, At: at}
+	s.closings[id] = Disconnect{BrokerID: id, BrokerEpoch: brokerEpoch, At: at}
 	s.mu.Unlock()
 	s.wake()
 }
 
 // drain returns what was noted since the last call: contacts by broker id, closings by time.
-func (s *Sessions) drain() ([]Contact, []Closing) {
+func (s *Sessions) drain() ([]Contact, []Disconnect) {
 	s.mu.Lock()
 	news, closed := s.news, s.closings
-	s.news, s.closings = make(map[int32]Contact, len(news)), map[int32]Closing{}
+	s.news, s.closings = make(map[int32]Contact, len(news)), map[int32]Disconnect{}
 	s.mu.Unlock()
 	contacts := make([]Contact, 0, len(news))
 	for _, c := range news {
 		contacts = append(contacts, c)
 	}
 	slices.SortFunc(contacts, func(a, b Contact) int { return cmp.Compare(a.BrokerID, b.BrokerID) })
-	closings := slices.SortedFunc(maps.Values(closed), func(a, b Closing) int {
+	closings := slices.SortedFunc(maps.Values(closed), func(a, b Disconnect) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.BrokerID, b.BrokerID))
 	})
 	return contacts, closings

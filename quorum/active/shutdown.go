@@ -9,11 +9,11 @@ func (c *Core) Shutdown() []Effect {
 		c.failClaim("this node is stopping")
 	}
 	if c.tip != nil {
-		c.scatter(c.tip)
+		c.discardTip(c.tip)
 	}
-	for _, f := range c.orphans {
-		c.lose(f, "this node stopped before it was known")
+	for _, f := range c.inDoubt {
+		c.respondUnknown(f, "this node stopped before it was known")
 	}
-	c.claim, c.tip, c.orphans, c.phase = nil, nil, nil, Idle
+	c.claim, c.tip, c.inDoubt, c.phase = nil, nil, nil, Idle
 	return c.effects
 }

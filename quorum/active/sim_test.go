@@ -254,7 +254,7 @@ func (n *simNode) step(events ...Event) {
 				result.Err = errors.New("no majority")
 			}
 			n.verified = append(n.verified, result)
-		case Settle:
+		case Respond:
 			n.settled(e)
 		case Halt:
 			n.s.t.Errorf("halted: %v", e.Err)
@@ -263,7 +263,7 @@ func (n *simNode) step(events ...Event) {
 }
 
 // settled notes an answer, and checks what must be true already.
-func (n *simNode) settled(e Settle) {
+func (n *simNode) settled(e Respond) {
 	i := slices.IndexFunc(n.s.ops, func(o *simOp) bool { return o.op == e.Op })
 	o := n.s.ops[i]
 	if o.out != nil {

@@ -60,10 +60,10 @@ type Core struct {
 	queuedBytes int
 	// barriers wait for an entry that is proposed after their arrival.
 	barriers []*Op
-	// orphans are entries of lost claims of which it is not known whether they took effect.
-	orphans []*flight
-	// memory matches retries with requests that were decided in the open claim.
-	memory memory
+	// inDoubt are entries of lost claims of which it is not known whether they took effect.
+	inDoubt []*proposal
+	// retries matches retries with requests that were decided in the open claim.
+	retries retryCache
 
 	// liveness is written only between decisions.
 	liveness *controller.Liveness
@@ -76,8 +76,8 @@ type Core struct {
 	mutations *controller.MutationQuotas
 	// recovery elects from inventories.
 	recovery recovery
-	// routines are done at ticks, the next of which is due at nextTick.
-	routines []*routine
+	// tasks are done at ticks, the next of which is due at nextTick.
+	tasks    []*periodicTask
 	nextTick time.Time
 	// stallMax is how late a tick may come before the process counts as having stalled.
 	stallMax time.Duration
@@ -89,15 +89,15 @@ type Core struct {
 
 // Counts are what the Core did since it was made.
 type Counts struct {
-	Claims   uint64 // claims that were opened
-	Renewals uint64 // claims that were repeated for barriers and held answers
-	Entries  uint64 // entries that were proposed, claims left out
-	Batches  uint64 // batches in them
-	Dropped  uint64 // entries of ours that failed the guard
-	Unknown  uint64 // entries of ours whose outcome was not answered
-	Misfits  uint64 // decisions that did not fold, or panicked
-	Answered uint64 // requests that were answered
-	Herds    uint64 // sessions that were closed in a herd, so that no probe decided
+	Claims          uint64 // claims that were opened
+	Renewals        uint64 // claims that were repeated for barriers and held answers
+	Entries         uint64 // entries that were proposed, claims left out
+	Batches         uint64 // batches in them
+	Dropped         uint64 // entries of ours that failed the guard
+	Unknown         uint64 // entries of ours whose outcome was not answered
+	FoldFailures    uint64 // decisions that did not fold, or panicked
+	Answered        uint64 // requests that were answered
+	MassDisconnects uint64 // sessions that were closed in a herd, so that no probe decided
 	// Probes that were answered, by result.
 	Probes [controller.NumProbeResults]uint64
 	// Fencings are the brokers that this node decided to fence, by reason.
@@ -114,7 +114,7 @@ func NewCore(cfg Config) *Core {
 		watch:      controller.NewWatch(), brokersChanged: true,
 		recovery:  recovery{inventories: controller.NewInventories()},
 		mutations: controller.NewMutationQuotas(),
-		routines:  newRoutines(cfg),
+		tasks:     newPeriodicTasks(cfg),
 		stallMax:  cfg.SessionTimeout / 2,
 	}
 }
@@ -124,56 +124,56 @@ func NewCore(cfg Config) *Core {
 func (c *Core) Step(now time.Time, events ...Event) []Effect {
 	c.effects = nil
 	for _, ev := range events {
-		c.take(now, ev)
+		c.handle(now, ev)
 	}
 	c.fenceRefused()
-	c.electInventoried()
-	c.pump(now)
+	c.electFromInventories()
+	c.advance(now)
 	if c.recovery.due { // by a report that was decided just now
-		c.electInventoried()
-		c.pump(now)
+		c.electFromInventories()
+		c.advance(now)
 	}
 	c.probe(now)
 	return c.effects
 }
 
-// take updates the state with one event.
-func (c *Core) take(now time.Time, ev Event) {
+// handle updates the state with one event.
+func (c *Core) handle(now time.Time, ev Event) {
 	switch ev := ev.(type) {
 	case LeadershipHint:
-		c.takeHint(now, ev)
+		c.onLeadershipHint(now, ev)
 	case Submitted:
-		c.takeOp(ev.Op)
+		c.onSubmitted(ev.Op)
 	case ClaimAnswered:
-		c.takeClaimAnswer(now, ev)
+		c.onClaimResult(now, ev)
 	case ProposalAnswered:
-		c.takeAnswer(now, ev)
+		c.onProposalResult(now, ev)
 	case LeaderVerified:
 		c.onLeaderVerified(ev)
 	case Contacts:
-		c.takeContacts(ev.Contacts)
-	case Closings:
-		c.takeClosings(ev.Closings)
+		c.onContacts(ev.Contacts)
+	case Disconnects:
+		c.onDisconnects(ev.Disconnects)
 	case BrokersChanged:
 		c.brokersChanged, c.recovery.due = true, true
 	case ProbeAnswered:
-		c.takeProbeAnswer(ev)
+		c.onProbeResult(ev)
 	case Tick:
-		c.takeTick(now)
+		c.onTick(now)
 	case Observed:
-		c.takeObserved(now, ev)
+		c.onObserved(now, ev)
 	case Restored:
-		c.takeRestored(now)
+		c.onRestored(now)
 	case OpDeadline:
-		c.forget(ev.Op)
+		c.onOpDeadline(ev.Op)
 	}
 }
 
-// takeOp queues a request, or refuses it where nothing can be decided. While a claim is on its way requests wait for
+// onSubmitted queues a request, or refuses it where nothing can be decided. While a claim is on its way requests wait for
 // it: that is sooner than the caller's next attempt.
-func (c *Core) takeOp(op *Op) {
+func (c *Core) onSubmitted(op *Op) {
 	if !c.leading {
-		c.settle(op, Outcome{Err: notDone(op.kind, "this node is not the active controller")})
+		c.complete(op, Outcome{Err: notDone(op.kind, "this node is not the active controller")})
 		return
 	}
 	if op.decide == nil {
@@ -184,44 +184,44 @@ func (c *Core) takeOp(op *Op) {
 	c.queuedBytes += op.size
 }
 
-// takeAnswer completes an entry. Anything but "applied" ends the claim that it belongs to.
-func (c *Core) takeAnswer(now time.Time, ev ProposalAnswered) {
+// onProposalResult completes an entry. Anything but "applied" ends the claim that it belongs to.
+func (c *Core) onProposalResult(now time.Time, ev ProposalAnswered) {
 	if c.phase == Open {
-		if i := slices.IndexFunc(c.tip.flights, func(f *flight) bool { return f.id == ev.ID }); i >= 0 {
-			c.takeOpenAnswer(now, i, ev.Answer)
+		if i := slices.IndexFunc(c.tip.inFlight, func(f *proposal) bool { return f.id == ev.ID }); i >= 0 {
+			c.completeInFlight(now, i, ev.Answer)
 			return
 		}
 	}
-	if i := slices.IndexFunc(c.orphans, func(f *flight) bool { return f.id == ev.ID }); i >= 0 {
-		c.takeOrphanAnswer(i, ev.Answer)
+	if i := slices.IndexFunc(c.inDoubt, func(f *proposal) bool { return f.id == ev.ID }); i >= 0 {
+		c.completeInDoubt(i, ev.Answer)
 	}
 }
 
-// takeOpenAnswer completes the i-th entry in flight of the open claim.
-func (c *Core) takeOpenAnswer(now time.Time, i int, a Answer) {
-	f := c.tip.flights[i]
-	why := c.fault(f, a)
+// completeInFlight completes the i-th entry in flight of the open claim.
+func (c *Core) completeInFlight(now time.Time, i int, a Answer) {
+	f := c.tip.inFlight[i]
+	why := c.failureReason(f, a)
 	if why != "" {
 		c.endClaim(now, why)
-		c.takeOrphanAnswer(slices.Index(c.orphans, f), a)
+		c.completeInDoubt(slices.Index(c.inDoubt, f), a)
 		return
 	}
 	// Offsets are dense and one claim follows no other: what stands before an applied entry was applied too.
-	for _, done := range c.tip.land(i + 1) {
+	for _, done := range c.tip.popApplied(i + 1) {
 		c.resolve(done, true)
 	}
 	c.failures = 0
 	if a.Result.Image.Digest() != f.after.Digest() {
 		c.endClaim(now, "the applied image differs from the tip")
-		c.note(hclog.Error, "an entry was applied here with another result than it was decided with",
+		c.log(hclog.Error, "an entry was applied here with another result than it was decided with",
 			"metadata_offset", f.after.AppliedOffset(), "want_digest", f.after.Digest(), "got_digest", a.Result.Image.Digest())
 		return
 	}
 	c.tip.rebase(a.Result.Image)
 }
 
-// fault says why an answer ends the claim, "" if it does not.
-func (c *Core) fault(f *flight, a Answer) string {
+// failureReason says why an answer ends the claim, "" if it does not.
+func (c *Core) failureReason(f *proposal, a Answer) string {
 	switch {
 	case a.Err != nil:
 		return a.Err.Error()
@@ -235,60 +235,60 @@ func (c *Core) fault(f *flight, a Answer) string {
 	return ""
 }
 
-// takeOrphanAnswer resolves the i-th orphan as far as the answer to its entry allows.
-func (c *Core) takeOrphanAnswer(i int, a Answer) {
-	f := c.orphans[i]
+// completeInDoubt resolves the i-th orphan as far as the answer to its entry allows.
+func (c *Core) completeInDoubt(i int, a Answer) {
+	f := c.inDoubt[i]
 	applied, known := outcomeOf(f, a)
 	switch {
 	case a.Err == nil && a.Result.Outcome == fsm.Broken:
-		c.dropOrphan(i)
-		c.lose(f, "its committed entry does not fold here: "+errorText(a.Result.Err))
-		c.do(Halt{Err: brokenError(a.Result.Err)})
+		c.removeInDoubt(i)
+		c.respondUnknown(f, "its committed entry does not fold here: "+errorText(a.Result.Err))
+		c.emit(Halt{Err: brokenError(a.Result.Err)})
 	case !known:
 		c.counts.Unknown++
 	default:
 		if !applied && a.Err == nil {
 			c.counts.Dropped++
 		}
-		c.dropOrphan(i)
+		c.removeInDoubt(i)
 		c.resolve(f, applied)
 	}
-	c.sweepOrphans()
+	c.pruneInDoubt()
 }
 
-// pump decides and proposes as much as the open claim allows.
-func (c *Core) pump(now time.Time) {
+// advance decides and proposes as much as the open claim allows.
+func (c *Core) advance(now time.Time) {
 	if c.phase == Idle && c.leading && !now.Before(c.claimAt) {
 		c.beginClaim(now)
 	}
-	for c.phase == Open && c.tip.hasRoom(c.cfg.Depth) {
+	for c.phase == Open && c.tip.canPropose(c.cfg.Depth) {
 		c.decideQueued(now)
 		if c.phase != Open || len(c.tip.staged) == 0 {
 			break
 		}
 		c.propose(now)
 	}
-	if c.phase == Open && (len(c.barriers) > 0 || len(c.tip.held.decisions) > 0) && len(c.tip.flights) == 0 && len(c.tip.staged) == 0 {
+	if c.phase == Open && (len(c.barriers) > 0 || len(c.tip.held.decisions) > 0) && len(c.tip.inFlight) == 0 && len(c.tip.staged) == 0 {
 		c.proveLeadership(now)
 	}
 }
 
-// settle answers a request, one of the Core's own at once.
-func (c *Core) settle(op *Op, out Outcome) {
-	if op.own {
-		if op.duty != nil {
-			op.duty(out)
+// complete answers a request, one of the Core's own at once.
+func (c *Core) complete(op *Op, out Outcome) {
+	if op.internal {
+		if op.callback != nil {
+			op.callback(out)
 		}
 		return
 	}
 	c.counts.Answered++
-	c.do(Settle{Op: op, Outcome: out})
+	c.emit(Respond{Op: op, Outcome: out})
 }
 
-func (c *Core) do(e Effect) { c.effects = append(c.effects, e) }
+func (c *Core) emit(e Effect) { c.effects = append(c.effects, e) }
 
-func (c *Core) note(level hclog.Level, msg string, args ...any) {
-	c.do(Note{Level: level, Message: msg, Args: args})
+func (c *Core) log(level hclog.Level, msg string, args ...any) {
+	c.emit(LogLine{Level: level, Message: msg, Args: args})
 }
 
 // NextTick returns when the Core wants its next Tick; the zero time if it wants none.
@@ -321,9 +321,9 @@ func (c *Core) QueueLen() (ops, bytes int) {
 
 // Status describes the Core.
 func (c *Core) Status() Status {
-	s := Status{Phase: c.phase, Active: c.active(), Leading: c.leading, Term: c.term, Queued: len(c.queue), Orphans: len(c.orphans), Counts: c.counts}
+	s := Status{Phase: c.phase, Active: c.active(), Leading: c.leading, Term: c.term, Queued: len(c.queue), InDoubt: len(c.inDoubt), Counts: c.counts}
 	if c.tip != nil {
-		s.ControllerEpoch, s.ClaimOffset, s.InFlight = c.tip.epoch, c.tip.claimOffset, len(c.tip.flights)
+		s.ControllerEpoch, s.ClaimOffset, s.InFlight = c.tip.epoch, c.tip.claimOffset, len(c.tip.inFlight)
 	}
 	return s
 }
@@ -346,6 +346,6 @@ type Status struct {
 	// Queued requests, entries InFlight, and Orphans: entries of lost claims whose outcome is not known yet.
 	Queued   int
 	InFlight int
-	Orphans  int
+	InDoubt  int
 	Counts   Counts
 }

@@ -179,8 +179,8 @@ func TestWrongDecisionFailsOneRequestOnly(t *testing.T) {
 	if n.has("half") {
 		t.Fatal("half of the misfit took effect")
 	}
-	if n.core.counts.Misfits != 2 || len(n.notes) < 3 {
-		t.Fatalf("misfits %d, notes %v", n.core.counts.Misfits, n.notes)
+	if n.core.counts.FoldFailures != 2 || len(n.notes) < 3 {
+		t.Fatalf("misfits %d, notes %v", n.core.counts.FoldFailures, n.notes)
 	}
 }
 
@@ -282,12 +282,12 @@ func TestRetryWithTheSameRequestIDGetsTheFirstAnswer(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	var m memory
-	for i := range 2*maxRemembered + 10 {
+	var m retryCache
+	for i := range 2*maxRetryCache + 10 {
 		m.add(opKey{id: fsm.UUID{byte(i), byte(i >> 8), byte(i >> 16), 1}}, &decided{})
 	}
-	if len(m.byKey) != maxRemembered || len(m.order) != maxRemembered {
-		t.Fatalf("%d requests are remembered, want %d", len(m.byKey), maxRemembered)
+	if len(m.byKey) != maxRetryCache || len(m.order) != maxRetryCache {
+		t.Fatalf("%d requests are remembered, want %d", len(m.byKey), maxRetryCache)
 	}
 }
 
@@ -364,7 +364,7 @@ func TestShutdownAnswersEverybody(t *testing.T) {
 	n.step(Submitted{inFlight})
 	n.step(Submitted{queued}, Submitted{barrier})
 	for _, e := range n.core.Shutdown() {
-		s := e.(Settle)
+		s := e.(Respond)
 		n.answers[s.Op] = s.Outcome
 	}
 	n.want(inFlight, unknown)

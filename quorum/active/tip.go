@@ -16,9 +16,9 @@ type tip struct {
 	// staged batches are folded into image and not proposed yet, in order.
 	staged      []staged
 	stagedBytes int
-	// flights are proposed and not answered yet, in order.
-	flights     []*flight
-	flightBytes int
+	// inFlight are proposed and not answered yet, in order.
+	inFlight      []*proposal
+	inFlightBytes int
 	// held were decided on image and wait for the next entry, whatever is in it. Invariant: nothing is staged.
 	held held
 }
@@ -33,8 +33,8 @@ type held struct {
 	verifyFailed bool
 }
 
-// take empties it.
-func (h *held) take() []*decided {
+// drain empties it.
+func (h *held) drain() []*decided {
 	all := h.decisions
 	*h = held{}
 	return all
@@ -50,12 +50,12 @@ type staged struct {
 	// owner made the batch; last says that it is the owner's last one.
 	owner *decided
 	last  bool
-	// riders changed nothing themselves, and were decided when this was the newest batch.
-	riders []*decided
+	// waiters changed nothing themselves, and were decided when this was the newest batch.
+	waiters []*decided
 }
 
-// flight is an entry that was proposed.
-type flight struct {
+// proposal is an entry that was proposed.
+type proposal struct {
 	id          uint64
 	epoch       int64
 	claimOffset int64
@@ -85,9 +85,9 @@ type decided struct {
 	unknown int
 }
 
-// hasRoom tells whether another entry may be proposed.
-func (t *tip) hasRoom(depth int) bool {
-	return len(t.flights) < depth && t.flightBytes+fsm.MaxEntryBytes <= MaxInFlightBytes
+// canPropose tells whether another entry may be proposed.
+func (t *tip) canPropose(depth int) bool {
+	return len(t.inFlight) < depth && t.inFlightBytes+fsm.MaxEntryBytes <= MaxInFlightBytes
 }
 
 // stage adds a decision's batches.
@@ -99,14 +99,14 @@ func (t *tip) stage(parts []staged) {
 	t.image = parts[len(parts)-1].after
 }
 
-// ride makes d wait for everything that it was decided on. It returns false when all of that is applied already.
-func (t *tip) ride(d *decided) bool {
+// waitForPending makes d wait for everything that it was decided on. It returns false when all of that is applied already.
+func (t *tip) waitForPending(d *decided) bool {
 	switch {
 	case len(t.staged) > 0:
 		last := &t.staged[len(t.staged)-1]
-		last.riders = append(last.riders, d)
-	case len(t.flights) > 0:
-		last := t.flights[len(t.flights)-1]
+		last.waiters = append(last.waiters, d)
+	case len(t.inFlight) > 0:
+		last := t.inFlight[len(t.inFlight)-1]
 		last.waiters = append(last.waiters, d)
 	default:
 		return false
@@ -117,16 +117,16 @@ func (t *tip) ride(d *decided) bool {
 // hold makes d wait for an entry that is yet to be proposed.
 func (t *tip) hold(d *decided, size int) {
 	if len(t.staged) > 0 {
-		t.ride(d)
+		t.waitForPending(d)
 		return
 	}
 	t.held.decisions = append(t.held.decisions, d)
 	t.held.bytes += size
 }
 
-// launch takes as many staged batches as fit an entry of that many bytes, at least one, and makes a flight of them.
-func (t *tip) launch(id uint64, entryBytes int) (*flight, []*metadatav1.Batch) {
-	f := &flight{id: id, epoch: t.epoch, claimOffset: t.claimOffset, first: t.staged[0].before.NextOffset()}
+// nextProposal takes as many staged batches as fit an entry of that many bytes, at least one, and makes a flight of them.
+func (t *tip) nextProposal(id uint64, entryBytes int) (*proposal, []*metadatav1.Batch) {
+	f := &proposal{id: id, epoch: t.epoch, claimOffset: t.claimOffset, first: t.staged[0].before.NextOffset()}
 	var batches []*metadatav1.Batch
 	for _, s := range t.staged {
 		if len(batches) > 0 && f.bytes+s.size+batchOverhead > entryBytes {
@@ -141,22 +141,22 @@ func (t *tip) launch(id uint64, entryBytes int) (*flight, []*metadatav1.Batch) {
 		if s.last {
 			f.waiters = append(f.waiters, s.owner)
 		}
-		f.waiters = append(f.waiters, s.riders...)
+		f.waiters = append(f.waiters, s.waiters...)
 		f.after = s.after
 	}
 	t.staged = append([]staged(nil), t.staged[len(batches):]...)
 	t.stagedBytes -= f.bytes
-	t.flights = append(t.flights, f)
-	t.flightBytes += f.bytes
+	t.inFlight = append(t.inFlight, f)
+	t.inFlightBytes += f.bytes
 	return f, batches
 }
 
-// land removes the first n entries in flight and returns them.
-func (t *tip) land(n int) []*flight {
-	landed := t.flights[:n:n]
-	t.flights = append([]*flight(nil), t.flights[n:]...)
+// popApplied removes the first n entries in flight and returns them.
+func (t *tip) popApplied(n int) []*proposal {
+	landed := t.inFlight[:n:n]
+	t.inFlight = append([]*proposal(nil), t.inFlight[n:]...)
 	for _, f := range landed {
-		t.flightBytes -= f.bytes
+		t.inFlightBytes -= f.bytes
 	}
 	return landed
 }
@@ -164,7 +164,7 @@ func (t *tip) land(n int) []*flight {
 // rebase replaces the tip by the equal image that was applied, once nothing else is on its way: the two share less
 // memory with every entry.
 func (t *tip) rebase(applied *fsm.Image) {
-	if len(t.flights) == 0 && len(t.staged) == 0 {
+	if len(t.inFlight) == 0 && len(t.staged) == 0 {
 		t.image = applied
 	}
 }

@@ -32,7 +32,7 @@ func (c *Core) proveLeadership(now time.Time) {
 		c.nextID++
 		h.verifying = &verification{id: c.nextID, decisions: len(h.decisions), bytes: h.bytes}
 		// The term comes from the claim's entry, because a LeadershipHint may be wrong.
-		c.do(VerifyLeader{ID: c.nextID, Term: uint64(c.tip.epoch - c.tip.image.EpochBase())})
+		c.emit(VerifyLeader{ID: c.nextID, Term: uint64(c.tip.epoch - c.tip.image.EpochBase())})
 	}
 }
 
@@ -52,7 +52,7 @@ func (c *Core) onLeaderVerified(ev LeaderVerified) {
 		return
 	}
 	for _, d := range h.decisions[:v.decisions] {
-		c.answer(d)
+		c.respond(d)
 	}
 	h.decisions = slices.Delete(h.decisions, 0, v.decisions)
 	h.bytes -= v.bytes

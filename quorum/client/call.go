@@ -22,15 +22,15 @@ const attemptTimeout = 3 * time.Second
 // call has a request answered by the active controller. What was certainly not done is repeated until ctx ends; what
 // may have been done is repeated only if the request is repeatable.
 func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Context, *grpc.ClientConn) error) error {
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
-	var p pause
+	var p backoff
 	var last error
 	hops := 0
 	for {
 		addr, err := c.locate(ctx)
 		if err != nil {
-			return c.ended(ctx, err, last)
+			return c.contextError(ctx, err, last)
 		}
 		err = c.send(ctx, addr, repeatable, send)
 		if err == nil {
@@ -41,14 +41,14 @@ func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Co
 			return err
 		}
 		if e.Code == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
-			c.disbelieve(addr) // the next request must not be lost in the same hole
+			c.clearActive(addr) // the next request must not be lost in the same hole
 		}
 		if !e.mayRepeat(repeatable) {
 			return err
 		}
 		last = err
 		if ctx.Err() != nil {
-			return c.ended(ctx, ctx.Err(), last)
+			return c.contextError(ctx, ctx.Err(), last)
 		}
 		if c.followHint(addr, e, hops) {
 			hops++
@@ -56,7 +56,7 @@ func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Co
 		}
 		hops = 0
 		if !p.wait(ctx, nil) {
-			return c.ended(ctx, ctx.Err(), last)
+			return c.contextError(ctx, ctx.Err(), last)
 		}
 	}
 }
@@ -67,18 +67,18 @@ func (c *Client) followHint(addr string, e *Error, hops int) bool {
 	if !e.wrongNode() && e.Code != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
 		return false
 	}
-	c.disbelieve(addr)
+	c.clearActive(addr)
 	hint := e.ActiveController
 	if hint == "" || hint == addr || hops >= maxHops {
 		return false
 	}
-	c.learn(hint)
-	c.believe(hint)
+	c.addAddress(hint)
+	c.setActive(hint)
 	return true
 }
 
-// ended is the error of a call whose context has ended.
-func (c *Client) ended(ctx context.Context, err, last error) error {
+// contextError is the error of a call whose context has ended.
+func (c *Client) contextError(ctx context.Context, err, last error) error {
 	if errors.Is(err, ErrClosed) || c.life.Err() != nil {
 		return ErrClosed
 	}
@@ -102,10 +102,10 @@ func (c *Client) send(ctx context.Context, addr string, repeatable bool, send fu
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	ctx, trusted := c.suspect(ctx, addr)
+	ctx, trusted := c.cancelOnFailover(ctx, addr)
 	defer trusted()
 	ctx, a := withAttempt(ctx)
-	return c.judge(send(ctx, conn), a)
+	return c.attemptError(send(ctx, conn), a)
 }
 
 // suspectAfter is how long an attempt may go unanswered before the other nodes are asked who is active. A commit takes
@@ -118,13 +118,13 @@ const (
 // errMoved ends an attempt at a node that does not answer while another is active.
 var errMoved = errors.New("another node has become the active controller")
 
-// suspect returns a context for one attempt at addr. It ends when the attempt is not answered and another node says that
+// cancelOnFailover returns a context for one attempt at addr. It ends when the attempt is not answered and another node says that
 // it is active: a frozen process and a cut cable neither answer nor refuse, and the caller's deadline may be far away.
-func (c *Client) suspect(parent context.Context, addr string) (ctx context.Context, trusted func()) {
+func (c *Client) cancelOnFailover(parent context.Context, addr string) (ctx context.Context, trusted func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	timer := time.AfterFunc(suspectAfter, func() {
 		for wait := 2 * suspectAfter; ; wait = min(2*wait, suspectAfterMax) {
-			c.disbelieve(addr)
+			c.clearActive(addr)
 			switch active, err := c.locate(ctx); {
 			case err != nil:
 				return // the attempt is over, or the client is closed
@@ -145,8 +145,8 @@ func (c *Client) suspect(parent context.Context, addr string) (ctx context.Conte
 	}
 }
 
-// judge turns the error of an attempt into an *Error.
-func (c *Client) judge(err error, a *attempt) error {
+// attemptError turns the error of an attempt into an *Error.
+func (c *Client) attemptError(err error, a *attempt) error {
 	if err == nil {
 		return nil
 	}
@@ -159,8 +159,8 @@ func (c *Client) judge(err error, a *attempt) error {
 	return &Error{Code: controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, Message: "not reached: " + err.Error()}
 }
 
-// bound returns a context that ends with the caller's or with the client.
-func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// withLifetime returns a context that ends with the caller's or with the client.
+func (c *Client) withLifetime(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(c.life, cancel)
 	return ctx, func() {

@@ -107,8 +107,8 @@ func (c *Client) addresses() []string {
 	return slices.Clone(c.known)
 }
 
-// learn adds an address, and tells a search of it. An address beyond the bound takes the place of the oldest learned.
-func (c *Client) learn(addr string) {
+// addAddress adds an address, and tells a search of it. An address beyond the bound takes the place of the oldest learned.
+func (c *Client) addAddress(addr string) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return
 	}
@@ -129,8 +129,8 @@ func (c *Client) learn(addr string) {
 	}
 }
 
-// own returns the metadata that every call carries.
-func (c *Client) own() []string {
+// callMetadata returns the metadata that every call carries.
+func (c *Client) callMetadata() []string {
 	var pairs []string
 	if id := c.ClusterID(); id != "" {
 		pairs = append(pairs, clusterIDKey, id)
@@ -163,7 +163,7 @@ func (c *Client) checkHeader(addr string, header metadata.MD) error {
 // unary adds who we are to a call and looks at who answered.
 func (c *Client) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var header metadata.MD
-	err := invoke(metadata.AppendToOutgoingContext(ctx, c.own()...), method, req, reply, conn, append(opts, grpc.Header(&header))...)
+	err := invoke(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), method, req, reply, conn, append(opts, grpc.Header(&header))...)
 	if mismatch := c.checkHeader(conn.CanonicalTarget(), header); mismatch != nil {
 		return errors.Join(mismatch, err)
 	}
@@ -172,5 +172,5 @@ func (c *Client) unary(ctx context.Context, method string, req, reply any, conn 
 
 // stream adds who we are to a stream; its opener looks at the header.
 func (c *Client) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return open(metadata.AppendToOutgoingContext(ctx, c.own()...), desc, conn, method, opts...)
+	return open(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), desc, conn, method, opts...)
 }

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// silenceMax is how long a source may say nothing. Beats come every 500 ms.
-	silenceMax = 3 * time.Second
-	// silenceWorries is the silence after which others are asked who is active: a beat is late. The quorum's members take
+	// idleTimeout is how long a source may say nothing. Beats come every 500 ms.
+	idleTimeout = 3 * time.Second
+	// suspectSourceAfter is the silence after which others are asked who is active: a beat is late. The quorum's members take
 	// about as long to notice.
-	silenceWorries = 700 * time.Millisecond
+	suspectSourceAfter = 700 * time.Millisecond
 	// contactMax is how old the source's contact with the quorum's leader may be before a better source is looked for.
 	contactMax = 3 * time.Second
 	// reviewEvery is how often the choice of the source is thought over.
@@ -43,23 +43,23 @@ type FollowConfig struct {
 // no source can help: INCONSISTENT_CLUSTER_ID, or LINEAGE_BEHIND when every known node says so. An error of Snapshot or
 // Entry ends the stream; the next one begins at the caller's Position.
 func (c *Client) Follow(ctx context.Context, cfg FollowConfig) error {
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
-	f := &following{client: c, cfg: cfg, refused: map[string]error{}, shunned: map[string]time.Time{}}
+	f := &followState{client: c, cfg: cfg, refused: map[string]error{}, retryAfter: map[string]time.Time{}}
 	for ctx.Err() == nil {
 		addr := f.choose()
 		err := f.follow(ctx, addr)
 		if ctx.Err() != nil {
 			break
 		}
-		if final := f.left(addr, err); final != nil {
+		if final := f.onStreamEnd(addr, err); final != nil {
 			return final
 		}
 		if errors.Is(err, errMove) {
-			f.wantMoved(err)
+			f.preferMoveTarget(err)
 			continue
 		}
-		f.pause.wait(ctx, nil)
+		f.backoff.wait(ctx, nil)
 	}
 	if c.life.Err() != nil {
 		return ErrClosed
@@ -70,11 +70,11 @@ func (c *Client) Follow(ctx context.Context, cfg FollowConfig) error {
 // errMove ends a stream because another source is to be preferred.
 var errMove = errors.New("another source is better")
 
-// following is a caller of Follow. One goroutine owns it.
-type following struct {
-	client *Client
-	cfg    FollowConfig
-	pause  pause
+// followState is a caller of Follow. One goroutine owns it.
+type followState struct {
+	client  *Client
+	cfg     FollowConfig
+	backoff backoff
 
 	// want is the source to take next, "" for the usual choice.
 	want string
@@ -82,26 +82,26 @@ type following struct {
 	turn int
 	// refused holds the nodes that do not know the caller's lineage, since a stream last worked.
 	refused map[string]error
-	// shunned are the sources that failed, until when.
-	shunned map[string]time.Time
+	// retryAfter are the sources that failed, until when.
+	retryAfter map[string]time.Time
 }
 
-// shunFor is how long a source that failed is not preferred.
-const shunFor = 2 * time.Second
+// sourceRetryDelay is how long a source that failed is not preferred.
+const sourceRetryDelay = 2 * time.Second
 
 // choose picks the next source: the one that is wanted, the active controller, or the next that did not just fail.
-func (f *following) choose() string {
+func (f *followState) choose() string {
 	if addr := f.want; addr != "" {
 		f.want = ""
 		return addr
 	}
-	if active := f.client.ActiveController(); active != "" && !f.isShunned(active) {
+	if active := f.client.ActiveController(); active != "" && !f.failedRecently(active) {
 		return active
 	}
 	known := f.client.addresses()
 	for range known {
 		f.turn++
-		if addr := known[f.turn%len(known)]; !f.isShunned(addr) {
+		if addr := known[f.turn%len(known)]; !f.failedRecently(addr) {
 			return addr
 		}
 	}
@@ -109,22 +109,22 @@ func (f *following) choose() string {
 	return known[f.turn%len(known)]
 }
 
-func (f *following) isShunned(addr string) bool {
-	until, ok := f.shunned[addr]
+func (f *followState) failedRecently(addr string) bool {
+	until, ok := f.retryAfter[addr]
 	if ok && time.Now().After(until) {
-		delete(f.shunned, addr)
+		delete(f.retryAfter, addr)
 		ok = false
 	}
 	return ok
 }
 
-// left draws the consequences of the end of a stream. It returns an error if no source can help.
-func (f *following) left(addr string, err error) error {
+// onStreamEnd draws the consequences of the end of a stream. It returns an error if no source can help.
+func (f *followState) onStreamEnd(addr string, err error) error {
 	f.client.cfg.Logger.Debug("left a source of the metadata", "address", addr, "reason", err)
 	if !errors.Is(err, errMove) {
-		f.client.disbelieve(addr)
-		if len(f.shunned) < maxAddresses {
-			f.shunned[addr] = time.Now().Add(shunFor)
+		f.client.clearActive(addr)
+		if len(f.retryAfter) < maxAddresses {
+			f.retryAfter[addr] = time.Now().Add(sourceRetryDelay)
 		}
 	}
 	var e *Error
@@ -132,7 +132,7 @@ func (f *following) left(addr string, err error) error {
 		return nil
 	}
 	if e.ActiveController != "" {
-		f.client.learn(e.ActiveController)
+		f.client.addAddress(e.ActiveController)
 	}
 	if e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
 		return e
@@ -150,24 +150,24 @@ func (f *following) left(addr string, err error) error {
 }
 
 // follow takes one stream from one source until it ends. The error says why.
-func (f *following) follow(ctx context.Context, addr string) error {
+func (f *followState) follow(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s := &source{following: f, addr: addr, since: time.Now(), silence: newSilence(ctx, cancel, &seeker{client: f.client, addr: addr})}
-	defer s.silence.stop()
+	s := &source{followState: f, addr: addr, since: time.Now(), idle: newIdleTimers(ctx, cancel, &seeker{client: f.client, addr: addr})}
+	defer s.idle.stop()
 	stream, err := f.open(ctx, addr)
 	if err != nil {
 		return causeOr(ctx, err)
 	}
 	defer func() {
-		if s.assembly != nil {
-			s.assembly.abort()
+		if s.snapshot != nil {
+			s.snapshot.abort()
 		}
 	}()
 	for {
 		msg, err := s.recv(ctx, stream)
 		if err == nil {
-			err = s.take(ctx, msg)
+			err = s.handle(ctx, msg)
 		}
 		if err != nil {
 			return causeOr(ctx, err)
@@ -176,7 +176,7 @@ func (f *following) follow(ctx context.Context, addr string) error {
 }
 
 // open begins a stream at the caller's position.
-func (f *following) open(ctx context.Context, addr string) (grpc.ServerStreamingClient[controllerv1.FollowResponse], error) {
+func (f *followState) open(ctx context.Context, addr string) (grpc.ServerStreamingClient[controllerv1.FollowResponse], error) {
 	conn, err := f.client.pool.get(addr)
 	if err != nil {
 		return nil, err
@@ -210,26 +210,26 @@ func causeOr(ctx context.Context, err error) error {
 	return err
 }
 
-// silence ends a stream whose source says nothing while it is listened to.
-type silence struct {
-	ends, worries *time.Timer
+// idleTimers ends a stream whose source says nothing while it is listened to.
+type idleTimers struct {
+	timeout, suspect *time.Timer
 }
 
-func newSilence(ctx context.Context, leave context.CancelCauseFunc, other *seeker) silence {
-	return silence{
-		ends: time.AfterFunc(silenceMax, func() {
-			leave(fmt.Errorf("the source said nothing for %s", silenceMax))
+func newIdleTimers(ctx context.Context, leave context.CancelCauseFunc, other *seeker) idleTimers {
+	return idleTimers{
+		timeout: time.AfterFunc(idleTimeout, func() {
+			leave(fmt.Errorf("the source said nothing for %s", idleTimeout))
 		}),
-		worries: time.AfterFunc(silenceWorries, func() { other.seek(ctx, leave) }),
+		suspect: time.AfterFunc(suspectSourceAfter, func() { other.seek(ctx, leave) }),
 	}
 }
 
-func (s silence) listen() {
-	s.ends.Reset(silenceMax)
-	s.worries.Reset(silenceWorries)
+func (s idleTimers) start() {
+	s.timeout.Reset(idleTimeout)
+	s.suspect.Reset(suspectSourceAfter)
 }
 
-func (s silence) stop() {
-	s.ends.Stop()
-	s.worries.Stop()
+func (s idleTimers) stop() {
+	s.timeout.Stop()
+	s.suspect.Stop()
 }

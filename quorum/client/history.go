@@ -13,7 +13,7 @@ import (
 // History asks the quorum node at addr for events of its history, oldest first; each is told of events and of the gaps
 // between them. An error says that the answer is not whole. A refusal is an *Error.
 func (c *Client) History(ctx context.Context, addr string, req *quorumv1.HistoryRequest, each func(*quorumv1.HistoryResponse) error) (*quorumv1.HistoryEnd, error) {
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
 	conn, err := c.pool.get(addr)
 	if err != nil {

@@ -86,7 +86,7 @@ func (c *Client) leaveSearch(s *search) {
 // search runs one prober for each address and takes the first that finds an active controller.
 func (c *Client) search(ctx context.Context, s *search) {
 	defer s.cancel()
-	found := make(chan finding, 1)
+	found := make(chan probeResult, 1)
 	wakes := map[string]chan struct{}{}
 	start := func(addr string) {
 		if wake, ok := wakes[addr]; ok {
@@ -109,9 +109,9 @@ func (c *Client) search(ctx context.Context, s *search) {
 		select {
 		case f := <-found:
 			active = f.active
-			if f.stranger != nil {
+			if f.wrongCluster != nil {
 				strangers++
-				s.err = f.stranger
+				s.err = f.wrongCluster
 			}
 		case addr := <-s.hints:
 			if len(wakes) < 2*maxAddresses {
@@ -135,43 +135,43 @@ func (c *Client) search(ctx context.Context, s *search) {
 	close(s.done)
 }
 
-// finding ends a prober: its node is active, or of another cluster.
-type finding struct {
-	active   string
-	stranger *Error
+// probeResult ends a prober: its node is active, or of another cluster.
+type probeResult struct {
+	active       string
+	wrongCluster *Error
 }
 
 // probe asks one node again and again whether it is active.
-func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, found chan<- finding) {
-	tell := func(f finding) {
+func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, found chan<- probeResult) {
+	tell := func(f probeResult) {
 		select {
 		case found <- f:
 		case <-ctx.Done():
 		}
 	}
-	var p pause
+	var p backoff
 	for {
 		st, err := c.probeOnce(ctx, addr)
 		switch e := refusalIn(err); {
 		case e != nil && e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
-			c.note(addr, e.Message)
-			tell(finding{stranger: e})
+			c.setReason(addr, e.Message)
+			tell(probeResult{wrongCluster: e})
 			return
 		case err != nil && ctx.Err() != nil:
 			return
 		case err != nil:
-			c.note(addr, Reason(err))
+			c.setReason(addr, Reason(err))
 			c.cfg.Logger.Trace("no answer to the search for the active controller", "address", addr, "error", err)
 		case st.GetActive():
-			c.note(addr, "")
-			c.learnVoters(st)
-			tell(finding{active: addr})
+			c.setReason(addr, "")
+			c.addVoters(st)
+			tell(probeResult{active: addr})
 			return
 		default:
-			c.note(addr, passive(st))
-			c.learnVoters(st)
+			c.setReason(addr, inactiveReason(st))
+			c.addVoters(st)
 			if active := st.GetActiveController(); active != "" && active != addr {
-				c.learn(active)
+				c.addAddress(active)
 			}
 		}
 		if !p.wait(ctx, wake) {
@@ -180,13 +180,13 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 	}
 }
 
-// learnVoters adds the quorum nodes that a node names. A client that is configured with one address finds the next controller by them
+// addVoters adds the quorum nodes that a node names. A client that is configured with one address finds the next controller by them
 // when that node is gone.
-func (c *Client) learnVoters(st *quorumv1.StatusResponse) {
+func (c *Client) addVoters(st *quorumv1.StatusResponse) {
 	known := c.addresses()
 	for _, v := range st.GetVoters() {
 		if !slices.Contains(known, v.GetAddress()) { // one that is known is being asked, at its own pace
-			c.learn(v.GetAddress())
+			c.addAddress(v.GetAddress())
 		}
 	}
 }
@@ -205,15 +205,15 @@ func (c *Client) probeOnce(ctx context.Context, addr string) (*quorumv1.StatusRe
 	return quorumv1.NewQuorumServiceClient(conn).Status(ctx, &quorumv1.StatusRequest{})
 }
 
-// believe takes addr for the active controller until it proves otherwise.
-func (c *Client) believe(addr string) {
+// setActive takes addr for the active controller until it proves otherwise.
+func (c *Client) setActive(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.active = addr
 }
 
-// disbelieve forgets addr as the active controller, if it still is believed to be.
-func (c *Client) disbelieve(addr string) {
+// clearActive forgets addr as the active controller, if it still is believed to be.
+func (c *Client) clearActive(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.active == addr {

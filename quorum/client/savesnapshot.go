@@ -20,7 +20,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, addr string, w io.Writer, beg
 }
 
 func (c *Client) saveSnapshot(ctx context.Context, addr string, req *quorumv1.SaveSnapshotRequest, w io.Writer, begun func(*SavedSnapshot)) (*SavedSnapshot, error) {
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
 	conn, err := c.pool.get(addr)
 	if err != nil {

@@ -8,12 +8,12 @@ import (
 
 // CreateAcls adds access control entries. See [identified].
 func (c *Client) CreateAcls(ctx context.Context, req *controllerv1.CreateAclsRequest) (*controllerv1.CreateAclsResponse, error) {
-	return invoke(ctx, c, services.CreateAcls, req, identified(req))
+	return invoke(ctx, c, services.CreateAcls, req, hasRequestID(req))
 }
 
 // DeleteAcls removes access control entries. See [identified].
 func (c *Client) DeleteAcls(ctx context.Context, req *controllerv1.DeleteAclsRequest) (*controllerv1.DeleteAclsResponse, error) {
-	return invoke(ctx, c, services.DeleteAcls, req, identified(req))
+	return invoke(ctx, c, services.DeleteAcls, req, hasRequestID(req))
 }
 
 // ListAcls lists access control entries.
@@ -23,7 +23,7 @@ func (c *Client) ListAcls(ctx context.Context, req *controllerv1.ListAclsRequest
 
 // AlterScramCredentials sets and removes SCRAM credentials. See [identified].
 func (c *Client) AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
-	return invoke(ctx, c, services.AlterScramCredentials, req, identified(req))
+	return invoke(ctx, c, services.AlterScramCredentials, req, hasRequestID(req))
 }
 
 // ListScramCredentials lists who has which SCRAM credentials.
@@ -33,17 +33,17 @@ func (c *Client) ListScramCredentials(ctx context.Context, req *controllerv1.Lis
 
 // CreateDelegationToken makes a delegation token, and proves its possession in the answer. See [identified].
 func (c *Client) CreateDelegationToken(ctx context.Context, req *controllerv1.CreateDelegationTokenRequest) (*controllerv1.CreateDelegationTokenResponse, error) {
-	return invoke(ctx, c, services.CreateDelegationToken, req, identified(req))
+	return invoke(ctx, c, services.CreateDelegationToken, req, hasRequestID(req))
 }
 
 // RenewDelegationToken makes a delegation token valid for longer. See [identified].
 func (c *Client) RenewDelegationToken(ctx context.Context, req *controllerv1.RenewDelegationTokenRequest) (*controllerv1.RenewDelegationTokenResponse, error) {
-	return invoke(ctx, c, services.RenewDelegationToken, req, identified(req))
+	return invoke(ctx, c, services.RenewDelegationToken, req, hasRequestID(req))
 }
 
 // ExpireDelegationToken changes when a delegation token ends. See [identified].
 func (c *Client) ExpireDelegationToken(ctx context.Context, req *controllerv1.ExpireDelegationTokenRequest) (*controllerv1.ExpireDelegationTokenResponse, error) {
-	return invoke(ctx, c, services.ExpireDelegationToken, req, identified(req))
+	return invoke(ctx, c, services.ExpireDelegationToken, req, hasRequestID(req))
 }
 
 // ListDelegationTokens lists delegation tokens.

@@ -27,7 +27,7 @@ type Session interface {
 // ends with ctx, too.
 func (c *Client) OpenSession(ctx context.Context) (Session, error) {
 	var opened *session
-	streamCtx, cancel := c.bound(ctx)
+	streamCtx, cancel := c.withLifetime(ctx)
 	err := c.call(ctx, true, func(attempt context.Context, conn *grpc.ClientConn) error {
 		var err error
 		opened, err = c.openSession(streamCtx, attempt, conn)

@@ -20,7 +20,7 @@ type withContext interface {
 
 func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], req Req, kind string) (Resp, error) {
 	var none Resp
-	if err := d.refuseScarce(kind); err != nil {
+	if err := d.checkDiskSpace(kind); err != nil {
 		return none, err
 	}
 	by, err := onBehalf(ctx, req.GetContext(), kind)
@@ -29,7 +29,7 @@ func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide deci
 	}
 	// A rehearsal that made the controller prove by an entry that it still leads would itself come between what it shows
 	// and the request in earnest.
-	by.prompt = controller.IsRehearsal(req)
+	by.allowStale = controller.IsRehearsal(req)
 	return do(ctx, d, controller.Answered(controller.InTime(controller.Rehearsable(decide))), req, by)
 }
 
@@ -40,13 +40,13 @@ var growing = map[string]bool{
 	"CreateAcls": true, "AlterScramCredentials": true, "CreateDelegationToken": true,
 }
 
-// refuseScarce refuses what takes room when there is hardly any. Deletions and fencing go on, and so do brokers: what they
+// checkDiskSpace refuses what takes room when there is hardly any. Deletions and fencing go on, and so do brokers: what they
 // ask for is little, and keeps records readable and writable.
-func (d Deps) refuseScarce(kind string) error {
-	if d.Scarcity == nil || !growing[kind] {
+func (d Deps) checkDiskSpace(kind string) error {
+	if d.DiskFullReason == nil || !growing[kind] {
 		return nil
 	}
-	why := d.Scarcity()
+	why := d.DiskFullReason()
 	if why == "" {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 type brokerService struct {
 	controllerv1.UnimplementedBrokerServiceServer
 	Deps
-	desk *frontDesk
+	heartbeats *lockedCoalescer
 	// reports holds one token for each inventory that is being received.
 	reports chan struct{}
 }
@@ -21,7 +21,7 @@ type brokerService struct {
 // Register has package controller decide it.
 func (s *brokerService) Register(ctx context.Context, req *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error) {
 	by := byBroker(ctx, "RegisterBroker")
-	by.prompt = false // a refusal ends the broker's process
+	by.allowStale = false // a refusal ends the broker's process
 	return do(ctx, s.Deps, controller.RegisterBroker, req, by)
 }
 
@@ -39,39 +39,41 @@ func (s *brokerService) ReserveProducerIDs(ctx context.Context, req *controllerv
 // again: a node that was deposed and does not know it must not say so of a topic that it has not heard of.
 func (s *brokerService) AssignReplicas(ctx context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error) {
 	by := byBroker(ctx, "AssignReplicas")
-	by.prompt = false
+	by.allowStale = false
 	return do(ctx, s.Deps, controller.AssignReplicas, req, by)
 }
 
-// frontDesk is the Desk of all sessions.
-type frontDesk struct {
+// lockedCoalescer is the Desk of all sessions.
+type lockedCoalescer struct {
 	// mu guards desk.
-	mu   sync.Mutex
-	desk *Desk[func()]
+	mu    sync.Mutex
+	inner *HeartbeatCoalescer[func()]
 }
 
-func newFrontDesk() *frontDesk { return &frontDesk{desk: NewDesk[func()]()} }
-
-func (f *frontDesk) take(s *BrokerSession, img *fsm.Image, req *controllerv1.SessionRequest, decide func()) Handling {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.desk.Take(s, img, req, decide)
+func newLockedCoalescer() *lockedCoalescer {
+	return &lockedCoalescer{inner: NewHeartbeatCoalescer[func()]()}
 }
 
-func (f *frontDesk) end(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int32, epoch int64, gone bool) {
+func (f *lockedCoalescer) accept(s *BrokerSession, img *fsm.Image, req *controllerv1.SessionRequest, decide func()) Handling {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.desk.End(s, img, byPeer)
+	return f.inner.Accept(s, img, req, decide)
 }
 
-func (f *frontDesk) decided(broker int32) (func(), bool) {
+func (f *lockedCoalescer) end(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int32, epoch int64, gone bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.desk.Decided(broker)
+	return f.inner.End(s, img, byPeer)
+}
+
+func (f *lockedCoalescer) decided(broker int32) (func(), bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.inner.Decided(broker)
 }
 
 // run decides a heartbeat, and then the goodbye that came meanwhile.
-func (f *frontDesk) run(broker int32, decide func()) {
+func (f *lockedCoalescer) run(broker int32, decide func()) {
 	for more := true; more; {
 		decide()
 		decide, more = f.decided(broker)

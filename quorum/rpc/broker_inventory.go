@@ -39,7 +39,7 @@ func (s *brokerService) ReportInventory(stream inventoryStream) error {
 		return err
 	}
 	by := byBroker(ctx, "ReportInventory")
-	resp, _, err := active.DoPrompt(ctx, s.Loop, controller.ReportInventory, report, by.cause, by.requestID)
+	resp, _, err := active.DoAllowStale(ctx, s.Loop, controller.ReportInventory, report, by.cause, by.requestID)
 	if err != nil {
 		return s.status(err)
 	}

@@ -28,7 +28,7 @@ type metadataService struct {
 	controllerv1.UnimplementedMetadataServiceServer
 	Deps
 	// slots holds one token for each follower, pastReaders one for each that is told of the past.
-	slots, pastReaders chan struct{}
+	slots, historyReaders chan struct{}
 }
 
 // Follow judges where the follower stands, and then tells it everything from there on.
@@ -79,30 +79,30 @@ func lineageOf(l *metadatav1.LineageID) (fsm.LineageID, error) {
 	return fsm.LineageID{Number: l.GetNumber(), UUID: uuid}, nil
 }
 
-// course is what is done for a follower next.
-type course int
+// followMode is what is done for a follower next.
+type followMode int
 
 const (
-	courseStream course = iota
-	courseSnapshot
-	courseHold
-	courseRefuse
+	modeStream followMode = iota
+	modeSnapshot
+	modeWait
+	modeReject
 )
 
-// judge chooses the course for a follower at a position, by an image that has a claim.
-func judge(img *fsm.Image, at position) course {
+// chooseMode chooses the course for a follower at a position, by an image that has a claim.
+func chooseMode(img *fsm.Image, at position) followMode {
 	own := img.Lineage()
 	switch {
 	case at.lineage.IsZero():
-		return courseSnapshot
+		return modeSnapshot
 	case at.lineage == own.ID && at.next > img.NextOffset():
-		return courseHold // it knows more of this lineage than this node does
+		return modeWait // it knows more of this lineage than this node does
 	case at.lineage == own.ID:
-		return courseStream
+		return modeStream
 	case own.Descends(at.lineage):
-		return courseSnapshot
+		return modeSnapshot
 	}
-	return courseRefuse
+	return modeReject
 }
 
 // follower is one follow stream. Its memory is bounded: one message at a time.
@@ -116,18 +116,18 @@ type follower struct {
 // run serves the follower until its stream ends, or until this node may not serve any longer.
 func (f *follower) run(ctx context.Context) error {
 	for {
-		img, err := f.sound()
+		img, err := f.servableImage()
 		if err != nil {
 			return err
 		}
-		switch judge(img, f.position) {
-		case courseStream:
+		switch chooseMode(img, f.position) {
+		case modeStream:
 			err = f.stream(ctx)
-		case courseSnapshot:
-			err = f.snapshot(ctx)
-		case courseHold:
-			err = f.hold(ctx)
-		case courseRefuse:
+		case modeSnapshot:
+			err = f.sendSnapshot(ctx)
+		case modeWait:
+			err = f.waitWhileBehind(ctx)
+		case modeReject:
 			return f.refuse(controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
 				"the follower's lineage %s is no ancestor of this node's lineage %s", f.lineage, img.Lineage().ID)
 		}
@@ -142,14 +142,14 @@ func (f *follower) run(ctx context.Context) error {
 
 // catchUp brings a follower that is behind the feed to where the feed goes on, or nearer.
 func (f *follower) catchUp(ctx context.Context) error {
-	if told, err := f.past(ctx); told || err != nil {
+	if told, err := f.sendFromHistory(ctx); told || err != nil {
 		return err
 	}
-	return f.snapshot(ctx)
+	return f.sendSnapshot(ctx)
 }
 
-// sound returns the image to serve, or why nobody is served here.
-func (f *follower) sound() (*fsm.Image, error) {
+// servableImage returns the image to serve, or why nobody is served here.
+func (f *follower) servableImage() (*fsm.Image, error) {
 	if fault := f.Node.Fault(); fault != "" {
 		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN, "this node serves no metadata: %s", fault)
 	}
@@ -189,7 +189,7 @@ func (f *follower) sendEntry(ctx context.Context, entry *controllerv1.EntryAppli
 	if err != nil {
 		return err
 	}
-	if claim := f.Feed.Image().ClaimOffset(); claim == entry.GetFirstMetadataOffset() || f.beatIn() <= 0 {
+	if claim := f.Feed.Image().ClaimOffset(); claim == entry.GetFirstMetadataOffset() || f.untilNextBeat() <= 0 {
 		return f.beat(ctx)
 	}
 	return nil
@@ -197,7 +197,7 @@ func (f *follower) sendEntry(ctx context.Context, entry *controllerv1.EntryAppli
 
 // wait waits for news, or for the time to beat.
 func (f *follower) wait(ctx context.Context, changed <-chan struct{}) error {
-	timer := time.NewTimer(max(f.beatIn(), 0))
+	timer := time.NewTimer(max(f.untilNextBeat(), 0))
 	defer timer.Stop()
 	select {
 	case <-changed:
@@ -209,11 +209,11 @@ func (f *follower) wait(ctx context.Context, changed <-chan struct{}) error {
 	}
 }
 
-func (f *follower) beatIn() time.Duration { return beatEvery - time.Since(f.lastBeat) }
+func (f *follower) untilNextBeat() time.Duration { return beatEvery - time.Since(f.lastBeat) }
 
 // beat tells the follower that its source lives and how good it is. A source that is no longer sound says nothing more.
 func (f *follower) beat(ctx context.Context) error {
-	img, err := f.sound()
+	img, err := f.servableImage()
 	if err != nil {
 		return err
 	}
@@ -231,11 +231,11 @@ func (f *follower) beat(ctx context.Context) error {
 	}}})
 }
 
-// hold waits until this node has caught up with the follower. The follower hears from the beats that it should go.
-func (f *follower) hold(ctx context.Context) error {
+// waitWhileBehind waits until this node has caught up with the follower. The follower hears from the beats that it should go.
+func (f *follower) waitWhileBehind(ctx context.Context) error {
 	for {
 		changed := f.Feed.Changed()
-		if img := f.Feed.Image(); img == nil || judge(img, f.position) != courseHold {
+		if img := f.Feed.Image(); img == nil || chooseMode(img, f.position) != modeWait {
 			return nil
 		}
 		if err := f.wait(ctx, changed); err != nil {
@@ -244,9 +244,9 @@ func (f *follower) hold(ctx context.Context) error {
 	}
 }
 
-// snapshot sends the shared snapshot. The feed keeps what follows it meanwhile.
-func (f *follower) snapshot(ctx context.Context) error {
-	s, err := f.encoded(ctx)
+// sendSnapshot sends the shared snapshot. The feed keeps what follows it meanwhile.
+func (f *follower) sendSnapshot(ctx context.Context) error {
+	s, err := f.awaitSnapshot(ctx)
 	if err != nil {
 		return err
 	}
@@ -268,8 +268,8 @@ func (f *follower) snapshot(ctx context.Context) error {
 	return nil
 }
 
-// encoded waits for the shared snapshot, and beats meanwhile: a large image takes its time.
-func (f *follower) encoded(ctx context.Context) (*feed.Snapshot, error) {
+// awaitSnapshot waits for the shared snapshot, and beats meanwhile: a large image takes its time.
+func (f *follower) awaitSnapshot(ctx context.Context) (*feed.Snapshot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -292,7 +292,7 @@ func (f *follower) encoded(ctx context.Context) (*feed.Snapshot, error) {
 		}
 	}()
 	for {
-		timer := time.NewTimer(max(f.beatIn(), 0))
+		timer := time.NewTimer(max(f.untilNextBeat(), 0))
 		select {
 		case r := <-ready:
 			timer.Stop()

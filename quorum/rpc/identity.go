@@ -27,9 +27,9 @@ type identity struct {
 	image func() *fsm.Image
 }
 
-// judge compares what the caller says it belongs to with what this node does. Following is how a caller learns of
+// check compares what the caller says it belongs to with what this node does. Following is how a caller learns of
 // another lineage, so there the lineage is judged by the service itself; and a node's own status may be asked by anyone.
-func (i identity) judge(ctx context.Context, method string) (metadata.MD, error) {
+func (i identity) check(ctx context.Context, method string) (metadata.MD, error) {
 	img := i.image()
 	if img == nil {
 		return nil, nil
@@ -43,7 +43,7 @@ func (i identity) judge(ctx context.Context, method string) (metadata.MD, error)
 		})
 	}
 	lineage := first(said, LineageKey)
-	if lineage != "" && lineage != img.Lineage().ID.String() && judgesLineage(method) {
+	if lineage != "" && lineage != img.Lineage().ID.String() && checksLineage(method) {
 		return own, statusOf(&controllerv1.Error{
 			Code:    controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
 			Message: fmt.Sprintf("the caller's metadata is of lineage %s, this node's of lineage %s", lineage, img.Lineage().ID),
@@ -52,7 +52,7 @@ func (i identity) judge(ctx context.Context, method string) (metadata.MD, error)
 	return own, nil
 }
 
-func judgesLineage(method string) bool {
+func checksLineage(method string) bool {
 	return strings.HasPrefix(method, "/"+controllerv1.BrokerService_ServiceDesc.ServiceName+"/") ||
 		strings.HasPrefix(method, "/"+controllerv1.AdminService_ServiceDesc.ServiceName+"/")
 }
@@ -65,7 +65,7 @@ func first(md metadata.MD, key string) string {
 }
 
 func (i identity) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	own, err := i.judge(ctx, info.FullMethod)
+	own, err := i.check(ctx, info.FullMethod)
 	if own != nil {
 		if err := grpc.SetHeader(ctx, own); err != nil {
 			return nil, err
@@ -78,7 +78,7 @@ func (i identity) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 }
 
 func (i identity) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	own, err := i.judge(stream.Context(), info.FullMethod)
+	own, err := i.check(stream.Context(), info.FullMethod)
 	if own != nil {
 		if err := stream.SetHeader(own); err != nil {
 			return err

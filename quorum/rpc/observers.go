@@ -31,9 +31,9 @@ type observed struct {
 // NewObservers makes an empty one.
 func NewObservers() *Observers { return &Observers{seen: map[int32]observed{}} }
 
-// hear notes a heartbeat of a registered broker that arrived while the controller's image was img. A broker that has what was
+// record notes a heartbeat of a registered broker that arrived while the controller's image was img. A broker that has what was
 // there at its last heartbeat was caught up then (KIP-836).
-func (o *Observers) hear(req *controllerv1.SessionRequest, img *fsm.Image, now time.Time) {
+func (o *Observers) record(req *controllerv1.SessionRequest, img *fsm.Image, now time.Time) {
 	if o == nil {
 		return
 	}

@@ -41,7 +41,7 @@ func TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard(t *testing.T) {
 	o := NewObservers()
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	beat := func(offset int64, img *fsm.Image, s int) {
-		o.hear(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: offset}, img, at(s))
+		o.record(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: offset}, img, at(s))
 	}
 	want := func(img *fsm.Image, next int64, heard, caughtUp int) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard(t *testing.T) {
 	want(more, 26, 5, 4)
 	want(grown(t, epoch+1, 3), -1, -1, -1)
 	var none *Observers
-	none.hear(&controllerv1.SessionRequest{}, img, at(1))
+	none.record(&controllerv1.SessionRequest{}, img, at(1))
 	if none.List(img) != nil {
 		t.Error("nobody notes, and somebody is listed")
 	}

@@ -64,8 +64,8 @@ type Deps struct {
 	History *history.Log
 	// Observers is told of every heartbeat; nil if nobody asks.
 	Observers *Observers
-	// Scarcity tells why nothing is taken that needs room on the disk, "" if it is; nil if it always is.
-	Scarcity func() string
+	// DiskFullReason tells why nothing is taken that needs room on the disk, "" if it is; nil if it always is.
+	DiskFullReason func() string
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
 	// Logger; nil discards.
@@ -83,18 +83,18 @@ func RegisterServices(s *grpc.Server, d Deps) {
 		d.Panics = loglimit.NewPanics(d.Logger)
 	}
 	controllerv1.RegisterBrokerServiceServer(s, &brokerService{
-		Deps: d, desk: newFrontDesk(),
+		Deps: d, heartbeats: newLockedCoalescer(),
 		reports: make(chan struct{}, maxReports),
 	})
 	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
-	controllerv1.RegisterMetadataServiceServer(s, &metadataService{Deps: d, slots: make(chan struct{}, maxFollowers), pastReaders: make(chan struct{}, pastReadersMax)})
+	controllerv1.RegisterMetadataServiceServer(s, &metadataService{Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, pastReadersMax)})
 }
 
 // ServerOptions are the bounds of the edge, the recovery from panics, and the check of the caller's cluster. They suit every
 // service of a quorum node: image returns nil on a node that is not initialised, and then no caller is checked.
 func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.ServerOption {
-	id, protect := identity{image: image}, protection{panics: reporter}
+	id, protect := identity{image: image}, panicRecovery{panics: reporter}
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(MaxRequestBytes),
 		grpc.MaxSendMsgSize(MaxResponseBytes),

@@ -28,17 +28,17 @@ const (
 type session struct {
 	*brokerService
 	stream grpc.BidiStreamingServer[controllerv1.SessionRequest, controllerv1.SessionResponse]
-	// answers go out in the order in which they were made.
-	answers chan *controllerv1.SessionResponse
-	// turn is full while somebody sends answers: gRPC lets one goroutine do so at a time.
-	turn chan struct{}
+	// responses go out in the order in which they were made.
+	responses chan *controllerv1.SessionResponse
+	// sendLock is full while somebody sends answers: gRPC lets one goroutine do so at a time.
+	sendLock chan struct{}
 	// broken receives why the session ends. Invariant: capacity 1; the first reason counts.
 	broken chan error
-	// ours is set when this side ends the session.
-	ours atomic.Bool
+	// endedByServer is set when this side ends the session.
+	endedByServer atomic.Bool
 
-	// said is owned by the receiving goroutine.
-	said BrokerSession
+	// state is owned by the receiving goroutine.
+	state BrokerSession
 }
 
 // Session notes heartbeats as they arrive and answers them, until the broker goes or this node is no longer active.
@@ -56,7 +56,7 @@ func (s *brokerService) Session(stream grpc.BidiStreamingServer[controllerv1.Ses
 	}
 	ss := &session{
 		brokerService: s, stream: stream,
-		answers: make(chan *controllerv1.SessionResponse, maxUnsent), turn: make(chan struct{}, 1), broken: make(chan error, 1),
+		responses: make(chan *controllerv1.SessionResponse, maxUnsent), sendLock: make(chan struct{}, 1), broken: make(chan error, 1),
 	}
 	go ss.receive()
 	return ss.finish(ss.wait(changed))
@@ -71,7 +71,7 @@ func (ss *session) wait(changed <-chan struct{}) error {
 		case <-changed:
 			changed = ss.Loop.Changed()
 			if !ss.Loop.Active() {
-				ss.ours.Store(true)
+				ss.endedByServer.Store(true)
 				return ss.notActive()
 			}
 		}
@@ -82,7 +82,7 @@ func (ss *session) wait(changed <-chan struct{}) error {
 // the call has returned.
 func (ss *session) finish(reason error) error {
 	select {
-	case ss.turn <- struct{}{}:
+	case ss.sendLock <- struct{}{}:
 	case <-ss.stream.Context().Done():
 		return reason
 	}
@@ -96,7 +96,7 @@ func (ss *session) finish(reason error) error {
 func (ss *session) flush() error {
 	for {
 		select {
-		case a := <-ss.answers:
+		case a := <-ss.responses:
 			if err := ss.stream.Send(a); err != nil {
 				return err
 			}
@@ -109,45 +109,45 @@ func (ss *session) flush() error {
 // receive takes heartbeats until the stream ends. It never waits for anything but the next one, and for a broker that does
 // not read its answers.
 func (ss *session) receive() {
-	defer ss.survive(func() { ss.left(false) })
+	defer ss.recoverPanic(func() { ss.onEnded(false) })
 	for {
 		req, err := ss.stream.Recv()
 		if err != nil {
-			ss.left(!ss.ours.Load())
+			ss.onEnded(!ss.endedByServer.Load())
 			if errors.Is(err, io.EOF) {
 				err = nil
 			}
 			ss.end(err)
 			return
 		}
-		if err := ss.take(req); err != nil {
-			ss.left(false)
-			ss.refuseFurther(err)
+		if err := ss.handleHeartbeat(req); err != nil {
+			ss.onEnded(false)
+			ss.abort(err)
 			return
 		}
 	}
 }
 
-// survive ends the session, and not the process, if the goroutine that defers it panics. The function runs first.
-func (ss *session) survive(undo func()) {
+// recoverPanic ends the session, and not the process, if the goroutine that defers it panics. The function runs first.
+func (ss *session) recoverPanic(undo func()) {
 	if p := recover(); p != nil {
 		ss.Panics.Report("BrokerHeartbeat", p)
 		undo()
-		ss.refuseFurther(bugStatus(loglimit.ErrPanic))
+		ss.abort(bugStatus(loglimit.ErrPanic))
 	}
 }
 
-// left notes the end of the stream. If its peer ended it, without a goodbye and without another one, the broker may be
+// onEnded notes the end of the stream. If its peer ended it, without a goodbye and without another one, the broker may be
 // gone.
-func (ss *session) left(byPeer bool) {
-	if broker, epoch, gone := ss.desk.end(&ss.said, ss.Image(), byPeer); gone {
+func (ss *session) onEnded(byPeer bool) {
+	if broker, epoch, gone := ss.heartbeats.end(&ss.state, ss.Image(), byPeer); gone {
 		ss.Loop.Sessions().Closed(broker, epoch)
 	}
 }
 
-// refuseFurther ends the session from this side.
-func (ss *session) refuseFurther(why error) {
-	ss.ours.Store(true)
+// abort ends the session from this side.
+func (ss *session) abort(why error) {
+	ss.endedByServer.Store(true)
 	ss.end(why)
 }
 
@@ -158,40 +158,40 @@ func (ss *session) end(err error) {
 	}
 }
 
-// take notes one heartbeat and sees that it is answered. An error ends the session.
-func (ss *session) take(req *controllerv1.SessionRequest) error {
+// handleHeartbeat notes one heartbeat and sees that it is answered. An error ends the session.
+func (ss *session) handleHeartbeat(req *controllerv1.SessionRequest) error {
 	if !ss.Loop.Active() {
 		return ss.notActive()
 	}
 	decide := func() { ss.decide(req) }
-	h := ss.desk.take(&ss.said, ss.Image(), req, decide)
-	if h.Heard {
+	h := ss.heartbeats.accept(&ss.state, ss.Image(), req, decide)
+	if h.RenewsSession {
 		at := ss.Loop.Sessions().Touch(req.GetBrokerId(), req.GetBrokerEpoch(), req.GetMetadataOffset())
-		ss.Observers.hear(req, ss.Image(), at)
+		ss.Observers.record(req, ss.Image(), at)
 	}
-	switch h.Fate {
-	case Refused:
+	switch h.Action {
+	case Reject:
 		return ss.status(h.Refusal)
-	case ToDecide:
-		go ss.desk.run(req.GetBrokerId(), decide)
-	case Waits:
-	case Answered:
-		return ss.answer(req.GetBrokerId(), h.Answer)
+	case Decide:
+		go ss.heartbeats.run(req.GetBrokerId(), decide)
+	case Wait:
+	case Respond:
+		return ss.respond(req.GetBrokerId(), h.Response)
 	}
 	return nil
 }
 
 // decide has one heartbeat decided.
 func (ss *session) decide(req *controllerv1.SessionRequest) {
-	defer ss.survive(func() {})
+	defer ss.recoverPanic(func() {})
 	// A goodbye must be decided although its stream ends.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ss.stream.Context()), heartbeatTimeout)
 	defer cancel()
 	by := byBroker(ss.stream.Context(), "BrokerHeartbeat")
-	resp, _, err := active.DoPrompt(ctx, ss.Loop, controller.Heartbeat, req, by.cause, fsm.UUID{})
-	v := Judge(ss.Image(), req, resp, err)
-	if v.Over {
-		ss.refuseFurther(ss.status(err))
+	resp, _, err := active.DoAllowStale(ctx, ss.Loop, controller.Heartbeat, req, by.cause, fsm.UUID{})
+	v := NewHeartbeatResult(ss.Image(), req, resp, err)
+	if v.NotActive {
+		ss.abort(ss.status(err))
 		return
 	}
 	if err != nil {
@@ -200,29 +200,29 @@ func (ss *session) decide(req *controllerv1.SessionRequest) {
 	if v.Gone {
 		ss.Loop.Sessions().Closed(req.GetBrokerId(), req.GetBrokerEpoch())
 	}
-	if err := ss.answer(req.GetBrokerId(), v.Answer); err != nil {
-		ss.refuseFurther(err)
+	if err := ss.respond(req.GetBrokerId(), v.Response); err != nil {
+		ss.abort(err)
 	}
 }
 
-// answer queues an answer and sends it, unless somebody sends already: he will send this one, too. Mostly it is the goroutine
+// respond queues an answer and sends it, unless somebody sends already: he will send this one, too. Mostly it is the goroutine
 // that received the heartbeat, and no other has to run for it: while garbage is collected each that allocates must help first,
 // which costs more than the heartbeat. A broker that does not read its answers is heard no longer when gRPC takes no more of them,
 // and its session ends; one that leaves so many waiting here is cut off.
-func (ss *session) answer(broker int32, resp *controllerv1.SessionResponse) error {
+func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) error {
 	select {
-	case ss.answers <- resp:
+	case ss.responses <- resp:
 	default:
 		return ss.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d answers to broker %d wait unread", maxUnsent, broker)
 	}
-	for len(ss.answers) > 0 {
+	for len(ss.responses) > 0 {
 		select {
-		case ss.turn <- struct{}{}:
+		case ss.sendLock <- struct{}{}:
 		default:
 			return nil
 		}
 		err := ss.flush()
-		<-ss.turn
+		<-ss.sendLock
 		if err != nil {
 			ss.end(err) // and then the stream, which the receiving goroutine hears
 			return nil

@@ -15,17 +15,17 @@ import (
 // decision is a function of package controller.
 type decision[Req, Resp any] func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp]
 
-// ask is who asks, and for how long.
-type ask struct {
+// caller is who asks, and for how long.
+type caller struct {
 	cause         *metadatav1.Cause
 	requestID     fsm.UUID
 	timeoutMillis int64
-	// prompt is set for what brokers ask again and again: see active.Op.Prompt.
-	prompt bool
+	// allowStale is set for what brokers ask again and again: see active.Op.Prompt.
+	allowStale bool
 }
 
 // do has a request decided and waits for its answer.
-func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], req Req, by ask) (Resp, error) {
+func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], req Req, by caller) (Resp, error) {
 	var none Resp
 	if err := d.admit(); err != nil {
 		return none, err
@@ -33,8 +33,8 @@ func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], 
 	ctx, cancel := withTimeout(ctx, by.timeoutMillis)
 	defer cancel()
 	have := active.Do[Req, Resp]
-	if by.prompt {
-		have = active.DoPrompt[Req, Resp]
+	if by.allowStale {
+		have = active.DoAllowStale[Req, Resp]
 	}
 	resp, _, err := have(ctx, d.Loop, decide, req, by.cause, by.requestID)
 	if err != nil {
@@ -44,13 +44,13 @@ func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], 
 }
 
 // byBroker is the cause of what a broker asks for itself. It holds the answer against the epochs that it knows.
-func byBroker(ctx context.Context, kind string) ask {
-	return ask{cause: &metadatav1.Cause{Principal: "broker", ClientAddress: peerAddress(ctx), RequestKind: kind}, prompt: true}
+func byBroker(ctx context.Context, kind string) caller {
+	return caller{cause: &metadatav1.Cause{Principal: "broker", ClientAddress: peerAddress(ctx), RequestKind: kind}, allowStale: true}
 }
 
 // onBehalf is the cause of what is asked for somebody else: it says itself for whom.
-func onBehalf(ctx context.Context, rc *controllerv1.RequestContext, kind string) (ask, error) {
-	by := ask{timeoutMillis: rc.GetTimeoutMs()}
+func onBehalf(ctx context.Context, rc *controllerv1.RequestContext, kind string) (caller, error) {
+	by := caller{timeoutMillis: rc.GetTimeoutMs()}
 	if raw := rc.GetRequestId(); len(raw) > 0 {
 		id, err := fsm.UUIDFromBytes(raw)
 		if err != nil {

@@ -40,8 +40,8 @@ func (a *Acknowledged) Of(peer PeerID) uint64 {
 	return a.index[peer]
 }
 
-// lost gives a sentence when a log that ends at last cannot be the one that acknowledged, else an empty string.
-func (a *Acknowledged) lost(peer PeerID, last uint64) string {
+// lostEntries gives a sentence when a log that ends at last cannot be the one that acknowledged, else an empty string.
+func (a *Acknowledged) lostEntries(peer PeerID, last uint64) string {
 	acked := a.Of(peer)
 	if last >= acked {
 		return ""

@@ -9,8 +9,8 @@ import (
 type Gate struct {
 	// Self is this node.
 	Self PeerID
-	// Standing tells what this node says of itself now; false while it can take no Raft message yet or no longer.
-	Standing func() (Standing, bool)
+	// Handshake tells what this node says of itself now; false while it can take no Raft message yet or no longer.
+	Handshake func() (Handshake, bool)
 	// Acked knows what each peer acknowledged.
 	Acked *Acknowledged
 	// Members returns what this node knows of the quorum's members; nil admits every node of the lineage.
@@ -38,10 +38,10 @@ func (m Members) excludes(p Preamble) bool {
 type RefusedError struct {
 	// Peer that was dialed, or that dialed.
 	Peer PeerID
-	// Verdict is why.
-	Verdict Verdict
+	// Result is why.
+	Result Result
 	// Theirs is what the peer said of itself.
-	Theirs Standing
+	Theirs Handshake
 	// Reason is a sentence with both values.
 	Reason string
 	// Address that this node dialed; empty if the peer dialed.
@@ -50,7 +50,7 @@ type RefusedError struct {
 
 // Error is the sentence.
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("peer %s: %s: %s", e.Peer, e.Verdict, e.Reason)
+	return fmt.Sprintf("peer %s: %s: %s", e.Peer, e.Result, e.Reason)
 }
 
 // dialedAt adds the address that was dialed to a refusal.
@@ -63,9 +63,9 @@ func dialedAt(address string, err error) error {
 }
 
 // IsRefused tells whether err is a refusal with that verdict.
-func IsRefused(err error, verdict Verdict) bool {
+func IsRefused(err error, verdict Result) bool {
 	var refused *RefusedError
-	return errors.As(err, &refused) && refused.Verdict == verdict
+	return errors.As(err, &refused) && refused.Result == verdict
 }
 
 // LostDisk is what the operator can do when the node's disk is not the one that the quorum knows.
@@ -73,14 +73,14 @@ func LostDisk(nodeID int32) string {
 	return fmt.Sprintf("`skiff quorum status` shows if the other nodes go on without node %d. Its disk cannot be replaced while they run: see \"Replace a quorum node\" in docs/restore.md", nodeID)
 }
 
-// Judge gives the answer to a preamble. It changes nothing.
-func (g *Gate) Judge(p Preamble) Answer {
-	ours, serving := g.Standing()
-	verdict, refusal := g.judge(p, ours, serving)
-	return Answer{Standing: ours, Verdict: verdict, Self: g.Self, Refusal: refusal}
+// Check gives the answer to a preamble. It changes nothing.
+func (g *Gate) Check(p Preamble) Response {
+	ours, serving := g.Handshake()
+	verdict, refusal := g.check(p, ours, serving)
+	return Response{Handshake: ours, Result: verdict, Self: g.Self, Refusal: refusal}
 }
 
-func (g *Gate) judge(p Preamble, ours Standing, serving bool) (Verdict, string) {
+func (g *Gate) check(p Preamble, ours Handshake, serving bool) (Result, string) {
 	if p.ClusterID != ours.ClusterID {
 		return WrongCluster, fmt.Sprintf("you belong to cluster %s, this node (%s) to cluster %s", p.ClusterID, g.Self, ours.ClusterID)
 	}
@@ -90,7 +90,7 @@ func (g *Gate) judge(p Preamble, ours Standing, serving bool) (Verdict, string) 
 	if p.To != g.Self {
 		return WrongTarget, fmt.Sprintf("you mean %s, this node is %s", p.To, g.Self)
 	}
-	if verdict, why := judgeLineage(p.Standing, ours); verdict != Accepted {
+	if verdict, why := checkLineage(p.Handshake, ours); verdict != Accepted {
 		return verdict, why
 	}
 	if !serving {
@@ -99,13 +99,13 @@ func (g *Gate) judge(p Preamble, ours Standing, serving bool) (Verdict, string) 
 	if g.Members != nil && g.Members().excludes(p) {
 		return NotMember, fmt.Sprintf("%s is not a member of this quorum", p.From)
 	}
-	if lost := g.Acked.lost(p.From, p.LastIndex); lost != "" {
+	if lost := g.Acked.lostEntries(p.From, p.LastIndex); lost != "" {
 		return LostEntries, lost
 	}
 	return Accepted, ""
 }
 
-func judgeLineage(theirs, ours Standing) (Verdict, string) {
+func checkLineage(theirs, ours Handshake) (Result, string) {
 	switch {
 	case theirs.Lineage == ours.Lineage:
 		return Accepted, ""
@@ -116,18 +116,18 @@ func judgeLineage(theirs, ours Standing) (Verdict, string) {
 	}
 }
 
-// judgeAnswer tells whether the dialer may go on; peer is who was dialed.
-func (g *Gate) judgeAnswer(peer PeerID, a Answer) error {
-	refuse := func(verdict Verdict, reason string) error {
-		return &RefusedError{Peer: peer, Verdict: verdict, Theirs: a.Standing, Reason: reason}
+// checkResponse tells whether the dialer may go on; peer is who was dialed.
+func (g *Gate) checkResponse(peer PeerID, a Response) error {
+	refuse := func(verdict Result, reason string) error {
+		return &RefusedError{Peer: peer, Result: verdict, Theirs: a.Handshake, Reason: reason}
 	}
-	if a.Verdict != Accepted {
-		return refuse(a.Verdict, a.Refusal)
+	if a.Result != Accepted {
+		return refuse(a.Result, a.Refusal)
 	}
 	if a.Self != peer {
 		return refuse(WrongTarget, fmt.Sprintf("it accepts, but says that it is %s", a.Self))
 	}
-	if lost := g.Acked.lost(peer, a.LastIndex); lost != "" {
+	if lost := g.Acked.lostEntries(peer, a.LastIndex); lost != "" {
 		return refuse(LostEntries, lost)
 	}
 	return nil

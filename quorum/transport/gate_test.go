@@ -9,14 +9,14 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-func gateOf(self PeerID, s Standing, serving bool) *Gate {
-	return &Gate{Self: self, Standing: func() (Standing, bool) { return s, serving }, Acked: NewAcknowledged()}
+func gateOf(self PeerID, s Handshake, serving bool) *Gate {
+	return &Gate{Self: self, Handshake: func() (Handshake, bool) { return s, serving }, Acked: NewAcknowledged()}
 }
 
 func TestGateJudgesEveryDifference(t *testing.T) {
 	ours := standing(10)
 	other := func(change func(*Preamble)) Preamble {
-		p := Preamble{Standing: standing(10), From: two, To: one}
+		p := Preamble{Handshake: standing(10), From: two, To: one}
 		change(&p)
 		return p
 	}
@@ -24,7 +24,7 @@ func TestGateJudgesEveryDifference(t *testing.T) {
 		name    string
 		p       Preamble
 		serving bool
-		want    Verdict
+		want    Result
 		says    []string
 	}{
 		{"a peer", other(func(*Preamble) {}), true, Accepted, nil},
@@ -36,8 +36,8 @@ func TestGateJudgesEveryDifference(t *testing.T) {
 		{"while starting", other(func(*Preamble) {}), false, NotServing, nil},
 	}
 	for _, c := range cases {
-		a := gateOf(one, ours, c.serving).Judge(c.p)
-		if a.Verdict != c.want || a.Self != one || a.LastIndex != 10 {
+		a := gateOf(one, ours, c.serving).Check(c.p)
+		if a.Result != c.want || a.Self != one || a.LastIndex != 10 {
 			t.Errorf("%s: %+v, want verdict %s", c.name, a, c.want)
 		}
 		for _, word := range c.says {
@@ -58,11 +58,11 @@ func TestPeerThatLostAcknowledgedEntriesIsRefused(t *testing.T) {
 	if got := g.Acked.Of(two); got != 39 {
 		t.Fatalf("acknowledged %d, want 39: entry 40 was not committed", got)
 	}
-	for last, want := range map[uint64]Verdict{39: Accepted, 38: LostEntries} {
-		if a := g.Judge(Preamble{Standing: standing(last), From: two, To: one}); a.Verdict != want {
-			t.Errorf("dialing with last index %d: %s, want %s", last, a.Verdict, want)
+	for last, want := range map[uint64]Result{39: Accepted, 38: LostEntries} {
+		if a := g.Check(Preamble{Handshake: standing(last), From: two, To: one}); a.Result != want {
+			t.Errorf("dialing with last index %d: %s, want %s", last, a.Result, want)
 		}
-		err := g.judgeAnswer(two, Answer{Standing: standing(last), Self: two})
+		err := g.checkResponse(two, Response{Handshake: standing(last), Self: two})
 		if (err == nil) != (want == Accepted) || (err != nil && !IsRefused(err, LostEntries)) {
 			t.Errorf("answering with last index %d: %v", last, err)
 		}
@@ -88,10 +88,10 @@ func TestOnlyAPeerThatCannotBeAMemberIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		from PeerID
 		last uint64
-		want Verdict
+		want Result
 	}{{two, 1, Accepted}, {two, 60, Accepted}, {stranger, 40, NotMember}, {stranger, 41, Accepted}} {
-		if a := g.Judge(Preamble{Standing: standing(c.last), From: c.from, To: one}); a.Verdict != c.want {
-			t.Errorf("%s with last index %d: %s, want %s", c.from, c.last, a.Verdict, c.want)
+		if a := g.Check(Preamble{Handshake: standing(c.last), From: c.from, To: one}); a.Result != c.want {
+			t.Errorf("%s with last index %d: %s, want %s", c.from, c.last, a.Result, c.want)
 		}
 	}
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heldUpTick is how long a heartbeat waits for Raft before it is asked whether Raft is held up, and then once more.
-const heldUpTick = 50 * time.Millisecond
+// blockedCheckInterval is how long a heartbeat waits for Raft before it is asked whether Raft is held up, and then once more.
+const blockedCheckInterval = 50 * time.Millisecond
 
-// HeldUp tells the term that a node is in, and whether it is a follower whose main goroutine waits for its disk. It is
+// BlockedOnDisk tells the term that a node is in, and whether it is a follower whose main goroutine waits for its disk. It is
 // called from any goroutine.
-type HeldUp func() (term uint64, held bool)
+type BlockedOnDisk func() (term uint64, held bool)
 
-// WhenHeldUp has heartbeats answered for a Raft that is held up.
-func (n *Network) WhenHeldUp(held HeldUp) { n.held.Store(&held) }
+// SetBlockedOnDisk has heartbeats answered for a Raft that is held up.
+func (n *Network) SetBlockedOnDisk(held BlockedOnDisk) { n.blocked.Store(&held) }
 
 // heartbeat hands a heartbeat to Raft, on the goroutine of its connection. When Raft does not take it because the disk
 // holds it up, it is answered here: else a disk that is slow, but writes, would cost a leader its lease. That answer says
@@ -23,15 +23,15 @@ func (n *Network) heartbeat(rpc raft.RPC) {
 	if n.refuseJump(rpc) {
 		return
 	}
-	n.ear.listen(rpc.Command)
-	ticker := time.NewTicker(heldUpTick)
+	n.leaders.observe(rpc.Command)
+	ticker := time.NewTicker(blockedCheckInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case n.inbound <- rpc:
 			return
 		case <-ticker.C:
-			if n.answerHeldUp(rpc) {
+			if n.respondIfBlocked(rpc) {
 				return
 			}
 		case <-n.closed:
@@ -41,9 +41,9 @@ func (n *Network) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// answerHeldUp answers a heartbeat of the present term if Raft is held up, and tells whether it did.
-func (n *Network) answerHeldUp(rpc raft.RPC) bool {
-	held, beat := n.held.Load(), rpc.Command.(*raft.AppendEntriesRequest)
+// respondIfBlocked answers a heartbeat of the present term if Raft is held up, and tells whether it did.
+func (n *Network) respondIfBlocked(rpc raft.RPC) bool {
+	held, beat := n.blocked.Load(), rpc.Command.(*raft.AppendEntriesRequest)
 	if held == nil {
 		return false
 	}

@@ -19,7 +19,7 @@ func TestHeartbeatIsAnsweredForARaftThatIsHeldUp(t *testing.T) {
 	}
 	asked := make(chan struct{}, 1)
 	answers := func(term uint64, held bool) {
-		busy.network.WhenHeldUp(func() (uint64, bool) {
+		busy.network.SetBlockedOnDisk(func() (uint64, bool) {
 			select {
 			case asked <- struct{}{}:
 			default:

@@ -96,10 +96,10 @@ func (l *Layer) Silence() { l.silenced.Store(true) }
 // connection to Raft. It closes every other one. The error says why a connection was not handed over.
 func (l *Layer) Admit(conn net.Conn) error {
 	var peer PeerID
-	err := Welcome(conn, func(p Preamble) Answer {
+	err := AcceptHandshake(conn, func(p Preamble) Response {
 		peer = p.From
-		l.hint(p.Standing)
-		return l.gate.Judge(p)
+		l.hint(p.Handshake)
+		return l.gate.Check(p)
 	})
 	if err != nil {
 		conn.Close()
@@ -114,9 +114,9 @@ func (l *Layer) Admit(conn net.Conn) error {
 	}
 }
 
-// Welcome reads the preamble of a connection and answers it with what judge says. It returns nil if the connection
+// AcceptHandshake reads the preamble of a connection and answers it with what judge says. It returns nil if the connection
 // was accepted, and leaves closing to the caller.
-func Welcome(conn net.Conn, judge func(Preamble) Answer) error {
+func AcceptHandshake(conn net.Conn, judge func(Preamble) Response) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("set handshake deadline: %w", err)
 	}
@@ -128,8 +128,8 @@ func Welcome(conn net.Conn, judge func(Preamble) Answer) error {
 	if _, err := conn.Write(answer.Encode()); err != nil {
 		return fmt.Errorf("answer %s: %w", preamble.From, err)
 	}
-	if answer.Verdict != Accepted {
-		return &RefusedError{Peer: preamble.From, Verdict: answer.Verdict, Theirs: preamble.Standing, Reason: answer.Refusal}
+	if answer.Result != Accepted {
+		return &RefusedError{Peer: preamble.From, Result: answer.Result, Theirs: preamble.Handshake, Reason: answer.Refusal}
 	}
 	return conn.SetDeadline(time.Time{})
 }
@@ -164,7 +164,7 @@ func (l *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	stop := l.cancelOnClose(cancel)
 	defer stop()
 	conn, err := l.dialAny(ctx, peer)
-	l.note(peer, err)
+	l.recordDial(peer, err)
 	var refused *RefusedError
 	if l.refused != nil && errors.As(err, &refused) {
 		l.refused(l.Problems())
@@ -202,7 +202,7 @@ func (l *Layer) dialOne(ctx context.Context, peer PeerID, address string) (net.C
 		return nil, err
 	}
 	giveUp := context.AfterFunc(ctx, func() { conn.Close() })
-	err = l.greet(conn, peer, address)
+	err = l.sendHandshake(conn, peer, address)
 	if !giveUp() && err == nil {
 		err = ctx.Err()
 	}
@@ -214,28 +214,28 @@ func (l *Layer) dialOne(ctx context.Context, peer PeerID, address string) (net.C
 	return l.watch(conn, peer), nil
 }
 
-// greet is the dialer's side of the handshake. The address is the one that was dialed.
-func (l *Layer) greet(conn net.Conn, peer PeerID, address string) error {
+// sendHandshake is the dialer's side of the handshake. The address is the one that was dialed.
+func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("set handshake deadline: %w", err)
 	}
-	ours, _ := l.gate.Standing()
-	preamble := Preamble{Standing: ours, From: l.gate.Self, To: peer}
+	ours, _ := l.gate.Handshake()
+	preamble := Preamble{Handshake: ours, From: l.gate.Self, To: peer}
 	if _, err := conn.Write(preamble.Encode()); err != nil {
 		return fmt.Errorf("send preamble: %w", err)
 	}
-	answer, err := ReadAnswer(conn)
+	answer, err := ReadResponse(conn)
 	if err != nil {
 		return fmt.Errorf("wait for the answer to the preamble: %w", err)
 	}
-	l.compare(address, answer)
-	if err := l.gate.judgeAnswer(peer, answer); err != nil {
+	l.checkSuperseded(address, answer)
+	if err := l.gate.checkResponse(peer, answer); err != nil {
 		return dialedAt(address, err)
 	}
 	return conn.SetDeadline(time.Time{})
 }
 
-func (l *Layer) note(peer PeerID, err error) {
+func (l *Layer) recordDial(peer PeerID, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {

@@ -35,7 +35,7 @@ type Mux struct {
 	logger   hclog.Logger
 	waiting  *connlimit.Queue
 
-	grpc atomic.Pointer[handover]
+	grpc atomic.Pointer[subListener]
 	raft atomic.Pointer[func(net.Conn) error]
 
 	closed chan struct{}
@@ -68,7 +68,7 @@ func (m *Mux) HandleRaft(handler func(net.Conn) error) { m.raft.Store(&handler) 
 // GRPC gives a listener for a gRPC server. The newest listener gets all new connections; those of the one before it
 // stay with its server.
 func (m *Mux) GRPC() net.Listener {
-	h := &handover{conns: make(chan net.Conn), closed: make(chan struct{}), addr: m.listener.Addr()}
+	h := &subListener{conns: make(chan net.Conn), closed: make(chan struct{}), addr: m.listener.Addr()}
 	m.grpc.Store(h)
 	return h
 }
@@ -96,7 +96,7 @@ func (m *Mux) Serve() error {
 			continue
 		}
 		pause = 0
-		m.take(conn)
+		m.startRouting(conn)
 	}
 }
 
@@ -110,8 +110,8 @@ func (m *Mux) wait(d time.Duration) bool {
 	}
 }
 
-// take starts the connection's own goroutine. If too many connections wait, it closes an old one.
-func (m *Mux) take(conn net.Conn) {
+// startRouting starts the connection's own goroutine. If too many connections wait, it closes an old one.
+func (m *Mux) startRouting(conn net.Conn) {
 	tracked, known := m.track(conn)
 	if tracked == nil {
 		conn.Close()
@@ -136,31 +136,31 @@ func (m *Mux) route(conn *muxConn) {
 	}
 	switch k := classify(head); k {
 	case kindGRPC:
-		m.handGRPC(conn)
+		m.routeGRPC(conn)
 	case kindRaft:
-		m.handRaft(conn)
+		m.routeRaft(conn)
 	case kindTLS, kindHTTP, kindKafka, kindUnknown:
-		m.limited.Warn(k.complaint(), "remote", conn.RemoteAddr().String())
-		m.dismiss(conn, k)
+		m.limited.Warn(k.description(), "remote", conn.RemoteAddr().String())
+		m.reject(conn, k)
 	}
 }
 
-// dismiss tells the stranger what it can understand, and closes. The deadline of the sniffing still holds.
-func (m *Mux) dismiss(conn *muxConn, k kind) {
-	if farewell := k.farewell(); farewell != nil {
+// reject tells the stranger what it can understand, and closes. The deadline of the sniffing still holds.
+func (m *Mux) reject(conn *muxConn, k kind) {
+	if farewell := k.errorResponse(); farewell != nil {
 		conn.Write(farewell) //nolint:errcheck // a courtesy; the connection is closed either way
 	}
 	conn.Close()
 }
 
-func (m *Mux) handGRPC(conn *muxConn) {
+func (m *Mux) routeGRPC(conn *muxConn) {
 	h := m.grpc.Load()
 	if h == nil || conn.SetDeadline(time.Time{}) != nil || !h.deliver(conn, m.closed) {
 		conn.Close()
 	}
 }
 
-func (m *Mux) handRaft(conn *muxConn) {
+func (m *Mux) routeRaft(conn *muxConn) {
 	handler := m.raft.Load()
 	if handler == nil {
 		conn.Close()
@@ -173,8 +173,8 @@ func (m *Mux) handRaft(conn *muxConn) {
 		conn.use()
 	case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
 	case errors.As(err, &refused):
-		m.limited.WarnKind(refused.Verdict.String(), "refused a Raft connection", "from", refused.Peer.String(),
-			"remote", conn.RemoteAddr(), "verdict", refused.Verdict.String(), "reason", refused.Reason)
+		m.limited.WarnKind(refused.Result.String(), "refused a Raft connection", "from", refused.Peer.String(),
+			"remote", conn.RemoteAddr(), "verdict", refused.Result.String(), "reason", refused.Reason)
 	default:
 		m.limited.Warn("a Raft handshake failed", "error", err, "remote", conn.RemoteAddr().String())
 	}
@@ -222,7 +222,7 @@ func (m *Mux) track(conn net.Conn) (tracked *muxConn, known bool) {
 	return tracked, m.inUse[tracked.host] > 0
 }
 
-func (m *Mux) forget(conn *muxConn) {
+func (m *Mux) untrack(conn *muxConn) {
 	m.waiting.Remove(conn)
 	m.mu.Lock()
 	defer m.mu.Unlock()

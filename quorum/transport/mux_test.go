@@ -157,7 +157,7 @@ func TestHalfAPreambleIsClosedInTime(t *testing.T) {
 	layer := NewLayer(gateOf(one, standing(1), true), &AddressBook{}, nil)
 	m.HandleRaft(layer.Admit)
 	conn := m.dial(t)
-	if _, err := conn.Write(Preamble{Standing: standing(1), From: two, To: one}.Encode()[:20]); err != nil {
+	if _, err := conn.Write(Preamble{Handshake: standing(1), From: two, To: one}.Encode()[:20]); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()

@@ -42,7 +42,7 @@ func (c *muxConn) Read(p []byte) (int, error) {
 
 // Close closes the connection and makes the mux forget it.
 func (c *muxConn) Close() error {
-	c.mux.forget(c)
+	c.mux.untrack(c)
 	return c.Conn.Close()
 }
 

@@ -31,11 +31,11 @@ const (
 // optional interface (pre-vote, close) is still there.
 type Network struct {
 	*raft.NetworkTransport
-	self  PeerID
-	acked *Acknowledged
-	ear   ear
-	held  atomic.Pointer[HeldUp]
-	votes votes
+	self    PeerID
+	acked   *Acknowledged
+	leaders leaderTracker
+	blocked atomic.Pointer[BlockedOnDisk]
+	votes   votes
 	// stuck is called when a peer needs a snapshot that it has installed already.
 	stuck func()
 
@@ -59,7 +59,7 @@ func NewNetwork(layer *Layer, logger hclog.Logger) *Network {
 		Logger:          logger,
 	})
 	n := &Network{
-		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(), ear: ear{changes: make(chan struct{}, 1)}, stuck: func() {},
+		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(), leaders: leaderTracker{changes: make(chan struct{}, 1)}, stuck: func() {},
 		logger: logger, inbound: make(chan raft.RPC), closed: make(chan struct{}),
 	}
 	inner.SetHeartbeatHandler(n.heartbeat)
@@ -78,9 +78,9 @@ func (n *Network) relay() {
 			if n.refuseJump(rpc) {
 				continue
 			}
-			n.ear.listen(rpc.Command)
+			n.leaders.observe(rpc.Command)
 			select {
-			case n.inbound <- n.overhear(rpc):
+			case n.inbound <- n.observeVote(rpc):
 			case <-n.closed:
 				return
 			}
@@ -91,10 +91,10 @@ func (n *Network) relay() {
 }
 
 // Heard tells who spoke as the leader last.
-func (n *Network) Heard() Heard { return n.ear.heard() }
+func (n *Network) Heard() Heard { return n.leaders.heard() }
 
 // NewLeaders says that another leader was heard, or the same one in another term.
-func (n *Network) NewLeaders() <-chan struct{} { return n.ear.changes }
+func (n *Network) NewLeaders() <-chan struct{} { return n.leaders.changes }
 
 // Campaign has this node stand for election now, as if the leader had asked it to take over (Raft thesis 3.10): the
 // others vote although they know a leader. It returns when Raft has taken the request.
@@ -129,21 +129,21 @@ func (n *Network) Close() error {
 // RequestVote asks for a vote. Raft asks once, and a connection that was kept from before the peer started anew fails
 // only when it is used: it must not cost the vote. The same question in the same term has the same answer.
 func (n *Network) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	err := freshly(func() error { return n.NetworkTransport.RequestVote(id, target, args, resp) })
+	err := retryStaleConns(func() error { return n.NetworkTransport.RequestVote(id, target, args, resp) })
 	return errors.Join(err, checkTerm(resp.Term, args.Term))
 }
 
 // RequestPreVote asks whether the peer would vote. See RequestVote.
 func (n *Network) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	err := freshly(func() error { return n.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	err := retryStaleConns(func() error { return n.NetworkTransport.RequestPreVote(id, target, args, resp) })
 	return errors.Join(err, checkTerm(resp.Term, args.Term))
 }
 
-// freshly asks again while connections turn out to be gone: at most as many as are kept, then on a new one.
-func freshly(ask func() error) error {
+// retryStaleConns asks again while connections turn out to be gone: at most as many as are kept, then on a new one.
+func retryStaleConns(ask func() error) error {
 	err := ask()
 	for range poolMax {
-		if err == nil || !isGone(err) {
+		if err == nil || !closedByPeer(err) {
 			break
 		}
 		err = ask()
@@ -161,7 +161,7 @@ func (n *Network) SetHeartbeatHandler(func(raft.RPC)) {}
 func (n *Network) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse) error {
 	done := make(chan error, 1)
 	go func() {
-		done <- freshly(func() error { return n.NetworkTransport.TimeoutNow(id, target, args, &raft.TimeoutNowResponse{}) })
+		done <- retryStaleConns(func() error { return n.NetworkTransport.TimeoutNow(id, target, args, &raft.TimeoutNowResponse{}) })
 	}()
 	select {
 	case err := <-done:

@@ -35,7 +35,7 @@ func newEndpoint(t *testing.T, id int32, book *AddressBook) *endpoint {
 		t.Fatal(err)
 	}
 	e := &endpoint{self: PeerID{NodeID: id, Directory: fsm.UUID{byte(id)}}, listener: listener, lost: make(chan PeerID, 16)}
-	gate := &Gate{Self: e.self, Standing: func() (Standing, bool) { return Standing{ClusterID: "c"}, true }, Acked: NewAcknowledged()}
+	gate := &Gate{Self: e.self, Handshake: func() (Handshake, bool) { return Handshake{ClusterID: "c"}, true }, Acked: NewAcknowledged()}
 	e.layer = NewLayer(gate, book, nil)
 	e.layer.OnLost(func(p PeerID) { e.lost <- p })
 	e.network = NewNetwork(e.layer, hclog.NewNullLogger())

@@ -42,8 +42,8 @@ var (
 	ErrHandshakeVersion = errors.New("unknown handshake version")
 )
 
-// Standing is what a node says of itself in either message.
-type Standing struct {
+// Handshake is what a node says of itself in either message.
+type Handshake struct {
 	// ClusterID of the cluster that the node belongs to; empty if it is not initialised.
 	ClusterID string
 	// Lineage of the node's image.
@@ -58,40 +58,40 @@ type Standing struct {
 
 // Preamble opens a Raft connection.
 type Preamble struct {
-	Standing
+	Handshake
 	// From is the dialing node.
 	From PeerID
 	// To is the node that is meant.
 	To PeerID
 }
 
-// Verdict is the acceptor's decision about a Preamble.
-type Verdict uint8
+// Result is the acceptor's decision about a Preamble.
+type Result uint8
 
 // Verdicts. Their numbers are on the wire.
 const (
 	// Accepted: Raft messages may follow.
-	Accepted Verdict = 0
+	Accepted Result = 0
 	// WrongCluster: the two nodes belong to different clusters.
-	WrongCluster Verdict = 1
+	WrongCluster Result = 1
 	// WrongTarget: the acceptor is not the node that was meant.
-	WrongTarget Verdict = 2
+	WrongTarget Result = 2
 	// LineageBehind: the dialer's lineage is older than the acceptor's.
-	LineageBehind Verdict = 3
+	LineageBehind Result = 3
 	// LineageForeign: the dialer's lineage is newer than the acceptor's, or of the same number and another uuid.
-	LineageForeign Verdict = 4
+	LineageForeign Result = 4
 	// LostEntries: the dialer's log ends before what it acknowledged to the acceptor as committed.
-	LostEntries Verdict = 5
+	LostEntries Result = 5
 	// Unformatted: the acceptor has not been initialised.
-	Unformatted Verdict = 6
+	Unformatted Result = 6
 	// NotServing: the acceptor is starting or stopping; try again.
-	NotServing Verdict = 7
+	NotServing Result = 7
 	// NotMember: the dialer is not in Raft's configuration.
-	NotMember Verdict = 8
+	NotMember Result = 8
 )
 
 // String names the verdict for logs.
-func (v Verdict) String() string {
+func (v Result) String() string {
 	names := [...]string{"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign", "lost entries", "unformatted", "not serving", "not a member"}
 	if int(v) < len(names) {
 		return names[v]
@@ -99,11 +99,11 @@ func (v Verdict) String() string {
 	return fmt.Sprintf("verdict %d", uint8(v))
 }
 
-// Answer is the acceptor's reply to a Preamble.
-type Answer struct {
-	Standing
-	// Verdict of the acceptor.
-	Verdict Verdict
+// Response is the acceptor's reply to a Preamble.
+type Response struct {
+	Handshake
+	// Result of the acceptor.
+	Result Result
 	// Self is who the acceptor is; zero if it does not say.
 	Self PeerID
 	// Refusal is a sentence with both values; empty when accepted.
@@ -113,17 +113,17 @@ type Answer struct {
 // Encode gives the bytes of the preamble.
 func (p Preamble) Encode() []byte {
 	b := newMessage(preambleMagic)
-	b = appendStanding(b, p.Standing)
+	b = appendHandshake(b, p.Handshake)
 	b = appendName(b, p.From.String())
 	b = appendName(b, p.To.String())
 	return seal(b)
 }
 
 // Encode gives the bytes of the answer.
-func (a Answer) Encode() []byte {
+func (a Response) Encode() []byte {
 	b := newMessage(answerMagic)
-	b = append(b, byte(a.Verdict))
-	b = appendStanding(b, a.Standing)
+	b = append(b, byte(a.Result))
+	b = appendHandshake(b, a.Handshake)
 	self := ""
 	if !a.Self.IsZero() {
 		self = a.Self.String()
@@ -141,19 +141,19 @@ func ReadPreamble(r io.Reader) (Preamble, error) {
 		return Preamble{}, err
 	}
 	d := fields{rest: body}
-	p := Preamble{Standing: d.standing(), From: d.peer(), To: d.peer()}
+	p := Preamble{Handshake: d.handshake(), From: d.peer(), To: d.peer()}
 	return p, d.end()
 }
 
-// ReadAnswer reads one answer and not a byte more.
-func ReadAnswer(r io.Reader) (Answer, error) {
+// ReadResponse reads one answer and not a byte more.
+func ReadResponse(r io.Reader) (Response, error) {
 	body, err := readMessage(r, answerMagic)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	d := fields{rest: body}
-	a := Answer{Verdict: Verdict(d.byte()), Standing: d.standing(), Self: d.optionalPeer()}
-	a.Refusal = string(d.take(int(d.uint16())))
+	a := Response{Result: Result(d.byte()), Handshake: d.handshake(), Self: d.optionalPeer()}
+	a.Refusal = string(d.next(int(d.uint16())))
 	return a, d.end()
 }
 
@@ -170,7 +170,7 @@ func seal(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-func appendStanding(b []byte, s Standing) []byte {
+func appendHandshake(b []byte, s Handshake) []byte {
 	b = appendName(b, s.ClusterID)
 	b = binary.BigEndian.AppendUint64(b, s.Lineage.Number)
 	b = append(b, s.Lineage.UUID[:]...)
@@ -253,7 +253,7 @@ func (f *fields) fail(format string, args ...any) {
 	}
 }
 
-func (f *fields) take(n int) []byte {
+func (f *fields) next(n int) []byte {
 	if f.err != nil {
 		return nil
 	}
@@ -267,21 +267,21 @@ func (f *fields) take(n int) []byte {
 }
 
 func (f *fields) byte() byte {
-	if b := f.take(1); b != nil {
+	if b := f.next(1); b != nil {
 		return b[0]
 	}
 	return 0
 }
 
 func (f *fields) uint16() uint16 {
-	if b := f.take(2); b != nil {
+	if b := f.next(2); b != nil {
 		return binary.BigEndian.Uint16(b)
 	}
 	return 0
 }
 
 func (f *fields) uint64() uint64 {
-	if b := f.take(8); b != nil {
+	if b := f.next(8); b != nil {
 		return binary.BigEndian.Uint64(b)
 	}
 	return 0
@@ -292,16 +292,16 @@ func (f *fields) name() string {
 	if n > nameBytesMax {
 		f.fail("a name of %d bytes, at most %d are allowed", n, nameBytesMax)
 	}
-	return string(f.take(n))
+	return string(f.next(n))
 }
 
 func (f *fields) uuid() (u fsm.UUID) {
-	copy(u[:], f.take(len(u)))
+	copy(u[:], f.next(len(u)))
 	return u
 }
 
-func (f *fields) standing() Standing {
-	s := Standing{ClusterID: f.name(), Lineage: fsm.LineageID{Number: f.uint64(), UUID: f.uuid()}}
+func (f *fields) handshake() Handshake {
+	s := Handshake{ClusterID: f.name(), Lineage: fsm.LineageID{Number: f.uint64(), UUID: f.uuid()}}
 	flags := f.byte()
 	if flags&^(flagClaimed|flagAncestors) != 0 {
 		f.fail("unknown flags %08b", flags)

@@ -18,31 +18,31 @@ var (
 	two = PeerID{NodeID: 102, Directory: fsm.UUID{2}}
 )
 
-func standing(last uint64) Standing {
-	return Standing{
+func standing(last uint64) Handshake {
+	return Handshake{
 		ClusterID: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{8}},
 		Claimed: true, LastIndex: last,
 	}
 }
 
 func TestHandshakeMessagesRoundTrip(t *testing.T) {
-	p := Preamble{Standing: standing(7), From: one, To: two}
+	p := Preamble{Handshake: standing(7), From: one, To: two}
 	if got, err := ReadPreamble(bytes.NewReader(p.Encode())); err != nil || !reflect.DeepEqual(got, p) {
 		t.Errorf("preamble %+v, %v; want %+v", got, err, p)
 	}
-	for _, a := range []Answer{
-		{Standing: standing(3), Self: two},
-		{Verdict: WrongCluster, Refusal: "no"},
-		{Standing: standing(3), Verdict: LostEntries, Self: two, Refusal: strings.Repeat("x", refusalBytesMax)},
+	for _, a := range []Response{
+		{Handshake: standing(3), Self: two},
+		{Result: WrongCluster, Refusal: "no"},
+		{Handshake: standing(3), Result: LostEntries, Self: two, Refusal: strings.Repeat("x", refusalBytesMax)},
 	} {
-		if got, err := ReadAnswer(bytes.NewReader(a.Encode())); err != nil || !reflect.DeepEqual(got, a) {
+		if got, err := ReadResponse(bytes.NewReader(a.Encode())); err != nil || !reflect.DeepEqual(got, a) {
 			t.Errorf("answer %+v, %v; want %+v", got, err, a)
 		}
 	}
 }
 
 func TestHandshakeReadsNotAByteMore(t *testing.T) {
-	r := bytes.NewReader(append(Preamble{Standing: standing(7), From: one, To: two}.Encode(), "raft"...))
+	r := bytes.NewReader(append(Preamble{Handshake: standing(7), From: one, To: two}.Encode(), "raft"...))
 	if _, err := ReadPreamble(r); err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func reseal(b []byte) []byte {
 }
 
 func TestHandshakeRefusesWhatItDoesNotKnow(t *testing.T) {
-	good := Preamble{Standing: standing(7), From: one, To: two}.Encode()
+	good := Preamble{Handshake: standing(7), From: one, To: two}.Encode()
 	change := func(f func(b []byte) []byte) []byte { return f(bytes.Clone(good)) }
 	cases := map[string]struct {
 		bytes []byte
@@ -99,7 +99,7 @@ func TestPeerIDsRoundTripAndRefuse(t *testing.T) {
 
 // FuzzReadPreamble: whatever is accepted encodes to the bytes that were read, and a decoder never reads beyond them.
 func FuzzReadPreamble(f *testing.F) {
-	f.Add(Preamble{Standing: standing(7), From: one, To: two}.Encode())
+	f.Add(Preamble{Handshake: standing(7), From: one, To: two}.Encode())
 	f.Add(Preamble{From: one, To: two}.Encode())
 	f.Add([]byte("\xf5SRP\x00\x01\x00\x00\x00\x00\x00\x00"))
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
@@ -118,16 +118,16 @@ func FuzzReadPreamble(f *testing.F) {
 
 // FuzzReadAnswer is the same for what a dialer reads.
 func FuzzReadAnswer(f *testing.F) {
-	f.Add(Answer{Standing: standing(3), Self: two}.Encode())
-	f.Add(Answer{Verdict: WrongTarget, Refusal: "you mean another"}.Encode())
+	f.Add(Response{Handshake: standing(3), Self: two}.Encode())
+	f.Add(Response{Result: WrongTarget, Refusal: "you mean another"}.Encode())
 	f.Add([]byte("\xf5SRA\x00\x01\x00\x00\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := bytes.NewReader(data)
-		a, err := ReadAnswer(r)
+		a, err := ReadResponse(r)
 		if err != nil {
 			return
 		}
-		again, err := ReadAnswer(bytes.NewReader(a.Encode()))
+		again, err := ReadResponse(bytes.NewReader(a.Encode()))
 		if err != nil || !reflect.DeepEqual(a, again) {
 			t.Fatalf("%+v reads again as %+v, %v", a, again, err)
 		}

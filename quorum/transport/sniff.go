@@ -44,8 +44,8 @@ func isHTTP(head []byte) bool {
 	return false
 }
 
-// complaint is the one line about a stranger.
-func (k kind) complaint() string {
+// description is the one line about a stranger.
+func (k kind) description() string {
 	switch k {
 	case kindTLS:
 		return "a TLS client connected to the quorum port, which speaks plaintext"
@@ -58,8 +58,8 @@ func (k kind) complaint() string {
 	return "a stranger connected to the quorum port; its first bytes are of no protocol spoken here"
 }
 
-// farewell is what a stranger is told in its own protocol; nil if there is nothing to say.
-func (k kind) farewell() []byte {
+// errorResponse is what a stranger is told in its own protocol; nil if there is nothing to say.
+func (k kind) errorResponse() []byte {
 	switch k {
 	case kindTLS:
 		return []byte{0x15, 0x03, 0x01, 0x00, 0x02, 0x02, 0x46} // fatal alert: protocol version

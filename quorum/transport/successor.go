@@ -21,7 +21,7 @@ type Successor struct {
 
 // supersededBy tells whether theirs is a descendant of the lineage, in the same cluster, and where it left it. Only a
 // lineage that was claimed supersedes another: before that it may still be one that nobody ever leads.
-func (s Standing) supersededBy(theirs Standing) (forkOffset int64, yes bool) {
+func (s Handshake) supersededBy(theirs Handshake) (forkOffset int64, yes bool) {
 	if s.ClusterID == "" || s.ClusterID != theirs.ClusterID || !theirs.Claimed {
 		return 0, false
 	}
@@ -36,17 +36,17 @@ func (s Standing) supersededBy(theirs Standing) (forkOffset int64, yes bool) {
 	return 0, false
 }
 
-// compare looks at the answer of a peer that this node dialed at the address.
-func (l *Layer) compare(address string, answer Answer) {
-	ours, _ := l.gate.Standing()
-	if fork, yes := ours.supersededBy(answer.Standing); yes && l.superseded != nil {
+// checkSuperseded looks at the answer of a peer that this node dialed at the address.
+func (l *Layer) checkSuperseded(address string, answer Response) {
+	ours, _ := l.gate.Handshake()
+	if fork, yes := ours.supersededBy(answer.Handshake); yes && l.superseded != nil {
 		l.superseded(Successor{Peer: answer.Self, Address: address, Lineage: answer.Lineage, ForkOffset: fork})
 	}
 }
 
 // hint looks at the claim of a node that dialed this one.
-func (l *Layer) hint(theirs Standing) {
-	ours, _ := l.gate.Standing()
+func (l *Layer) hint(theirs Handshake) {
+	ours, _ := l.gate.Handshake()
 	if _, yes := ours.supersededBy(theirs); yes && l.hinted != nil {
 		l.hinted()
 	}
@@ -75,7 +75,7 @@ func (l *Layer) inquire(ctx context.Context, address string) {
 		return // the next hint asks again
 	}
 	defer conn.Close()
-	l.greet(conn, l.gate.Self, address) //nolint:errcheck // a refusal is expected; compare has seen the answer
+	l.sendHandshake(conn, l.gate.Self, address) //nolint:errcheck // a refusal is expected; compare has seen the answer
 }
 
 // inquiryTimeout bounds the connection to one address.

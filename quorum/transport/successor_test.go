@@ -11,7 +11,7 @@ import (
 )
 
 // reborn is a standing whose lineage continues that of standing from a metadata offset.
-func reborn(fork int64) Standing {
+func reborn(fork int64) Handshake {
 	s := standing(1)
 	s.Ancestors = []fsm.Ancestor{{UUID: fsm.UUID{77}, ForkOffset: 3}, {UUID: s.Lineage.UUID, ForkOffset: fork}}
 	s.Lineage = fsm.LineageID{Number: 3, UUID: fsm.UUID{33}}
@@ -23,13 +23,13 @@ func TestAncestorsRoundTripUpToTheBound(t *testing.T) {
 	for len(s.Ancestors) < ancestorsMax+3 {
 		s.Ancestors = append(s.Ancestors, fsm.Ancestor{UUID: fsm.UUID{byte(len(s.Ancestors))}, ForkOffset: int64(len(s.Ancestors))})
 	}
-	p := Preamble{Standing: s, From: one, To: two}
+	p := Preamble{Handshake: s, From: one, To: two}
 	got, err := ReadPreamble(bytes.NewReader(p.Encode()))
 	if err != nil || !reflect.DeepEqual(got.Ancestors, s.Ancestors[3:]) {
 		t.Fatalf("%+v, %v; want the newest %d", got.Ancestors, err, ancestorsMax)
 	}
-	a := Answer{Standing: got.Standing, Verdict: LineageBehind, Self: two, Refusal: strings.Repeat("x", refusalBytesMax)}
-	if got, err := ReadAnswer(bytes.NewReader(a.Encode())); err != nil || !reflect.DeepEqual(got, a) {
+	a := Response{Handshake: got.Handshake, Result: LineageBehind, Self: two, Refusal: strings.Repeat("x", refusalBytesMax)}
+	if got, err := ReadResponse(bytes.NewReader(a.Encode())); err != nil || !reflect.DeepEqual(got, a) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -37,16 +37,16 @@ func TestAncestorsRoundTripUpToTheBound(t *testing.T) {
 // TestOnlyAClaimedDescendantSupersedes: neither a stranger, nor a lineage of the same birth, nor one that nobody has led.
 func TestOnlyAClaimedDescendantSupersedes(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Standing)
+		change func(*Handshake)
 		want   bool
 	}{
-		"claimed descendant": {func(*Standing) {}, true},
-		"not claimed":        {func(s *Standing) { s.Claimed = false }, false},
-		"another cluster":    {func(s *Standing) { s.ClusterID = fsm.UUID{5}.String() }, false},
-		"no cluster":         {func(s *Standing) { s.ClusterID = "" }, false},
-		"twin":               {func(s *Standing) { s.Ancestors = s.Ancestors[:1] }, false},
-		"same number":        {func(s *Standing) { s.Lineage.Number = 1 }, false},
-		"the same lineage":   {func(s *Standing) { *s = standing(9) }, false},
+		"claimed descendant": {func(*Handshake) {}, true},
+		"not claimed":        {func(s *Handshake) { s.Claimed = false }, false},
+		"another cluster":    {func(s *Handshake) { s.ClusterID = fsm.UUID{5}.String() }, false},
+		"no cluster":         {func(s *Handshake) { s.ClusterID = "" }, false},
+		"twin":               {func(s *Handshake) { s.Ancestors = s.Ancestors[:1] }, false},
+		"same number":        {func(s *Handshake) { s.Lineage.Number = 1 }, false},
+		"the same lineage":   {func(s *Handshake) { *s = standing(9) }, false},
 	} {
 		theirs := reborn(40)
 		c.change(&theirs)
@@ -59,9 +59,9 @@ func TestOnlyAClaimedDescendantSupersedes(t *testing.T) {
 
 // TestSupersededDialerIsToldSo, whatever directory it means.
 func TestSupersededDialerIsToldSo(t *testing.T) {
-	p := Preamble{Standing: standing(10), From: two, To: PeerID{NodeID: 101, Directory: fsm.UUID{66}}}
-	a := gateOf(one, reborn(40), true).Judge(p)
-	if a.Verdict != LineageBehind || !strings.Contains(a.Refusal, "superseded at metadata offset 40") {
+	p := Preamble{Handshake: standing(10), From: two, To: PeerID{NodeID: 101, Directory: fsm.UUID{66}}}
+	a := gateOf(one, reborn(40), true).Check(p)
+	if a.Result != LineageBehind || !strings.Contains(a.Refusal, "superseded at metadata offset 40") {
 		t.Errorf("%+v", a)
 	}
 }
@@ -75,8 +75,8 @@ func TestOnlyAnAnswerSupersedes(t *testing.T) {
 	found := make(chan Successor, 8)
 	old.OnSuperseded(func(s Successor) { found <- s })
 	m.HandleRaft(old.Admit)
-	answer, err := exchange(t, m, Preamble{Standing: reborn(40), From: two, To: one})
-	if err != nil || answer.Verdict != LineageForeign || hints.Load() != 1 || len(found) != 0 {
+	answer, err := exchange(t, m, Preamble{Handshake: reborn(40), From: two, To: one})
+	if err != nil || answer.Result != LineageForeign || hints.Load() != 1 || len(found) != 0 {
 		t.Fatalf("%+v, %v: %d hints, %d successors found; want one hint and no successor", answer, err, hints.Load(), len(found))
 	}
 
@@ -95,11 +95,11 @@ func TestOnlyAnAnswerSupersedes(t *testing.T) {
 }
 
 // exchange sends a preamble to a mux and returns the answer.
-func exchange(t *testing.T, m *muxUnderTest, p Preamble) (Answer, error) {
+func exchange(t *testing.T, m *muxUnderTest, p Preamble) (Response, error) {
 	t.Helper()
 	conn := m.dial(t)
 	if _, err := conn.Write(p.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	return ReadAnswer(conn)
+	return ReadResponse(conn)
 }

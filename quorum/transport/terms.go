@@ -40,7 +40,7 @@ func termOf(command any) uint64 {
 
 // refuseJump answers a request of an impossible term with an error, and reports whether it did.
 func (n *Network) refuseJump(rpc raft.RPC) bool {
-	held := n.held.Load()
+	held := n.blocked.Load()
 	if held == nil {
 		return false // Raft does not run yet, and takes no request
 	}

@@ -10,7 +10,7 @@ import (
 // TestImpossibleTermsAreRefused: a message of the highest term would leave no room for another election, in either direction.
 func TestImpossibleTermsAreRefused(t *testing.T) {
 	a, b := endpoints(t)
-	b.network.WhenHeldUp(func() (uint64, bool) { return 7, false })
+	b.network.SetBlockedOnDisk(func() (uint64, bool) { return 7, false })
 	id, address, head := b.self.ServerID(), b.self.ServerAddress(), header(a)
 	for name, send := range map[string]func(term uint64) error{
 		"heartbeat": func(term uint64) error {

@@ -17,9 +17,9 @@ type votes struct {
 
 func newVotes() votes { return votes{refusals: make(chan struct{}, 1)} }
 
-// answered takes note of the answer to a question for a vote. One that stays in another term than the candidate's says
+// record takes note of the answer to a question for a vote. One that stays in another term than the candidate's says
 // that the candidate was not considered.
-func (v *votes) answered(question *raft.RequestVoteRequest, answer any) {
+func (v *votes) record(question *raft.RequestVoteRequest, answer any) {
 	vote, ok := answer.(*raft.RequestVoteResponse)
 	if !ok || vote.Granted || vote.Term != question.Term {
 		return
@@ -31,8 +31,8 @@ func (v *votes) answered(question *raft.RequestVoteRequest, answer any) {
 	}
 }
 
-// overhear takes note of the answer to a question for a vote, on its way to who asked.
-func (n *Network) overhear(rpc raft.RPC) raft.RPC {
+// observeVote takes note of the answer to a question for a vote, on its way to who asked.
+func (n *Network) observeVote(rpc raft.RPC) raft.RPC {
 	question, ok := rpc.Command.(*raft.RequestVoteRequest)
 	if !ok {
 		return rpc
@@ -42,7 +42,7 @@ func (n *Network) overhear(rpc raft.RPC) raft.RPC {
 	n.wg.Go(func() {
 		select {
 		case a := <-answer:
-			n.votes.answered(question, a.Response)
+			n.votes.record(question, a.Response)
 			asker <- a // never waits: the transport keeps room for the one answer
 		case <-n.closed:
 		}

@@ -314,11 +314,11 @@ func dialAs(t *testing.T, from, to *process, addr string) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	preamble := transport.Preamble{Standing: transport.Standing{ClusterID: from.status().ClusterID}, From: from.raftID(), To: to.raftID()}
+	preamble := transport.Preamble{Handshake: transport.Handshake{ClusterID: from.status().ClusterID}, From: from.raftID(), To: to.raftID()}
 	if _, err := c.Write(preamble.Encode()); err != nil {
 		t.Fatal(err)
 	}
-	if a, err := transport.ReadAnswer(c); err != nil || a.Verdict == transport.Accepted {
+	if a, err := transport.ReadResponse(c); err != nil || a.Result == transport.Accepted {
 		t.Errorf("%+v, %v; want a refusal", a, err)
 	}
 }

@@ -144,24 +144,24 @@ var activeEdits = []Edit{
 	},
 	{
 		File: claimFile,
-		Old:  "c.lose(f, \"the image was replaced by a snapshot\")",
-		New:  "if mutated(\"a restored image says that nothing was done\") {\n\t\t\tc.resolve(f, false)\n\t\t\tcontinue\n\t\t}\n\t\tc.lose(f, \"the image was replaced by a snapshot\")",
+		Old:  "c.respondUnknown(f, \"the image was replaced by a snapshot\")",
+		New:  "if mutated(\"a restored image says that nothing was done\") {\n\t\t\tc.resolve(f, false)\n\t\t\tcontinue\n\t\t}\n\t\tc.respondUnknown(f, \"the image was replaced by a snapshot\")",
 	},
 	{
 		File: claimFile,
-		Old:  "\tc.orphans = append(c.orphans, f)\n}",
-		New:  "\tc.orphans = append(c.orphans, f)\n\tif mutated(\"what a lost claim proposed was not done\") {\n\t\tc.resolve(f, false)\n\t}\n}",
+		Old:  "\tc.inDoubt = append(c.inDoubt, f)\n}",
+		New:  "\tc.inDoubt = append(c.inDoubt, f)\n\tif mutated(\"what a lost claim proposed was not done\") {\n\t\tc.resolve(f, false)\n\t}\n}",
 	},
 	{
 		File: claimFile,
 		Old:  "a.renews != nil && claimOffset == a.renews.image.NextOffset()",
 		New:  "a.renews != nil && (claimOffset == a.renews.image.NextOffset() || mutated(\"a renewal goes on whatever came between\"))",
 	},
-	{File: "quorum/active/decide.go", Old: "case op.own || op.prompt:", New: "case op.own || op.prompt || mutated(\"a refusal needs no entry\"):"},
+	{File: "quorum/active/decide.go", Old: "case op.internal || op.allowStale:", New: "case op.internal || op.allowStale || mutated(\"a refusal needs no entry\"):"},
 	{
 		File: "quorum/active/tip.go",
-		Old:  "\tif len(t.staged) > 0 {\n\t\tt.ride(d)",
-		New:  "\tif len(t.staged) > 0 || len(t.flights) > 0 && mutated(\"a refusal waits for the entry in flight\") {\n\t\tt.ride(d)",
+		Old:  "\tif len(t.staged) > 0 {\n\t\tt.waitForPending(d)",
+		New:  "\tif len(t.staged) > 0 || len(t.inFlight) > 0 && mutated(\"a refusal waits for the entry in flight\") {\n\t\tt.waitForPending(d)",
 	},
 	{
 		File: "quorum/active/decide.go",
@@ -170,10 +170,10 @@ var activeEdits = []Edit{
 	},
 	{
 		File: "quorum/active/step.go",
-		Old:  "\tfor _, done := range c.tip.land(i + 1) {",
-		New:  "\tif mutated(\"one answer is enough for all in flight\") {\n\t\ti = len(c.tip.flights) - 1\n\t}\n\tfor _, done := range c.tip.land(i + 1) {",
+		Old:  "\tfor _, done := range c.tip.popApplied(i + 1) {",
+		New:  "\tif mutated(\"one answer is enough for all in flight\") {\n\t\ti = len(c.tip.inFlight) - 1\n\t}\n\tfor _, done := range c.tip.popApplied(i + 1) {",
 	},
-	unless("quorum/rpc/desk.go", "case %s:", "s.leaving && !next.there", "a goodbye behind a heartbeat is lost"),
+	unless("quorum/rpc/heartbeat.go", "case %s:", "s.leaving && !next.present", "a goodbye behind a heartbeat is lost"),
 }
 
 var simulatedActive = []string{

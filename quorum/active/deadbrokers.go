@@ -13,8 +13,8 @@ import (
 // probeTimeout is how long a probe may take. A host that has not answered by then decides nothing.
 const probeTimeout = time.Second
 
-// takeClosings notes the sessions that brokers closed without a goodbye.
-func (c *Core) takeClosings(closings []Closing) {
+// onDisconnects notes the sessions that brokers closed without a goodbye.
+func (c *Core) onDisconnects(closings []Disconnect) {
 	img := c.cfg.Image()
 	if !c.active() || img == nil {
 		return
@@ -24,15 +24,15 @@ func (c *Core) takeClosings(closings []Closing) {
 		c.liveness.Closed(n.BrokerID, n.BrokerEpoch, n.At)
 		c.watch.Closed(img, c.liveness, n.BrokerID, n.BrokerEpoch, n.At)
 		if c.watch.Herds() > herds {
-			c.note(hclog.Warn, "many brokers closed their sessions at once; their sessions decide", "broker", n.BrokerID)
+			c.log(hclog.Warn, "many brokers closed their sessions at once; their sessions decide", "broker", n.BrokerID)
 		} else {
-			c.note(hclog.Info, "a broker closed its session without a goodbye", "broker", n.BrokerID, "broker_epoch", n.BrokerEpoch)
+			c.log(hclog.Info, "a broker closed its session without a goodbye", "broker", n.BrokerID, "broker_epoch", n.BrokerEpoch)
 		}
 	}
 }
 
-// takeProbeAnswer keeps the brokers that are proved to be gone for the next decision.
-func (c *Core) takeProbeAnswer(ev ProbeAnswered) {
+// onProbeResult keeps the brokers that are proved to be gone for the next decision.
+func (c *Core) onProbeResult(ev ProbeAnswered) {
 	if ev.Result >= 0 && ev.Result < controller.NumProbeResults {
 		c.counts.Probes[ev.Result]++
 	}
@@ -41,7 +41,7 @@ func (c *Core) takeProbeAnswer(ev ProbeAnswered) {
 	case gone:
 		c.refused = append(c.refused, r)
 	case r.Address != "":
-		c.note(hclog.Info, "a broker that may be gone is left to its session", "broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
+		c.log(hclog.Info, "a broker that may be gone is left to its session", "broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
 	}
 }
 
@@ -51,7 +51,7 @@ func (c *Core) fenceRefused() {
 	if c.refused = nil; len(refused) == 0 || !c.active() {
 		return
 	}
-	c.addDuty("FenceRefused", func(img *fsm.Image, env *controller.Env) verdict {
+	c.submitInternal("FenceRefused", func(img *fsm.Image, env *controller.Env) untypedDecision {
 		return untyped(controller.FenceRefused(img, env, refused))
 	}, nil)
 }
@@ -71,9 +71,9 @@ func (c *Core) probe(now time.Time) {
 		c.watch.Look(img)
 	}
 	for _, p := range c.watch.Next(img, c.liveness, now) {
-		c.do(Probe{Probe: p, Timeout: probeTimeout})
+		c.emit(Probe{Probe: p, Timeout: probeTimeout})
 	}
-	c.counts.Herds = c.watch.Herds()
+	c.counts.MassDisconnects = c.watch.Herds()
 }
 
 // Fencing is why a broker was fenced.

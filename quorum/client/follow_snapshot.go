@@ -15,8 +15,8 @@ const maxSnapshotBytes = 4 << 30
 // errAborted is the end of a snapshot that did not arrive as a whole.
 var errAborted = errors.New("the snapshot was interrupted")
 
-// assembly reads a snapshot while it arrives: a goroutine decodes what add writes into a pipe.
-type assembly struct {
+// snapshotReceiver reads a snapshot while it arrives: a goroutine decodes what add writes into a pipe.
+type snapshotReceiver struct {
 	begin   *controllerv1.SnapshotBegin
 	arrived int64
 	pipe    *io.PipeWriter
@@ -29,16 +29,16 @@ type readResult struct {
 	err error
 }
 
-func newAssembly(begin *controllerv1.SnapshotBegin) (*assembly, error) {
+func newSnapshotReceiver(begin *controllerv1.SnapshotBegin) (*snapshotReceiver, error) {
 	if size := begin.GetSizeBytes(); size <= 0 || size > maxSnapshotBytes {
 		return nil, fmt.Errorf("a snapshot of %d bytes was announced, want 1 to %d", size, int64(maxSnapshotBytes))
 	}
 	r, w := io.Pipe()
-	a := &assembly{begin: begin, pipe: w, read: make(chan readResult, 1)}
+	a := &snapshotReceiver{begin: begin, pipe: w, read: make(chan readResult, 1)}
 	go func() {
 		img, err := fsm.ReadSnapshot(r)
 		if err == nil {
-			err = drained(r)
+			err = checkEOF(r)
 		}
 		_ = r.CloseWithError(err) // fails every later write; it returns nil by its contract
 		a.read <- readResult{img, err}
@@ -46,8 +46,8 @@ func newAssembly(begin *controllerv1.SnapshotBegin) (*assembly, error) {
 	return a, nil
 }
 
-// drained checks that nothing follows the trailer.
-func drained(r io.Reader) error {
+// checkEOF checks that nothing follows the trailer.
+func checkEOF(r io.Reader) error {
 	n, err := io.Copy(io.Discard, io.LimitReader(r, 1))
 	if err == nil && n > 0 {
 		err = errors.New("bytes follow the snapshot's trailer")
@@ -56,7 +56,7 @@ func drained(r io.Reader) error {
 }
 
 // add takes the next piece.
-func (a *assembly) add(piece []byte) error {
+func (a *snapshotReceiver) add(piece []byte) error {
 	a.arrived += int64(len(piece))
 	if a.arrived > a.begin.GetSizeBytes() {
 		return fmt.Errorf("the snapshot is longer than the %d bytes that were announced", a.begin.GetSizeBytes())
@@ -68,7 +68,7 @@ func (a *assembly) add(piece []byte) error {
 }
 
 // finish returns the image, if it is the one that was announced.
-func (a *assembly) finish() (*fsm.Image, error) {
+func (a *snapshotReceiver) finish() (*fsm.Image, error) {
 	if a.arrived != a.begin.GetSizeBytes() {
 		a.abort()
 		return nil, fmt.Errorf("the snapshot has %d bytes, %d were announced", a.arrived, a.begin.GetSizeBytes())
@@ -97,4 +97,4 @@ func padded(b []byte) (u [16]byte) {
 }
 
 // abort ends an assembly whose snapshot will not be complete.
-func (a *assembly) abort() { a.pipe.CloseWithError(errAborted) }
+func (a *snapshotReceiver) abort() { a.pipe.CloseWithError(errAborted) }

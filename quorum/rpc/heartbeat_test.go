@@ -36,35 +36,35 @@ func fencedBroker(t *testing.T) (*fsm.Image, int64) {
 
 func TestAGoodbyeWaitsBehindTheHeartbeatThatIsBeingDecided(t *testing.T) {
 	img, epoch := fencedBroker(t)
-	desk := rpc.NewDesk[string]()
+	desk := rpc.NewHeartbeatCoalescer[string]()
 	var first, second rpc.BrokerSession
 	ready := &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch}
 	goodbye := &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, Goodbye: true}
 	for i, c := range []struct {
 		session *rpc.BrokerSession
 		req     *controllerv1.SessionRequest
-		want    rpc.Fate
+		want    rpc.Action
 		heard   bool
 	}{
-		{&first, ready, rpc.ToDecide, true},
-		{&first, ready, rpc.Answered, true}, // the next one asks again
-		{&second, goodbye, rpc.Waits, false},
-		{&second, goodbye, rpc.Answered, false}, // one is enough
+		{&first, ready, rpc.Decide, true},
+		{&first, ready, rpc.Respond, true}, // the next one asks again
+		{&second, goodbye, rpc.Wait, false},
+		{&second, goodbye, rpc.Respond, false}, // one is enough
 	} {
-		if h := desk.Take(c.session, img, c.req, "goodbye"); h.Fate != c.want || h.Heard != c.heard || (h.Answer != nil) != (c.want == rpc.Answered) {
+		if h := desk.Accept(c.session, img, c.req, "goodbye"); h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
 			t.Fatalf("heartbeat %d: %+v", i, h)
 		}
 	}
 	if call, ok := desk.Decided(1); !ok || call != "goodbye" {
 		t.Fatalf("the goodbye is lost: %q, %v", call, ok)
 	}
-	if h := desk.Take(&first, img, ready, "late"); h.Fate != rpc.Answered {
+	if h := desk.Accept(&first, img, ready, "late"); h.Action != rpc.Respond {
 		t.Fatalf("a heartbeat beside the goodbye: %+v", h)
 	}
 	if call, ok := desk.Decided(1); ok {
 		t.Fatalf("%q is decided twice", call)
 	}
-	if h := desk.Take(&first, img, ready, ""); h.Fate != rpc.ToDecide {
+	if h := desk.Accept(&first, img, ready, ""); h.Action != rpc.Decide {
 		t.Fatalf("nothing is decided any more: %+v", h)
 	}
 }
@@ -87,12 +87,12 @@ func TestOnlyTheLastSessionThatItsBrokerEndedWithoutAGoodbyeSaysSomething(t *tes
 		{"it has another one", beat(epoch, false), 1, true, false},
 		{"of an earlier incarnation", beat(epoch-1, false), 0, true, false},
 	} {
-		desk := rpc.NewDesk[string]()
+		desk := rpc.NewHeartbeatCoalescer[string]()
 		for range c.others {
-			desk.Take(&rpc.BrokerSession{}, img, beat(epoch, false), "")
+			desk.Accept(&rpc.BrokerSession{}, img, beat(epoch, false), "")
 		}
 		var s rpc.BrokerSession
-		desk.Take(&s, img, c.last, "")
+		desk.Accept(&s, img, c.last, "")
 		if broker, at, gone := desk.End(&s, img, c.byPeer); gone != c.want || gone && (broker != 1 || at != epoch) {
 			t.Errorf("%s: broker %d in epoch %d, gone %v", c.name, broker, at, gone)
 		}
@@ -101,17 +101,17 @@ func TestOnlyTheLastSessionThatItsBrokerEndedWithoutAGoodbyeSaysSomething(t *tes
 		}
 	}
 	var silent rpc.BrokerSession
-	if _, _, gone := rpc.NewDesk[string]().End(&silent, img, true); gone {
+	if _, _, gone := rpc.NewHeartbeatCoalescer[string]().End(&silent, img, true); gone {
 		t.Error("a session without a heartbeat is nobody's")
 	}
 }
 
 func TestASessionIsOfOneBroker(t *testing.T) {
 	img, epoch := fencedBroker(t)
-	desk := rpc.NewDesk[string]()
+	desk := rpc.NewHeartbeatCoalescer[string]()
 	var s rpc.BrokerSession
-	desk.Take(&s, img, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch}, "")
-	if h := desk.Take(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, ""); h.Fate != rpc.Refused || h.Refusal == nil || h.Heard {
+	desk.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch}, "")
+	if h := desk.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, ""); h.Action != rpc.Reject || h.Refusal == nil || h.RenewsSession {
 		t.Fatalf("a heartbeat of another broker: %+v", h)
 	}
 }

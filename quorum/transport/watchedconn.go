@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// watched is a connection with a peer that tells, once, when the peer's end of it is gone. Raft reads each connection
+// watchedConn is a connection with a peer that tells, once, when the peer's end of it is gone. Raft reads each connection
 // that it accepted without a pause, so the end of the peer's process is seen when the system closes its sockets.
-type watched struct {
+type watchedConn struct {
 	net.Conn
 	layer *Layer
 	peer  PeerID
@@ -19,13 +19,13 @@ type watched struct {
 
 // watch gives the connection, and has lost called with the peer when it ends by the peer's side.
 func (l *Layer) watch(conn net.Conn, peer PeerID) net.Conn {
-	return &watched{Conn: conn, layer: l, peer: peer}
+	return &watchedConn{Conn: conn, layer: l, peer: peer}
 }
 
 // Read reads, and looks at the error.
-func (w *watched) Read(p []byte) (int, error) {
+func (w *watchedConn) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
-	w.judge(err)
+	w.checkClosed(err)
 	return n, err
 }
 
@@ -33,22 +33,22 @@ func (w *watched) Read(p []byte) (int, error) {
 var errSilenced = errors.New("this node's disk has failed: it sends nothing to its peers any more")
 
 // Write writes, and looks at the error. After Layer.Silence it closes the connection instead.
-func (w *watched) Write(p []byte) (int, error) {
+func (w *watchedConn) Write(p []byte) (int, error) {
 	if w.layer.silenced.Load() {
 		return 0, errors.Join(errSilenced, w.Close())
 	}
 	n, err := w.Conn.Write(p)
-	w.judge(err)
+	w.checkClosed(err)
 	return n, err
 }
 
-func (w *watched) judge(err error) {
-	if err != nil && isGone(err) {
+func (w *watchedConn) checkClosed(err error) {
+	if err != nil && closedByPeer(err) {
 		w.once.Do(func() { w.layer.lost(w.peer) })
 	}
 }
 
-// isGone tells that the peer ended the connection; a deadline and our own Close do not say so.
-func isGone(err error) bool {
+// closedByPeer tells that the peer ended the connection; a deadline and our own Close do not say so.
+func closedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -14,48 +14,48 @@ import (
 
 // source is one stream, and what it has shown of the node that serves it.
 type source struct {
-	*following
-	addr    string
-	since   time.Time
-	silence silence
-	// assembly is a snapshot that is arriving, nil if there is none.
-	assembly *assembly
+	*followState
+	addr  string
+	since time.Time
+	idle  idleTimers
+	// snapshot is a snapshot that is arriving, nil if there is none.
+	snapshot *snapshotReceiver
 	// reviewed is when the choice of this source was last thought over.
 	reviewed time.Time
 }
 
 // recv waits for the next message. Only then the silence counts: while the caller works the source cannot be heard.
 func (s *source) recv(_ context.Context, stream grpc.ServerStreamingClient[controllerv1.FollowResponse]) (*controllerv1.FollowResponse, error) {
-	s.silence.listen()
+	s.idle.start()
 	msg, err := stream.Recv()
-	s.silence.stop()
+	s.idle.stop()
 	if err != nil {
 		return nil, refusalOr(err)
 	}
 	return msg, nil
 }
 
-// take hands a message to the caller.
-func (s *source) take(ctx context.Context, msg *controllerv1.FollowResponse) error {
+// handle hands a message to the caller.
+func (s *source) handle(ctx context.Context, msg *controllerv1.FollowResponse) error {
 	switch kind := msg.GetKind().(type) {
 	case *controllerv1.FollowResponse_Entry:
-		if s.assembly != nil {
+		if s.snapshot != nil {
 			return errors.New("an entry came within a snapshot")
 		}
 		if err := s.cfg.Entry(kind.Entry); err != nil {
 			return fmt.Errorf("take entry at metadata offset %d: %w", kind.Entry.GetFirstMetadataOffset(), err)
 		}
-		s.worked()
+		s.markHealthy()
 		return nil
 	case *controllerv1.FollowResponse_Beat:
-		return s.takeBeat(ctx, kind.Beat)
+		return s.handleBeat(ctx, kind.Beat)
 	case *controllerv1.FollowResponse_SnapshotBegin:
 		return s.beginSnapshot(kind.SnapshotBegin)
 	case *controllerv1.FollowResponse_SnapshotBytes:
-		if s.assembly == nil {
+		if s.snapshot == nil {
 			return errors.New("a piece of a snapshot came without its beginning")
 		}
-		return s.assembly.add(kind.SnapshotBytes.GetData())
+		return s.snapshot.add(kind.SnapshotBytes.GetData())
 	case *controllerv1.FollowResponse_SnapshotEnd:
 		return s.endSnapshot()
 	default:
@@ -63,28 +63,28 @@ func (s *source) take(ctx context.Context, msg *controllerv1.FollowResponse) err
 	}
 }
 
-// worked notes that the stream does what it is for.
-func (s *source) worked() {
-	s.pause.reset()
+// markHealthy notes that the stream does what it is for.
+func (s *source) markHealthy() {
+	s.backoff.reset()
 	clear(s.refused)
-	delete(s.shunned, s.addr)
+	delete(s.retryAfter, s.addr)
 }
 
 func (s *source) beginSnapshot(begin *controllerv1.SnapshotBegin) error {
-	if s.assembly != nil {
+	if s.snapshot != nil {
 		return errors.New("a snapshot began within a snapshot")
 	}
-	a, err := newAssembly(begin)
-	s.assembly = a
+	a, err := newSnapshotReceiver(begin)
+	s.snapshot = a
 	return err
 }
 
 func (s *source) endSnapshot() error {
-	a := s.assembly
+	a := s.snapshot
 	if a == nil {
 		return errors.New("a snapshot ended that had not begun")
 	}
-	s.assembly = nil
+	s.snapshot = nil
 	img, err := a.finish()
 	if err != nil {
 		return err
@@ -92,23 +92,23 @@ func (s *source) endSnapshot() error {
 	if err := s.cfg.Snapshot(img); err != nil {
 		return fmt.Errorf("take snapshot at metadata offset %d: %w", img.NextOffset(), err)
 	}
-	s.worked()
+	s.markHealthy()
 	return nil
 }
 
-// takeBeat tells the caller, and thinks over whether to stay.
-func (s *source) takeBeat(ctx context.Context, beat *controllerv1.Beat) error {
+// handleBeat tells the caller, and thinks over whether to stay.
+func (s *source) handleBeat(ctx context.Context, beat *controllerv1.Beat) error {
 	active := beat.GetActiveController()
 	if active != "" {
-		s.client.learn(active)
+		s.client.addAddress(active)
 	}
 	if s.cfg.Beat != nil {
 		s.cfg.Beat(beat)
 	}
-	if !beat.GetBehind() && s.assembly == nil {
-		s.worked()
+	if !beat.GetBehind() && s.snapshot == nil {
+		s.markHealthy()
 	}
-	if s.assembly != nil || time.Since(s.since) < reviewEvery && !beat.GetBehind() || time.Since(s.reviewed) < reviewEvery {
+	if s.snapshot != nil || time.Since(s.since) < reviewEvery && !beat.GetBehind() || time.Since(s.reviewed) < reviewEvery {
 		return nil
 	}
 	s.reviewed = time.Now()
@@ -120,13 +120,13 @@ func (s *source) review(ctx context.Context, beat *controllerv1.Beat) error {
 	age := time.Duration(beat.GetLeaderContactAgeMs()) * time.Millisecond
 	lost := age < 0 || age > contactMax
 	if lost || beat.GetBehind() {
-		if better := s.better(ctx, beat); better != "" {
+		if better := s.findBetter(ctx, beat); better != "" {
 			return s.move(better)
 		}
 		return nil
 	}
 	active := beat.GetActiveController()
-	if active != "" && active != s.addr && !s.isShunned(active) && s.isActive(ctx, active) {
+	if active != "" && active != s.addr && !s.failedRecently(active) && s.isActive(ctx, active) {
 		return s.move(active)
 	}
 	return nil
@@ -141,14 +141,14 @@ func (s *source) move(to string) error {
 func (s *source) isActive(ctx context.Context, addr string) bool {
 	st, err := s.client.probeOnce(ctx, addr)
 	if err != nil || !st.GetActive() {
-		s.shunned[addr] = time.Now().Add(shunFor)
+		s.retryAfter[addr] = time.Now().Add(sourceRetryDelay)
 		return false
 	}
 	return true
 }
 
-// better looks among the other nodes for one that hears the leader and has what the caller needs.
-func (s *source) better(ctx context.Context, beat *controllerv1.Beat) string {
+// findBetter looks among the other nodes for one that hears the leader and has what the caller needs.
+func (s *source) findBetter(ctx context.Context, beat *controllerv1.Beat) string {
 	_, next := s.cfg.Position()
 	others := s.client.addresses()
 	answers := make(chan string, len(others))
@@ -160,7 +160,7 @@ func (s *source) better(ctx context.Context, beat *controllerv1.Beat) string {
 		asked++
 		go func() {
 			st, err := s.client.probeOnce(ctx, addr)
-			if err != nil || !serves(st, next, beat) {
+			if err != nil || !isBetterSource(st, next, beat) {
 				addr = ""
 			}
 			answers <- addr
@@ -174,8 +174,8 @@ func (s *source) better(ctx context.Context, beat *controllerv1.Beat) string {
 	return ""
 }
 
-// serves tells whether a node is a better source than the one that sent beat, for a caller that needs next.
-func serves(st *quorumv1.StatusResponse, next int64, beat *controllerv1.Beat) bool {
+// isBetterSource tells whether a node is a better source than the one that sent beat, for a caller that needs next.
+func isBetterSource(st *quorumv1.StatusResponse, next int64, beat *controllerv1.Beat) bool {
 	if st.GetFrozen() != "" || st.GetNextMetadataOffset() < next {
 		return false
 	}

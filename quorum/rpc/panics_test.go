@@ -66,7 +66,7 @@ func TestAPanicInASessionEndsTheSessionOnly(t *testing.T) {
 		"decide":  func(ss *session) { ss.decide(&controllerv1.SessionRequest{}) },
 	} {
 		deps := Deps{Panics: loglimit.NewPanics(nil), Image: func() *fsm.Image { return nil }}
-		ss := &session{brokerService: &brokerService{Deps: deps, desk: newFrontDesk()}, broken: make(chan error, 1)}
+		ss := &session{brokerService: &brokerService{Deps: deps, heartbeats: newLockedCoalescer()}, broken: make(chan error, 1)}
 		run(ss)
 		if err := <-ss.broken; status.Code(err) != codes.Internal {
 			t.Errorf("%s: the session ended with %v, want Internal", name, err)

@@ -51,20 +51,20 @@ func TestFewAreToldOfThePastAtATime(t *testing.T) {
 	defer l.Close()
 	f := feed.New(feed.Options{})
 	f.Reset(grown(t, 5, 1))
-	s := &metadataService{Deps: Deps{Feed: f, History: l, Logger: hclog.NewNullLogger()}, pastReaders: make(chan struct{}, pastReadersMax)}
+	s := &metadataService{Deps: Deps{Feed: f, History: l, Logger: hclog.NewNullLogger()}, historyReaders: make(chan struct{}, pastReadersMax)}
 	for range pastReadersMax {
-		s.pastReaders <- struct{}{}
+		s.historyReaders <- struct{}{}
 	}
 	one := &follower{metadataService: s}
-	if told, err := one.past(t.Context()); told || err != nil {
+	if told, err := one.sendFromHistory(t.Context()); told || err != nil {
 		t.Errorf("one more than %d: %t, %v", pastReadersMax, told, err)
 	}
-	<-s.pastReaders
-	if told, err := one.past(t.Context()); told || err != nil || len(s.pastReaders) != pastReadersMax-1 {
-		t.Errorf("an empty history: %t, %v, %d places taken", told, err, len(s.pastReaders))
+	<-s.historyReaders
+	if told, err := one.sendFromHistory(t.Context()); told || err != nil || len(s.historyReaders) != pastReadersMax-1 {
+		t.Errorf("an empty history: %t, %v, %d places taken", told, err, len(s.historyReaders))
 	}
 	s.History = nil
-	if told, err := one.past(t.Context()); told || err != nil {
+	if told, err := one.sendFromHistory(t.Context()); told || err != nil {
 		t.Errorf("no history: %t, %v", told, err)
 	}
 }

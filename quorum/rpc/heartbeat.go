@@ -11,28 +11,28 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Desk is what the edge of an active controller knows of brokers: their open sessions, and whose heartbeat is being
+// HeartbeatCoalescer is what the edge of an active controller knows of brokers: their open sessions, and whose heartbeat is being
 // decided. It says what becomes of each heartbeat. It has no lock, clock or goroutine: the server keeps it behind a
 // mutex, a simulator calls it as it is. T is what its owner needs to have a heartbeat decided.
 //
 // One heartbeat of each broker is decided at a time, whatever the number of its sessions: the next one asks again. A
 // goodbye is said only once, and waits.
-type Desk[T any] struct {
+type HeartbeatCoalescer[T any] struct {
 	// deciding holds the brokers with a heartbeat that is being decided, each with the goodbye that waits behind it.
-	deciding map[int32]waiting[T]
+	deciding map[int32]pendingGoodbye[T]
 	// open counts the sessions of each broker: only the end of the last one says something.
 	open map[int32]int
 }
 
-// waiting is a goodbye that is decided next, if there is one.
-type waiting[T any] struct {
+// pendingGoodbye is a goodbye that is decided next, if there is one.
+type pendingGoodbye[T any] struct {
 	goodbye T
-	there   bool
+	present bool
 }
 
-// NewDesk makes an empty Desk.
-func NewDesk[T any]() *Desk[T] {
-	return &Desk[T]{deciding: map[int32]waiting[T]{}, open: map[int32]int{}}
+// NewHeartbeatCoalescer makes an empty Desk.
+func NewHeartbeatCoalescer[T any]() *HeartbeatCoalescer[T] {
+	return &HeartbeatCoalescer[T]{deciding: map[int32]pendingGoodbye[T]{}, open: map[int32]int{}}
 }
 
 // BrokerSession is what the Desk has to remember of one session.
@@ -44,35 +44,35 @@ type BrokerSession struct {
 	leaving bool
 }
 
-// Fate is what becomes of a heartbeat.
-type Fate int
+// Action is what becomes of a heartbeat.
+type Action int
 
 // The fates.
 const (
 	// Answered: Handling.Answer goes out.
-	Answered Fate = iota
+	Respond Action = iota
 	// ToDecide: the owner has the heartbeat decided now, and after it whatever Decided returns.
-	ToDecide
+	Decide
 	// Waits: the heartbeat is a goodbye; Decided will return it.
-	Waits
+	Wait
 	// Refused: Handling.Refusal ends the session.
-	Refused
+	Reject
 )
 
 // Handling is what the Desk says of a heartbeat.
 type Handling struct {
-	Fate Fate
-	// Heard tells that its arrival counts for the broker's session in liveness.
-	Heard   bool
-	Answer  *controllerv1.SessionResponse
-	Refusal *controller.Refusal
+	Action Action
+	// RenewsSession tells that its arrival counts for the broker's session in liveness.
+	RenewsSession bool
+	Response      *controllerv1.SessionResponse
+	Refusal       *controller.Refusal
 }
 
-// Take takes a heartbeat that arrived in a session; call is kept, or to be used, where it has to be decided.
-func (d *Desk[T]) Take(s *BrokerSession, img *fsm.Image, req *controllerv1.SessionRequest, call T) Handling {
+// Accept takes a heartbeat that arrived in a session; call is kept, or to be used, where it has to be decided.
+func (d *HeartbeatCoalescer[T]) Accept(s *BrokerSession, img *fsm.Image, req *controllerv1.SessionRequest, call T) Handling {
 	id := req.GetBrokerId()
 	if s.begun && s.broker != id {
-		return Handling{Fate: Refused, Refusal: &controller.Refusal{
+		return Handling{Action: Reject, Refusal: &controller.Refusal{
 			Code:    controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
 			Message: fmt.Sprintf("a heartbeat of broker %d came on the session of broker %d", id, s.broker),
 		}}
@@ -82,38 +82,38 @@ func (d *Desk[T]) Take(s *BrokerSession, img *fsm.Image, req *controllerv1.Sessi
 		d.open[id]++
 	}
 	s.epoch, s.leaving = req.GetBrokerEpoch(), req.GetGoodbye()
-	h := Handling{Heard: registered(img, id, s.epoch) && !s.leaving}
+	h := Handling{RenewsSession: registered(img, id, s.epoch) && !s.leaving}
 	if !controller.NeedsDecision(img, req) {
-		h.Answer = steady(img, req)
+		h.Response = unchangedResponse(img, req)
 		return h
 	}
 	switch next, busy := d.deciding[id]; {
 	case !busy:
-		d.deciding[id] = waiting[T]{}
-		h.Fate = ToDecide
-	case s.leaving && !next.there:
-		d.deciding[id] = waiting[T]{goodbye: call, there: true}
-		h.Fate = Waits
+		d.deciding[id] = pendingGoodbye[T]{}
+		h.Action = Decide
+	case s.leaving && !next.present:
+		d.deciding[id] = pendingGoodbye[T]{goodbye: call, present: true}
+		h.Action = Wait
 	default:
-		h.Answer = asItIs(img, req)
+		h.Response = currentStateResponse(img, req)
 	}
 	return h
 }
 
 // Decided ends the decision about a broker. It returns the goodbye that came meanwhile and is to be decided now.
-func (d *Desk[T]) Decided(broker int32) (goodbye T, ok bool) {
+func (d *HeartbeatCoalescer[T]) Decided(broker int32) (goodbye T, ok bool) {
 	next := d.deciding[broker]
-	if !next.there {
+	if !next.present {
 		delete(d.deciding, broker)
 		return goodbye, false
 	}
-	d.deciding[broker] = waiting[T]{}
+	d.deciding[broker] = pendingGoodbye[T]{}
 	return next.goodbye, true
 }
 
 // End notes the end of a session; byPeer tells that its broker ended it. It returns the broker and the epoch that may be
 // gone: it ended its last session without a goodbye.
-func (d *Desk[T]) End(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int32, epoch int64, gone bool) {
+func (d *HeartbeatCoalescer[T]) End(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int32, epoch int64, gone bool) {
 	if !s.begun {
 		return -1, -1, false
 	}
@@ -126,25 +126,25 @@ func (d *Desk[T]) End(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int
 	return s.broker, s.epoch, byPeer && others == 0 && !s.leaving && registered(img, s.broker, s.epoch)
 }
 
-// Verdict is what a decision about a heartbeat leads to.
-type Verdict struct {
-	Answer *controllerv1.SessionResponse
-	// Over tells that this node is not active any more: there is no answer, and the session ends.
-	Over bool
+// HeartbeatResult is what a decision about a heartbeat leads to.
+type HeartbeatResult struct {
+	Response *controllerv1.SessionResponse
+	// NotActive tells that this node is not active any more: there is no answer, and the session ends.
+	NotActive bool
 	// Gone tells that a goodbye was not decided: the broker is gone without one.
 	Gone bool
 }
 
-// Judge makes an answer of what a decision returned. What could not be decided now is answered with the state as it is:
+// NewHeartbeatResult makes an answer of what a decision returned. What could not be decided now is answered with the state as it is:
 // the next heartbeat asks again.
-func Judge(img *fsm.Image, req *controllerv1.SessionRequest, decided *controllerv1.SessionResponse, err error) Verdict {
+func NewHeartbeatResult(img *fsm.Image, req *controllerv1.SessionRequest, decided *controllerv1.SessionResponse, err error) HeartbeatResult {
 	switch {
 	case active.IsRefused(err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER):
-		return Verdict{Over: true}
+		return HeartbeatResult{NotActive: true}
 	case err != nil:
-		return Verdict{Answer: asItIs(img, req), Gone: req.GetGoodbye() && registered(img, req.GetBrokerId(), req.GetBrokerEpoch())}
+		return HeartbeatResult{Response: currentStateResponse(img, req), Gone: req.GetGoodbye() && registered(img, req.GetBrokerId(), req.GetBrokerEpoch())}
 	}
-	return Verdict{Answer: decided}
+	return HeartbeatResult{Response: decided}
 }
 
 // registered tells whether the image has this broker in this broker epoch, which no earlier lineage gave it.
@@ -153,8 +153,8 @@ func registered(img *fsm.Image, id int32, epoch int64) bool {
 	return ok && b.Epoch == epoch && epoch != fsm.VoidEpoch
 }
 
-// steady answers a heartbeat that changes nothing.
-func steady(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+// unchangedResponse answers a heartbeat that changes nothing.
+func unchangedResponse(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 	env := &controller.Env{Now: time.UnixMilli(img.LastBatchTimeMs()), Limits: controller.DefaultLimits(), Cause: &metadatav1.Cause{}}
 	resp := controller.Heartbeat(img, env, req).Reply
 	if resp.GetMetadataOffset() == 0 {
@@ -163,8 +163,8 @@ func steady(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.Sess
 	return resp
 }
 
-// asItIs answers a heartbeat with the broker's state in the image.
-func asItIs(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+// currentStateResponse answers a heartbeat with the broker's state in the image.
+func currentStateResponse(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 	resp := &controllerv1.SessionResponse{
 		Sequence:        req.GetSequence(),
 		IsFenced:        true,

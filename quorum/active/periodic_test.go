@@ -191,9 +191,9 @@ func TestClaimRegistersItsNode(t *testing.T) {
 }
 
 // counted gives the Core one more duty, and counts its runs.
-func (n *node) counted(every time.Duration, reply func(run int) verdict) *int {
+func (n *node) counted(every time.Duration, reply func(run int) untypedDecision) *int {
 	runs := new(int)
-	n.core.routines = append(n.core.routines, &routine{kind: "Counted", every: every, decide: func(*fsm.Image, *controller.Env) verdict {
+	n.core.tasks = append(n.core.tasks, &periodicTask{kind: "Counted", every: every, decide: func(*fsm.Image, *controller.Env) untypedDecision {
 		*runs++
 		return reply(*runs)
 	}})
@@ -203,7 +203,7 @@ func (n *node) counted(every time.Duration, reply func(run int) verdict) *int {
 // TestDutiesBeginWithTheClaimAndEndWithIt: no node that does not lead decides anything of its own accord.
 func TestDutiesBeginWithTheClaimAndEndWithIt(t *testing.T) {
 	n := newNode(t)
-	runs := n.counted(10*time.Second, func(int) verdict { return verdict{reply: false} })
+	runs := n.counted(10*time.Second, func(int) untypedDecision { return untypedDecision{reply: false} })
 	idle := func(d time.Duration) {
 		for end := n.now.Add(d); n.now.Before(end); n.now = n.now.Add(time.Second) {
 			n.step(Tick{})
@@ -238,11 +238,11 @@ func TestDutiesBeginWithTheClaimAndEndWithIt(t *testing.T) {
 // TestADutyThatHasMoreRunsAgainAtOnce, and one that was refused when it is due next.
 func TestADutyThatHasMoreRunsAgainAtOnce(t *testing.T) {
 	n := newNode(t)
-	runs := n.counted(time.Minute, func(run int) verdict {
+	runs := n.counted(time.Minute, func(run int) untypedDecision {
 		if run == 4 {
-			return verdict{refused: &controller.Refusal{Code: ourFault, Message: "a test"}}
+			return untypedDecision{refused: &controller.Refusal{Code: ourFault, Message: "a test"}}
 		}
-		return verdict{reply: run < 3}
+		return untypedDecision{reply: run < 3}
 	})
 	n.claimed(1)
 	n.run(59 * time.Second)

@@ -15,8 +15,8 @@ type Heard struct {
 	Term uint64
 }
 
-// ear remembers who led last. Any goroutine writes and reads it.
-type ear struct {
+// leaderTracker remembers who led last. Any goroutine writes and reads it.
+type leaderTracker struct {
 	last atomic.Pointer[heardLeader]
 	// changes says that another leader spoke, or the same one in another term; capacity 1.
 	changes chan struct{}
@@ -28,17 +28,17 @@ type heardLeader struct {
 	name []byte
 }
 
-// listen takes note of a request that only a leader sends.
-func (e *ear) listen(command any) {
+// observe takes note of a request that only a leader sends.
+func (e *leaderTracker) observe(command any) {
 	switch cmd := command.(type) {
 	case *raft.AppendEntriesRequest:
-		e.note(cmd.Term, cmd.ID)
+		e.record(cmd.Term, cmd.ID)
 	case *raft.InstallSnapshotRequest:
-		e.note(cmd.Term, cmd.ID)
+		e.record(cmd.Term, cmd.ID)
 	}
 }
 
-func (e *ear) note(term uint64, name []byte) {
+func (e *leaderTracker) record(term uint64, name []byte) {
 	for {
 		last := e.last.Load()
 		if last != nil && (term < last.Term || term == last.Term && bytes.Equal(name, last.name)) {
@@ -58,7 +58,7 @@ func (e *ear) note(term uint64, name []byte) {
 	}
 }
 
-func (e *ear) heard() Heard {
+func (e *leaderTracker) heard() Heard {
 	if last := e.last.Load(); last != nil {
 		return last.Heard
 	}

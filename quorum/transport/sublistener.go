@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// handover is a net.Listener whose connections the mux accepted.
-type handover struct {
+// subListener is a net.Listener whose connections the mux accepted.
+type subListener struct {
 	conns   chan net.Conn
 	closed  chan struct{}
 	closing sync.Once
@@ -14,7 +14,7 @@ type handover struct {
 }
 
 // deliver hands the connection to whoever accepts; false means that nobody will.
-func (h *handover) deliver(conn net.Conn, stop <-chan struct{}) bool {
+func (h *subListener) deliver(conn net.Conn, stop <-chan struct{}) bool {
 	select {
 	case h.conns <- conn:
 		return true
@@ -26,7 +26,7 @@ func (h *handover) deliver(conn net.Conn, stop <-chan struct{}) bool {
 }
 
 // Accept gives the next connection.
-func (h *handover) Accept() (net.Conn, error) {
+func (h *subListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-h.conns:
 		return conn, nil
@@ -36,10 +36,10 @@ func (h *handover) Accept() (net.Conn, error) {
 }
 
 // Close stops Accept; the mux's own listener stays open.
-func (h *handover) Close() error {
+func (h *subListener) Close() error {
 	h.closing.Do(func() { close(h.closed) })
 	return nil
 }
 
 // Addr is the address of the mux.
-func (h *handover) Addr() net.Addr { return h.addr }
+func (h *subListener) Addr() net.Addr { return h.addr }

@@ -17,8 +17,8 @@ const (
 	reportEvery = time.Minute
 )
 
-// note keeps why addr is not the active controller. An empty reason removes it.
-func (c *Client) note(addr, reason string) {
+// setReason keeps why addr is not the active controller. An empty reason removes it.
+func (c *Client) setReason(addr, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if reason == "" {
@@ -44,8 +44,8 @@ func (c *Client) reasonsText() string {
 	return strings.Join(parts, "; ")
 }
 
-// passive says why a node that answered is not the active controller.
-func passive(st *quorumv1.StatusResponse) string {
+// inactiveReason says why a node that answered is not the active controller.
+func inactiveReason(st *quorumv1.StatusResponse) string {
 	switch {
 	case st.GetFrozen() != "":
 		return st.GetFrozen()

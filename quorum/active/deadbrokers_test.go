@@ -39,7 +39,7 @@ func (n *node) pass(d time.Duration) {
 
 func (n *node) closes(b *fsm.Broker) {
 	n.t.Helper()
-	n.step(Closings{[]Closing{{BrokerID: b.ID, BrokerEpoch: b.Epoch, At: n.now}}})
+	n.step(Disconnects{[]Disconnect{{BrokerID: b.ID, BrokerEpoch: b.Epoch, At: n.now}}})
 }
 
 func (n *node) fenced(id int32) bool {

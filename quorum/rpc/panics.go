@@ -10,11 +10,11 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// protection stands before every call: a panic of its handler costs the call and not the process.
-type protection struct{ panics *loglimit.Panics }
+// panicRecovery stands before every call: a panic of its handler costs the call and not the process.
+type panicRecovery struct{ panics *loglimit.Panics }
 
-func (p protection) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
-	called(ctx)
+func (p panicRecovery) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
+	markConnUsed(ctx)
 	caught := p.panics.Catch(info.FullMethod, func() error {
 		resp, err = handle(ctx, req)
 		return nil
@@ -25,8 +25,8 @@ func (p protection) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	return resp, err
 }
 
-func (p protection) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
-	called(stream.Context())
+func (p panicRecovery) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
+	markConnUsed(stream.Context())
 	caught := p.panics.Catch(info.FullMethod, func() error {
 		err = handle(srv, stream)
 		return nil
@@ -42,8 +42,8 @@ func bugStatus(err error) error {
 	return statusOf(&controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, Message: err.Error()})
 }
 
-// called tells the connection of a call that it is in use: a server closes connections that never carry a call first.
-func called(ctx context.Context) {
+// markConnUsed tells the connection of a call that it is in use: a server closes connections that never carry a call first.
+func markConnUsed(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if conn, ok := p.Addr.(interface{ Called() }); ok {
 			conn.Called()

@@ -11,8 +11,8 @@ import (
 // taken for the active controller's until it proves otherwise, which is sooner than any search: the metadata may come
 // from another node while the last active controller neither answers nor refuses.
 func (c *Client) Claimed(addr string) {
-	c.learn(addr)
-	c.believe(addr)
+	c.addAddress(addr)
+	c.setActive(addr)
 }
 
 // movedError ends a stream because another source is to be preferred, which was found by somebody else than the
@@ -25,8 +25,8 @@ func (e *movedError) Error() string { return fmt.Sprintf("%v: %s", errMove, e.to
 // Is makes it an errMove.
 func (e *movedError) Is(target error) bool { return target == errMove }
 
-// wantMoved takes the source that a stream was left for.
-func (f *following) wantMoved(err error) {
+// preferMoveTarget takes the source that a stream was left for.
+func (f *followState) preferMoveTarget(err error) {
 	var moved *movedError
 	if errors.As(err, &moved) {
 		f.want = moved.to
@@ -47,7 +47,7 @@ func (s *seeker) seek(ctx context.Context, leave context.CancelCauseFunc) {
 		return
 	}
 	defer s.busy.Store(false)
-	s.client.disbelieve(s.addr)
+	s.client.clearActive(s.addr)
 	if active, err := s.client.locate(ctx); err == nil && active != s.addr {
 		leave(&movedError{to: active})
 	}

@@ -12,15 +12,15 @@ import (
 // Further ones are given a snapshot, which they share.
 const pastReadersMax = 8
 
-// past sends entries that the feed no longer has out of the node's history, as far as it reaches, and reports whether it sent
+// sendFromHistory sends entries that the feed no longer has out of the node's history, as far as it reaches, and reports whether it sent
 // any. It sends none where the history has a hole, or where a snapshot is smaller.
-func (f *follower) past(ctx context.Context) (bool, error) {
+func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 	if f.History == nil {
 		return false, nil
 	}
 	select {
-	case f.pastReaders <- struct{}{}:
-		defer func() { <-f.pastReaders }()
+	case f.historyReaders <- struct{}{}:
+		defer func() { <-f.historyReaders }()
 	default:
 		return false, nil
 	}

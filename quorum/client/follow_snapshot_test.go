@@ -43,7 +43,7 @@ func announce(img *fsm.Image, size int) *controllerv1.SnapshotBegin {
 
 // assemble sends data in pieces, as a source does.
 func assemble(begin *controllerv1.SnapshotBegin, data []byte, piece int) (*fsm.Image, error) {
-	a, err := newAssembly(begin)
+	a, err := newSnapshotReceiver(begin)
 	if err != nil {
 		return nil, err
 	}
