@@ -7,18 +7,20 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// hintsMax bounds the entries that are read for addresses.
+// hintsMax limits how many log entries are searched for addresses.
 const hintsMax = 100_000
 
-// loggedAddress is where a member registered, by an entry of the log that need not be committed.
+// loggedAddress is a member's address from a log entry that may be uncommitted.
 type loggedAddress struct {
 	index   uint64
 	address string
 }
 
-// readHints reads the members' addresses from the part of the log that is not applied yet, the newest entries first. After a
-// restart the image is that of the last snapshot until a leader is heard, and there is none as long as nodes that have moved
-// since do not find each other. An entry that will never be committed is as good: the handshake proves who answers.
+// readHints searches the unapplied part of the log for the members' addresses, newest first.
+//
+// After a restart, the image stays at the last snapshot until there is a leader. If nodes have moved since that
+// snapshot, they need the newer addresses to elect one. Using uncommitted entries is safe, because the handshake
+// verifies the peer.
 func (m *member) readHints() {
 	hints := map[transport.PeerID]loggedAddress{}
 	others := m.otherServers()
@@ -26,7 +28,7 @@ func (m *member) readHints() {
 	for index := last; index > applied && last-index < hintsMax && len(hints) < len(others) && m.ctx.Err() == nil; index-- {
 		var log raft.Log
 		if err := m.store.GetLog(index, &log); err != nil {
-			break // the log begins behind it
+			break // reached the start of the log
 		}
 		for peer, address := range addressesIn(&log) {
 			if _, newer := hints[peer]; !newer {
@@ -37,14 +39,14 @@ func (m *member) readHints() {
 	m.hints.Store(&hints)
 }
 
-// addressesIn returns where the quorum nodes that an entry registers are reached.
+// addressesIn returns the addresses of the quorum nodes that an entry registers.
 func addressesIn(log *raft.Log) map[transport.PeerID]string {
 	if log.Type != raft.LogCommand {
 		return nil
 	}
 	envelope, err := fsm.DecodeEnvelope(log.Data)
 	if err != nil {
-		return nil // the fold reports it
+		return nil // the state machine reports this error
 	}
 	found := map[transport.PeerID]string{}
 	for _, b := range envelope.GetBatches() {
@@ -60,8 +62,7 @@ func addressesIn(log *raft.Log) map[transport.PeerID]string {
 	return found
 }
 
-// hint is the address of a peer in the part of the log that was not applied when it was read, empty if there is none or if the
-// image has got there.
+// hint returns the address that readHints found for peer. It returns "" once the image has caught up with that entry.
 func (m *member) hint(peer transport.PeerID) string {
 	hints := m.hints.Load()
 	if hints == nil {

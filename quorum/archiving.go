@@ -7,23 +7,21 @@ import (
 	"github.com/skiffmq/skiff/quorum/archive"
 )
 
-// Defaults of the archive.
+// Defaults for ArchiveConfig.
 const (
-	// DefaultArchiveInterval between two files.
 	DefaultArchiveInterval = time.Hour
-	// DefaultArchiveCount of files that stay.
-	DefaultArchiveCount = 48
+	DefaultArchiveCount    = 48
 )
 
-// ArchiveConfig is where and how long snapshots are archived.
+// ArchiveConfig configures periodic snapshot backups.
 type ArchiveConfig struct {
-	// Dir of the archive; empty for none.
+	// Dir is the archive directory. Empty disables archiving.
 	Dir string
-	// Interval between two files; 0 for the default.
+	// Interval is the time between snapshots. Zero selects the default.
 	Interval time.Duration
-	// RetentionCount is how many files of a lineage stay; 0 for the default, negative for all.
+	// RetentionCount is how many files to keep. Zero selects the default, and a negative value keeps all.
 	RetentionCount int
-	// RetentionAge is how long a file stays; 0 or negative for ever.
+	// RetentionAge is how long to keep a file. Zero or less means no limit.
 	RetentionAge time.Duration
 }
 
@@ -37,7 +35,7 @@ func (c ArchiveConfig) withDefaults() ArchiveConfig {
 	return c
 }
 
-// newArchive gives the archive of this member, nil if it keeps none.
+// newArchive returns nil if archiving is disabled.
 func (m *member) newArchive() *archive.Archive {
 	c := m.cfg.Archive
 	if c.Dir == "" {
@@ -49,8 +47,8 @@ func (m *member) newArchive() *archive.Archive {
 	})
 }
 
-// imageToArchive is the image that is worth keeping: none before a controller has claimed the lineage, and none that is not to be
-// trusted.
+// imageToArchive returns the current image, or nil before the first controller is active. It fails if the image cannot
+// be trusted.
 func (m *member) imageToArchive() (*fsm.Image, error) {
 	if f := m.machine.fault.Load(); f != nil {
 		return nil, f
@@ -62,14 +60,14 @@ func (m *member) imageToArchive() (*fsm.Image, error) {
 	return img, nil
 }
 
-// addArchive adds the gauges of the archive. Each is there, as a 0, when none is kept.
+// addArchive adds the archive's metrics. They are 0 if archiving is disabled.
 func (g *gauges) addArchive() {
-	g.add("skiff_snapshot_archive_enabled", "1 when snapshots are archived.", func(_ *Node, s Status) float64 { return boolValue(s.Archive != nil) })
+	g.add("skiff_snapshot_archive_enabled", "1 if snapshot archiving is enabled.", func(_ *Node, s Status) float64 { return boolValue(s.Archive != nil) })
 	g.add("skiff_snapshot_archive_failing", "1 when the last attempt to archive a snapshot failed.",
 		archiveValue(func(s *archive.Status) float64 { return boolValue(s.Failing) }))
-	g.add("skiff_snapshot_archive_last_success_timestamp_seconds", "When the archive last held all there was to hold; 0 if not since the start.",
+	g.add("skiff_snapshot_archive_last_success_timestamp_seconds", "Unix time of the last successful archive run; 0 if there was none since the node started.",
 		archiveValue(func(s *archive.Status) float64 { return unixSeconds(s.LastSuccess) }))
-	g.add("skiff_snapshot_archive_last_error_timestamp_seconds", "When an attempt last failed; 0 if none has since the start.",
+	g.add("skiff_snapshot_archive_last_error_timestamp_seconds", "Unix time of the last failed archive run; 0 if there was none since the node started.",
 		archiveValue(func(s *archive.Status) float64 { return unixSeconds(s.LastErrorAt) }))
 	g.add("skiff_snapshot_archive_metadata_offset", "Metadata offset of the newest archived snapshot.",
 		archiveValue(func(s *archive.Status) float64 { return float64(s.LastOffset) }))
@@ -77,11 +75,10 @@ func (g *gauges) addArchive() {
 		archiveValue(func(s *archive.Status) float64 { return float64(s.Written) }))
 	g.count("skiff_snapshot_archive_removed_total", "Snapshots removed from the archive by retention.",
 		archiveValue(func(s *archive.Status) float64 { return float64(s.Removed) }))
-	g.count("skiff_snapshot_archive_failures_total", "Attempts to archive a snapshot that failed.",
+	g.count("skiff_snapshot_archive_failures_total", "Failed attempts to archive a snapshot.",
 		archiveValue(func(s *archive.Status) float64 { return float64(s.Failures) }))
 }
 
-// archiveValue is 0 where no archive is kept.
 func archiveValue(read func(*archive.Status) float64) func(*Node, Status) float64 {
 	return func(_ *Node, s Status) float64 {
 		if s.Archive == nil {

@@ -14,12 +14,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// errLinkLocal is returned by dialBroker for an address that only hosts on the same wire have.
 var errLinkLocal = errors.New("link-local addresses are not probed")
 
-// dialBroker connects to a broker's listener for a probe. It is the only thing that a quorum node ever does to a broker. Anyone
-// who can reach the quorum port can register an address, so link-local ones are refused: in clouds they belong to services that
-// trust whoever can connect, for example the one that hands out a machine's credentials.
+// dialBroker connects to a broker's listener to probe whether it is alive (ADR 0021). It refuses link-local addresses,
+// because any client of the quorum port can register an address. In a cloud, 169.254.169.254 hands out the machine's
+// credentials.
 func (m *member) dialBroker(ctx context.Context, address string) (net.Conn, error) {
 	if m.cfg.Dial != nil {
 		return m.cfg.Dial(ctx, address)
@@ -28,7 +27,7 @@ func (m *member) dialBroker(ctx context.Context, address string) (net.Conn, erro
 	return d.DialContext(ctx, "tcp", address)
 }
 
-// refuseLinkLocal looks at the resolved address, so that a name cannot hide it.
+// refuseLinkLocal checks the resolved address, so a host name cannot bypass the check.
 func refuseLinkLocal(_, address string, _ syscall.RawConn) error {
 	to, err := netip.ParseAddrPort(address)
 	if err != nil {
@@ -40,7 +39,7 @@ func refuseLinkLocal(_, address string, _ syscall.RawConn) error {
 	return nil
 }
 
-// brokerMetrics count what this node found out about brokers, and why it had them fenced. Each label is always there.
+// brokerMetrics exports the counts of broker probes and fencings. Every label value is present from the start.
 type brokerMetrics struct {
 	node                   *Node
 	probes, fencings, herd *prometheus.Desc
@@ -50,22 +49,22 @@ func newBrokerMetrics(n *Node) *brokerMetrics {
 	return &brokerMetrics{
 		node: n,
 		probes: prometheus.NewDesc("skiff_broker_probes_total",
-			"Connections attempted to brokers' listeners, by result.", []string{"result"}, nil),
+			"Probes of brokers' listeners, by result.", []string{"result"}, nil),
 		fencings: prometheus.NewDesc("skiff_broker_fencings_total",
-			"Brokers that this node, as the active controller, decided to fence, by reason.", []string{"reason"}, nil),
+			"Brokers fenced by this node as the active controller, by reason.", []string{"reason"}, nil),
 		herd: prometheus.NewDesc("skiff_broker_closings_in_herd_total",
-			"Sessions that closed together with too many others, so that no probe decided.", nil, nil),
+			"Broker sessions that closed in a mass disconnect; fast fencing is skipped for these.", nil, nil),
 	}
 }
 
-// Describe gives every description.
+// Describe implements prometheus.Collector.
 func (b *brokerMetrics) Describe(out chan<- *prometheus.Desc) {
 	out <- b.probes
 	out <- b.fencings
 	out <- b.herd
 }
 
-// Collect reads all of them from one status.
+// Collect implements prometheus.Collector.
 func (b *brokerMetrics) Collect(out chan<- prometheus.Metric) {
 	var counts active.Counts
 	if m := b.node.member.Load(); m != nil {

@@ -18,10 +18,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// Every test of this file runs real nodes with real stores, follows each node by itself, and ends with the question
-// whether all that followers and callers were told is one history.
+// These tests run real nodes and follow each one on a separate stream. At the end they check that everything followers
+// and callers received is consistent (see quorumtest.History).
 
-// stage is a quorum of three whose proposals and hints can be held back.
+// stage is a three-node quorum whose proposals and leadership notifications can be delayed.
 type stage struct {
 	*quorumtest.Cluster
 	t       *testing.T
@@ -49,7 +49,7 @@ func newStage(t *testing.T, change func(*quorum.Config)) *stage {
 	return s
 }
 
-// call asks a node to register a broker of its own, and lets the history know what it was told.
+// call registers a broker through a node and records the response.
 func (s *stage) call(n *quorum.Node, broker int32, patience time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -59,7 +59,7 @@ func (s *stage) call(n *quorum.Node, broker int32, patience time.Duration) error
 	return err
 }
 
-// begin is call in the background, with a broker of its own.
+// begin runs call in the background with a new broker id.
 func (s *stage) begin(n *quorumtest.Node) (broker int32, answer <-chan error) {
 	broker = s.next.Add(1)
 	told, node := make(chan error, 1), n.Node
@@ -67,10 +67,10 @@ func (s *stage) begin(n *quorumtest.Node) (broker int32, answer <-chan error) {
 	return broker, told
 }
 
-// commit has a call answered as done by whoever decides.
+// commit retries until a call succeeds on the active controller.
 func (s *stage) commit() {
 	s.t.Helper()
-	s.Await("a call that is done", func() bool {
+	s.Await("a successful call", func() bool {
 		n := s.Active()
 		if n == nil {
 			return false
@@ -80,8 +80,8 @@ func (s *stage) commit() {
 	})
 }
 
-// settle waits for every caller, and judges the history.
-func (s *stage) settle() {
+// finish waits for all callers and checks the history.
+func (s *stage) finish() {
 	s.t.Helper()
 	s.callers.Wait()
 	s.CheckHistory(s.history)
@@ -89,7 +89,7 @@ func (s *stage) settle() {
 
 func (s *stage) gate(n *quorumtest.Node) *quorum.ProposalGate { return s.gates[n.ID] }
 
-// hold begins a call whose entry is held back between its decision and Raft.
+// hold starts a call whose entry is stopped before it reaches Raft.
 func (s *stage) hold(n *quorumtest.Node) (broker int32, answer <-chan error) {
 	s.t.Helper()
 	s.gate(n).Close()
@@ -98,7 +98,7 @@ func (s *stage) hold(n *quorumtest.Node) (broker int32, answer <-chan error) {
 	return broker, answer
 }
 
-// handOver gives leadership from one node to another, and waits until Raft has it so.
+// handOver transfers leadership and waits for it to take effect.
 func (s *stage) handOver(from, to *quorumtest.Node) {
 	s.t.Helper()
 	if err := from.HandOverTo(to.Node); err != nil {
@@ -107,20 +107,21 @@ func (s *stage) handOver(from, to *quorumtest.Node) {
 	s.Await(to.Name+" to lead", func() bool { return to.Status().RaftState == "Leader" })
 }
 
-// wantAbsent: nobody has the broker, and its caller was told that nothing was done.
+// wantAbsent checks that no node has the broker and that its caller got a definite failure.
 func (s *stage) wantAbsent(broker int32, answer <-chan error) {
 	s.t.Helper()
 	if err := <-answer; !active.IsRefused(err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER) {
-		s.t.Errorf("the caller of a decision that was dropped was told %v, want that nothing was done", err)
+		s.t.Errorf("the caller of a dropped decision got %v, want a definite failure", err)
 	}
 	for _, n := range s.Running() {
 		if hasBroker(n, broker) {
-			s.t.Errorf("I21: %s has broker %d, which a deposed claim decided", n.Name, broker)
+			s.t.Errorf("I21: %s has broker %d, which a deposed controller registered", n.Name, broker)
 		}
 	}
 }
 
-// TestProposalHeldUntilAnotherHasLedAndClaimed: it reaches Raft when its node follows, or when its node leads again.
+// A deposed controller's proposal must have no effect, whether its node is a follower or the leader again when it
+// reaches Raft.
 func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 	t.Run("its node follows", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
@@ -133,7 +134,7 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			s.wantAbsent(broker, answer)
 			s.gate(old).Open()
 			s.commit()
-			s.settle()
+			s.finish()
 		})
 	})
 	t.Run("its node leads again", func(t *testing.T) {
@@ -149,7 +150,7 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			s.gate(old).Release(1)
 			s.wantAbsent(broker, answer)
 			s.commit()
-			s.settle()
+			s.finish()
 		})
 	})
 	t.Run("its node leads again and has not claimed", func(t *testing.T) {
@@ -165,13 +166,12 @@ func TestProposalHeldUntilAnotherHasLedAndClaimed(t *testing.T) {
 			s.gate(old).Release(s.gate(old).Held())
 			s.wantAbsent(broker, answer)
 			s.commit()
-			s.settle()
+			s.finish()
 		})
 	})
 }
 
-// TestLeadershipLostAndWonAtOnce: the node leads again in a later term, and nobody else has claimed between. Only the
-// epoch tells that what was decided before is of another term (I2).
+// The node is re-elected with no other claim in between. Only the epoch marks its earlier proposal as stale (I2).
 func TestLeadershipLostAndWonAtOnce(t *testing.T) {
 	for name, coalesced := range map[string]bool{"two hints": false, "one hint": true} {
 		t.Run(name, func(t *testing.T) {
@@ -180,7 +180,7 @@ func TestLeadershipLostAndWonAtOnce(t *testing.T) {
 				old, other := s.Active(), s.Others(s.Active())[0]
 				term := old.Status().Term
 				broker, answer := s.hold(old)
-				s.gate(other).Close() // it leads, and its claim never comes into the log
+				s.gate(other).Close() // it becomes leader, but its claim never reaches the log
 				release := func() {}
 				if coalesced {
 					release = s.gate(old).HoldHints()
@@ -198,13 +198,13 @@ func TestLeadershipLostAndWonAtOnce(t *testing.T) {
 				s.wantAbsent(broker, answer)
 				s.commit()
 				s.gate(other).Open()
-				s.settle()
+				s.finish()
 			})
 		})
 	}
 }
 
-// holdTwo begins two calls, each in an entry of its own, the second decided on the first, and holds both back.
+// holdTwo starts two calls in separate entries and holds both. The second depends on the first.
 func (s *stage) holdTwo(n *quorumtest.Node) (second int32, answer <-chan error) {
 	s.hold(n)
 	second, answer = s.begin(n)
@@ -216,9 +216,8 @@ func newDeepStage(t *testing.T) *stage {
 	return newStage(t, func(cfg *quorum.Config) { quorum.SetDepth(cfg, 4) })
 }
 
-// TestSecondEntryOfALostClaimIsDropped: the first of two entries in flight is lost and ends the claim; the next claim, in
-// the same term, takes its place in the log. Then the second has the right epoch and the right first offset, and only the
-// claim that it names tells that it is stale (I2).
+// The first of two entries is lost, and a new claim in the same term takes its offset. The second entry then has the
+// right epoch and first offset. Only its claim offset marks it as stale (I2).
 func TestSecondEntryOfALostClaimIsDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newDeepStage(t)
@@ -235,12 +234,12 @@ func TestSecondEntryOfALostClaimIsDropped(t *testing.T) {
 		s.Await("the entry to be dropped", func() bool { return n.Dropped() > 0 })
 		s.wantAbsent(second, answer)
 		s.commit()
-		s.settle()
+		s.finish()
 	})
 }
 
-// TestEntryAfterALostOneIsDropped: of two entries in flight the first is lost on its way, and the second comes into the
-// log. Epoch and claim are right; only its first offset tells that it was decided on what never came to be (I2).
+// The first of two entries is lost, and the second reaches the log. Its epoch and claim are right. Only its first
+// offset shows that its predecessor is missing (I2).
 func TestEntryAfterALostOneIsDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		s := newDeepStage(t)
@@ -253,11 +252,11 @@ func TestEntryAfterALostOneIsDropped(t *testing.T) {
 		s.gate(n).Release(s.gate(n).Held())
 		s.wantAbsent(second, answer)
 		s.commit()
-		s.settle()
+		s.finish()
 	})
 }
 
-// TestClaimThatDiesHalfWay: a node wins a term and is deposed before it knows what became of its claim.
+// A new leader is deposed before it learns whether its claim was committed.
 func TestClaimThatDiesHalfWay(t *testing.T) {
 	t.Run("it is in its own log only", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
@@ -274,7 +273,7 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 			s.commit()
 			s.Heal(second)
 			s.wantAbsent(waiting, answer)
-			s.settle()
+			s.finish()
 		})
 	})
 	t.Run("it is committed by the next leader", func(t *testing.T) {
@@ -288,7 +287,7 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 			before := map[*quorumtest.Node]uint64{}
 			for _, n := range s.Others(second) {
 				before[n] = n.Status().LastIndex
-				s.Net.Cut(n.Name, second.Name) // what it sends arrives, and nobody's answer comes back
+				s.Net.Cut(n.Name, second.Name) // its requests arrive, but the responses do not
 			}
 			s.gate(second).Open()
 			s.gate(second).Release(1)
@@ -297,20 +296,20 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 			}
 			s.Await("another claim", func() bool { a := s.Active(); return a != nil && a != second })
 			if second.Status().Active {
-				t.Error("I21: the node decides in a claim of which it knows nothing")
+				t.Error("I21: the node is active although its claim was never acknowledged")
 			}
 			s.commit()
 			for _, n := range s.Others(second) {
 				s.Net.Heal(n.Name, second.Name)
 			}
 			s.wantAbsent(waiting, answer)
-			s.settle()
+			s.finish()
 		})
 	})
 }
 
-// TestFollowerRestoresWhileTheOtherStalls: one follower must be sent a snapshot over a slow link, the disk of the other
-// hangs. Nothing is committed until one of them is back, and everybody is told the truth about what waits.
+// One follower needs a snapshot over a slow link, and the other's disk hangs. Nothing commits until one recovers, and
+// waiting callers get accurate results.
 func TestFollowerRestoresWhileTheOtherStalls(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
@@ -351,14 +350,14 @@ func TestFollowerRestoresWhileTheOtherStalls(t *testing.T) {
 			t.Errorf("%s was sent no snapshot: its last is at index %d", behind.Name, got)
 		}
 		release()
-		s.settle()
+		s.finish()
 	})
 }
 
-// TestShutdownUnderLoadTellsTheTruth: a leader is stopped, one way or the other, while 64 callers are in flight.
+// The leader stops, gracefully or not, with 64 calls in flight.
 func TestShutdownUnderLoadTellsTheTruth(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		disk := &quorum.Disk{} // without a delay virtual time would stand still while all is going well
+		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		s := newStage(t, disk.Under)
 		disk.Slow(time.Millisecond)
 		for round := range 6 {
@@ -377,17 +376,17 @@ func TestShutdownUnderLoadTellsTheTruth(t *testing.T) {
 			s.Start(leader)
 			s.AwaitSame()
 		}
-		s.settle()
+		s.finish()
 		if entries, done, notDone, unknown := s.history.Counts(); done == 0 || notDone+unknown == 0 {
 			t.Errorf("%d entries, %d done, %d not done, %d unknown: there was no load, or no shutdown", entries, done, notDone, unknown)
 		}
 	})
 }
 
-var faultSeeds = flag.Uint("faults.seeds", 1, "how many orders of faults TestOneHistoryUnderManyFaults tries")
+var faultSeeds = flag.Uint("faults.seeds", 1, "number of fault sequences for TestOneHistoryUnderManyFaults")
 
-// TestOneHistoryUnderManyFaults: callers ask every node, while nodes are cut off, killed, started again, handed over and
-// slowed down in an order that the seed gives; the order of goroutines is not the seed's.
+// Callers use every node during partitions, kills, restarts, transfers and slow disks. The seed fixes the order of the
+// faults, but not goroutine scheduling.
 func TestOneHistoryUnderManyFaults(t *testing.T) {
 	for seed := range uint64(*faultSeeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -432,15 +431,15 @@ func manyFaults(t *testing.T, dice *rand.Rand) {
 		}
 	}
 	disk.Slow(time.Millisecond)
-	s.settle()
+	s.finish()
 	entries, done, notDone, unknown := s.history.Counts()
 	t.Logf("%d entries; callers: %d done, %d not done, %d unknown", entries, done, notDone, unknown)
 	if done < 20 || notDone == 0 {
-		t.Error("the faults left nothing to be judged")
+		t.Error("too few requests completed for a meaningful check")
 	}
 }
 
-// registration of a broker that nobody else registers.
+// registration returns the registration request of a broker.
 func registration(broker int32) *controllerv1.RegisterRequest {
 	return &controllerv1.RegisterRequest{
 		BrokerId: broker, IncarnationId: idOf(1, broker).Bytes(), PreviousBrokerEpoch: -1,

@@ -22,13 +22,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// register writes a broker's registration through the active controller: a small change of the metadata.
+// register makes a small metadata change by registering a broker.
 func register(ctx context.Context, loop *active.Loop, broker int32) error {
 	_, _, err := active.Do(ctx, loop, controller.RegisterBroker, registration(broker), &metadatav1.Cause{Principal: "test"}, idOf(3, broker))
 	return err
 }
 
-// idOf is a uuid that belongs to a broker.
+// idOf derives a UUID from a broker id.
 func idOf(kind byte, broker int32) (u fsm.UUID) {
 	u[0] = kind
 	binary.BigEndian.PutUint32(u[1:], uint32(broker))
@@ -67,8 +67,7 @@ func TestThreeNodesElectClaimAndCommit(t *testing.T) {
 	})
 }
 
-// TestDeposedLeadersDecisionIsInvisible: what a leader decides while it is cut off never takes effect, and its caller is
-// told so (I4, I21).
+// A partitioned leader's decision never takes effect, and its caller gets an error (I4, I21).
 func TestDeposedLeadersDecisionIsInvisible(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -85,7 +84,7 @@ func TestDeposedLeadersDecisionIsInvisible(t *testing.T) {
 		c.Heal(old)
 		c.AwaitSame()
 		if err := <-lost; err == nil {
-			t.Error("a decision of the cut off leader was answered as done")
+			t.Error("a request to the partitioned leader succeeded")
 		}
 		for _, n := range c.Nodes {
 			if hasBroker(n, 7) || !hasBroker(n, 1) {
@@ -95,8 +94,7 @@ func TestDeposedLeadersDecisionIsInvisible(t *testing.T) {
 	})
 }
 
-// TestLateProposalOfAnOldClaimIsDropped: an entry that was decided in an old claim and reaches the log under a new one
-// changes nothing (I2, I21).
+// An entry from an old claim changes nothing if it is committed under a new one (I2, I21).
 func TestLateProposalOfAnOldClaimIsDropped(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -128,7 +126,7 @@ func TestLateProposalOfAnOldClaimIsDropped(t *testing.T) {
 	})
 }
 
-// lateEntry is an entry that registers broker 7, valid for the image at hand.
+// lateEntry returns an entry that registers broker 7 on top of the given image.
 func lateEntry(t *testing.T, img *fsm.Image) []byte {
 	t.Helper()
 	epoch, claim, next := img.ControllerEpoch(), img.ClaimOffset(), img.NextOffset()
@@ -151,8 +149,7 @@ func lateEntry(t *testing.T, img *fsm.Image) []byte {
 	return entry
 }
 
-// TestLaggingNodeIsSentASnapshot: a follower whose next entry is compacted away gets the snapshot, and then equals the
-// others (I1, I5).
+// A follower whose next entry has been compacted gets a snapshot and converges (I1, I5).
 func TestLaggingNodeIsSentASnapshot(t *testing.T) {
 	for _, store := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
 		t.Run(string(store), func(t *testing.T) {
@@ -222,7 +219,7 @@ func TestCrashedLeaderIsReplaced(t *testing.T) {
 	})
 }
 
-// TestWholeQuorumRestarts stops all and starts all: the same metadata, and a new claim.
+// A restart of all nodes keeps the metadata and raises the controller epoch.
 func TestWholeQuorumRestarts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -235,7 +232,7 @@ func TestWholeQuorumRestarts(t *testing.T) {
 		}
 		c.AwaitSame()
 		if got := c.Active().Image().ControllerEpoch(); got <= epoch {
-			t.Errorf("controller epoch %d after the restart, %d before: it only grows (I6)", got, epoch)
+			t.Errorf("controller epoch %d after the restart, want more than %d (I6)", got, epoch)
 		}
 		if !hasBroker(c.Nodes[0], 1) {
 			t.Error("broker 1 is gone")
@@ -280,7 +277,7 @@ func TestEveryCallerIsAnsweredAtShutdown(t *testing.T) {
 	const rounds, callers, deadline = 20, 64, 5 * time.Second
 	for round := range rounds {
 		bubble(t, func(t *testing.T) {
-			disk := &quorum.Disk{} // without a delay virtual time would stand still while all is going well
+			disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 			disk.Slow(time.Millisecond)
 			c := quorumtest.New(t, 1+2*(round%2), disk.Under)
 			leader := c.Active()
@@ -313,7 +310,7 @@ func TestEveryCallerIsAnsweredAtShutdown(t *testing.T) {
 	}
 }
 
-// TestEveryProposalIsAnsweredAtShutdown is the same one floor lower, where Raft's own futures would hang for ever.
+// This tests the proposer directly, because some of Raft's futures never complete at shutdown.
 func TestEveryProposalIsAnsweredAtShutdown(t *testing.T) {
 	const rounds, proposals = 20, 64
 	for round := range rounds {
@@ -340,7 +337,7 @@ func TestEveryProposalIsAnsweredAtShutdown(t *testing.T) {
 	}
 }
 
-// TestFailedWriteStopsTheNode: after a failed write nothing is written any more, and the process ends with 70.
+// After a failed write the node writes nothing more and exits with code 70.
 func TestFailedWriteStopsTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
@@ -354,7 +351,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
 		if err := register(ctx, leader.Loop(), 1); err == nil {
-			t.Error("a decision that was not written was answered as done")
+			t.Error("a request succeeded although its write failed")
 		}
 		var stop *exit.Error
 		if err := c.Ended(leader); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
@@ -367,7 +364,7 @@ func TestFailedWriteStopsTheNode(t *testing.T) {
 	})
 }
 
-// TestPoisonEntryEndsTheLeaderAndFreezesAFollower: an entry that passes the guard and does not fold (I3).
+// A poison entry passes the guard but cannot be applied (I3).
 func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -404,7 +401,7 @@ func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
 		})
 		for _, n := range nodes {
 			if got := n.Image().NextOffset(); got != next {
-				t.Errorf("an image went on to %d", got)
+				t.Errorf("an image advanced to %d", got)
 			}
 		}
 		frozenNodesSaveNothing(t, c, others)
@@ -412,8 +409,8 @@ func TestPoisonEntryEndsTheLeaderAndFreezesAFollower(t *testing.T) {
 	})
 }
 
-// TestLogThatDisagreesWithTheSnapshotIsRemoved: a deposed leader wrote entries that were never committed; when the
-// others' log no longer reaches back to where they differ, it is sent a snapshot, and Raft alone would never agree.
+// A deposed leader has uncommitted entries, and the others have compacted their logs past the point of divergence. Raft
+// alone would never converge after sending the snapshot.
 func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -428,7 +425,8 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 			answers = append(answers, old.Propose(late, 20*time.Second))
 		}
 		c.Await("another claim", func() bool { a := c.Active(); return a != nil && a != old && !old.Status().Active })
-		// What the new leader has sent it already would arrive with the healing, and clear the entries before the snapshot comes.
+		// Messages already in flight would arrive after the partition heals and truncate the log before the snapshot
+		// does.
 		c.Crash(old)
 		c.Heal(old)
 		for broker := range int32(10) {
@@ -456,7 +454,6 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 	})
 }
 
-// TestSnapshotsAreTakenByBytes: after so many bytes of log, whatever is in it.
 func TestSnapshotsAreTakenByBytes(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.SnapshotBytes, cfg.TrailingBytes = 4000, 1 })
@@ -494,8 +491,7 @@ func TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved(t *testing.T) {
 	})
 }
 
-// TestNodeThatLostWhatItAcknowledgedIsKeptOut: a directory from an older backup forgets entries that count as
-// committed; with its vote a leader without them could be elected.
+// A directory restored from an old backup lacks committed entries. Its vote could elect a leader without them.
 func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -514,7 +510,7 @@ func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 		}
 		c.AwaitSame()
 		if c.Active() != leader {
-			t.Skip("the leader that remembers is not the leader any more")
+			t.Skip("the leader that tracked the acknowledgements has lost leadership")
 		}
 		c.Crash(old)
 		if err := errors.Join(os.RemoveAll(old.Dir), os.CopyFS(old.Dir, os.DirFS(backup))); err != nil {
@@ -523,13 +519,13 @@ func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 		c.Start(old)
 		c.Await("the refusal", func() bool { return strings.Contains(old.Status().NotReady, "go on without node") })
 		if hasBroker(old, 15) || c.Active() != leader {
-			t.Errorf("the node was taken in (%t), or disturbed the leader (%t)", hasBroker(old, 15), c.Active() != leader)
+			t.Errorf("the node was admitted (%t) or disturbed the leader (%t)", hasBroker(old, 15), c.Active() != leader)
 		}
 		mustRegister(t, c, 30)
 	})
 }
 
-// TestTermThatCannotBeWrittenEndsTheNode: hashicorp/raft would panic; the process must end with one line and 70.
+// hashicorp/raft would panic here. The node must instead exit with code 70 and a one-line cause.
 func TestTermThatCannotBeWrittenEndsTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		disks := map[int32]*quorum.Disk{}
@@ -557,7 +553,7 @@ func TestTermThatCannotBeWrittenEndsTheNode(t *testing.T) {
 			}
 		}
 		if ended == 0 {
-			t.Error("nobody ended, and nobody can write a term")
+			t.Error("no node exited although none can write its term")
 		}
 	})
 }

@@ -20,108 +20,104 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Settings of Raft that nobody configures.
+// Fixed Raft settings.
 const (
-	// baseTimeout is heartbeat, election and lease timeout before the multiplier. The three are one: a follower in a
-	// sync or a restore answers no heartbeat, and the lease must survive that as long as the follower does.
+	// baseTimeout is the heartbeat, election and leader lease timeout at multiplier 1. The lease is no shorter than the
+	// others, because a follower may not respond while it syncs or loads a snapshot.
 	baseTimeout = 500 * time.Millisecond
-	// commitTimeout is how late an idle leader tells followers what is committed.
+	// commitTimeout is the delay before an idle leader sends its commit index to the followers.
 	commitTimeout = 50 * time.Millisecond
-	// appendEntriesMax bounds one append; entries have up to 1 MiB.
+	// appendEntriesMax limits the entries per AppendEntries request. Each can be 1 MiB.
 	appendEntriesMax = 16
-	// logCacheEntries are kept in memory; more than can be in flight.
+	// logCacheEntries is the size of the log cache. It exceeds the number of entries in flight.
 	logCacheEntries = 64
-	// never is an interval that does not end, small enough for Raft to double it.
+	// never disables a timer. Raft can double it without overflow.
 	never = time.Duration(1) << 61
 )
 
-// Defaults of what is configured.
+// Defaults for Config.
 const (
-	// DefaultSnapshotBytes of log after which a snapshot is taken.
-	DefaultSnapshotBytes = 64 << 20
-	// DefaultSnapshotInterval after which one is taken if anything changed.
+	DefaultSnapshotBytes    = 64 << 20
 	DefaultSnapshotInterval = time.Hour
-	// DefaultTrailingBytes of log kept behind the last snapshot.
-	DefaultTrailingBytes = 256 << 20
-	// DefaultSessionTimeout after which a silent broker is fenced.
-	DefaultSessionTimeout = 9 * time.Second
+	DefaultTrailingBytes    = 256 << 20
+	DefaultSessionTimeout   = 9 * time.Second
 )
 
-// Endpoint is where a node is reached by the others.
+// Endpoint is the address that a node advertises.
 type Endpoint struct {
-	// Name of the listener, for example CONTROLLER.
+	// Name is the listener name, for example CONTROLLER.
 	Name string
-	// Host as advertised; it may be a name.
+	// Host is a host name or an IP address.
 	Host string
-	// HostGuessed: nothing configures the host, so that it is the name of this machine. Others may not resolve it.
+	// HostGuessed: is true if Host defaulted to the machine's name, which other machines may be unable to resolve.
 	HostGuessed bool
-	// Port as advertised; 0 stands for the port that is bound.
+	// Port may be 0 to advertise the bound port.
 	Port uint16
 }
 
-// Config is what a node must be told.
+// Config configures a Node. Unless noted otherwise, a zero value selects the default.
 type Config struct {
-	// NodeID of the node, not negative.
+	// NodeID must not be negative.
 	NodeID int32
-	// DataDir is the node's directory; it is made if it does not exist.
+	// DataDir is created if it does not exist.
 	DataDir string
-	// ClusterID that the directory must have once it is initialised; empty for any.
+	// ClusterID, if set, must match the cluster id in an initialised directory.
 	ClusterID string
 	// Advertised is where the other nodes and brokers reach this one.
 	Advertised Endpoint
-	// Peers are addresses that go before every other knowledge, by node id.
+	// Peers maps node ids to addresses that are tried before any others.
 	Peers map[int32]string
-	// Bootstrap are host:port of quorum nodes, asked when nothing else tells where a peer is.
+	// Bootstrap lists quorum nodes (host:port) to try if a peer has no working address.
 	Bootstrap []string
-	// LogStore is the kind of the raft store; empty for bolt. It is fixed when the node is initialised.
+	// LogStore defaults to bolt. It cannot be changed after init.
 	LogStore raftstore.Kind
-	// Multiplier on Raft's timeouts, at least 1.
+	// Multiplier scales Raft's timeouts. It is at least 1.
 	Multiplier int
-	// SnapshotBytes of log after which a snapshot is taken; 0 for the default.
+	// SnapshotBytes is the amount of new log that triggers a snapshot.
 	SnapshotBytes int64
-	// SnapshotInterval after which one is taken if the metadata changed; 0 for never.
+	// SnapshotInterval is the time after which changed metadata triggers a snapshot. Zero disables this trigger.
 	SnapshotInterval time.Duration
-	// TrailingBytes of log kept behind the last snapshot, for followers that lag; 0 for the default.
+	// TrailingBytes is how much log to keep after a snapshot, for lagging followers.
 	TrailingBytes int64
-	// Archive of snapshots that the node keeps; without a directory it keeps none.
-	Archive ArchiveConfig
-	// History of the metadata that the node keeps in its directory.
-	History HistoryConfig
-	// FreeBytesLow is the free space of the disk below which the node should not lead; 0 has nobody look.
+	Archive       ArchiveConfig
+	History       HistoryConfig
+	// FreeBytesLow is the free disk space below which the node gives up leadership. Zero disables the check.
 	FreeBytesLow int64
-	// SessionTimeout after which a silent broker is fenced; 0 for the default.
+	// SessionTimeout is how long a broker may miss heartbeats before it is fenced.
 	SessionTimeout time.Duration
-	// BalanceInterval after which partitions go back to their preferred leaders; 0 for Kafka's 5 minutes.
+	// BalanceInterval is the time between preferred leader elections. The default is 5 minutes, as in Kafka.
 	BalanceInterval time.Duration
-	// TokenCheckInterval after which delegation tokens that have ended are looked for; 0 for Kafka's hour.
+	// TokenCheckInterval is the time between checks for expired delegation tokens. The default is 1 hour, as in Kafka.
 	TokenCheckInterval time.Duration
-	// RecoveryWait is how long an operator is asked to wait for inventories that are missing after a restore.
+	// RecoveryWait is how long an operator should wait for missing brokers after a restore.
 	RecoveryWait time.Duration
-	// Defaults of requests that leave values open.
+	// Defaults supplies the values that requests omit.
 	Defaults controller.Defaults
-	// Dial connects to host:port; nil for TCP.
+	// Dial connects to host:port. The default is TCP.
 	Dial transport.DialFunc
-	// Logger of the node; nil for none.
+	// Logger may be nil.
 	Logger hclog.Logger
-	// Registerer takes the node's metrics; nil for none.
+	// Registerer receives the node's metrics. It may be nil.
 	Registerer prometheus.Registerer
-	// Panics of request handlers; nil logs them with Logger.
+	// Panics reports panics in request handlers. The default writes to Logger.
 	Panics *loglimit.Panics
 
-	// disk stands between the node and its store; nil but in tests.
+	// The remaining fields are for tests.
+	//
+	// disk wraps the Raft store.
 	disk func(raftstore.Engine) raftstore.Engine
-	// log stands between the active controller and Raft, and hint before each look at who leads; nil but in tests.
+	// log wraps the controller's access to Raft. hint runs before each leadership check.
 	log  func(active.Log) active.Log
 	hint func()
-	// depth is how many entries may be in flight, where a test wants more.
+	// depth raises the number of entries in flight.
 	depth int
 	// hideDigestVersion makes the node report its status like an older build. Only tests set it.
 	hideDigestVersion bool
-	// feed bounds what is kept for those who follow, where a test wants less.
+	// feed overrides the feed's limits.
 	feed feed.Options
-	// backfillInterval is how often holes of the history are looked for, where a test wants it otherwise.
+	// backfillInterval is the time between checks for holes in the history.
 	backfillInterval time.Duration
-	// space tells the free and the whole size of a directory's file system; nil for the system's word but in tests.
+	// space replaces the statfs call.
 	space func(dir string) (free, total int64, err error)
 }
 
@@ -168,7 +164,6 @@ func (c Config) identityConfig() identity.Config {
 	}
 }
 
-// raftConfig is how Raft is run.
 func (c Config) raftConfig(self transport.PeerID, logger hclog.Logger) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = self.ServerID()
@@ -179,14 +174,14 @@ func (c Config) raftConfig(self transport.PeerID, logger hclog.Logger) *raft.Con
 	rc.MaxAppendEntries = appendEntriesMax
 	rc.BatchApplyCh = true
 	rc.ShutdownOnRemove = false
-	rc.SnapshotThreshold = ^uint64(0) // snapshots are taken by bytes and age, see snapshotter
-	rc.SnapshotInterval = never       // with an empty log the threshold is reached by underflow
+	rc.SnapshotThreshold = ^uint64(0) // snapshotter triggers snapshots instead
+	rc.SnapshotInterval = never       // with an empty log, Raft's threshold check underflows and fires
 	rc.NoLegacyTelemetry = true
 	rc.Logger = logger
 	return rc
 }
 
-// listener is the node's endpoint at an address, as the metadata has it.
+// listener returns the metadata record for this endpoint at the given address.
 func (e Endpoint) listener(address string) *metadatav1.Listener {
 	host, port := splitAddress(address)
 	name := e.Name
@@ -196,7 +191,7 @@ func (e Endpoint) listener(address string) *metadatav1.Listener {
 	return &metadatav1.Listener{Name: name, Host: host, Port: uint32(port)}
 }
 
-// splitAddress returns the parts of host:port; of what is none, it returns nothing.
+// splitAddress splits host:port. It returns zero values if the address is invalid.
 func splitAddress(address string) (host string, port uint16) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {

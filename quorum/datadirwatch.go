@@ -8,11 +8,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
-// dataDirCheckInterval is the pause between two looks at the data directory.
 const dataDirCheckInterval = time.Second
 
-// watchDataDir ends the node when its data directory was deleted, moved or unmounted. The files that the process holds open can still
-// be written, so the node would go on voting, and a majority could confirm what is on fewer disks than that.
+// watchDataDir stops the node if its data directory is deleted, moved or unmounted. Open files would stay writable, so
+// the node would keep acknowledging entries that a restart loses.
 func (n *Node) watchDataDir(lock disk.PathWatch) {
 	ticker := time.NewTicker(dataDirCheckInterval)
 	defer ticker.Stop()
@@ -27,12 +26,12 @@ func (n *Node) watchDataDir(lock disk.PathWatch) {
 			err = m.store.CheckPlace()
 		}
 		if !errors.Is(err, disk.ErrGone) {
-			continue // a disk that does not answer is for the watchdog of the store
+			continue // the store's watchdog handles a hung disk
 		}
 		if m != nil {
 			m.layer.Silence()
 		}
-		n.fail(exit.Broken("mount the volume or bring the directory back, and start the node; if the disk is lost, `skiff quorum status` says what can be done",
+		n.fail(exit.Broken("mount the volume or put the directory back, then start the node; if the disk is lost, run `skiff quorum status` for the next step",
 			"the data directory %s of quorum node %d is gone: %w", n.cfg.DataDir, n.cfg.NodeID, err))
 		return
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// TestNodeWithoutItsDirectoryEnds: a node whose data directory is deleted, moved or partly deleted while it runs must not vote any
-// more, whether it leads or not, and one that waits for init ends as well.
+// A node must exit if its data directory is deleted, moved or partly deleted. This applies to leaders, followers and
+// uninitialised nodes.
 func TestNodeWithoutItsDirectoryEnds(t *testing.T) {
 	takeAway := map[string]func(n *quorumtest.Node) error{
 		"deleted": func(n *quorumtest.Node) error { return os.RemoveAll(n.Dir) },

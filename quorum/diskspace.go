@@ -14,49 +14,49 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// A leader that cannot write any more ends its process, and the next one may have no more room than it. So a leader whose
-// disk is nearly full hands over before that, to a voter that has room. If nobody has, it goes on, and takes only what
-// makes room: for that every node keeps a file of ballast that it can throw out.
 const (
-	// spaceCheckInterval is the pause between two looks at the disk.
 	spaceCheckInterval = time.Second
 	// DefaultFreeBytesLow is the free space below which a node should not lead.
 	DefaultFreeBytesLow = 64 << 20
-	// lowSpaceDivisor bounds that on a small disk: a part of all of it.
+	// lowSpaceDivisor caps the threshold at 1/16 of the disk, for small disks.
 	lowSpaceDivisor = 16
-	// reserveBytesMax is the size of the ballast: the log of many thousand deletions. It is at most half of what is low.
+	// reserveBytesMax is enough log space for thousands of deletions. The reserve is at most half the threshold.
 	reserveBytesMax = 8 << 20
-	// reserveFile lies in the node's directory.
+	// reserveFile is the name of the reserve file in the data directory.
 	reserveFile = "ballast"
 )
 
-// diskSpace is what is known of the disk under a node.
+// diskSpace keeps the quorum usable when disks fill up.
+//
+// A node exits when a write fails, and the voters' disks tend to fill at the same rate. So a leader with a nearly full
+// disk transfers leadership to a voter that has space. If there is no such voter, it deletes its reserve file and
+// rejects requests that would grow the metadata.
 type diskSpace struct {
 	m *member
-	// low: the node should not lead. It ends when twice as much is free as where it began.
+	// low: is true while the disk is nearly full.
 	low atomic.Bool
-	// scarce: the node leads all the same, because no voter has more.
+	// deletesOnly is true while this node leads with a nearly full disk.
 	deletesOnly atomic.Bool
-	// unknown: the last look failed. Owned by watchRoom.
+	// unknown is true if the last check failed. Owned by run.
 	unknown bool
 }
 
-// space is the free and the whole size of the file system that holds dir.
+// space returns the free and total bytes of the file system that holds dir.
 func space(dir string) (free, total int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("ask for the space of %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("get free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // types differ between systems
 }
 
-// lowThreshold is how many free bytes are too few on a disk of that size.
+// lowThreshold returns the free bytes below which a disk of this size is nearly full.
 func lowThreshold(configured, total int64) int64 { return min(configured, total/lowSpaceDivisor) }
 
-// isLow tells whether a disk counts as nearly full, given whether it did.
+// isLow reports whether the disk is nearly full. To avoid flapping, the state clears only at twice the threshold.
 func isLow(was bool, free, low int64) bool { return free < low || was && free < 2*low }
 
-// run looks at the disk until the member stops.
+// run checks the free space until the member stops.
 func (d *diskSpace) run() {
 	if d.m.cfg.FreeBytesLow <= 0 {
 		return
@@ -73,7 +73,7 @@ func (d *diskSpace) check() {
 	free, total, err := d.m.cfg.space(d.m.cfg.DataDir)
 	if err != nil {
 		if !d.unknown {
-			d.m.logger.Error("the free space is not known", "error", err)
+			d.m.logger.Error("could not check free disk space", "error", err)
 		}
 		d.unknown = true
 		return
@@ -82,7 +82,7 @@ func (d *diskSpace) check() {
 	low := lowThreshold(d.m.cfg.FreeBytesLow, total)
 	is := isLow(d.low.Load(), free, low)
 	if d.low.Swap(is) != is {
-		d.m.logger.Warn("the free space under the node's data has changed", "low", is, "free_bytes", free, "low_below", low, "directory", d.m.cfg.DataDir)
+		d.m.logger.Warn("disk space crossed the low threshold", "low", is, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
 	}
 	switch {
 	case !is:
@@ -95,48 +95,48 @@ func (d *diskSpace) check() {
 	}
 }
 
-// relieveLeader hands over to a voter that has room, or throws the ballast out.
+// relieveLeader transfers leadership to a voter with free space, or else deletes the reserve file.
 func (d *diskSpace) relieveLeader() {
 	to, ok := d.voterWithSpace()
 	if ok {
 		if err := d.m.transfer(&to); err != nil {
-			d.m.logger.Warn("the disk is nearly full, and leadership was not handed over", "to", to.NodeID, "error", err)
+			d.m.logger.Warn("disk is nearly full; leadership transfer failed", "node", to.NodeID, "error", err)
 			return
 		}
-		d.m.logger.Info("the disk is nearly full: leadership was handed over", "to", to.NodeID)
+		d.m.logger.Info("disk is nearly full; transferred leadership", "node", to.NodeID)
 		return
 	}
 	if d.deletesOnly.Swap(true) {
 		return
 	}
-	d.m.logger.Error("the disk is nearly full and no voter has more room: this node goes on and takes only what makes room",
-		"directory", d.m.cfg.DataDir, "fix", "free space on the disks of the quorum, or delete topics")
+	d.m.logger.Error("disk is nearly full and no other voter can take over; accepting only deletions",
+		"dir", d.m.cfg.DataDir, "fix", "free disk space on the quorum nodes, or delete topics")
 	if err := os.Remove(d.reservePath()); err != nil && !errors.Is(err, os.ErrNotExist) {
-		d.m.logger.Error("the ballast stays", "error", err)
+		d.m.logger.Error("could not delete the reserve file", "error", err)
 	}
 }
 
-// refusal is why this node refuses what takes room, empty if it does not.
+// refusal returns the error message for requests that would grow the metadata, or "" if they are accepted.
 func (d *diskSpace) refusal() string {
 	if !d.deletesOnly.Load() {
 		return ""
 	}
-	return fmt.Sprintf("the disk of quorum node %d is nearly full, and so are the others: only what makes room is taken; free space, or delete topics and let go of what brokers keep of them: skiff broker purge", d.m.self.NodeID)
+	return fmt.Sprintf("the disk of quorum node %d is nearly full and no other node can take over, so only deletions are accepted; free disk space, or delete topics and run `skiff broker purge`", d.m.self.NodeID)
 }
 
 func (d *diskSpace) reservePath() string { return filepath.Join(d.m.cfg.DataDir, reserveFile) }
 
-// ensureReserve writes the ballast unless it is there. It is worth a try at every look, and no more than that.
+// ensureReserve creates the reserve file if it is missing. The next check retries after a failure.
 func (d *diskSpace) ensureReserve(size int64) {
 	if info, err := os.Stat(d.reservePath()); err == nil && info.Size() > 0 {
 		return
 	}
 	if err := writeReserve(d.reservePath(), size); err != nil {
-		d.m.logger.Debug("the ballast was not written", "error", err)
+		d.m.logger.Debug("could not write the reserve file", "error", err)
 	}
 }
 
-// writeReserve writes zeros: a hole in a file would be no room.
+// writeReserve writes real zeros, because a sparse file would reserve no space.
 func writeReserve(path string, size int64) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -154,7 +154,7 @@ func writeReserve(path string, size int64) (err error) {
 	return nil
 }
 
-// voterWithSpace is the most caught up of the other voters that have room and serve.
+// voterWithSpace returns the most up-to-date other voter that is ready and has free space.
 func (d *diskSpace) voterWithSpace() (best transport.PeerID, ok bool) {
 	var bestIndex uint64
 	for _, peer := range d.m.voters() {

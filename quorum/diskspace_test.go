@@ -20,7 +20,7 @@ const (
 	nearly = 1 << 20 // nearly full
 )
 
-// newOnRoom gives a quorum of three, each on a disk of its own with plenty of room.
+// newOnRoom starts three nodes, each on a separate disk with plenty of free space.
 func newOnRoom(t *testing.T) (*quorumtest.Cluster, map[int32]*atomic.Int64) {
 	t.Helper()
 	free := map[int32]*atomic.Int64{}
@@ -40,7 +40,7 @@ func hasBallast(n *quorumtest.Node) bool {
 	return err == nil && info.Size() >= 1<<20
 }
 
-// TestLeaderOnAFullDiskHandsOver: to a voter that has room, though another has none either.
+// The leader must choose the voter with free space, not the one whose disk is also full.
 func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, free := newOnRoom(t)
@@ -59,24 +59,24 @@ func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 		}
 		mustRegister(t, c, 1)
 		if !hasBallast(leader) {
-			t.Error("the ballast of a node that does not lead was thrown out")
+			t.Error("a follower deleted its reserve file")
 		}
 	})
 }
 
-// TestLeaderGoesOnWhenNobodyHasRoom: it takes what makes room and refuses what needs it, until there is room again.
+// With all disks nearly full, the leader accepts only deletions until space is freed.
 func TestLeaderGoesOnWhenNobodyHasRoom(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, free := newOnRoom(t)
 		leader := c.Active()
-		c.Await("the ballast", func() bool { return hasBallast(leader) })
+		c.Await("the reserve file", func() bool { return hasBallast(leader) })
 		term := leader.Status().Term
 		for _, n := range c.Others(leader) {
 			free[n.ID].Store(nearly)
 		}
-		time.Sleep(3 * time.Second) // they look, and say so when they are asked
+		time.Sleep(3 * time.Second) // let the followers check their disks
 		free[leader.ID].Store(nearly)
-		c.Await("the ballast to go", func() bool { return !hasBallast(leader) })
+		c.Await("the reserve file to be deleted", func() bool { return !hasBallast(leader) })
 		conn := c.Conn("tool", leader.Addr)
 		defer conn.Close()
 		admin := controllerv1.NewAdminServiceClient(conn)
@@ -94,17 +94,17 @@ func TestLeaderGoesOnWhenNobodyHasRoom(t *testing.T) {
 		}
 		mustRegister(t, c, 1)
 		if got := leader.Status(); !got.Active || got.Term != term {
-			t.Errorf("leadership moved to where there is no room either:\n%s", c.Describe())
+			t.Errorf("leadership moved to a node whose disk is also full:\n%s", c.Describe())
 		}
 		for _, f := range free {
 			f.Store(plenty)
 		}
 		c.Await("topics to be created again", func() bool { return create() == nil })
-		c.Await("the ballast", func() bool { return hasBallast(leader) })
+		c.Await("the reserve file", func() bool { return hasBallast(leader) })
 	})
 }
 
-// detailOf is the code of a refusal.
+// detailOf returns the error code of a refusal.
 func detailOf(err error) controllerv1.ErrorCode {
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*controllerv1.Error); ok {

@@ -16,7 +16,7 @@ func TestLowHasAWidth(t *testing.T) {
 		}
 	}
 	if got := lowThreshold(DefaultFreeBytesLow, 160<<20); got != 10<<20 {
-		t.Errorf("on a disk of 160 MiB %d bytes are low", got)
+		t.Errorf("the threshold for a 160 MiB disk is %d bytes", got)
 	}
 }
 
@@ -26,6 +26,6 @@ func TestSpaceOfADirectory(t *testing.T) {
 		t.Errorf("%d of %d, %v", free, total, err)
 	}
 	if _, _, err := space("/no/such/directory"); err == nil {
-		t.Error("a directory that is not there has space")
+		t.Error("no error for a missing directory")
 	}
 }

@@ -6,23 +6,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft's clock of an election runs while the candidate and its voters write their terms and votes. On a disk that needs
-// longer for these writes than the clock grants, every candidate begins anew before its votes can arrive, and a quorum
-// that lost its leader never has one again. So the clock follows the disk: never faster than configured, slower as long
-// as writes are slow. How soon a dead leader is missed is another clock, which stays as it is.
+// The election timeout adapts to the disk. During an election the candidate and the voters sync their terms and votes.
+// If that takes longer than the timeout, every candidate starts over before its votes arrive, and no leader is ever
+// elected. The heartbeat timeout, which detects a dead leader, stays fixed.
 const (
-	// writesPerElection of the store fit into an election: the candidate's term, then a voter's term and vote, and one to spare.
+	// writesPerElection counts the candidate's term, a voter's term and vote, and one spare write.
 	writesPerElection = 4
 )
 
-// electionTimeout is Raft's clock of an election where the slowest write takes so long: a multiple of the configured one,
-// so that it does not change with every write.
+// electionTimeout returns a timeout that fits writesPerElection slow writes. It rounds up to a multiple of the
+// configured value, so that it rarely changes.
 func electionTimeout(configured, slowest time.Duration) time.Duration {
 	steps := (writesPerElection*slowest + configured - 1) / configured
 	return configured * max(1, steps)
 }
 
-// adjustElectionTimeout sets the clock after the disk.
 func (m *member) adjustElectionTimeout() {
 	slowest := m.store.SlowestWrite()
 	settings := m.raft.ReloadableConfig()
@@ -30,16 +28,16 @@ func (m *member) adjustElectionTimeout() {
 	if settings.ElectionTimeout == want {
 		return
 	}
-	m.logger.Info("elections follow the pace of the disk", "slowest_write", slowest.String(), "election_timeout", want.String(),
-		"before", settings.ElectionTimeout.String())
+	m.logger.Info("adjusting election timeout to disk latency", "slowest_write", slowest.String(), "election_timeout", want.String(),
+		"previous", settings.ElectionTimeout.String())
 	settings.ElectionTimeout = want
 	if err := m.raft.ReloadConfig(settings); err != nil {
-		m.logger.Error("the election timeout stays as it is", "error", err)
+		m.logger.Error("could not adjust election timeout", "error", err)
 	}
 }
 
-// blockedOnDisk tells the present term, and whether the disk holds up a follower: a write has not returned, and the watchdog
-// has not given it up yet.
+// blockedOnDisk returns the current term and reports whether this node is a follower that is waiting for a write. It
+// reports false once the watchdog considers the write stalled.
 func (m *member) blockedOnDisk() (term uint64, held bool) {
 	held = m.store.Writing() && m.stall.Load() == nil && m.raft.State() == raft.Follower
 	return m.raft.CurrentTerm(), held

@@ -20,13 +20,13 @@ func (n *Node) TakeSnapshot() error { return n.member.Load().snaps.snapshot() }
 // Dropped is how many entries failed the guard on this node.
 func (n *Node) Dropped() uint64 { return n.member.Load().machine.dropped.Load() }
 
-// OnDisk puts a node on a disk of 1 GiB of which so much is free.
+// OnDisk simulates a 1 GiB disk with the given free bytes.
 func OnDisk(cfg *Config, free *atomic.Int64) {
 	cfg.FreeBytesLow = DefaultFreeBytesLow
 	cfg.space = func(string) (int64, int64, error) { return free.Load(), 1 << 30, nil }
 }
 
-// HandOverTo gives leadership to another node, as an operator has it done.
+// HandOverTo transfers leadership to another node.
 func (n *Node) HandOverTo(other *Node) error {
 	self := other.view.Load().self
 	return n.member.Load().transfer(&self)
@@ -35,13 +35,13 @@ func (n *Node) HandOverTo(other *Node) error {
 // HistoryLog is the node's history on disk.
 func (n *Node) HistoryLog() *history.Log { return n.member.Load().history.log() }
 
-// HoleReason is what the node says of a hole in its history.
+// HoleReason returns the node's explanation for a hole in its history.
 func (n *Node) HoleReason(h history.Hole) string { return n.member.Load().history.backfill.Reason(h) }
 
-// SmallFeed has a node keep few entries for those who follow.
+// SmallFeed limits the number of entries in the feed.
 func SmallFeed(cfg *Config, entries int) { cfg.feed.MaxEntries = entries }
 
-// NeverFills has a node leave the holes of its history.
+// NeverFills disables history backfill.
 func NeverFills(cfg *Config) { cfg.backfillInterval = never }
 
 // TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.

@@ -10,11 +10,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// electionTimeout is the least time in which a follower finds by silence that its leader is gone.
+// electionTimeout is the shortest time in which Raft's timers detect a dead leader.
 const electionTimeout = 500 * time.Millisecond
 
-// TestKilledLeaderIsReplacedBeforeATimeout: the followers see its connections end and its port refuse. The first of them
-// in the order of ids stands for election; the metadata goes on in far less than an election timeout.
+// The followers see the leader's connections close and its port refuse. The one with the lowest id takes over well
+// within an election timeout.
 func TestKilledLeaderIsReplacedBeforeATimeout(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -37,8 +37,8 @@ func TestKilledLeaderIsReplacedBeforeATimeout(t *testing.T) {
 	})
 }
 
-// TestSecondTakesOverWhenTheFirstIsBehind: the first in the order lacks an entry, so it cannot win; the second refuses
-// it and takes over at its own turn, though the term has grown.
+// The first follower lacks an entry and cannot win. The second denies its vote and takes over, although the term has
+// advanced.
 func TestSecondTakesOverWhenTheFirstIsBehind(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -62,15 +62,15 @@ func TestSecondTakesOverWhenTheFirstIsBehind(t *testing.T) {
 			t.Errorf("%s leads, want %s", got.Name, second.Name)
 		}
 		if !hasBroker(c.Active(), 2) {
-			t.Error("what was acknowledged is gone")
+			t.Error("an acknowledged change was lost")
 		}
 		c.Start(leader)
 		c.AwaitSame()
 	})
 }
 
-// TestSecondTakesOverWhenTheFirstIsBehindAndQuicker: the first asks for votes before the second has learned that the
-// leader is gone. The second refuses it, so the term has grown before its suspicion begins.
+// The first follower requests votes before the second has noticed the failure. The term therefore advances before the
+// second suspects the leader.
 func TestSecondTakesOverWhenTheFirstIsBehindAndQuicker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -92,12 +92,12 @@ func TestSecondTakesOverWhenTheFirstIsBehindAndQuicker(t *testing.T) {
 			t.Errorf("it took %s", took)
 		}
 		if got := c.Active(); got != second || !hasBroker(got, 2) {
-			t.Errorf("%s leads, want %s with what was acknowledged", got.Name, second.Name)
+			t.Errorf("%s leads, want %s with the acknowledged change", got.Name, second.Name)
 		}
 	})
 }
 
-// TestNextTakesOverWhenTheFirstIsDeadToo: of five voters the leader dies when the first of the others is dead already.
+// With five voters, the leader dies while the first follower in line is already down.
 func TestNextTakesOverWhenTheFirstIsDeadToo(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 5, nil)
@@ -108,13 +108,12 @@ func TestNextTakesOverWhenTheFirstIsDeadToo(t *testing.T) {
 		c.Crash(leader)
 		c.Await("another claim", func() bool { return c.Active() != nil })
 		if took := time.Since(start); took >= electionTimeout/2 {
-			t.Errorf("it took %s; nobody waits for the turn of one who is gone", took)
+			t.Errorf("failover took %s; a dead voter's turn must be skipped", took)
 		}
 	})
 }
 
-// TestLostConnectionAloneElectsNobody: while the leader's port can be dialed, or is silent, its connections may end as
-// they like.
+// Closed connections must not cause an election unless the leader's port also refuses.
 func TestLostConnectionAloneElectsNobody(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -136,8 +135,7 @@ func TestLostConnectionAloneElectsNobody(t *testing.T) {
 	})
 }
 
-// TestOrderlyStopDisturbsNobody: a leader that hands over, and a follower that stops, cost exactly the term of the
-// hand-over and none.
+// Stopping the leader gracefully advances the term by exactly one. Stopping a follower does not change it.
 func TestOrderlyStopDisturbsNobody(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -168,10 +166,10 @@ func TestOrderlyStopDisturbsNobody(t *testing.T) {
 	})
 }
 
-// TestCallersOfAKilledLeaderAreAnsweredTheTruth: what the killed leader answered as done is in the metadata of the next.
+// Every change that the killed leader acknowledged must be in its successor's metadata.
 func TestCallersOfAKilledLeaderAreAnsweredTheTruth(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		disk := &quorum.Disk{} // without a delay virtual time would stand still while all is going well
+		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		disk.Slow(time.Millisecond)
 		c := quorumtest.New(t, 3, disk.Under)
 		next := int32(1)

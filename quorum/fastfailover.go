@@ -10,88 +10,80 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// A process that was killed leaves two traces: the system closes its connections, and then refuses new ones. Both
-// together say that it is gone, within a millisecond, where a timeout can only guess after a second. A follower that
-// sees both of its leader stands for election at once, as if the leader had handed over (docs/adr/0019).
-
-// Times of a take-over.
 const (
-	// turnInterval lies between the turns of two voters: enough for an election on a slow disk. An election that comes
-	// into another's way splits the votes, and then Raft's timeouts decide. Nobody waits for a voter that is gone too, or
-	// that cannot win without this node.
+	// turnInterval staggers the voters' campaigns. It allows for an election on a slow disk. Overlapping campaigns
+	// would split the vote and fall back to Raft's timeouts.
 	turnInterval = 300 * time.Millisecond
-	// probePause follows the first look at the leader's port, and doubles with every look: the system closes what a process
-	// had open in an order of its own, so its listener may outlive its connections by a moment.
+	// probePause is the delay after the first probe of the leader's port, and doubles each time. Retries are needed
+	// because the kernel may close a dead process's listener slightly after its connections.
 	probePause = 5 * time.Millisecond
-	// probesMax bounds the looks.
-	probesMax = 5
-	// probeTimeoutFactor is how long a look waits for an answer, in the pauses after it: a port that is being closed may not
-	// answer at all, and one that is far away answers a later look.
+	probesMax  = 5
+	// probeTimeoutFactor sets a probe's timeout as a multiple of the current pause. Early probes are short, because a
+	// closing port may not respond at all. Later ones allow for a distant leader.
 	probeTimeoutFactor = 5
-	// locateRetry follows a search for the leader's address that found none.
+	// locateRetry is the delay between attempts to find the leader's address.
 	locateRetry = time.Second
-	// refusalTimeout bounds a look at the port of another voter.
+	// refusalTimeout limits a single probe of a voter's port.
 	refusalTimeout = 150 * time.Millisecond
-	// campaignTimeout bounds the wait for Raft to take the request: later it would disturb whoever leads by then.
+	// campaignTimeout limits the wait for Raft to accept a campaign request. A late request could depose a new leader.
 	campaignTimeout = 100 * time.Millisecond
-	// campaignsMax bounds the requests: Raft may be busy with its disk, and each is made only while it still matters.
+	// campaignsMax limits the attempts while Raft is busy with its disk.
 	campaignsMax = 5
 )
 
-// electionView is what this node sees of the quorum at one moment.
+// electionView is this node's view of the election state at one moment.
 type electionView struct {
 	self   transport.PeerID
 	voters []transport.PeerID
-	// state, term and leader are Raft's; leader is zero if it knows none.
+	// state, term and leader come from Raft. leader is zero if unknown.
 	state  raft.RaftState
 	term   uint64
 	leader transport.PeerID
-	// heard is who spoke as the leader last, and in which term.
+	// heard is the sender and term of the last message from a leader.
 	heard transport.Heard
-	// voted is the term in which this node voted last, refused the one in which it considered a candidate and said no.
+	// voted and refused are the last terms in which this node granted and denied a vote.
 	voted, refused uint64
-	// unfit: the image is not to be trusted, or the disk does not answer. Such a node must not lead.
+	// unfit is true if this node must not lead, because of a faulty image or disk.
 	unfit bool
 }
 
-// suspicion is that a leader's process is gone.
+// suspicion names a leader whose process may have exited.
 type suspicion struct {
 	transport.Heard
-	// earlier are the voters whose turn comes before this node's: those with smaller ids.
+	// earlier lists the voters that campaign before this node. They have lower ids.
 	earlier []transport.PeerID
 }
 
-// suspect begins a suspicion when the leader's connections have ended. It returns false when this node is not one to
-// act on it. A candidate may have been quicker, and may have been refused by then: its question for a vote comes on a
-// connection of its own.
+// suspect returns a suspicion of the last leader, or false if this node should not act. The node may already have
+// denied a vote to a faster candidate, because vote requests use a separate connection.
 func (o *electionView) suspect() (suspicion, bool) {
 	earlier, votes := earlierThan(o.voters, o.self, o.heard.Leader)
 	s := suspicion{Heard: o.heard, earlier: earlier}
 	return s, votes && s.holds(o)
 }
 
-// holds tells whether the suspicion is still worth acting on: nobody else leads or may be about to.
+// holds reports whether this node should still act: no other node has become leader or received its vote.
 func (s *suspicion) holds(o *electionView) bool {
 	return o.state == raft.Follower && !o.unfit && o.heard == s.Heard && (s.unchanged(o) || s.refused(o))
 }
 
-// unchanged: this node still follows the leader in its term.
+// unchanged reports whether this node still follows the suspected leader in the same term.
 func (s *suspicion) unchanged(o *electionView) bool { return o.term == s.Term && o.leader == s.Leader }
 
-// refused: the term has grown only by a candidate to whom this node, being ahead of it, refused its vote. Raft forgets
-// the leader then.
+// refused reports whether the term advanced only because of a candidate that this node rejected for its shorter log.
+// Raft clears the known leader in that case.
 func (s *suspicion) refused(o *electionView) bool {
 	return o.term > s.Term && o.refused == o.term && o.voted < o.term && o.leader.IsZero()
 }
 
-// maySkipWait tells that nobody has to be waited for: no turn comes earlier, or the candidate that was refused cannot win
-// without this node's vote, nor without the leader's that is gone.
+// maySkipWait reports whether this node can campaign immediately. Either it is first in line, or it has rejected a
+// candidate that cannot win without its vote, as with three voters.
 func (s *suspicion) maySkipWait(o *electionView) bool {
 	return len(s.earlier) == 0 || s.refused(o) && len(o.voters)-2 < len(o.voters)/2+1
 }
 
-// earlierThan gives the voters, without the leader, whose ids are smaller than this node's. votes is false when this
-// node is none of them.
+// earlierThan returns the voters with a lower id than self, except the leader. votes is false if self is the leader or
+// is not a voter.
 func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earlier []transport.PeerID, votes bool) {
 	for _, p := range voters {
 		switch {
@@ -105,7 +97,11 @@ func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earl
 	return earlier, votes
 }
 
-// fastFailover starts an election as soon as the leader's process has exited.
+// fastFailover starts an election as soon as the leader's process has exited (ADR 0019).
+//
+// When a process dies, the kernel closes its connections and refuses new ones. A follower sees both within
+// milliseconds, whereas Raft's timeout takes about a second. It then campaigns as if the leader had transferred
+// leadership. Shorter timeouts are no alternative, because they also depose a leader that is merely slow.
 type fastFailover struct {
 	m *member
 	// leaderLost wakes run when the leader closes a connection.
@@ -116,7 +112,6 @@ func newFastFailover(m *member) *fastFailover {
 	return &fastFailover{m: m, leaderLost: make(signal, 1)}
 }
 
-// view looks at Raft now.
 func (f *fastFailover) view() *electionView {
 	leader, _ := f.m.leader()
 	voted, err := f.m.store.VotedTerm()
@@ -128,14 +123,14 @@ func (f *fastFailover) view() *electionView {
 	}
 }
 
-// connectionLost is told by the transport of each connection that a peer has ended.
+// connectionLost is called by the transport when a peer closes a connection.
 func (f *fastFailover) connectionLost(peer transport.PeerID) {
 	if peer == f.m.network.Heard().Leader {
 		f.leaderLost.set()
 	}
 }
 
-// run takes over from a leader whose process is gone.
+// run checks the leader after each lost connection or denied vote.
 func (f *fastFailover) run() {
 	for {
 		select {
@@ -148,8 +143,8 @@ func (f *fastFailover) run() {
 	}
 }
 
-// locateLeader finds out where each new leader answers, so that the end of its process can be seen at that address alone: an
-// earlier address of the leader may refuse although it lives, or answer although it is gone.
+// locateLeader finds the current address of each new leader, so that only this address is probed. An old address could
+// refuse connections while the leader is alive.
 func (f *fastFailover) locateLeader() {
 	for {
 		select {
@@ -166,8 +161,8 @@ func (f *fastFailover) locateLeader() {
 	}
 }
 
-// takeOver makes sure, waits for this node's turn, makes sure again, and stands for election. It looks before it waits:
-// connections end for other reasons too, and a turn that began with one of those would come at a moment of no meaning.
+// takeOver probes the leader, waits for this node's turn, and campaigns. The probe comes first because connections also
+// close for harmless reasons. All voters must count their turns from the real failure.
 func (f *fastFailover) takeOver() {
 	s, ok := f.view().suspect()
 	if !ok || !f.confirmGone(&s) || !f.awaitTurn(&s) {
@@ -176,7 +171,7 @@ func (f *fastFailover) takeOver() {
 	f.campaign(&s)
 }
 
-// confirmGone looks more than once, if need be.
+// confirmGone probes the leader's port up to probesMax times.
 func (f *fastFailover) confirmGone(s *suspicion) bool {
 	pause := probePause
 	for range probesMax {
@@ -191,13 +186,13 @@ func (f *fastFailover) confirmGone(s *suspicion) bool {
 	return false
 }
 
-// isGone tells whether the leader's port refuses, and whether that still matters then.
+// isGone reports whether the leader's port refuses connections and the suspicion still holds.
 func (f *fastFailover) isGone(s *suspicion, patience time.Duration) bool {
 	return s.holds(f.view()) && f.refuses(s.Leader, patience) && s.holds(f.view())
 }
 
-// awaitTurn lets the earlier voters go first, and tells whether this node is still needed then. A voter whose process is
-// gone too is not waited for.
+// awaitTurn gives each earlier live voter time to campaign. It reports whether this node should still campaign
+// afterwards.
 func (f *fastFailover) awaitTurn(s *suspicion) bool {
 	s.earlier = slices.DeleteFunc(s.earlier, func(p transport.PeerID) bool { return f.refuses(p, refusalTimeout) })
 	if s.maySkipWait(f.view()) {
@@ -219,14 +214,15 @@ func (f *fastFailover) awaitTurn(s *suspicion) bool {
 	}
 }
 
-// refuses asks whether anybody listens at a peer's address. Whoever does not answer in time is not a process that is gone.
+// refuses reports whether the peer's port refuses connections. A timeout does not count, because the peer may only be
+// slow.
 func (f *fastFailover) refuses(peer transport.PeerID, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(f.m.ctx, within)
 	defer cancel()
 	return f.m.layer.Refuses(ctx, peer)
 }
 
-// campaign asks Raft to stand for election until it takes the request or somebody else has gone on.
+// campaign makes Raft start an election. It retries while the suspicion holds.
 func (f *fastFailover) campaign(s *suspicion) {
 	var err error
 	for range campaignsMax {
@@ -234,12 +230,12 @@ func (f *fastFailover) campaign(s *suspicion) {
 			return
 		}
 		if err = f.campaignOnce(); err == nil {
-			f.m.logger.Info("the leader's process is gone: its connections ended and its port refuses; this node stands for election",
-				"leader", s.Leader.NodeID, "term", s.Term, "before_it", len(s.earlier))
+			f.m.logger.Info("leader process is gone; starting an election",
+				"leader", s.Leader.NodeID, "term", s.Term, "voters_ahead", len(s.earlier))
 			return
 		}
 	}
-	f.m.logger.Warn("the leader's process is gone, and Raft does not take the request to stand for election", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
+	f.m.logger.Warn("leader process is gone, but an election could not be started", "leader", s.Leader.NodeID, "term", s.Term, "error", err)
 }
 
 func (f *fastFailover) campaignOnce() error {

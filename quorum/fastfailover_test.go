@@ -14,7 +14,7 @@ func peerOf(id int32) transport.PeerID {
 	return transport.PeerID{NodeID: id, Directory: [16]byte{byte(id)}}
 }
 
-// TestWhoTakesOver: a node acts only if it is a sound follower of the leader that was lost, in that leader's term.
+// A node campaigns only if it is a healthy follower of the lost leader.
 func TestWhoTakesOver(t *testing.T) {
 	voters := []transport.PeerID{peerOf(3), peerOf(1), peerOf(2)}
 	ground := func() *electionView {
@@ -25,10 +25,10 @@ func TestWhoTakesOver(t *testing.T) {
 	}
 	cases := []struct {
 		name string
-		// before is how the outlook differs when the connection ends, after how it differs when the turn has come.
+		// before edits the view at the time the connection closes, and after edits it at this node's turn.
 		before, after func(*electionView)
 		suspects      bool
-		// earlier is how many have their turn before it; free, that it need not wait for them when it looks again.
+		// earlier is the number of voters ahead in line. free is the expected result of maySkipWait.
 		earlier     int
 		holds, free bool
 	}{
@@ -44,9 +44,9 @@ func TestWhoTakesOver(t *testing.T) {
 		{name: "knows no leader any more", before: func(o *electionView) { o.leader = transport.PeerID{} }},
 		{name: "follows another already", before: func(o *electionView) { o.leader = peerOf(3) }},
 		{name: "the image is frozen", before: func(o *electionView) { o.unfit = true }},
-		{name: "the leader has handed over: the term is another's", before: func(o *electionView) { o.term, o.voted = 6, 6 }},
-		{name: "somebody asks for votes", before: func(o *electionView) { o.term = 6 }},
-		{name: "somebody is being voted for", before: func(o *electionView) { o.term, o.leader = 6, transport.PeerID{} }},
+		{name: "the leader has transferred leadership", before: func(o *electionView) { o.term, o.voted = 6, 6 }},
+		{name: "a candidate requests votes", before: func(o *electionView) { o.term = 6 }},
+		{name: "a vote is in progress", before: func(o *electionView) { o.term, o.leader = 6, transport.PeerID{} }},
 		{name: "a candidate was quicker and was refused", before: func(o *electionView) {
 			o.self, o.term, o.leader, o.refused = peerOf(3), 6, transport.PeerID{}, 6
 		}, suspects: true, earlier: 1, holds: true, free: true},
@@ -101,7 +101,7 @@ func TestWhoTakesOver(t *testing.T) {
 	}
 }
 
-// TestEveryVoterHasATurnOfItsOwn: no two nodes stand for election at once, whoever the leader was.
+// No two nodes campaign at the same time, for any choice of leader.
 func TestEveryVoterHasATurnOfItsOwn(t *testing.T) {
 	for n := int32(1); n <= 5; n++ {
 		var voters []transport.PeerID

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// Disk is a disk under a node's store that a test can slow down, stop and fill up.
+// Disk injects delays, hangs and errors into a node's Raft store.
 type Disk struct {
 	delay atomic.Int64
 	err   atomic.Pointer[error]
@@ -18,15 +18,15 @@ type Disk struct {
 	full  atomic.Bool
 }
 
-// Under puts the disk under a node's store.
+// Under installs the disk in a node's configuration.
 func (d *Disk) Under(cfg *Config) {
 	cfg.disk = func(e raftstore.Engine) raftstore.Engine { return &diskEngine{Engine: e, disk: d} }
 }
 
-// Slow makes each write take that long, in the clock of the test.
+// Slow delays each write.
 func (d *Disk) Slow(delay time.Duration) { d.delay.Store(int64(delay)) }
 
-// Fail makes each write fail; nil ends that.
+// Fail makes each write fail with err. nil clears the fault.
 func (d *Disk) Fail(err error) {
 	if err == nil {
 		d.err.Store(nil)
@@ -45,7 +45,7 @@ func (d *Disk) append(do func() error) error {
 	return d.write(do)
 }
 
-// Hang makes writes wait until the function that it returns is called.
+// Hang blocks writes until release is called.
 func (d *Disk) Hang() (release func()) {
 	hang := make(chan struct{})
 	d.hang.Store(&hang)

@@ -9,10 +9,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// TestAFloodLeavesTheQuorumPortToOthers: 1,000 connections that send no request, and each other client is served within a
-// second, also one with the address of the flood, as every process of a local cluster has.
+// With 1,000 idle connections open, other clients are still served within a second. That includes clients with the
+// flood's IP address, as in a local cluster.
 func TestAFloodLeavesTheQuorumPortToOthers(t *testing.T) {
-	const established = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" // HTTP/2, and no call
+	const established = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + "\x00\x00\x00\x04\x00\x00\x00\x00\x00" // the HTTP/2 preface without a request
 	says := []string{"", "PR", "PRI * HTTP/2.0", established, "\xf5SRP\x00\x01"}
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)

@@ -13,11 +13,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// awayBroker follows one quorum node as a broker does, now and then.
+// awayBroker simulates a broker that follows one node intermittently.
 type awayBroker struct {
 	t      *testing.T
 	client *client.Client
-	// What follows is written while Follow runs, and read when it has ended.
+	// Follow writes these fields. Read them only after it returns.
 	img       *fsm.Image
 	snapshots int
 	entries   int
@@ -76,22 +76,22 @@ func (b *awayBroker) reach(next int64) {
 	}
 }
 
-// registerMany makes entries.
+// registerMany appends entries by registering brokers.
 func registerMany(t *testing.T, c *quorumtest.Cluster, from, count int32) {
 	t.Helper()
 	for broker := range count {
 		mustRegister(t, c, from+broker)
-		synctest.Wait() // the ring is small, and the history is to miss nothing
+		synctest.Wait() // let the recorder keep up with the small feed
 	}
 	c.AwaitSame()
-	time.Sleep(2 * time.Second) // the history is written
+	time.Sleep(2 * time.Second) // wait for the history to be flushed
 }
 
-// TestBrokerThatWasAwayIsToldWhatItMissed, out of the history: it is behind the ring of the feed, and needs no snapshot.
+// A broker that has fallen behind the feed catches up from the history, without a snapshot.
 func TestBrokerThatWasAwayIsToldWhatItMissed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { quorum.SmallFeed(cfg, 4) })
-		registerMany(t, c, 100, 100) // so that a snapshot is larger than what will be missed
+		registerMany(t, c, 100, 100) // make a snapshot larger than the missed entries
 		source := c.Active()
 		b := newAwayBroker(t, c, source)
 		b.reach(source.Image().NextOffset())
@@ -106,7 +106,7 @@ func TestBrokerThatWasAwayIsToldWhatItMissed(t *testing.T) {
 			t.Errorf("%d snapshots and %d entries, digest %s; want the first snapshot, %d entries, digest %s",
 				b.snapshots, b.entries, b.img.Digest(), source.Image().NextOffset()-missed, source.Image().Digest())
 		}
-		// So much that a snapshot is smaller.
+		// Now miss so many entries that a snapshot is smaller.
 		registerMany(t, c, 1000, 120)
 		b.reach(source.Image().NextOffset())
 		if b.snapshots != 2 || b.img.Digest() != source.Image().Digest() {
@@ -115,14 +115,14 @@ func TestBrokerThatWasAwayIsToldWhatItMissed(t *testing.T) {
 	})
 }
 
-// TestBrokerBehindAHoleIsGivenASnapshot: its source does not know what it missed.
+// The node's history lacks the entries that the broker missed.
 func TestBrokerBehindAHoleIsGivenASnapshot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			quorum.SmallFeed(cfg, 4)
 			cfg.TrailingBytes = 1
 			if cfg.NodeID != 103 {
-				cfg.History.MaxBytes = -1 // so that nobody fills the hole
+				cfg.History.MaxBytes = -1 // keep the hole from being filled
 			}
 		})
 		registerMany(t, c, 100, 100)

@@ -13,28 +13,28 @@ import (
 )
 
 const (
-	// historyDir is the directory of the history in the node's.
+	// historyDir is relative to the data directory.
 	historyDir = "history"
-	// historyLogFactor is how many times the log may become larger than it is when a snapshot is due, while snapshots wait for
-	// the history.
+	// historyLogFactor limits the Raft log, as a multiple of Config.SnapshotBytes, while snapshots wait for the
+	// history.
 	historyLogFactor = 4
 )
 
-// HistoryConfig bounds the history that a node keeps.
+// HistoryConfig sets the retention of the metadata history.
 type HistoryConfig struct {
-	// MaxBytes of it; 0 for the default, negative for none.
+	// MaxBytes limits the size. Zero selects the default, and a negative value disables the history.
 	MaxBytes int64
-	// MaxAge of it; 0 for the default.
+	// MaxAge limits the age. Zero selects the default.
 	MaxAge time.Duration
 }
 
-// HistoryStatus is what a node's history has at one moment.
+// HistoryStatus describes a node's metadata history.
 type HistoryStatus struct {
-	// First is the metadata offset of its first entry, Next the one behind the last that readers see.
+	// The history covers the metadata offsets [First, Next).
 	First, Next int64
-	// Holes between them that no other node has filled yet.
+	// Holes lists the ranges that still need backfill.
 	Holes []history.Hole
-	// Fault is why it is not written at present, nil if it is.
+	// Fault is the error that currently prevents recording, or nil.
 	Fault error
 }
 
@@ -84,7 +84,7 @@ func (h *nodeHistory) status() *HistoryStatus {
 	return s
 }
 
-// open opens the history. A node works without one, and says why it has none.
+// open returns nil if the history is disabled or cannot be opened. The node works without it.
 func (h *nodeHistory) open() *history.Recorder {
 	if h.m.cfg.History.MaxBytes < 0 {
 		return nil
@@ -94,13 +94,13 @@ func (h *nodeHistory) open() *history.Recorder {
 		Dir: filepath.Join(h.m.cfg.DataDir, historyDir), MaxBytes: h.m.cfg.History.MaxBytes, MaxAge: h.m.cfg.History.MaxAge, Logger: logger,
 	})
 	if err != nil {
-		logger.Error("this node keeps no history of the metadata", "error", err)
+		logger.Error("could not open the metadata history; running without it", "error", err)
 		return nil
 	}
 	return history.NewRecorder(l, h.m.feed, logger)
 }
 
-// log is what is on disk, nil if none is kept.
+// log returns nil if the node keeps no history.
 func (h *nodeHistory) log() *history.Log {
 	if h.recorder == nil {
 		return nil
@@ -108,7 +108,6 @@ func (h *nodeHistory) log() *history.Log {
 	return h.recorder.Log()
 }
 
-// start records, and fills the holes.
 func (h *nodeHistory) start() {
 	if h.recorder != nil {
 		h.m.wg.Go(h.record)
@@ -118,13 +117,13 @@ func (h *nodeHistory) start() {
 
 func (h *nodeHistory) record() {
 	if err := h.recorder.Run(h.m.ctx); err != nil {
-		h.m.logger.Error("the end of the history could not be written", "error", err)
+		h.m.logger.Error("could not flush the history at shutdown", "error", err)
 	}
 }
 
-// syncBeforeSnapshot waits until what the node has applied is in its history on disk, so that a log that is cut behind a snapshot
-// takes nothing with it. A history that cannot be written delays snapshots until there is so much log, or so little room, that
-// they go on without it: it is evidence, and the log is not to grow for ever for its sake.
+// syncBeforeSnapshot waits until the history has stored all applied entries, because a snapshot lets Raft delete them.
+// If the history is failing, the snapshot is postponed. Once the log is too large or the disk is nearly full, the
+// snapshot proceeds anyway: a hole in the history is better than a full disk.
 func (h *nodeHistory) syncBeforeSnapshot() error {
 	if h.recorder == nil {
 		return nil
@@ -139,9 +138,9 @@ func (h *nodeHistory) syncBeforeSnapshot() error {
 		return context.Cause(h.m.ctx)
 	}
 	if h.m.snaps.bytes() < historyLogFactor*h.m.cfg.SnapshotBytes && !h.m.space.low.Load() {
-		return fmt.Errorf("wait for the history, which does not hold yet what would be cut from the log: %w", err)
+		return fmt.Errorf("snapshot postponed until the history is synced: %w", err)
 	}
 	h.m.metrics.withoutHistory.Inc()
-	h.m.logger.Error("a snapshot is taken although the history is not on disk; what is cut from the log may be missing in it", "error", err)
+	h.m.logger.Error("taking a snapshot although the history is not synced; the history may lose entries", "error", err)
 	return nil
 }

@@ -19,13 +19,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// leaveBehind makes a hole in a follower's history: it is cut off while others write and cut their logs.
+// leaveBehind creates a hole in a follower's history by partitioning it while the others write and compact their logs.
 func leaveBehind(t *testing.T, c *quorumtest.Cluster) *quorumtest.Node {
 	t.Helper()
 	mustRegister(t, c, 1)
 	c.AwaitSame()
 	behind := c.Others(c.Active())[0]
-	time.Sleep(2 * time.Second) // what it has is in its history
+	time.Sleep(2 * time.Second) // let it flush its history
 	c.Isolate(behind)
 	for broker := range int32(10) {
 		mustRegister(t, c, 10+broker)
@@ -34,7 +34,7 @@ func leaveBehind(t *testing.T, c *quorumtest.Cluster) *quorumtest.Node {
 	return behind
 }
 
-// snapshotBoth cuts the logs of all but one behind everything that they have.
+// snapshotBoth makes all nodes but one take a snapshot and compact their logs.
 func snapshotBoth(t *testing.T, c *quorumtest.Cluster, but *quorumtest.Node) {
 	t.Helper()
 	others := c.Others(but)
@@ -64,8 +64,7 @@ func wantWhole(t *testing.T, got, want *quorumtest.Node) {
 	}
 }
 
-// TestHoleOfTheHistoryIsFilledFromAPeer: a node that was given a snapshot knows, a while later, what happened before it; also
-// if it was stopped between.
+// A node that caught up from a snapshot backfills the skipped entries, even across a restart.
 func TestHoleOfTheHistoryIsFilledFromAPeer(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		bubble(t, func(t *testing.T) {
@@ -77,7 +76,7 @@ func TestHoleOfTheHistoryIsFilledFromAPeer(t *testing.T) {
 			if restarted {
 				restart(t, c, behind)
 				if len(behind.HistoryLog().Holes()) != 1 {
-					t.Fatal("the hole is gone without anybody being asked")
+					t.Fatal("the hole disappeared before any backfill")
 				}
 			}
 			c.Await("no hole", func() bool { return len(behind.HistoryLog().Holes()) == 0 })
@@ -93,7 +92,7 @@ func TestHoleOfTheHistoryIsFilledFromAPeer(t *testing.T) {
 	}
 }
 
-// rewrite replaces the history of a stopped node by one of what keep returns of each entry; nil leaves it out.
+// rewrite passes each entry of a stopped node's history through keep. Returning nil drops the entry.
 func rewrite(t *testing.T, n *quorumtest.Node, keep func(before *fsm.Image, e *controllerv1.EntryApplied) *controllerv1.EntryApplied) {
 	t.Helper()
 	dir := filepath.Join(n.Dir, "history")
@@ -122,7 +121,7 @@ func rewrite(t *testing.T, n *quorumtest.Node, keep func(before *fsm.Image, e *c
 	}
 }
 
-// forge makes one registration in a node's history another, checksums and all.
+// forge alters one registration in a node's history and keeps the checksums valid.
 func forge(t *testing.T, n *quorumtest.Node, broker int32) {
 	t.Helper()
 	changed := 0
@@ -149,7 +148,7 @@ func forge(t *testing.T, n *quorumtest.Node, broker int32) {
 	}
 }
 
-// TestPeersFillAHoleTogether: neither of them has all that is missing, and each has what the other has not.
+// Each peer has only a part of the missing entries.
 func TestPeersFillAHoleTogether(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -174,7 +173,7 @@ func TestPeersFillAHoleTogether(t *testing.T) {
 		for i, n := range c.Nodes[:2] {
 			rewrite(t, n, func(before *fsm.Image, e *controllerv1.EntryApplied) *controllerv1.EntryApplied {
 				if at := before.NextOffset() - from; at >= int64(4+8*i) && at < int64(12+4*i) {
-					return nil // the first has no 4 to 11, the second no 12 to 15
+					return nil // the first lacks 4 to 11, the second 12 to 15
 				}
 				return e
 			})
@@ -201,10 +200,9 @@ func TestPeersFillAHoleTogether(t *testing.T) {
 	})
 }
 
-// TestFalseEntriesAreRefused: a peer whose history says something else fills no hole, and the other one does; while there is
-// none, the hole stays and says why.
+// Forged entries are rejected. The hole stays, with a reason, until a correct peer is available.
 func TestFalseEntriesAreRefused(t *testing.T) {
-	// The forged entry is followed by others, whose digests tell, or is the last one, which only the end tells.
+	// A forged entry is caught by the next entry's digest or, if it is the last, by the final check.
 	for _, broker := range []int32{15, 19} {
 		bubble(t, func(t *testing.T) {
 			c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -230,13 +228,13 @@ func TestFalseEntriesAreRefused(t *testing.T) {
 	}
 }
 
-// TestDamagedHistoryHeals: whoever reads what is damaged has it noticed, and the other nodes have it still.
+// A read detects the damage, and backfill repairs it.
 func TestDamagedHistoryHeals(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.History.MaxBytes = 24_000 })
 		for broker := range int32(40) {
 			mustRegister(t, c, 1+broker)
-			time.Sleep(300 * time.Millisecond) // a block each, so that there are files enough
+			time.Sleep(300 * time.Millisecond) // one block per entry, to get several files
 		}
 		n := c.Active()
 		files, err := filepath.Glob(filepath.Join(n.Dir, "history", "*.history"))
@@ -295,7 +293,7 @@ func TestHoleThatNobodyCanFillIsNamed(t *testing.T) {
 	})
 }
 
-// wantHoleTold asks a node for its history: around the hole it tells what it knows, and names what it does not.
+// wantHoleTold checks that a history query returns the events around the hole and reports the gap.
 func wantHoleTold(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, hole history.Hole) {
 	t.Helper()
 	cl, err := client.New(client.Config{Controllers: []string{n.Addr}, Dial: c.Net.Host("tool").Dial})
@@ -340,7 +338,7 @@ func wantHoleTold(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, hole 
 	if _, gaps, _ := ask(&quorumv1.HistoryRequest{Until: at(hole.From - 1)}); gaps != 0 {
 		t.Errorf("before the hole: %d gaps", gaps)
 	}
-	for broker, known := range map[int32]bool{1: true, 11: true, 999: false} { // 11 registered within the hole, and is there behind it
+	for broker, known := range map[int32]bool{1: true, 11: true, 999: false} { // broker 11 registered inside the hole and exists after it
 		if _, _, end := ask(&quorumv1.HistoryRequest{BrokerId: &broker}); end.GetKnown() != known {
 			t.Errorf("broker %d: known %t, want %t", broker, end.GetKnown(), known)
 		}

@@ -30,8 +30,7 @@ func metricOf(t *testing.T, r *prometheus.Registry, name string) float64 {
 	return 0
 }
 
-// TestSnapshotWaitsForTheHistory: when the log behind a snapshot is cut, all of it is in the history's files, whatever becomes
-// of the process then.
+// Entries must be in the history's files before Raft compacts them, so that a crash cannot lose them.
 func TestSnapshotWaitsForTheHistory(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -44,7 +43,7 @@ func TestSnapshotWaitsForTheHistory(t *testing.T) {
 			if err := n.TakeSnapshot(); err != nil {
 				t.Fatal(err)
 			}
-			killed := filepath.Join(t.TempDir(), "history") // as a kill leaves it
+			killed := filepath.Join(t.TempDir(), "history") // the state that a kill would leave
 			if err := os.CopyFS(killed, os.DirFS(filepath.Join(n.Dir, "history"))); err != nil {
 				t.Fatal(err)
 			}
@@ -62,8 +61,8 @@ func TestSnapshotWaitsForTheHistory(t *testing.T) {
 	})
 }
 
-// TestHistoryThatLostItsEndIsMendedFromTheLog: a power cut takes what was not synced of the history; no snapshot was taken
-// without it, so the log has it still.
+// A power cut loses the unsynced end of the history. The Raft log still has those entries, because snapshots wait for
+// the sync.
 func TestHistoryThatLostItsEndIsMendedFromTheLog(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -93,7 +92,7 @@ func TestHistoryThatLostItsEndIsMendedFromTheLog(t *testing.T) {
 	})
 }
 
-// breakHistory has a node's history find no directory any more.
+// breakHistory makes a node's history directory unavailable.
 func breakHistory(t *testing.T, n *quorumtest.Node) (mend func()) {
 	t.Helper()
 	dir := filepath.Join(n.Dir, "history")
@@ -113,22 +112,21 @@ func breakHistory(t *testing.T, n *quorumtest.Node) (mend func()) {
 	}
 }
 
-// TestBrokenHistoryDelaysSnapshotsWithinABound: they wait while there is little log, and then go on without it; both are seen
-// in the metrics.
+// Snapshots wait for a failing history only until the log is too large. The metrics show both phases.
 func TestBrokenHistoryDelaysSnapshotsWithinABound(t *testing.T) {
 	for name, patient := range map[string]bool{"little log": true, "much log": false} {
 		t.Run(strings.ReplaceAll(name, " ", "_"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				registry := prometheus.NewRegistry()
 				c := quorumtest.New(t, 1, func(cfg *quorum.Config) {
-					cfg.History.MaxBytes, cfg.Registerer = 4096, registry // so that a file is full soon
+					cfg.History.MaxBytes, cfg.Registerer = 4096, registry // roll segments early
 					if !patient {
 						cfg.SnapshotBytes = 1
 					}
 				})
 				n := c.Nodes[0]
 				mustRegister(t, c, 1)
-				time.Sleep(20 * time.Second) // what the first entries had taken is taken
+				time.Sleep(20 * time.Second) // let the initial snapshots finish
 				mend := breakHistory(t, n)
 				for broker := range int32(20) {
 					mustRegister(t, c, 10+broker)
@@ -137,11 +135,11 @@ func TestBrokenHistoryDelaysSnapshotsWithinABound(t *testing.T) {
 				without := func() float64 { return metricOf(t, registry, "skiff_history_snapshots_without_total") }
 				if patient {
 					err := n.TakeSnapshot()
-					if err == nil || !strings.Contains(err.Error(), "wait for the history") || without() != 0 {
+					if err == nil || !strings.Contains(err.Error(), "until the history is synced") || without() != 0 {
 						t.Errorf("%v, %g snapshots without the history; want it to wait", err, without())
 					}
 				} else {
-					mustRegister(t, c, 50) // the log grows, and a snapshot of it is due
+					mustRegister(t, c, 50) // grow the log until a snapshot is due
 					c.Await("a snapshot without the history", func() bool { return without() > 0 })
 				}
 				mend()
@@ -156,7 +154,7 @@ func TestBrokenHistoryDelaysSnapshotsWithinABound(t *testing.T) {
 					time.Sleep(30 * time.Second)
 				}
 				if without() != had {
-					t.Error("a snapshot does not wait for a history that is written again")
+					t.Error("a snapshot did not wait for the recovered history")
 				}
 			})
 		})

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// signal says that there is something to look at; more signals before the look are one. Its capacity is 1.
+// signal wakes a goroutine. Its capacity is 1, so repeated signals coalesce.
 type signal chan struct{}
 
 // set never blocks.
@@ -22,8 +22,8 @@ func (s signal) set() {
 	}
 }
 
-// followLeadership tells the loop when this node may lead. Raft's channel holds the newest value only and may skip
-// some, so it is a hint to look: state and term are read anew.
+// followLeadership passes leadership changes to the controller loop. Raft's channel can drop values, so it serves only
+// as a wake-up, and state and term are read from Raft.
 func (m *member) followLeadership() {
 	for {
 		select {
@@ -56,25 +56,25 @@ func (m *member) hintLeadership() {
 	m.registrar.wake.set()
 }
 
-// resign gives leadership away because the image is not to be trusted; a leader that cannot is of no use.
+// resign transfers leadership away from a node with a faulty image. If that fails, the node exits.
 func (m *member) resign(f *fault) {
-	m.logger.Error("this node was elected with an image that is not to be trusted; it hands over", "error", f)
+	m.logger.Error("elected leader with faulty metadata; transferring leadership", "error", f)
 	if err := m.transfer(nil); err != nil {
 		m.failFrozen(f)
 	}
 }
 
-// handOver gives leadership to a peer before the node stops, if it leads and there is one.
+// handOver transfers leadership before a graceful shutdown.
 func (m *member) handOver() {
 	if m.raft.State() != raft.Leader || m.stall.Load() != nil {
-		return // there is nothing to give, or no disk to give it with
+		return // a transfer needs a leader with a working disk
 	}
 	switch err := m.transfer(nil); {
 	case errors.Is(err, errNoPeer):
 	case err != nil:
-		m.logger.Warn("leadership was not handed over; the others elect", "error", err)
+		m.logger.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
 	default:
-		m.logger.Info("leadership was handed over")
+		m.logger.Info("leadership transferred")
 	}
 }
 
@@ -115,23 +115,24 @@ func (m *member) voterIDs() []int32 {
 	return ids
 }
 
-// servers are the members of the latest configuration.
+// servers returns the members in Raft's latest configuration.
 func (m *member) servers() []raft.Server {
-	future := m.raft.GetConfiguration() // answered from a copy, at once
+	future := m.raft.GetConfiguration() // does not block
 	if future.Error() != nil {
 		return nil
 	}
 	return future.Configuration().Servers
 }
 
-// leader is who Raft believes to lead.
+// leader returns the Raft leader, if one is known.
 func (m *member) leader() (transport.PeerID, bool) {
 	_, id := m.raft.LeaderWithID()
 	peer, err := transport.ParsePeerID(string(id))
 	return peer, err == nil
 }
 
-// leaderContactAge is how long ago the leader was heard: 0 on the leader, negative if never.
+// leaderContactAge returns the time since the leader's last message. It is 0 on the leader and negative if there was no
+// message.
 func (m *member) leaderContactAge() time.Duration {
 	if m.raft.State() == raft.Leader {
 		return 0
@@ -143,7 +144,7 @@ func (m *member) leaderContactAge() time.Duration {
 	return time.Since(last)
 }
 
-// leaderAddress is where the leader, who is or soon will be the active controller, is reached; empty if unknown.
+// leaderAddress returns the Raft leader's address, or "" if it is unknown.
 func (m *member) leaderAddress() string {
 	peer, ok := m.leader()
 	if !ok {
@@ -155,7 +156,7 @@ func (m *member) leaderAddress() string {
 	return m.node.book.Public(peer)
 }
 
-// otherServers are the members of Raft's configuration but this one.
+// otherServers returns all members except this node.
 func (m *member) otherServers() []transport.PeerID {
 	var others []transport.PeerID
 	for _, s := range m.servers() {
@@ -166,7 +167,7 @@ func (m *member) otherServers() []transport.PeerID {
 	return others
 }
 
-// voters are the voters of the latest configuration.
+// voters returns the voters in Raft's latest configuration.
 func (m *member) voters() []transport.PeerID {
 	var out []transport.PeerID
 	for _, s := range m.servers() {

@@ -12,9 +12,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// TestFollowerComesBackAfterItsDiskWasFull: a follower whose appends fail ends with 70 each time it is started. When its
-// disk has space again it catches up by itself. If it answered a failed append as a rejected one, the leader would step
-// back by one entry at each, down to the first snapshot, from which no follower with a log gets on.
+// A follower with a full disk exits with code 70 at every start, and catches up once there is space. It must not report
+// a failed append as a log mismatch: the leader would step back one entry each time, down to the first snapshot, and
+// replication would be stuck there.
 func TestFollowerComesBackAfterItsDiskWasFull(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
@@ -43,9 +43,8 @@ func TestFollowerComesBackAfterItsDiskWasFull(t *testing.T) {
 	})
 }
 
-// TestLogThatDiffersFromTheFirstEntryIsReplaced: the first leader of a cluster writes its first entry and is cut off before
-// it can send it. The others elect another leader. The log of the first one has nothing in common with theirs but the
-// first snapshot.
+// The first leader is partitioned before it replicates its first entry. Its log then shares nothing with the new
+// leader's except the initial snapshot.
 func TestLogThatDiffersFromTheFirstEntryIsReplaced(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		slow := &quorum.Disk{} // the first leader is cut off while it writes
@@ -66,7 +65,7 @@ func TestLogThatDiffersFromTheFirstEntryIsReplaced(t *testing.T) {
 		start := time.Now()
 		c.Await("the first leader", func() bool {
 			select {
-			case err := <-first.Done(): // it removes the entries that differ, and is started again
+			case err := <-first.Done(): // it deletes the conflicting entries and must be restarted
 				var stop *exit.Error
 				if !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
 					t.Fatalf("ended with %v, want exit code 70", err)
@@ -92,8 +91,8 @@ func leaderOf(c *quorumtest.Cluster) *quorumtest.Node {
 	return nil
 }
 
-// TestLogThatEndsBeforeTheSnapshotIsRemoved: a deposed leader wrote entries that were never committed, and is sent a snapshot
-// that goes further. If it kept the entries and led later, it could send them to another node that has some of them.
+// A deposed leader with uncommitted entries receives a snapshot beyond its log. It must delete the entries, or it could
+// replicate them if it leads again.
 func TestLogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })

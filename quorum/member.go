@@ -30,7 +30,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// member is an initialised node: Raft, the fold, the active controller and who serves them.
+// member is the part of a Node that exists only after init: Raft, the state machine, the controller and their gRPC
+// services.
 type member struct {
 	node   *Node
 	cfg    Config
@@ -39,7 +40,7 @@ type member struct {
 	plan   *identity.Plan
 
 	store     *raftstore.Store
-	entries   raft.LogStore // the log in store, behind a cache of the newest entries; Raft's and ours
+	entries   raft.LogStore // store with a cache of the newest entries; shared with Raft
 	machine   *stateMachine
 	acked     *transport.Acknowledged
 	layer     *transport.Layer
@@ -51,15 +52,15 @@ type member struct {
 	loop      *active.Loop
 	proposer  *proposer
 	snaps     *snapshotter
-	archive   *archive.Archive // nil if none is kept
+	archive   *archive.Archive // nil if archiving is disabled
 	history   *nodeHistory
 	failover  *fastFailover
 	space     *diskSpace
-	// observers notes how far the brokers are.
+	// observers tracks how far each broker has followed the metadata.
 	observers *rpc.Observers
 	server    *grpc.Server
 	metrics   *metrics
-	// hints are addresses in the log that the image has not got to yet; nil before they are needed.
+	// hints holds peer addresses from unapplied entries. It is nil until readHints runs.
 	hints atomic.Pointer[map[transport.PeerID]loggedAddress]
 	// transferDeadline is when the latest leadership transfer must be over; nil before the first.
 	transferDeadline atomic.Pointer[time.Time]
@@ -67,16 +68,16 @@ type member struct {
 	digestVersion atomic.Int32
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
-	// superseded is set when a lineage that replaced this node's was confirmed.
+	// superseded is set once a restore is known to have replaced this quorum.
 	superseded atomic.Bool
 	// successorHint wakes confirmSuccessor.
 	successorHint signal
-	// unconfirmed bounds the log lines about successors at addresses that only the metadata has.
+	// unconfirmed rate-limits the warnings of supersede.
 	unconfirmed loglimit.Limiter
-	// stall is the operation of the store that takes too long; nil while the disk answers.
+	// stall is the store operation that is hanging, or nil.
 	stall atomic.Pointer[raftstore.Operation]
 
-	// serving is set while Raft messages can be taken; lastIndex stands for Raft's before it runs.
+	// serving is true while Raft accepts messages. Until then, handshakes report lastIndex.
 	serving   atomic.Bool
 	lastIndex uint64
 
@@ -85,7 +86,7 @@ type member struct {
 	wg     sync.WaitGroup
 }
 
-// openMember opens the node's store and starts Raft on it. When it fails everything it opened is closed.
+// openMember opens the store and starts Raft. On failure it closes both.
 func openMember(n *Node) (*member, error) {
 	id := n.identity
 	m := &member{
@@ -149,7 +150,7 @@ func (m *member) loopConfig() active.Config {
 	}
 }
 
-// log is the loop's way into Raft.
+// log returns the interface through which the controller proposes entries.
 func (m *member) log() active.Log {
 	if m.cfg.log != nil {
 		return m.cfg.log(m.proposer)
@@ -157,7 +158,7 @@ func (m *member) log() active.Log {
 	return m.proposer
 }
 
-// env is what a decision may know besides image and request.
+// env supplies the time, randomness and settings for one controller decision.
 func (m *member) env() *controller.Env {
 	limits := controller.DefaultLimits()
 	limits.RecoveryElectionWait = m.cfg.RecoveryWait
@@ -194,7 +195,7 @@ func (m *member) openRaft() error {
 		m.snaps.wake()
 	}
 	if m.entries, err = raft.NewLogCache(logCacheEntries, m.store); err != nil {
-		return fmt.Errorf("make the log cache: %w", err)
+		return fmt.Errorf("create the log cache: %w", err)
 	}
 	m.connect()
 	if err := m.startRaft(snapshots); err != nil {
@@ -205,9 +206,9 @@ func (m *member) openRaft() error {
 	return nil
 }
 
-// connect makes Raft's way to its peers.
+// connect sets up Raft's transport.
 func (m *member) connect() {
-	gate := &transport.Gate{Self: m.self, Handshake: m.standing, Acked: m.acked, Members: m.members}
+	gate := &transport.Gate{Self: m.self, Handshake: m.handshake, Acked: m.acked, Members: m.members}
 	m.layer = transport.NewLayer(gate, m.node.book, m.cfg.Dial)
 	m.layer.OnRefused(m.exitIfWrongCluster)
 	m.layer.OnSuperseded(m.supersede)
@@ -218,8 +219,8 @@ func (m *member) connect() {
 	m.network.OnStuck(m.snaps.behind.set)
 }
 
-// startRaft starts Raft on a goroutine of its own, because Raft writes its term first, and the guard ends the goroutine that
-// cannot write a term.
+// startRaft calls raft.NewRaft on a separate goroutine. NewRaft writes the term, and Store.SetUint64 ends the calling
+// goroutine if that fails.
 func (m *member) startRaft(snapshots raft.SnapshotStore) (err error) {
 	done := make(chan struct{})
 	go func() {
@@ -237,12 +238,12 @@ func (m *member) startRaft(snapshots raft.SnapshotStore) (err error) {
 	return nil
 }
 
-// diskFailed ends a node whose store cannot be written.
+// diskFailed returns the exit error for a failed write.
 func diskFailed(err error) *exit.Error {
-	return exit.Broken("free space on the disk or repair it; the node can be started again when its disk can be written", "%w", err)
+	return exit.Broken("free disk space or repair the disk, then restart the node", "%w", err)
 }
 
-// run starts everything above Raft, opens the port to peers, and returns.
+// run starts the background goroutines and begins to accept Raft connections. It does not block.
 func (m *member) run() {
 	m.proposer.start(m.raft, m.exitIfTransferStuck)
 	m.snaps.offset = m.machine.image.Load().NextOffset()
@@ -264,7 +265,7 @@ func (m *member) run() {
 	m.history.start()
 	m.serving.Store(true)
 	m.node.mux.HandleRaft(m.layer.Admit)
-	m.logger.Info("this node is a member of the quorum", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,
+	m.logger.Info("quorum member started", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,
 		"lineage", m.plan.LineageID().String(), "address", m.node.mux.Addr().String(), "metadata_offset", m.machine.image.Load().AppliedOffset())
 }
 
@@ -274,16 +275,16 @@ func (m *member) serve(listener net.Listener) {
 	}
 }
 
-// runController runs the active controller's loop. It ends early only when a committed entry does not fold here (I3).
+// runController runs the controller loop. The loop fails only if a committed entry cannot be applied (I3).
 func (m *member) runController() {
 	if err := m.loop.Run(m.ctx); err != nil {
-		m.node.fail(exit.Broken("the image is kept as it is; `skiff log dump DIRECTORY` shows the entry", "this node cannot lead: %w", err))
+		m.node.fail(exit.Broken("inspect the entry with `skiff log dump DIRECTORY`; it has not changed this node's metadata", "this node cannot lead: %w", err))
 	}
 }
 
-// exitIfWrongCluster ends the node when so many voters belong to one other cluster that no quorum of this one can ever be:
-// this node was given their addresses, or the volume of another cluster. As long as a quorum is possible the strangers
-// may be the ones in the wrong place, and the node goes on.
+// exitIfWrongCluster stops the node if so many voters' addresses lead to one other cluster that no majority is left.
+// This node then has the wrong addresses or the wrong volume. With fewer, the mistake may be the other nodes', so it
+// keeps running.
 func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Problem) {
 	strangers := map[string]int{}
 	voters := 0
@@ -301,14 +302,14 @@ func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Prob
 	for other, n := range strangers {
 		if voters-n < voters/2+1 {
 			m.node.fail(exit.Refused("correct the addresses of the other voters (--peer), or mount the volume that belongs to their cluster",
-				"%s says that this node belongs to cluster %s, but %d of its %d voters are reached at nodes of cluster %s",
+				"according to %s this node belongs to cluster %s, but %d of its %d voter addresses lead to cluster %s",
 				filepath.Join(m.cfg.DataDir, identity.MetaFile), m.plan.ClusterID, n, voters, other))
 		}
 	}
 }
 
-// standing is what this node says of itself in a handshake.
-func (m *member) standing() (transport.Handshake, bool) {
+// handshake returns this node's side of the transport handshake, and whether Raft is running.
+func (m *member) handshake() (transport.Handshake, bool) {
 	s := transport.Handshake{ClusterID: m.plan.ClusterID, Lineage: m.plan.LineageID(), LastIndex: m.lastIndex}
 	if img := m.machine.image.Load(); img != nil {
 		lineage := img.Lineage()
@@ -321,8 +322,8 @@ func (m *member) standing() (transport.Handshake, bool) {
 	return s, true
 }
 
-// members is what this node's log says about the members of the quorum. The commit index is read first, so that the
-// configuration is at least as new.
+// members returns the membership according to the local log. It reads the commit index first, so that the configuration
+// is at least as new.
 func (m *member) members() transport.Members {
 	commit, servers := m.raft.CommitIndex(), m.servers()
 	return transport.Members{CommitIndex: commit, Has: func(p transport.PeerID) bool {
@@ -330,19 +331,19 @@ func (m *member) members() transport.Members {
 	}}
 }
 
-// failFrozen ends a leader whose image is frozen; a follower stays up for doctor.
+// failFrozen stops a leader with a frozen image. A follower keeps running, so that it can be diagnosed.
 func (m *member) failFrozen(err error) {
-	m.node.fail(exit.Broken("another node leads now; `skiff log dump DIRECTORY` shows the entry on this one", "this node leads and its image is frozen: %w", err))
+	m.node.fail(exit.Broken("inspect the entry with `skiff log dump DIRECTORY`; the other nodes will elect a leader", "this node is the leader but its metadata is frozen: %w", err))
 }
 
-// Bounds of stopping: what does not end by then is left behind.
+// How long stop waits for goroutines.
 const (
 	stopTimeout = 10 * time.Second
-	// stalledStopTimeout is that of a node whose store does not answer: there is nothing to wait for.
+	// stalledStopTimeout applies if the disk hangs, when waiting is unlikely to help.
 	stalledStopTimeout = time.Second
 )
 
-// disconnect ends the member for everybody outside: the controller, Raft and its connections.
+// disconnect stops the controller, the gRPC server and Raft, and closes their connections.
 func (m *member) disconnect() {
 	m.serving.Store(false)
 	m.cancel()
@@ -355,8 +356,8 @@ func (m *member) disconnect() {
 	m.network.CloseStreams()
 }
 
-// stop answers everybody inside who still waits and closes the store, after disconnect. What hangs in the store is
-// left behind, with the store open: another process must not use it before the last write of this one has ended.
+// stop waits for the goroutines and closes the store. Call disconnect first. On a timeout the store stays open and
+// locked, because a hanging write could still land after another process has opened it.
 func (m *member) stop() error {
 	timeout := stopTimeout
 	if m.stall.Load() != nil {
@@ -377,7 +378,7 @@ func (m *member) stop() error {
 	}
 }
 
-// sleep pauses; false means that the member stops.
+// sleep waits for d. It returns false if the member stops first.
 func (m *member) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):

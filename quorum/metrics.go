@@ -7,34 +7,33 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// errNoLeader is returned when nobody is known to lead.
 var errNoLeader = errors.New("no leader is known")
 
-// metrics of a node that are written when something happens.
+// metrics holds the counters and histograms that are updated on events.
 type metrics struct {
 	appendSeconds prometheus.Histogram
 	appendBytes   prometheus.Counter
 	snapshots     *prometheus.CounterVec
 	snapshotTook  prometheus.Histogram
-	// withoutHistory counts the snapshots that did not wait for the history any longer.
+	// withoutHistory counts snapshots taken while the history was failing.
 	withoutHistory prometheus.Counter
 }
 
-// newMetrics registers the node's metrics: those that are written, and those that are read from its status.
+// newMetrics registers all of the node's metrics.
 func newMetrics(n *Node) (*metrics, error) {
 	m := &metrics{
 		appendSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skiff_raft_append_seconds", Help: "Time of one append to the raft store, its sync included.",
+			Name: "skiff_raft_append_seconds", Help: "Duration of an append to the raft store, including fsync.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 		}),
 		appendBytes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "skiff_raft_append_bytes_total", Help: "Bytes appended to the raft store.",
 		}),
 		snapshots: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skiff_raft_snapshots_total", Help: "Snapshots that this node tried to take, by outcome.",
+			Name: "skiff_raft_snapshots_total", Help: "Raft snapshot attempts, by outcome.",
 		}, []string{"outcome"}),
 		snapshotTook: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skiff_raft_snapshot_seconds", Help: "Time of one snapshot.",
+			Name: "skiff_raft_snapshot_seconds", Help: "Time taken to write a Raft snapshot.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
 		}),
 		withoutHistory: prometheus.NewCounter(prometheus.CounterOpts{
@@ -42,7 +41,7 @@ func newMetrics(n *Node) (*metrics, error) {
 		}),
 	}
 	handlerPanics := prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "skiff_handler_panics_total", Help: "Requests whose handler panicked, which is a bug. The log has a stack.",
+		Name: "skiff_handler_panics_total", Help: "Requests whose handler panicked. This is a bug; the log has the stack trace.",
 	}, func() float64 { return float64(n.cfg.Panics.Count()) })
 	for _, c := range []prometheus.Collector{
 		m.appendSeconds, m.appendBytes, m.snapshots, m.snapshotTook, m.withoutHistory, handlerPanics, newGauges(n), newBrokerMetrics(n),

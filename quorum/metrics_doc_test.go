@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// TestEveryMetricIsDescribed: what a node exports is in docs/metrics.md.
+// Every exported metric must be in docs/metrics.md.
 func TestEveryMetricIsDescribed(t *testing.T) {
 	doc, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// awaitRegistered waits until every node has the present address of every other one in its image.
+// awaitRegistered waits until every node's image has the current addresses of all nodes.
 func awaitRegistered(c *quorumtest.Cluster) {
 	c.Await("every node's address in every image", func() bool {
 		for _, n := range c.Running() {
@@ -29,7 +29,7 @@ func awaitRegistered(c *quorumtest.Cluster) {
 	})
 }
 
-// TestMovedNodeReturnsByItself: a node that starts at another address tells the controller, which then reaches it.
+// A node that restarts at a new address registers it with the controller.
 func TestMovedNodeReturnsByItself(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -49,8 +49,8 @@ func TestMovedNodeReturnsByItself(t *testing.T) {
 	})
 }
 
-// TestMovedNodeReturnsWhenTheLeaderIsGone: the node that moved is behind, so only the other one can be elected, and it needs the
-// vote of the one that moved.
+// The moved node lags, so only the other survivor can win. It needs the moved node's vote, and therefore its new
+// address.
 func TestMovedNodeReturnsWhenTheLeaderIsGone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -90,8 +90,8 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	})
 }
 
-// TestGuessedHostNameIsReplacedByOneThatWorks: the name of a container resolves in the container alone. The address that init was
-// given works, and after a move the one from which the node reaches the others does.
+// A container's host name resolves only inside it. The node falls back to the address given to init and, after a move,
+// to its local IP address.
 func TestGuessedHostNameIsReplacedByOneThatWorks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -103,7 +103,7 @@ func TestGuessedHostNameIsReplacedByOneThatWorks(t *testing.T) {
 				t.Errorf("%s names %s as the active controller, want %s", n.Name, got, c.Active().Addr)
 			}
 		}
-		for range 3 { // each node, the leader as well
+		for range 3 { // including the leader
 			n := c.Active()
 			c.Crash(n)
 			c.Move(n)
@@ -113,8 +113,8 @@ func TestGuessedHostNameIsReplacedByOneThatWorks(t *testing.T) {
 	})
 }
 
-// TestAddressThatDoesNotWorkIsNamed: the metadata has no address that no other node has reached, and the node says so. It serves all
-// the same, and others are told the address that init was given.
+// An unreachable address is never registered, and the node's status reports it. The node keeps serving under the
+// address given to init.
 func TestAddressThatDoesNotWorkIsNamed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.Advertised.Host = "wrong" })
@@ -141,7 +141,7 @@ func TestAddressThatDoesNotWorkIsNamed(t *testing.T) {
 	})
 }
 
-// TestOverriddenAddressIsForDialingOnly: --peer may name a tunnel that ends on this machine. No broker and no tool hears of it.
+// --peer may point to a local tunnel, so it must not be advertised to brokers or tools.
 func TestOverriddenAddressIsForDialingOnly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var tunneled atomic.Int32

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Node is one quorum node: from an empty directory that waits for its init to a voter that leads.
+// Node is one quorum node. With an empty directory it waits for init or restore; afterwards it is a Raft member.
 type Node struct {
 	cfg         Config
 	logger      hclog.Logger
@@ -28,19 +28,19 @@ type Node struct {
 	mux         *transport.Mux
 	book        *transport.AddressBook
 
-	// change is held by who changes the identity or starts the member: a slot, not a mutex, because its holder writes
-	// to disk.
+	// change serialises changes of the identity and the start of the member. It is a channel instead of a mutex,
+	// because the holder does disk I/O and waiters must be able to cancel.
 	change   chan struct{}
 	identity *identity.Directory // guarded by change
-	// staging is the one call that may bring a snapshot.
+	// staging admits one snapshot upload at a time.
 	staging staging
 
 	view       atomic.Pointer[view]
 	member     atomic.Pointer[member] // nil before init
 	initServer atomic.Pointer[grpc.Server]
-	saves      chan struct{} // a slot for each snapshot that is being sent
+	saves      chan struct{} // semaphore for SaveSnapshot calls
 
-	fatal chan *exit.Error // capacity 1: the first is the one that counts
+	fatal chan *exit.Error // capacity 1: only the first error is kept
 	wiped atomic.Pointer[wipedDisk]
 
 	wg      sync.WaitGroup
@@ -49,25 +49,24 @@ type Node struct {
 	stopping chan struct{}
 }
 
-// wipedDisk is what a caller says about an empty node: that the quorum knows it by another directory.
+// wipedDisk records that a peer expected this empty node to have a different directory id.
 type wipedDisk struct {
 	directory string
 	reported  time.Time
 }
 
-// wipedReportTTL is how long that counts. The members of a quorum repeat it every few seconds; a stranger's word passes.
+// wipedReportTTL makes a false report expire. Real members repeat theirs every few seconds.
 const wipedReportTTL = time.Minute
 
-// view is what the node shows of its identity. It is immutable.
+// view is an immutable copy of the identity, for readers that do not hold Node.change.
 type view struct {
 	self      transport.PeerID
 	plan      *identity.Plan
 	formatted bool
 }
 
-// Open makes a node of a data directory and of a bound listener, which it owns from then on. A node whose directory
-// is initialised has started Raft when Open returns; an empty one waits for init. The error is a *StopError when the
-// directory is not this node's, or cannot be used without losing data.
+// Open starts a node and takes ownership of the listener. If the directory is initialised, Raft is running when Open
+// returns. The error is an *exit.Error if the directory belongs to another node or is unsafe to use.
 func Open(cfg Config, listener net.Listener) (*Node, error) {
 	cfg = cfg.withDefaults()
 	id, err := identity.Open(cfg.identityConfig())
@@ -113,14 +112,14 @@ func (n *Node) begin() (err error) {
 	if n.identity.Formatted() {
 		return n.startMember()
 	}
-	n.logger.Info("this node is not initialised; it waits for skiff quorum init",
+	n.logger.Info("node is not initialised; waiting for skiff quorum init or skiff snapshot restore",
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.mux.HandleRaft(n.refuseRaft)
 	n.initServer.Store(n.serveUnformatted())
 	return nil
 }
 
-// startMember starts Raft and everything above it. change is held, or nobody else knows the node yet.
+// startMember starts Raft and the services. The caller holds change, or is Open.
 func (n *Node) startMember() error {
 	m, err := openMember(n)
 	if err != nil {
@@ -131,8 +130,8 @@ func (n *Node) startMember() error {
 	return nil
 }
 
-// Run waits until ctx ends, then hands over leadership, stops, and returns nil. If the node cannot go on it stops
-// earlier and returns a *StopError.
+// Run waits until ctx is done, then transfers leadership and stops the node. After a fatal error it stops early and
+// returns an *exit.Error.
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -155,11 +154,10 @@ func (n *Node) stop(handOver bool) (err error) {
 	return err
 }
 
-// shutdown keeps an order: leadership goes first, then the controller, then Raft and its connections, then the port, so
-// that the others see at once that this node is gone, and the store last.
+// shutdown stops the node. It closes the port before it waits for the store, so that peers can fail over without delay.
 func (n *Node) shutdown(handOver bool) error {
 	close(n.stopping)
-	n.change <- struct{}{} // an init that is being committed ends first; none begins any more
+	n.change <- struct{}{} // wait for a running commit and block new ones
 	var errs []error
 	if m := n.member.Load(); m != nil {
 		if handOver {
@@ -186,7 +184,7 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// fail asks Run to stop the node. Only the first cause counts.
+// fail makes Run stop the node. Only the first error is reported.
 func (n *Node) fail(stop *exit.Error) {
 	select {
 	case n.fatal <- stop:
@@ -194,7 +192,7 @@ func (n *Node) fail(stop *exit.Error) {
 	}
 }
 
-// exclusively runs do while nobody else changes the identity.
+// exclusively runs do with change held and then publishes the identity.
 func (n *Node) exclusively(ctx context.Context, do func() error) error {
 	select {
 	case n.change <- struct{}{}:
@@ -207,7 +205,7 @@ func (n *Node) exclusively(ctx context.Context, do func() error) error {
 	return err
 }
 
-// publish shows the identity as it is now.
+// publish updates view from the identity.
 func (n *Node) publish() {
 	id := n.identity
 	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted()})
@@ -216,8 +214,8 @@ func (n *Node) publish() {
 	}
 }
 
-// refuseRaft answers Raft connections while the node is not initialised: an empty Raft node would grant any vote. A
-// peer that means this node's id with another directory knows the disk that was here before.
+// refuseRaft rejects Raft connections before init, because a node with an empty log would vote for any candidate. If
+// the peer expects another directory id, this node's disk has been wiped.
 func (n *Node) refuseRaft(conn net.Conn) error {
 	defer conn.Close()
 	err := transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response {
@@ -231,26 +229,24 @@ func (n *Node) refuseRaft(conn net.Conn) error {
 		}
 	})
 	if transport.IsRefused(err, transport.Unformatted) {
-		return nil // the node has said that it waits, and the one thing that matters is reported above
+		return nil // expected before init, so not worth logging
 	}
 	return err
 }
 
-// reportWiped notes that the quorum knows this node by another directory, and logs it unless it was known. The node does
-// not exit: starting it again would find the same.
+// reportWiped records and logs that the disk was wiped. The node does not exit, because a restart would not help.
 func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 	known := n.wipedDirectory()
 	n.wiped.Store(&wipedDisk{directory: p.To.Directory.String(), reported: time.Now()})
 	if known != "" {
 		return
 	}
-	n.logger.Error(fmt.Sprintf("node %d is known to cluster %s with directory %s, but this directory is %s and empty: "+
-		"its disk was wiped or replaced. It stays out of the quorum",
-		self.NodeID, p.ClusterID, p.To.Directory, self.Directory),
-		"from", p.From.String(), "fix", transport.LostDisk(self.NodeID))
+	n.logger.Error("disk was wiped or replaced; this node cannot rejoin the quorum", "node", self.NodeID, "cluster_id", p.ClusterID,
+		"directory_id", self.Directory.String(), "expected_directory_id", p.To.Directory.String(),
+		"peer", p.From.String(), "fix", transport.LostDisk(self.NodeID))
 }
 
-// wipedDirectory returns the directory by which the quorum knows this empty node, or an empty string.
+// wipedDirectory returns the directory id that peers expect this empty node to have, or "".
 func (n *Node) wipedDirectory() string {
 	if w := n.wiped.Load(); w != nil && time.Since(w.reported) < wipedReportTTL {
 		return w.directory
@@ -258,15 +254,15 @@ func (n *Node) wipedDirectory() string {
 	return ""
 }
 
-// unformattedReason is why a node that is not initialised does not serve.
+// unformattedReason explains why an uninitialised node is not ready.
 func (n *Node) unformattedReason() string {
 	if known := n.wipedDirectory(); known != "" {
 		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
 	}
-	return "not initialised: run skiff quorum init for a new cluster, or skiff snapshot restore for one that was lost"
+	return "not initialised: run skiff quorum init to create a cluster, or skiff snapshot restore to recover one"
 }
 
-// registeredAddress is where a peer said itself that it is reached.
+// registeredAddress returns the address that a peer has registered in the metadata.
 func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
 	m := n.member.Load()
 	if m == nil {
@@ -286,7 +282,7 @@ func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
 	return c.Listeners[0].Address(), true
 }
 
-// Image is the node's image; nil before it is initialised. It may be behind.
+// Image returns the node's image, or nil before init. It may lag behind the leader's.
 func (n *Node) Image() *fsm.Image {
 	if m := n.member.Load(); m != nil {
 		return m.machine.image.Load()
@@ -297,7 +293,7 @@ func (n *Node) Image() *fsm.Image {
 // Addr is the address that the node listens on.
 func (n *Node) Addr() net.Addr { return n.mux.Addr() }
 
-// drain lets the calls of the server that waited for init end, the one that committed it among them, and stops it.
+// drain gracefully stops the pre-init server in the background, so that the Commit call can still respond.
 func (n *Node) drain(server *grpc.Server) {
 	const grace = 5 * time.Second
 	n.wg.Go(func() {
@@ -307,7 +303,7 @@ func (n *Node) drain(server *grpc.Server) {
 	})
 }
 
-// Loop is the active controller of the node, whether it holds a claim or not; nil before the node is initialised.
+// Loop returns the node's controller loop, whether active or not. It is nil before init.
 func (n *Node) Loop() *active.Loop {
 	if m := n.member.Load(); m != nil {
 		return m.loop

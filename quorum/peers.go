@@ -22,21 +22,21 @@ import (
 )
 
 const (
-	// statusTimeout bounds the question for the status of one node.
+	// statusTimeout limits one Status call to a peer.
 	statusTimeout = time.Second
-	// roundsMax bounds the rounds of askAround: the first answers name the others.
+	// roundsMax limits the rounds of discoverPeers.
 	roundsMax = 3
-	// addressesMax bounds the addresses that are asked.
+	// addressesMax limits how many addresses discoverPeers tries.
 	addressesMax = 64
 )
 
-// peerStatus is a quorum node that answered, and where.
+// peerStatus is a node's Status response and the address it came from.
 type peerStatus struct {
 	address string
 	status  *quorumv1.StatusResponse
 }
 
-// leads is 1 if the node says that it is the active controller or the leader, else 0.
+// leads is a sort key: 1 for the leader, otherwise 0.
 func (a peerStatus) leads() int {
 	if a.status.GetActive() || a.status.GetRaftState() == raft.Leader.String() {
 		return 1
@@ -44,7 +44,6 @@ func (a peerStatus) leads() int {
 	return 0
 }
 
-// peer is the node's identity.
 func (a peerStatus) peer() transport.PeerID {
 	directory, err := fsm.UUIDFromBytes(a.status.GetDirectoryId())
 	if err != nil {
@@ -53,7 +52,7 @@ func (a peerStatus) peer() transport.PeerID {
 	return transport.PeerID{NodeID: a.status.GetNodeId(), Directory: directory}
 }
 
-// addressOf returns the address that the node names for a voter, empty if it names none.
+// addressOf returns a voter's address according to this response, or "".
 func (a peerStatus) addressOf(who transport.PeerID) string {
 	for _, v := range a.status.GetVoters() {
 		if v.GetNodeId() == who.NodeID && bytes.Equal(v.GetDirectoryId(), who.Directory.Bytes()) {
@@ -63,8 +62,8 @@ func (a peerStatus) addressOf(who transport.PeerID) string {
 	return ""
 }
 
-// discoverPeers asks for the status at every address that another member may have, then at those that the answers name, and notes
-// where each member answers. It returns one answer of each member, and why other addresses gave none.
+// discoverPeers calls Status at every known address of the other members, and then at the addresses in the responses.
+// It updates the address book. It returns one response per member, and the errors of the failed calls.
 func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	others := m.otherServers()
 	var next []string
@@ -99,7 +98,7 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	return found, failures
 }
 
-// fetchStatuses asks several addresses at once.
+// fetchStatuses calls Status at all addresses concurrently.
 func (m *member) fetchStatuses(addresses []string) (answers []peerStatus, failures []error) {
 	type answer struct {
 		peerStatus
@@ -124,7 +123,7 @@ func (m *member) fetchStatuses(addresses []string) (answers []peerStatus, failur
 	return answers, failures
 }
 
-// find returns the status of a peer and the address at which it answers, of all that are known.
+// find tries a peer's known addresses and returns the first response from that peer.
 func (m *member) find(ctx context.Context, peer transport.PeerID) (peerStatus, error) {
 	addresses := m.node.book.Lookup(peer)
 	if len(addresses) == 0 {
@@ -134,7 +133,7 @@ func (m *member) find(ctx context.Context, peer transport.PeerID) (peerStatus, e
 		s, err := m.fetchStatus(ctx, address)
 		a := peerStatus{address: address, status: s}
 		if err == nil && a.peer() != peer {
-			err = fmt.Errorf("node %s answers there, not %s", a.peer(), peer)
+			err = fmt.Errorf("the address belongs to node %s, not %s", a.peer(), peer)
 		}
 		return a, err
 	}, func(peerStatus) {})
@@ -151,8 +150,7 @@ func (m *member) fetchStatus(ctx context.Context, address string) (*quorumv1.Sta
 	return quorumv1.NewQuorumServiceClient(conn).Status(ctx, &quorumv1.StatusRequest{})
 }
 
-// requestRegistration asks the node at an address to record a registration, and returns the metadata offset at which it is
-// recorded.
+// requestRegistration sends a registration to the node at address and returns its metadata offset.
 func (m *member) requestRegistration(address string, registration *metadatav1.ControllerRegistered) (int64, error) {
 	conn, err := m.dialQuorum(address)
 	if err != nil {
@@ -165,7 +163,7 @@ func (m *member) requestRegistration(address string, registration *metadatav1.Co
 	return resp.GetMetadataOffset(), err
 }
 
-// refusalCode is the code with which a node refused a request, unspecified if it did not.
+// refusalCode returns the controller's error code in a gRPC error, or UNSPECIFIED.
 func refusalCode(err error) controllerv1.ErrorCode {
 	for _, d := range status.Convert(err).Details() {
 		if e, ok := d.(*controllerv1.Error); ok {
@@ -175,7 +173,7 @@ func refusalCode(err error) controllerv1.ErrorCode {
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
 }
 
-// dialQuorum returns a connection to another quorum node, made when it is first used.
+// dialQuorum returns a lazy gRPC connection to another quorum node.
 func (m *member) dialQuorum(address string) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}
 	if m.cfg.Dial != nil {
@@ -188,7 +186,7 @@ func (m *member) dialQuorum(address string) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// localHost is the address of this machine from which it reaches another one, empty if it does not.
+// localHost returns the local IP address of a connection to remote, or "" if it cannot connect.
 func (m *member) localHost(remote string) string {
 	ctx, cancel := context.WithTimeout(m.ctx, statusTimeout)
 	defer cancel()

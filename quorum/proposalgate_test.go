@@ -8,16 +8,16 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// ProposalGate holds back what a node's active controller proposes, between its decision and Raft, and what Raft says of
-// leadership, between Raft and the active controller.
+// ProposalGate lets a test delay proposals on their way to Raft, and leadership notifications on their way to the
+// controller.
 type ProposalGate struct {
 	mu     sync.Mutex
 	closed bool            // guarded by mu
 	held   []*heldProposal // guarded by mu
-	hints  chan struct{}   // closed when hints may pass; nil if they may; guarded by mu
+	hints  chan struct{}   // blocks notifications until it is closed; may be nil; guarded by mu
 }
 
-// heldProposal waits for its release. Its caller is answered in time all the same, as a log has to.
+// heldProposal waits for Release. It still times out, as active.Log requires.
 type heldProposal struct {
 	log     active.Log
 	entry   []byte
@@ -26,13 +26,13 @@ type heldProposal struct {
 	once    sync.Once
 }
 
-// Under puts the gate under a node's active controller.
+// Under installs the gate in a node's configuration.
 func (s *ProposalGate) Under(cfg *Config) {
 	cfg.log = func(log active.Log) active.Log { return &gatedLog{gate: s, log: log} }
 	cfg.hint = s.awaitHints
 }
 
-// SetDepth lets a node's active controller have so many entries in flight.
+// SetDepth sets how many entries the controller may have in flight.
 func SetDepth(cfg *Config, depth int) { cfg.depth = depth }
 
 // Close holds back every proposal from now on.
@@ -42,7 +42,7 @@ func (s *ProposalGate) Close() {
 	s.closed = true
 }
 
-// Open lets new proposals pass. Those that are held back stay so.
+// Open lets new proposals pass. It does not release the held ones.
 func (s *ProposalGate) Open() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +56,7 @@ func (s *ProposalGate) Held() int {
 	return len(s.held)
 }
 
-// Release hands the n oldest proposals that are held back to Raft.
+// Release submits the n oldest held proposals to Raft.
 func (s *ProposalGate) Release(n int) {
 	s.mu.Lock()
 	released := s.held[:n:n]
@@ -68,8 +68,7 @@ func (s *ProposalGate) Release(n int) {
 	}
 }
 
-// Lose answers the n oldest proposals that are held back as not appended; with silently, as nothing: they are lost on
-// their way, and nobody knows it yet.
+// Lose drops the n oldest held proposals. They fail as not appended, or just time out if silently is set.
 func (s *ProposalGate) Lose(n int, silently bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +80,7 @@ func (s *ProposalGate) Lose(n int, silently bool) {
 	s.held = s.held[n:]
 }
 
-// Swap has the newest proposal that is held back go first.
+// Swap moves the newest held proposal to the front.
 func (s *ProposalGate) Swap() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,7 +88,7 @@ func (s *ProposalGate) Swap() {
 	s.held = append([]*heldProposal{s.held[last]}, s.held[:last]...)
 }
 
-// HoldHints keeps the node from looking at who leads until the function that it returns is called.
+// HoldHints blocks leadership notifications until release is called.
 func (s *ProposalGate) HoldHints() (release func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,11 +14,11 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 )
 
-// proposalsMax bounds the proposals that wait for Raft to take them. The active controller bounds the bytes itself.
+// proposalsMax limits the proposals queued for Raft. The controller limits their bytes.
 const proposalsMax = 64
 
-// proposer is the active controller's way into Raft. One goroutine hands entries over in order; each entry then waits
-// in a goroutine of its own for what became of it. Every proposal is answered by its deadline, whatever Raft does.
+// proposer implements active.Log on top of Raft. One goroutine submits entries in order, and separate goroutines wait
+// for the results. Every proposal completes by its deadline, even if Raft hangs.
 type proposer struct {
 	raft    *raft.Raft // set by start
 	queue   chan *proposal
@@ -36,26 +36,26 @@ func newProposer() *proposer {
 	return &proposer{queue: make(chan *proposal, proposalsMax), stop: make(chan struct{})}
 }
 
-// start begins to hand entries to Raft. It is called once, before anything is proposed.
+// start must be called once, before the first Propose.
 func (p *proposer) start(r *raft.Raft, blockedByTransfer func()) {
 	p.raft, p.blockedByTransfer = r, blockedByTransfer
 	p.wg.Go(p.run)
 }
 
-// proposal is one entry on its way.
+// proposal is an entry that has no result yet.
 type proposal struct {
 	entry    []byte
 	deadline time.Time
 	answer   chan active.Answer // capacity 1
 	once     sync.Once
-	// done is closed when the proposal is answered: nobody waits for Raft any longer.
+	// done is closed when the result has been sent.
 	done chan struct{}
 
-	// owned is set by whoever comes first: run, which gives the entry to Raft, or giveUp, which takes it back.
+	// owned resolves the race between submit and giveUp. If giveUp sets it first, Raft never sees the entry.
 	owned atomic.Bool
 }
 
-// tryOwn tells whether the caller came first.
+// tryOwn reports whether the caller is the first to set owned.
 func (pr *proposal) tryOwn() bool { return pr.owned.CompareAndSwap(false, true) }
 
 // Propose queues the entry. See active.Log.
@@ -71,25 +71,25 @@ func (p *proposer) Propose(entry []byte, timeout time.Duration) <-chan active.An
 	case p.queue <- pr:
 		p.wg.Go(func() { p.watch(pr, timeout) })
 	default:
-		pr.complete(active.Answer{Err: fmt.Errorf("%w: %d proposals wait already", active.ErrNotAppended, proposalsMax)})
+		pr.complete(active.Answer{Err: fmt.Errorf("%w: %d proposals are already queued", active.ErrNotAppended, proposalsMax)})
 	}
 	return pr.answer
 }
 
-// watch answers the proposal when its time is over or the node stops.
+// watch fails the proposal on timeout or shutdown.
 func (p *proposer) watch(pr *proposal, timeout time.Duration) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-pr.done:
 	case <-timer.C:
-		pr.giveUp("its deadline passed")
+		pr.giveUp("deadline exceeded")
 	case <-p.stop:
 		pr.giveUp("the node is stopping")
 	}
 }
 
-// giveUp answers without Raft: what Raft was not given yet is certainly not in the log.
+// giveUp fails the proposal. The outcome is unknown if the entry has already been submitted.
 func (pr *proposal) giveUp(why string) {
 	err := active.ErrUnknown
 	if pr.tryOwn() {
@@ -105,7 +105,7 @@ func (pr *proposal) complete(a active.Answer) {
 	})
 }
 
-// run hands entries to Raft in the order in which they were proposed.
+// run submits entries to Raft in the order they were proposed.
 func (p *proposer) run() {
 	for {
 		select {
@@ -120,7 +120,7 @@ func (p *proposer) run() {
 func (p *proposer) submit(pr *proposal) {
 	left := time.Until(pr.deadline)
 	if left <= 0 || !pr.tryOwn() {
-		return // watch answers it
+		return // watch completes the proposal
 	}
 	future := p.raft.Apply(pr.entry, left)
 	cancelWaitOn(future, pr.done)
@@ -132,13 +132,13 @@ func (p *proposer) submit(pr *proposal) {
 	})
 }
 
-// cancelWaitOn makes future.Error return when over is closed. Raft never answers some of the futures that are on their
-// way when it shuts down (hashicorp/raft#498), and who waits for one would wait for ever. The channel that would end
-// the wait is an exported field of the future, which Raft leaves empty; a test fails if that ever changes.
+// cancelWaitOn makes future.Error return when the channel is closed. Raft never completes some futures at shutdown
+// (hashicorp/raft#498). The future has a ShutdownCh field for this, but Raft leaves it unset and the type is private,
+// hence the reflection. A test fails if the field disappears.
 func cancelWaitOn(future raft.Future, over chan struct{}) {
 	v := reflect.ValueOf(future)
 	if v.Kind() != reflect.Pointer {
-		return // an answer that is there already
+		return // the future has already failed
 	}
 	field := v.Elem().FieldByName("ShutdownCh")
 	if field.IsValid() && field.CanSet() && field.Type() == reflect.TypeOf(over) {
@@ -155,19 +155,18 @@ func answerOf(future raft.ApplyFuture) active.Answer {
 	}
 	result, ok := future.Response().(fsm.Result)
 	if !ok {
-		return active.Answer{Err: fmt.Errorf("%w: the fold answered a %T", active.ErrUnknown, future.Response())}
+		return active.Answer{Err: fmt.Errorf("%w: unexpected state machine result of type %T", active.ErrUnknown, future.Response())}
 	}
 	return active.Answer{Result: result}
 }
 
-// isNotAppended tells the errors after which the entry is certainly not in the log. ErrLeadershipLost and
-// ErrRaftShutdown are not among them.
+// isNotAppended reports whether err guarantees that the entry is not in the log. ErrLeadershipLost and ErrRaftShutdown
+// do not.
 func isNotAppended(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) || errors.Is(err, raft.ErrLeadershipTransferInProgress)
 }
 
-// close answers every proposal and waits for the goroutines. Raft may still be running or not; it must not be blocked
-// in its fold.
+// close fails all pending proposals and waits for the goroutines. Raft may still be running.
 func (p *proposer) close() {
 	p.stopped.Do(func() { close(p.stop) })
 	p.wg.Wait()

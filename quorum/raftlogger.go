@@ -6,33 +6,32 @@ import (
 	"github.com/skiffmq/skiff/loglimit"
 )
 
-// libraryLogger gives a logger for hashicorp's libraries: their routine is at DEBUG, and what they repeat (several times a
-// second while a peer is down) is logged at most every 10 s.
+// libraryLogger returns a logger for hashicorp's libraries. It lowers INFO to DEBUG and rate-limits warnings and
+// errors, which repeat several times a second while a peer is down.
 func libraryLogger(logger hclog.Logger) hclog.Logger {
 	return &quietLogger{Logger: logger, limited: loglimit.New(logger, loglimit.DefaultInterval)}
 }
 
-// routineErrors are messages that hashicorp/raft logs as errors and that every stop of a process or a peer brings.
+// routineErrors lists errors that hashicorp/raft logs on every normal shutdown of a node or peer.
 var routineErrors = map[string]bool{
 	"failed to decode incoming command": true,
 	"failed to flush response":          true,
 }
 
-// quietLogger is what Raft logs to.
 type quietLogger struct {
 	hclog.Logger
 	limited loglimit.Logger
 }
 
-// Info lines of Raft are routine; what matters of them this package logs itself.
+// Info logs at DEBUG, because this package logs the important events itself.
 func (l *quietLogger) Info(message string, args ...any) { l.Logger.Debug(message, args...) }
 
-// Warn logs a repeated message rarely.
+// Warn is rate-limited.
 func (l *quietLogger) Warn(message string, args ...any) {
 	l.limited.To(l.Logger).Warn(message, args...)
 }
 
-// Error logs a repeated message rarely, and a routine one at DEBUG.
+// Error is rate-limited. Routine errors go to DEBUG.
 func (l *quietLogger) Error(message string, args ...any) {
 	if routineErrors[message] {
 		l.Logger.Debug(message, args...)
@@ -41,7 +40,7 @@ func (l *quietLogger) Error(message string, args ...any) {
 	l.limited.To(l.Logger).Error(message, args...)
 }
 
-// Log sorts a line by its level.
+// Log dispatches by level.
 func (l *quietLogger) Log(level hclog.Level, message string, args ...any) {
 	switch level {
 	case hclog.Info:
@@ -55,12 +54,12 @@ func (l *quietLogger) Log(level hclog.Level, message string, args ...any) {
 	}
 }
 
-// With keeps the logger quiet.
+// With returns a logger that shares the rate limit.
 func (l *quietLogger) With(args ...any) hclog.Logger {
 	return &quietLogger{Logger: l.Logger.With(args...), limited: l.limited}
 }
 
-// Named keeps the logger quiet.
+// Named returns a logger that shares the rate limit.
 func (l *quietLogger) Named(name string) hclog.Logger {
 	return &quietLogger{Logger: l.Logger.Named(name), limited: l.limited}
 }

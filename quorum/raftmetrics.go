@@ -11,11 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// raftSeriesMax bounds the series that Raft may make: its names are constants, its labels are peers and kinds of RPC.
+// raftSeriesMax limits the number of series, because Raft's labels include peer ids.
 const raftSeriesMax = 2048
 
-// CollectRaftMetrics sends what Raft and its stores measure to the registry, under their own names with underscores.
-// Times are in milliseconds. Raft measures into a global of the process, so it is called once, before a node is opened.
+// CollectRaftMetrics exports the metrics of hashicorp/raft and its stores, with underscores in place of dots. Times are
+// in milliseconds. The sink is process-wide, so call it once, before Open.
 func CollectRaftMetrics(registry prometheus.Registerer) error {
 	sink := &raftSink{gauges: map[string]*raftSeries{}, counters: map[string]*raftSeries{}, samples: map[string]*raftSeries{}}
 	if err := registry.Register(sink); err != nil {
@@ -24,12 +24,12 @@ func CollectRaftMetrics(registry prometheus.Registerer) error {
 	cfg := gometrics.DefaultConfig("")
 	cfg.EnableHostname, cfg.EnableHostnameLabel, cfg.EnableRuntimeMetrics = false, false, false
 	if _, err := gometrics.NewGlobal(cfg, sink); err != nil {
-		return fmt.Errorf("take Raft's metrics: %w", err)
+		return fmt.Errorf("install the sink for Raft's metrics: %w", err)
 	}
 	return nil
 }
 
-// raftSink is where go-metrics writes and Prometheus reads.
+// raftSink bridges go-metrics to Prometheus.
 type raftSink struct {
 	mu       sync.Mutex
 	gauges   map[string]*raftSeries // guarded by mu
@@ -46,11 +46,11 @@ var (
 type raftSeries struct {
 	name   string
 	labels map[string]string
-	value  float64 // of a gauge or a counter; the sum of samples
-	count  uint64  // of samples
+	value  float64 // the gauge or counter value, or the sum of the samples
+	count  uint64  // number of samples
 }
 
-// update changes a series, which is made when it is first seen.
+// update applies change to a series, creating it if needed.
 func (s *raftSink) update(series map[string]*raftSeries, key []string, labels []gometrics.Label, change func(*raftSeries)) {
 	var id strings.Builder
 	id.WriteString(strings.Join(key, "."))
@@ -78,7 +78,7 @@ func newRaftSeries(key []string, labels []gometrics.Label) *raftSeries {
 	return s
 }
 
-// metricName replaces what Prometheus does not allow in names.
+// metricName replaces characters that Prometheus does not allow.
 func metricName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '_' {
@@ -96,7 +96,7 @@ func (s *raftSink) SetGaugeWithLabels(key []string, v float32, labels []gometric
 	s.update(s.gauges, key, labels, func(r *raftSeries) { r.value = float64(v) })
 }
 
-// EmitKey is used by nothing here.
+// EmitKey does nothing; Raft does not use it.
 func (s *raftSink) EmitKey([]string, float32) {}
 
 // IncrCounter adds to a counter.
@@ -115,10 +115,10 @@ func (s *raftSink) AddSampleWithLabels(key []string, v float32, labels []gometri
 	s.update(s.samples, key, labels, func(r *raftSeries) { r.value, r.count = r.value+float64(v), r.count+1 })
 }
 
-// Describe says nothing: the series are not known before Raft makes them.
+// Describe sends nothing, because the series are not known in advance.
 func (s *raftSink) Describe(chan<- *prometheus.Desc) {}
 
-// Collect gives every series as it is now.
+// Collect implements prometheus.Collector.
 func (s *raftSink) Collect(out chan<- prometheus.Metric) {
 	s.mu.Lock()
 	var all []prometheus.Metric
@@ -138,7 +138,7 @@ func (s *raftSink) Collect(out chan<- prometheus.Metric) {
 }
 
 func (r *raftSeries) desc() *prometheus.Desc {
-	return prometheus.NewDesc(r.name, "See hashicorp/raft.", r.labelNames(), nil)
+	return prometheus.NewDesc(r.name, "Metric of the hashicorp/raft library; see its documentation.", r.labelNames(), nil)
 }
 
 func (r *raftSeries) labelNames() []string { return slices.Sorted(maps.Keys(r.labels)) }

@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// contents are the hashes of all files of a directory, with their times.
+// contents returns the hash and modification time of every file in a directory.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	out := make(map[string]string)
@@ -82,11 +82,11 @@ func readStoppedNode(t *testing.T, kind raftstore.Kind) {
 	if d.Image.Digest() != img.Digest() || d.Image.NextOffset() != img.NextOffset() {
 		t.Errorf("the disk has %d %s, the node had %d %s", d.Image.NextOffset(), d.Image.Digest(), img.NextOffset(), img.Digest())
 	}
-	// The last registration may be on this disk alone, as far as the disk can tell.
+	// The disk alone cannot prove that the last registration is committed.
 	if d.Unknown != 1 || d.Committed.NextOffset() != img.NextOffset()-1 || d.SnapshotIndex != 1 {
 		t.Errorf("%d entries beyond offset %d, snapshot %d", d.Unknown, d.Committed.AppliedOffset(), d.SnapshotIndex)
 	}
-	c.Start(n) // as if nobody had looked
+	c.Start(n) // the read must not affect a restart
 	c.Await("an open claim", func() bool { return c.Active() != nil })
 }
 

@@ -21,47 +21,45 @@ import (
 	"github.com/skiffmq/skiff/quorum/identity"
 )
 
-// Pace of the registration.
 const (
-	// registerInterval is the pause between two looks at the image, which cost nothing.
+	// registerInterval is the time between checks of the local image.
 	registerInterval = time.Second
-	// registerRetryMax bounds the pause after a failed attempt, which doubles from registerLook.
+	// registerRetryMax caps the exponential backoff after a failure.
 	registerRetryMax = 5 * time.Second
-	// registerTimeout bounds one request. The node that is asked dials back within it.
+	// registerTimeout limits one request, including the receiver's check of the address.
 	registerTimeout = 5 * time.Second
-	// registerWarnAfter is how long attempts may fail before the operator hears of it.
+	// registerWarnAfter is how long attempts may fail before a warning is logged.
 	registerWarnAfter = 30 * time.Second
-	// leaderlessAfter is how long a node hears no leader before it tells the others where it is reached: its address may
-	// have changed, and then no candidate reaches it.
+	// leaderlessAfter is how long a node waits for a leader before it announces its address to all peers. If the
+	// address has changed, candidates cannot reach the node otherwise.
 	leaderlessAfter = 2 * time.Second
 )
 
-// registrar keeps this node's registration in the metadata up to date: where it is reached and what it supports. Only the
-// node itself knows its listeners and features, so each asks the active controller to record them. No address is recorded
-// that another node has not reached.
+// registrar keeps this node's address and supported features up to date in the metadata, like Kafka's controller
+// registration (KIP-919). An address is recorded only after another node has connected to it.
 type registrar struct {
 	m *member
-	// wake ends the pause: another node leads, or this one.
+	// wake is set when the leader changes.
 	wake signal
-	// address of this node that another node has reached; nil before. Until then it is the first of the candidates.
+	// address is the address at which a peer has reached this node, or nil.
 	address atomic.Pointer[string]
-	// tried is the address that the node asks to register; nil before the first attempt. Others ask for it, so that no stranger
-	// can register an address for this node.
+	// tried is the address of the latest attempt, or nil. Peers read it through Status to check that a registration
+	// really came from this node.
 	tried atomic.Pointer[string]
-	// failure is why the registration fails, nil while it does not.
+	// failure is nil unless the last attempt failed.
 	failure atomic.Pointer[registrationFailure]
 
 	// The following are owned by run.
 
-	// candidate counts the addresses that no other node could reach.
+	// candidate selects the address to try. It advances when a peer cannot reach one.
 	candidate int
-	// recordedAt is the metadata offset of the registration, -1 before: the image may not have got there yet.
+	// recordedAt is the registration's metadata offset, or -1. The local image may lag behind it.
 	recordedAt int64
-	// heard is when a leader was heard last.
+	// heard is the time of the last contact with a leader.
 	heard time.Time
 }
 
-// registrationFailure is why attempts fail, and since when.
+// registrationFailure holds the latest error and the time of the first one.
 type registrationFailure struct {
 	since time.Time
 	err   error
@@ -71,7 +69,7 @@ func newRegistrar(m *member) *registrar {
 	return &registrar{m: m, wake: make(signal, 1), recordedAt: -1, heard: time.Now()}
 }
 
-// recordFor is what the metadata should say about this node if it is reached at an address.
+// recordFor returns this node's registration record for an address.
 func (r *registrar) recordFor(address string) *metadatav1.ControllerRegistered {
 	m := r.m
 	return &metadatav1.ControllerRegistered{
@@ -83,7 +81,8 @@ func (r *registrar) recordFor(address string) *metadatav1.ControllerRegistered {
 	}
 }
 
-// own is what this node records about itself with its claim; nil while no other node has reached it.
+// own returns the registration to write when this node becomes the controller. It is nil until a peer has verified the
+// address.
 func (r *registrar) own() *metadatav1.ControllerRegistered {
 	if address := r.address.Load(); address != nil {
 		return r.recordFor(*address)
@@ -91,7 +90,7 @@ func (r *registrar) own() *metadatav1.ControllerRegistered {
 	return nil
 }
 
-// advertised is host:port of this node as the others reach it.
+// advertised returns the verified address, or else the first candidate.
 func (r *registrar) advertised() string {
 	if address := r.address.Load(); address != nil {
 		return *address
@@ -99,7 +98,7 @@ func (r *registrar) advertised() string {
 	return r.candidates("")[0]
 }
 
-// proposed is the address that this node asks to register, or has registered.
+// proposed returns the address that this node is registering or has registered.
 func (r *registrar) proposed() string {
 	if address := r.tried.Load(); address != nil {
 		return *address
@@ -107,9 +106,9 @@ func (r *registrar) proposed() string {
 	return r.advertised()
 }
 
-// candidates are the addresses at which the others may reach this node. One that the operator configured is the only one.
-// If the host is a guess, others may not resolve it: the name of a container, for example. Then the address that init was
-// given comes first, as the others have used it, and the one from which this node reaches another one last.
+// candidates returns the addresses to try. A configured address is the only candidate. A guessed host name, such as a
+// container's, may not resolve elsewhere. In that case the order is: the address given to init, the guessed name, the
+// local IP address.
 func (r *registrar) candidates(local string) []string {
 	e := r.m.cfg.Advertised
 	port := e.Port
@@ -134,7 +133,7 @@ func (r *registrar) candidates(local string) []string {
 	return all
 }
 
-// run looks after the registration until the member stops.
+// run keeps the node registered until the member stops.
 func (r *registrar) run() {
 	pause := registerInterval
 	for r.sleep(pause) {
@@ -162,7 +161,7 @@ func (r *registrar) run() {
 	}
 }
 
-// sleep pauses until the time is over or there is a new leader; false means that the member stops.
+// sleep waits for d or for a new leader. It returns false if the member stops.
 func (r *registrar) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -176,8 +175,8 @@ func (r *registrar) sleep(d time.Duration) bool {
 	}
 }
 
-// isRegistered reports whether the image has the registration, or has not reached the offset yet at which it is recorded: a node
-// that lags does not ask again.
+// isRegistered reports whether this process is registered. It is also true while the image lags behind recordedAt, so
+// that a slow node does not register twice.
 func (r *registrar) isRegistered() bool {
 	img := r.m.machine.image.Load()
 	if img.NextOffset() <= r.recordedAt {
@@ -191,7 +190,7 @@ func (r *registrar) isRegistered() bool {
 	return c.DirectoryID == r.m.self.Directory && slices.Equal(record.GetIncarnationId(), r.m.node.incarnation.Bytes())
 }
 
-// isLeaderless reports whether no leader was heard for a while.
+// isLeaderless reports whether there has been no leader for leaderlessAfter.
 func (r *registrar) isLeaderless() bool {
 	if age := r.m.leaderContactAge(); age >= 0 && age < leaderlessAfter {
 		if _, known := r.m.leader(); known {
@@ -201,9 +200,8 @@ func (r *registrar) isLeaderless() bool {
 	return time.Since(r.heard) >= leaderlessAfter
 }
 
-// attempt asks for the registration: first the node that leads, wherever it is. If none leads, the others hear the address all
-// the same, because they elect a leader only if they reach each other. If this node leads, it records the address that another
-// one has reached.
+// attempt sends the registration to the peers, leader first. Followers cannot record it, but they learn the address,
+// which they may need to elect a leader. If this node leads, it records the address itself once a peer has verified it.
 func (r *registrar) attempt() error {
 	if len(r.m.otherServers()) == 0 {
 		alone := r.advertised()
@@ -212,7 +210,7 @@ func (r *registrar) attempt() error {
 	}
 	found, failures := r.m.discoverPeers()
 	if len(found) == 0 {
-		return fmt.Errorf("no other quorum node answers: %w", errors.Join(failures...))
+		return fmt.Errorf("no other quorum node is reachable: %w", errors.Join(failures...))
 	}
 	slices.SortStableFunc(found, func(a, b peerStatus) int { return b.leads() - a.leads() })
 	local := ""
@@ -227,7 +225,7 @@ func (r *registrar) attempt() error {
 	return err
 }
 
-// recordOwn records this node's registration in its own claim.
+// recordOwn registers through the local controller.
 func (r *registrar) recordOwn() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, registerTimeout)
 	defer cancel()
@@ -239,17 +237,17 @@ func (r *registrar) recordOwn() error {
 	return err
 }
 
-// propose sends the registration at an address to each node in turn until one records it.
+// propose sends the registration to each node in turn until one records it.
 func (r *registrar) propose(found []peerStatus, address string) error {
 	r.tried.Store(&address)
 	var failures []error
 	for _, f := range found {
 		offset, err := r.m.requestRegistration(f.address, r.recordFor(address))
 		switch refusalCode(err) {
-		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // it reaches this node, and records nothing
+		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // the peer verified the address but is not the controller
 			r.address.Store(&address)
 			continue
-		case controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION: // it does not reach this node
+		case controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION: // the peer cannot reach the address
 			r.candidate++
 			return err
 		}
@@ -266,7 +264,7 @@ func (r *registrar) propose(found []peerStatus, address string) error {
 	return errors.Join(failures...)
 }
 
-// failed notes a failed attempt, and warns once when attempts have failed for a while.
+// failed records a failed attempt and logs it.
 func (r *registrar) failed(err error) {
 	was := r.failure.Load()
 	now := &registrationFailure{since: time.Now(), err: err}
@@ -288,15 +286,15 @@ func (r *registrar) resolved() {
 	}
 }
 
-// persistent reports whether the trouble is worth a warning: a quorum without a leader, or one that has just started, records
-// nothing for a moment.
+// persistent reports whether the failure has lasted long enough for a warning. Short failures are normal during
+// elections.
 func (t *registrationFailure) persistent() bool { return time.Since(t.since) >= registerWarnAfter }
 
-// reason why the node is not registered, empty if it is or has not tried for long.
+// reason describes a persistent failure, or returns "".
 func (r *registrar) reason() string {
 	t := r.failure.Load()
 	if t == nil || !t.persistent() {
 		return ""
 	}
-	return fmt.Sprintf("not registered with the active controller at %s: %v", r.advertised(), t.err)
+	return fmt.Sprintf("cannot register address %s with the active controller: %v", r.advertised(), t.err)
 }

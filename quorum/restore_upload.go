@@ -18,11 +18,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/identity"
 )
 
-// stageStream is a call of StageSnapshot.
 type stageStream = grpc.ClientStreamingServer[quorumv1.StageSnapshotRequest, quorumv1.StageSnapshotResponse]
 
-// StageSnapshot brings a plan's snapshot to the node. The node is only held for the moment in which it takes over what
-// was received; until then it may be stopped, or prepare another plan.
+// StageSnapshot receives the snapshot of a restore. It does not hold Node.change during the upload, so a slow client
+// cannot block shutdown.
 func (s *service) StageSnapshot(stream stageStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -40,20 +39,21 @@ func (s *service) StageSnapshot(stream stageStream) error {
 	if err != nil {
 		return err
 	}
-	s.node.logger.Info("asked to stage a snapshot", "plan", id.String(), "bytes", want.SizeBytes, "digest", want.Digest, "refusal", refused)
+	s.node.logger.Info("restore snapshot upload finished", "plan", id.String(), "bytes", want.SizeBytes, "digest", want.Digest, "refusal", refused)
 	return stream.SendAndClose(&quorumv1.StageSnapshotResponse{Status: s.node.statusProto(), Refusal: refused})
 }
 
-// staging lets one call at a time bring a snapshot. The newest counts: an older one may be that of a tool that is gone.
+// staging admits one upload at a time. A new upload cancels the previous one, whose client may have died.
 type staging struct {
-	slot chan struct{} // held by the call that brings a snapshot
+	slot chan struct{} // held by the running upload
 	mu   sync.Mutex
-	last chan struct{} // closed when a newer call has come; guarded by mu
+	last chan struct{} // closed to cancel the latest upload; guarded by mu
 }
 
 func newStaging() staging { return staging{slot: make(chan struct{}, 1)} }
 
-// enter ends the call before and waits for its place. The channel that it returns is closed when a newer call has come.
+// enter cancels the previous upload and waits for it to leave. The returned channel is closed when a newer upload
+// arrives.
 func (s *staging) enter(ctx context.Context) (older <-chan struct{}, err error) {
 	mine := make(chan struct{})
 	s.mu.Lock()
@@ -74,10 +74,9 @@ func (s *staging) enter(ctx context.Context) (older <-chan struct{}, err error) 
 
 func (s *staging) leave() { <-s.slot }
 
-// errNewerRestore is the answer to a call that gave way.
-var errNewerRestore = status.Error(codes.Aborted, "another restore brings a snapshot to this node now")
+var errNewerRestore = status.Error(codes.Aborted, "upload cancelled: another restore is sending a snapshot to this node")
 
-// stage receives the snapshot unless it is here already.
+// stage receives the snapshot unless the node already has it.
 func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) (refusal string, err error) {
 	ctx := stream.Context()
 	older, err := n.staging.enter(ctx)
@@ -92,7 +91,7 @@ func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) 
 	}); err != nil || !needed {
 		return refusal, err
 	}
-	// What was received is renamed when it is accepted. Else it would fill the disk until the next restore.
+	// Delete a failed upload, which would otherwise use disk space until the next restore.
 	defer os.Remove(filepath.Join(n.cfg.DataDir, identity.StagingFile))
 	if refusal, err = n.receiveSnapshot(stream, older, want.SizeBytes); err != nil || refusal != "" {
 		return refusal, err
@@ -101,7 +100,7 @@ func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) 
 		refusal, err = n.identity.AcceptSnapshot(planID, want)
 		return err
 	}); err != nil {
-		return "", status.Errorf(codes.Internal, "take over the snapshot: %v", err)
+		return "", status.Errorf(codes.Internal, "store the snapshot: %v", err)
 	}
 	return refusal, nil
 }
@@ -132,7 +131,7 @@ func (n *Node) receiveSnapshot(stream stageStream, older <-chan struct{}, size i
 			return "", part.err
 		}
 		if got += int64(len(part.data)); got > size {
-			return fmt.Sprintf("the snapshot has more than the %d bytes that the plan says", size), nil
+			return fmt.Sprintf("the snapshot is larger than the announced %d bytes", size), nil
 		}
 		if _, err := f.Write(part.data); err != nil {
 			return "", status.Errorf(codes.ResourceExhausted, "receive the snapshot: %v", err)
@@ -147,13 +146,14 @@ func (n *Node) receiveSnapshot(stream stageStream, older <-chan struct{}, size i
 	return "", nil
 }
 
-// stagePart is a part of the stream, or its end.
+// stagePart is the result of one Recv.
 type stagePart struct {
 	data []byte
 	err  error
 }
 
-// receiveParts reads the stream in a goroutine, because gRPC's Recv waits for nothing else. It ends with the call.
+// receiveParts reads the stream in a goroutine, because Recv cannot be used in a select. The goroutine ends with the
+// call.
 func receiveParts(stream stageStream) <-chan stagePart {
 	parts := make(chan stagePart)
 	go func() {

@@ -19,10 +19,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// BenchmarkApplyBesideSnapshot folds a thousand ISR changes a second into a million partitions, as Raft's FSM goroutine does,
-// while a snapshot of them is written to disk through the store that verifies it, or while nothing else is done for a second.
-// One op is one snapshot. It reports the longest that an entry waited and was folded, from when it was there, and what the
-// garbage collector did meanwhile.
+// BenchmarkApplyBesideSnapshot applies 1,000 ISR changes per second to a million partitions, with and without a
+// concurrent snapshot. One op is one snapshot. It reports apply latency, including queueing, and GC pauses.
 func BenchmarkApplyBesideSnapshot(b *testing.B) {
 	m := millionPartitions(b)
 	store, err := raftstore.OpenSnapshots(b.TempDir(), hclog.NewNullLogger())
@@ -77,8 +75,8 @@ func benchmarkApply(b *testing.B, m *machineUnderTest, beside func(raft.FSMSnaps
 	}
 }
 
-// applyUntil applies one entry a millisecond until done says that all is well, and returns how long each took from when it
-// was due.
+// applyUntil applies one entry per millisecond until done fires. It returns each entry's latency from its scheduled
+// time.
 func (m *machineUnderTest) applyUntil(b *testing.B, done <-chan error) (took []time.Duration) {
 	b.Helper()
 	for due := time.Now(); ; due = due.Add(time.Millisecond) {
@@ -109,7 +107,7 @@ const (
 	partitionsOfTopic = 100
 )
 
-// millionPartitions are folded by a machine that publishes what it applies, as a node's does.
+// millionPartitions returns a state machine with a million partitions and a real feed.
 func millionPartitions(b *testing.B) *machineUnderTest {
 	b.Helper()
 	m, entries := newTestMachine(b), feed.New(feed.Options{})
@@ -139,7 +137,7 @@ func millionPartitions(b *testing.B) *machineUnderTest {
 	return m
 }
 
-// topicOf is the id of a topic, spread as random ones are.
+// topicOf returns a deterministic, evenly distributed topic id.
 func topicOf(n uint64) []byte {
 	h := sha256.Sum256(binary.BigEndian.AppendUint64(nil, n))
 	return h[:16]
@@ -152,7 +150,7 @@ func (m *machineUnderTest) mustApply(b *testing.B, records ...*metadatav1.Record
 	}
 }
 
-// togglesISR takes a follower out of an ISR, or back into it: every partition that n comes to is changed in turn.
+// togglesISR returns a record that shrinks or expands an ISR. Consecutive n cycle through the topics.
 func togglesISR(n uint64) *metadatav1.Record {
 	isr := []int32{1, 2}
 	if n/millionTopics%2 == 1 {

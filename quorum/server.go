@@ -11,14 +11,14 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
-// serveUnformatted serves the one service of a node that waits for init; every other call is answered UNFORMATTED.
+// serveUnformatted serves the QuorumService before init. All other services fail with UNFORMATTED.
 func (n *Node) serveUnformatted() *grpc.Server {
 	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics), grpc.UnknownServiceHandler(answerUnformatted))...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: n})
 	listener := n.mux.GRPC()
 	n.wg.Go(func() {
 		if err := server.Serve(listener); err != nil {
-			n.logger.Error("the gRPC server that waits for init failed", "error", err)
+			n.logger.Error("gRPC server failed before init", "error", err)
 		}
 	})
 	return server
@@ -28,7 +28,7 @@ func answerUnformatted(any, grpc.ServerStream) error {
 	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this quorum node is not initialised", "")
 }
 
-// newServer serves a member: the quorum's own service and those of the active controller and the feed.
+// newServer returns the gRPC server of an initialised node.
 func (m *member) newServer() *grpc.Server {
 	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics)...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
@@ -40,18 +40,18 @@ func (m *member) newServer() *grpc.Server {
 	return server
 }
 
-// rpcView is what the gRPC edge sees of the member.
+// rpcView adapts a member to rpc.NodeView.
 type rpcView struct{ m *member }
 
 var _ rpc.NodeView = rpcView{}
 
-// LeaderContactAge since the leader was heard.
+// LeaderContactAge implements rpc.NodeView.
 func (v rpcView) LeaderContactAge() time.Duration { return v.m.leaderContactAge() }
 
-// ActiveController is where the leader is reached.
+// ActiveController implements rpc.NodeView.
 func (v rpcView) ActiveController() string { return v.m.leaderAddress() }
 
-// Fault tells why the image is not to be trusted.
+// Fault implements rpc.NodeView.
 func (v rpcView) Fault() string {
 	if f := v.m.machine.fault.Load(); f != nil {
 		return f.Error()

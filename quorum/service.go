@@ -23,13 +23,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// service is the QuorumService, of an empty node and of a member alike.
+// service implements the QuorumService, both before and after init.
 type service struct {
 	quorumv1.UnimplementedQuorumServiceServer
 	node *Node
 }
 
-// Status tells what the node is and what it sees.
+// Status returns the node's identity and its view of the quorum.
 func (s *service) Status(_ context.Context, req *quorumv1.StatusRequest) (*quorumv1.StatusResponse, error) {
 	out := s.node.statusProto()
 	if m := s.node.member.Load(); m != nil && req.GetObservers() && out.GetActive() {
@@ -38,7 +38,7 @@ func (s *service) Status(_ context.Context, req *quorumv1.StatusRequest) (*quoru
 	return out, nil
 }
 
-// Prepare writes a plan of init.
+// Prepare stores the plan of an init or restore.
 func (s *service) Prepare(ctx context.Context, req *quorumv1.PrepareRequest) (*quorumv1.PrepareResponse, error) {
 	p, err := identity.PlanFromProto(req.GetPlan())
 	if err != nil {
@@ -52,11 +52,11 @@ func (s *service) Prepare(ctx context.Context, req *quorumv1.PrepareRequest) (*q
 	if err != nil {
 		return nil, status.Errorf(codes.Internal, "write the plan: %v", err)
 	}
-	s.node.logger.Info("asked to prepare an init", "plan", p.ID, "cluster_id", p.ClusterID, "refusal", refused)
+	s.node.logger.Info("received init or restore plan", "plan", p.ID, "cluster_id", p.ClusterID, "refusal", refused)
 	return &quorumv1.PrepareResponse{Status: s.node.statusProto(), Refusal: refused}, nil
 }
 
-// Commit makes the prepared plan the node's identity and starts it in the same process.
+// Commit formats the directory with the prepared plan and starts Raft, without a restart.
 func (s *service) Commit(ctx context.Context, req *quorumv1.CommitRequest) (*quorumv1.CommitResponse, error) {
 	id, err := fsm.UUIDFromBytes(req.GetPlanId())
 	if err != nil {
@@ -73,8 +73,8 @@ func (s *service) Commit(ctx context.Context, req *quorumv1.CommitRequest) (*quo
 	return &quorumv1.CommitResponse{Status: s.node.statusProto(), Refusal: refused}, nil
 }
 
-// commit carries out the prepared plan and starts the member. change is held. What fails after the first write of
-// the commit ends the process: its next start completes the commit.
+// commit formats the directory and starts the member. The caller holds change. An error stops the process, and the next
+// start completes the commit.
 func (n *Node) commit(planID string) (refusal string, err error) {
 	refusal, err = n.identity.Commit(planID)
 	if err == nil && refusal == "" && n.member.Load() == nil {
@@ -84,7 +84,7 @@ func (n *Node) commit(planID string) (refusal string, err error) {
 		}
 	}
 	if err != nil {
-		stop := exit.Broken("", "init was not completed and goes on at the next start: %w", err)
+		stop := exit.Broken("", "init failed; restart the node to resume it: %w", err)
 		var refused *exit.Error
 		if errors.As(err, &refused) {
 			stop = refused
@@ -127,7 +127,7 @@ func (m *member) awaitLeader(ctx context.Context) int32 {
 	}
 }
 
-// leading gives the member if it leads.
+// leading returns the member, or NOT_CONTROLLER if it is not the Raft leader.
 func (s *service) leading() (*member, error) {
 	m := s.node.member.Load()
 	if m == nil {
@@ -135,7 +135,7 @@ func (s *service) leading() (*member, error) {
 	}
 	if leader, ok := m.leader(); !ok || leader != m.self {
 		return nil, rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
-			fmt.Sprintf("node %d does not lead", m.self.NodeID), m.leaderAddress())
+			fmt.Sprintf("node %d is not the quorum leader", m.self.NodeID), m.leaderAddress())
 	}
 	return m, nil
 }
@@ -152,7 +152,7 @@ func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.P
 	voters := m.voters()
 	i := slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })
 	if i < 0 {
-		return nil, status.Errorf(codes.NotFound, "node %d is no voter of this quorum", nodeID)
+		return nil, status.Errorf(codes.NotFound, "node %d is not a voter of this quorum", nodeID)
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.timeout()/2)
 	defer cancel()
@@ -163,10 +163,10 @@ func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.P
 	return &voters[i], nil
 }
 
-// RegisterController records where a quorum node is reached, if this node leads and reaches it there. A node that does not
-// lead refuses, and remembers the address: without it there may be no majority to elect a leader.
+// RegisterController verifies a quorum node's address and records it. A follower returns NOT_CONTROLLER but remembers
+// the address, which it may need to elect a leader.
 //
-// An answer that changes nothing needs no proof that this node still leads: what its image has is committed.
+// If nothing changes, the response needs no proof of leadership, because the existing registration is committed.
 func (s *service) RegisterController(ctx context.Context, req *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
 	m := s.node.member.Load()
 	if m == nil {
@@ -191,7 +191,7 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 	return &quorumv1.RegisterControllerResponse{MetadataOffset: offset}, nil
 }
 
-// checkVoter refuses a node that Raft's configuration does not know: a wiped disk, or a stranger.
+// checkVoter rejects a node that is not in Raft's configuration, for example one with a wiped disk.
 func (m *member) checkVoter(r *metadatav1.ControllerRegistered) (transport.PeerID, error) {
 	directory, err := fsm.UUIDFromBytes(r.GetDirectoryId())
 	if err != nil {
@@ -204,15 +204,15 @@ func (m *member) checkVoter(r *metadatav1.ControllerRegistered) (transport.PeerI
 		}
 	}
 	return who, rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-		fmt.Sprintf("%s is no member of this quorum", who), "")
+		fmt.Sprintf("%s is not a member of this quorum", who), "")
 }
 
-// checkReachable dials the address of a registration, and refuses one at which this node does not reach that member.
+// checkReachable checks that the member responds at the address in its registration.
 func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *metadatav1.ControllerRegistered) error {
 	listeners, err := fsm.ListenersFromProto(r.GetListeners())
 	if err != nil || len(listeners) == 0 {
 		return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			fmt.Sprintf("the registration of node %d names no address: %v", who.NodeID, err), "")
+			fmt.Sprintf("the registration of node %d has no valid address: %v", who.NodeID, err), "")
 	}
 	address := listeners[0].Address()
 	if err := m.checkMove(ctx, who, address); err != nil {
@@ -220,15 +220,15 @@ func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *me
 	}
 	if err := m.layer.Verify(ctx, who, address); err != nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			fmt.Sprintf("node %d does not reach node %d at %s: %v; set advertised.listeners of node %d to an address that the other quorum nodes reach",
+			fmt.Sprintf("node %d cannot reach node %d at %s: %v; set advertised.listeners of node %d to an address that the other quorum nodes can reach",
 				m.self.NodeID, who.NodeID, address, err, who.NodeID), "")
 	}
 	return nil
 }
 
-// checkMove refuses an address that another process names for a member. Every client of the quorum port can send a
-// registration, and what answers at the address can claim to be the member. So the member must confirm the address while it is
-// reached where it was before. An address that an operator gave needs no confirmation.
+// checkMove prevents another process from taking over a member's address. Any client of the quorum port can send a
+// registration and pose as the member. So if the member still responds at its old address, it must confirm the new one.
+// Addresses given by an operator are trusted.
 func (m *member) checkMove(ctx context.Context, who transport.PeerID, address string) error {
 	if m.node.book.IsGiven(address) {
 		return nil

@@ -18,18 +18,18 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
-// Bounds of SaveSnapshot (I20). What a node holds for a receiver is one piece and the pointer to an image.
+// Limits of SaveSnapshot (I20). Each call holds one chunk and a reference to an image.
 const (
-	// savePieceBytes is the size of a piece.
+	// savePieceBytes is the size of one chunk.
 	savePieceBytes = 256 << 10
-	// savesMax is how many receivers are served at a time.
+	// savesMax limits concurrent calls.
 	savesMax = 4
-	// saveStall is how long a receiver may take to make room for a piece.
+	// saveStall is how long a receiver may go without reading.
 	saveStall = 30 * time.Second
 )
 
-// SaveSnapshot sends the image that the node holds at this moment, or held at an earlier one: later entries do not touch
-// it. A node that follows may be behind; the first part says at which metadata offset it is.
+// SaveSnapshot streams the current image, or a past one from the history. A follower may lag, so the first message
+// states the metadata offset.
 func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[quorumv1.SaveSnapshotResponse]) error {
 	m := s.node.member.Load()
 	if m == nil {
@@ -37,14 +37,14 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 	}
 	if f := m.machine.fault.Load(); f != nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
-			fmt.Sprintf("node %d saves no image that is not to be trusted: %v", m.self.NodeID, f), m.leaderAddress())
+			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.self.NodeID, f), m.leaderAddress())
 	}
 	select {
 	case s.node.saves <- struct{}{}:
 		defer func() { <-s.node.saves }()
 	default:
 		return rpc.Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
-			fmt.Sprintf("node %d sends %d snapshots already", m.self.NodeID, savesMax), "")
+			fmt.Sprintf("node %d is already sending %d snapshots; try again later", m.self.NodeID, savesMax), "")
 	}
 	img, err := m.history.service.ImageAsOf(stream.Context(), req.GetAsOf())
 	if err != nil {
@@ -57,17 +57,17 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 	return save.await(stream.Context())
 }
 
-// snapshotSave sends one snapshot in a goroutine of its own, so that it can be given up: gRPC itself waits for a peer that
-// does not read as long as the connection lives.
+// snapshotSave sends a snapshot from a separate goroutine, so that the handler can time out. gRPC's Send blocks
+// indefinitely if the peer stops reading.
 type snapshotSave struct {
 	stream grpc.ServerStreamingServer[quorumv1.SaveSnapshotResponse]
-	// sent receives the outcome. Invariant: capacity 1, so that the goroutine never waits to leave it.
+	// sent receives the result. It has capacity 1, so the sender never blocks.
 	sent chan error
-	// bytes that gRPC has taken.
+	// bytes counts the data passed to gRPC.
 	bytes atomic.Int64
 }
 
-// await waits until the snapshot is sent, or its receiver has made no room for too long.
+// await waits until the snapshot is sent or the receiver stalls.
 func (s *snapshotSave) await(ctx context.Context) error {
 	ticker := time.NewTicker(saveStall)
 	defer ticker.Stop()
@@ -103,7 +103,7 @@ func (s *snapshotSave) send(node int32, img *fsm.Image) error {
 	return s.stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_End{End: end}})
 }
 
-// Write sends what the writer has gathered, in pieces: it hands on a frame that is larger than its buffer as a whole.
+// Write sends p in chunks. It has to split p, because bufio.Writer passes large writes straight through.
 func (s *snapshotSave) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// toolOf is a client on a host of its own.
+// toolOf returns a client on a separate host.
 func toolOf(t *testing.T, c *quorumtest.Cluster) *client.Client {
 	t.Helper()
 	tool, err := client.New(client.Config{Controllers: []string{c.Nodes[0].Addr}, Dial: c.Net.Host("tool").Dial})
@@ -30,7 +30,7 @@ func toolOf(t *testing.T, c *quorumtest.Cluster) *client.Client {
 	return tool
 }
 
-// fill makes the image some megabytes large.
+// fill grows the image to a few megabytes.
 func fill(t *testing.T, c *quorumtest.Cluster) {
 	t.Helper()
 	rack := strings.Repeat("r", 30_000)
@@ -45,7 +45,7 @@ func fill(t *testing.T, c *quorumtest.Cluster) {
 	}
 }
 
-// TestEveryNodeSavesTheSameSnapshot, also a follower, and what is saved is the image of the moment that was announced.
+// Followers can save snapshots too. Changes during the transfer must not affect the result.
 func TestEveryNodeSavesTheSameSnapshot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -75,12 +75,12 @@ func TestEveryNodeSavesTheSameSnapshot(t *testing.T) {
 			c.AwaitSame()
 		}
 		if len(first) < 1<<20 {
-			t.Errorf("a snapshot of %d bytes shows little", len(first))
+			t.Errorf("a snapshot of %d bytes is too small for this test", len(first))
 		}
 	})
 }
 
-// stalledWriter takes the first bytes and then none until it is released.
+// stalledWriter accepts the first write and then blocks until it is released.
 type stalledWriter struct {
 	begun   chan struct{}
 	release chan struct{}
@@ -96,7 +96,7 @@ func (w *stalledWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestReceiversThatDoNotReadAreFewAndCutOff: they hold a slot each, one too many is refused, and in a minute all are gone.
+// Stalled receivers are limited in number and disconnected within a minute.
 func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
@@ -131,8 +131,7 @@ func TestReceiversThatDoNotReadAreFewAndCutOff(t *testing.T) {
 	})
 }
 
-// TestSaveIsCutByTheNetworkOrTheCaller: the error says so, wherever it is cut. Only if all of the snapshot had arrived by then, and
-// waited in the receiver's window, there is none; at the first byte it cannot have.
+// An interrupted save returns an error, unless the whole snapshot had already reached the receiver's buffer.
 func TestSaveIsCutByTheNetworkOrTheCaller(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)
@@ -186,18 +185,18 @@ func TestAnEmptyNodeSavesNothing(t *testing.T) {
 	})
 }
 
-// frozenNodesSaveNothing: those that are frozen refuse, or have ended.
+// frozenNodesSaveNothing checks that frozen nodes refuse to save a snapshot.
 func frozenNodesSaveNothing(t *testing.T, c *quorumtest.Cluster, nodes []*quorumtest.Node) {
 	t.Helper()
 	for _, n := range nodes {
 		frozen := n.Status().Frozen != ""
 		if _, err := toolOf(t, c).SaveSnapshot(t.Context(), n.Addr, io.Discard, nil); frozen && err == nil {
-			t.Errorf("%s is frozen and was saved from", n.Name)
+			t.Errorf("%s is frozen but served a snapshot", n.Name)
 		}
 	}
 }
 
-// diskIsReadUpTo an image: what follows it does not fold.
+// diskIsReadUpTo checks that ReadDisk returns img and reports the bad entry after it.
 func diskIsReadUpTo(t *testing.T, dir string, img *fsm.Image) {
 	t.Helper()
 	d, err := raftstore.ReadDisk(dir)

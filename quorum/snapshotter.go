@@ -12,19 +12,19 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// snapshotRetry is the least time between two attempts, so that one that fails is not repeated at every append.
+// snapshotRetry is the minimum time between attempts. Without it, every append would retry a failing snapshot.
 const snapshotRetry = 10 * time.Second
 
-// snapshotter takes snapshots by bytes of log, whatever is in it, and by age, only if the metadata changed. Raft's
-// own trigger counts entries, and would take one of an image that is as it was.
+// snapshotter takes a snapshot when the log has grown by enough bytes, or when the interval has passed and the metadata
+// has changed. Raft's own trigger counts entries, which range from a few bytes to 1 MiB.
 type snapshotter struct {
 	m *member
-	// index and offset of the last snapshot: Raft's index and the next metadata offset of its image. Snapshots that a
-	// leader sent count too.
+	// index is the Raft index of the last snapshot, including those received from a leader. offset is the next metadata
+	// offset of the last one taken here.
 	index  atomic.Uint64
 	offset int64 // set before run, then owned by it
 	due    signal
-	// behind: a follower needs a newer snapshot than the last one. See transport.Network.OnStuck.
+	// behind is set when a follower needs a newer snapshot. See transport.Network.OnStuck.
 	behind signal
 }
 
@@ -42,7 +42,7 @@ func (s *snapshotter) wake() {
 	s.due.set()
 }
 
-// bytes of log since the last snapshot.
+// bytes returns the size of the log since the last snapshot.
 func (s *snapshotter) bytes() int64 { return int64(s.m.store.BytesSince(s.index.Load())) }
 
 // run takes snapshots until the member stops.
@@ -56,11 +56,11 @@ func (s *snapshotter) run() {
 			return
 		case <-s.due:
 			if s.bytes() < s.m.cfg.SnapshotBytes {
-				continue // one was taken meanwhile
+				continue // a snapshot was taken since the signal
 			}
 			reason = "bytes"
 		case <-s.behind:
-			reason = "a follower cannot go on from the last one"
+			reason = "follower needs a newer snapshot"
 		case <-age.C:
 			age.Reset(s.interval())
 			if s.m.machine.image.Load().NextOffset() == s.offset {
@@ -92,17 +92,17 @@ func (s *snapshotter) pause() bool {
 	}
 }
 
-// snapshotAndLog takes one snapshot. The log behind it is kept as far as it fits the bound.
+// snapshotAndLog takes a snapshot and reports the result in the log and the metrics.
 func (s *snapshotter) snapshotAndLog(reason string) {
 	start, offset := time.Now(), s.m.machine.image.Load().NextOffset()
 	err := s.snapshot()
 	s.m.metrics.snapshotTaken(time.Since(start), err)
 	if err != nil {
-		s.m.logger.Error("no snapshot was taken", "trigger", reason, "error", err)
+		s.m.logger.Error("snapshot failed", "trigger", reason, "error", err)
 		return
 	}
 	s.offset = offset
-	s.m.logger.Info("took a snapshot", "trigger", reason, "metadata_offset", offset-1, "took", time.Since(start).String())
+	s.m.logger.Info("took a snapshot", "trigger", reason, "metadata_offset", offset-1, "duration", time.Since(start).String())
 }
 
 func (s *snapshotter) snapshot() error {
@@ -118,8 +118,8 @@ func (s *snapshotter) snapshot() error {
 	return err
 }
 
-// snapshotCompleted is called when a snapshot, our own or a leader's, is on disk. A log that disagrees with it is
-// thrown away and the node starts again, because Raft would go on with what it remembers of that log.
+// snapshotCompleted runs when a local or received snapshot is on disk. If the log conflicts with it, the log is deleted
+// and the node exits. Only a restart clears Raft's in-memory state of that log.
 func (m *member) snapshotCompleted(index, term uint64) error {
 	differs, err := raftstore.Diverged(m.store, index, term)
 	if err != nil {
@@ -136,13 +136,13 @@ func (m *member) snapshotCompleted(index, term uint64) error {
 	if err := m.store.DeleteRange(first, last); err != nil {
 		return err
 	}
-	stop := exit.Broken("", "the log disagreed with the leader's snapshot at index %d; entries %d to %d, which were never committed, were removed", index, first, last)
+	stop := exit.Broken("", "the log conflicted with the leader's snapshot at index %d; removed entries %d to %d; restart the node", index, first, last)
 	m.node.fail(stop)
 	return stop
 }
 
-// dropOldLog removes a log that ends before the snapshot at index. Its last entries may be those of a deposed leader, which were
-// never committed. If they stayed, and this node led later, it would send them to a follower that has the same ones.
+// dropOldLog deletes a log that ends before the snapshot at index. It may end with uncommitted entries of a deposed
+// leader. If this node became leader, it could replicate them to a follower.
 func (m *member) dropOldLog(first, last, index uint64) error {
 	if last == 0 || last >= index || m.store.IsMonotonic() { // Raft itself empties a monotonic store
 		return nil

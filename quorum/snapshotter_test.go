@@ -8,8 +8,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// TestARestartGoesOnFromTheSnapshot: with the log behind it gone the image of the snapshot is what a node begins with, the same
-// as before, and it goes on from there (I1, I5).
+// After the log is compacted, a node restarts from its snapshot with the same image (I1, I5).
 func TestARestartGoesOnFromTheSnapshot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
@@ -17,7 +16,7 @@ func TestARestartGoesOnFromTheSnapshot(t *testing.T) {
 			for broker := range int32(5) {
 				mustRegister(t, c, 10*round+broker)
 			}
-			time.Sleep(10 * time.Second) // every node has told where it is reached
+			time.Sleep(10 * time.Second) // wait for all nodes to register
 			c.AwaitSame()
 			for _, n := range c.Nodes {
 				if err := n.TakeSnapshot(); err != nil {

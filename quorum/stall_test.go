@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// newOnDisks gives a quorum of three, each on a disk of its own.
+// newOnDisks starts three nodes, each on a separate Disk.
 func newOnDisks(t *testing.T) (*quorumtest.Cluster, map[int32]*quorum.Disk) {
 	t.Helper()
 	disks := map[int32]*quorum.Disk{}
@@ -26,8 +26,8 @@ func newOnDisks(t *testing.T) (*quorumtest.Cluster, map[int32]*quorum.Disk) {
 	return c, disks
 }
 
-// TestLeaderWhoseDiskHangsEnds: it would go on with its heartbeats and commit nothing for ever. It says why, ends with
-// 70, and the others go on.
+// A leader with a hung disk would keep sending heartbeats and never commit. It must exit with code 70, so that another
+// node takes over.
 func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
@@ -45,14 +45,14 @@ func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
 			t.Fatalf("ended with %v, want exit code 70", err)
 		}
 		if !strings.Contains(stop.Cause, "a write of entries") || !strings.Contains(stop.Fix, leader.Dir) {
-			t.Errorf("%q, fix %q: want what hangs, and where", stop.Cause, stop.Fix)
+			t.Errorf("%q, fix %q: want the operation and the directory", stop.Cause, stop.Fix)
 		}
 		if err := <-answered; err == nil {
-			t.Error("what was never written was answered as done")
+			t.Error("a request succeeded although it was never written")
 		}
 		c.Await("another claim", func() bool { return c.Active() != nil })
 		if took := time.Since(start); took > 5*time.Second {
-			t.Errorf("it took %s to another claim", took)
+			t.Errorf("failover took %s", took)
 		}
 		mustRegister(t, c, 1)
 		release()
@@ -61,7 +61,7 @@ func TestLeaderWhoseDiskHangsEnds(t *testing.T) {
 	})
 }
 
-// TestFollowerWhoseDiskHangsIsNotReady: it says why, and comes back when the disk does. The others do without it.
+// The follower reports the stall and recovers with its disk. The quorum is unaffected.
 func TestFollowerWhoseDiskHangsIsNotReady(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
@@ -81,7 +81,7 @@ func TestFollowerWhoseDiskHangsIsNotReady(t *testing.T) {
 	})
 }
 
-// TestNodeWhoseDiskHangsStopsInTime: SIGTERM ends a follower whose store does not answer.
+// SIGTERM stops a follower even if its store hangs.
 func TestNodeWhoseDiskHangsStopsInTime(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
@@ -92,7 +92,7 @@ func TestNodeWhoseDiskHangsStopsInTime(t *testing.T) {
 		c.Await("the stall", func() bool { return strings.HasPrefix(slow.Status().NotReady, "disk:") })
 		start := time.Now()
 		if err := c.Terminate(slow); err == nil {
-			t.Error("it says that its store is closed")
+			t.Error("no error although the store is still open")
 		}
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("it took %s", took)
@@ -100,7 +100,7 @@ func TestNodeWhoseDiskHangsStopsInTime(t *testing.T) {
 	})
 }
 
-// TestSlowDiskIsNoStall: each write takes long, but none too long. Nobody ends, and the metadata goes on.
+// Slow writes below the watchdog's limit must not stop any node.
 func TestSlowDiskIsNoStall(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)
@@ -121,8 +121,8 @@ func TestSlowDiskIsNoStall(t *testing.T) {
 	})
 }
 
-// TestVerySlowDiskKeepsItsLeaderAndElectsAnother: a write takes longer than the lease, and two of them longer than an
-// election on a good disk. The leader stays, and when it is cut off there is another.
+// One write outlasts the lease, and two outlast the normal election timeout. The leader must stay, and failover must
+// still work.
 func TestVerySlowDiskKeepsItsLeaderAndElectsAnother(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/identity"
 )
 
-// machineUnderTest is a fold with its subscribers counted.
+// machineUnderTest is a state machine that counts its callbacks.
 type machineUnderTest struct {
 	*stateMachine
 	published, observed, restores, froze int
@@ -72,7 +72,7 @@ func (m *machineUnderTest) claim(t testing.TB) {
 	}
 }
 
-// decided is an entry of the present claim.
+// decided returns an envelope that is valid in the current claim.
 func (m *machineUnderTest) decided(records ...*metadatav1.Record) *metadatav1.Envelope {
 	img, env := m.image.Load(), m.envelope(records...)
 	epoch, claim, next := img.ControllerEpoch(), img.ClaimOffset(), img.NextOffset()
@@ -80,7 +80,7 @@ func (m *machineUnderTest) decided(records ...*metadatav1.Record) *metadatav1.En
 	return env
 }
 
-// registers is a record that folds at the metadata offset.
+// registers returns a broker registration that is valid at the next offset.
 func (m *machineUnderTest) registers(broker int32) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
 		BrokerId: broker, BrokerEpoch: m.image.Load().NextOffset(), IncarnationId: fsm.UUID{1}.Bytes(), Fenced: true,
@@ -93,7 +93,7 @@ func removeTopic(id byte) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: fsm.UUID{id}.Bytes()}}}
 }
 
-// TestEntryThatDoesNotFoldFreezesTheImage: the node goes on consuming, keeps the image, refuses snapshots (I3).
+// A frozen node still consumes entries, but keeps its image and refuses snapshots (I3).
 func TestEntryThatDoesNotFoldFreezesTheImage(t *testing.T) {
 	m := newTestMachine(t)
 	m.claim(t)
@@ -122,7 +122,7 @@ func TestUnreadableEntryFreezesTheImage(t *testing.T) {
 	}
 }
 
-// TestOtherDigestRaisesTheAlarm: the image goes on, so that digests can be compared, but serves nobody (I1).
+// After a digest mismatch the node reports a fault but keeps applying entries (I1).
 func TestOtherDigestRaisesTheAlarm(t *testing.T) {
 	m := newTestMachine(t)
 	m.claim(t)
@@ -166,7 +166,7 @@ func snapshotOf(t *testing.T, img *fsm.Image) io.ReadCloser {
 	return io.NopCloser(&b)
 }
 
-// TestRestoreTakesOnlyOurOwnFuture: no other cluster, no damage, nothing older than what is here (I5, I6).
+// Restore rejects snapshots that are foreign, damaged or older than the image (I5, I6).
 func TestRestoreTakesOnlyOurOwnFuture(t *testing.T) {
 	m := newTestMachine(t)
 	genesis := m.image.Load()

@@ -15,46 +15,43 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Status is what a node is and sees, at one moment.
+// Status is a node's state and its view of the quorum.
 type Status struct {
-	// NodeID and DirectoryID name the node.
 	NodeID      int32
 	DirectoryID fsm.UUID
-	// Formatted tells that the node is initialised; most of what follows has no meaning before.
+	// Formatted is true after init or restore. Most other fields are unset until then.
 	Formatted bool
-	// ClusterID of the cluster.
 	ClusterID string
 	// RaftState is Follower, Candidate, Leader or Shutdown.
 	RaftState string
-	// Term of Raft.
-	Term uint64
+	Term      uint64
 	// LeaderID is the leader's node id, -1 if unknown.
 	LeaderID int32
-	// Image of the node; nil before init.
+	// Image is nil before init.
 	Image *fsm.Image
-	// Active: this node holds an open claim.
+	// Active is true if this node is the active controller.
 	Active bool
-	// ActiveController is host:port of the active controller, as far as known.
+	// ActiveController is the active controller's host:port, or "" if unknown.
 	ActiveController string
-	// Frozen tells why the image is not to be trusted; empty if it is.
+	// Frozen explains why the image cannot be trusted. It is normally empty.
 	Frozen string
-	// LeaderContactAge since the leader was heard; 0 on the leader, negative if never.
+	// LeaderContactAge is the time since the leader's last message: 0 on the leader, negative if there was none.
 	LeaderContactAge time.Duration
-	// LastIndex, CommitIndex, AppliedIndex and SnapshotIndex are Raft's.
+	// Positions in the Raft log.
 	LastIndex, CommitIndex, AppliedIndex, SnapshotIndex uint64
-	// Archive of snapshots; nil if the node keeps none.
+	// Archive is nil if archiving is disabled.
 	Archive *archive.Status
-	// History that the node keeps; nil if it keeps none.
+	// History is nil if the node keeps no history.
 	History *HistoryStatus
-	// Ready tells that the node serves, and NotReady why it does not.
+	// Ready is true if the node can serve requests. Otherwise NotReady has the reason.
 	Ready    bool
 	NotReady string
-	// NotRegistered is why the metadata does not have the address and the features of this node; empty if it has them, or if the
-	// node has not tried for long. The node serves all the same.
+	// NotRegistered explains a persistent failure to register this node's address and features. It does not affect
+	// Ready.
 	NotRegistered string
 }
 
-// Status looks at the node. It waits for nothing.
+// Status returns the node's current status without blocking.
 func (n *Node) Status() Status {
 	v := n.view.Load()
 	s := Status{NodeID: v.self.NodeID, DirectoryID: v.self.Directory, LeaderID: -1, LeaderContactAge: -1}
@@ -95,10 +92,10 @@ func (m *member) statusLeader() int32 {
 	return -1
 }
 
-// leaderSilenceMax is the number of heartbeat timeouts after which a follower that hears no leader is not ready.
+// leaderSilenceMax is how many heartbeat timeouts a follower stays ready without leader contact.
 const leaderSilenceMax = 4
 
-// notReady gives the reason why the node does not serve, empty if it does.
+// notReady returns why the node is not ready, or "".
 func (m *member) notReady(s *Status) string {
 	switch {
 	case s.Frozen != "":
@@ -108,13 +105,13 @@ func (m *member) notReady(s *Status) string {
 	case s.LeaderID < 0:
 		return "quorum: no leader" + m.peerProblems()
 	case s.LeaderContactAge < 0 || s.LeaderContactAge > leaderSilenceMax*m.cfg.timeout():
-		return fmt.Sprintf("quorum: the leader was last heard %s ago", s.LeaderContactAge.Round(time.Millisecond))
+		return fmt.Sprintf("quorum: no contact with the leader for %s", s.LeaderContactAge.Round(time.Millisecond))
 	case s.CommitIndex == 0 || s.AppliedIndex < s.CommitIndex:
 		return fmt.Sprintf("quorum: catching up, applied index %d of %d", s.AppliedIndex, s.CommitIndex)
 	case s.Image == nil || s.Image.ClaimOffset() < 0:
-		return "quorum: no controller has claimed this lineage yet"
+		return "quorum: waiting for the first active controller"
 	case m.raft.State() == raft.Leader && !s.Active:
-		return "quorum: leading, the claim is not committed yet"
+		return "quorum: elected leader, not yet the active controller"
 	}
 	return ""
 }
@@ -131,7 +128,7 @@ func (m *member) peerProblems() string {
 	return strings.Join(lines, "")
 }
 
-// statusProto is the status as the QuorumService tells it.
+// statusProto returns the status in its wire form.
 func (n *Node) statusProto() *quorumv1.StatusResponse {
 	v, s := n.view.Load(), n.Status()
 	out := &quorumv1.StatusResponse{
@@ -169,7 +166,7 @@ func (v *view) state() quorumv1.NodeState {
 	return quorumv1.NodeState_NODE_STATE_UNFORMATTED
 }
 
-// votersProto are the voters of Raft's configuration, with their public addresses.
+// votersProto returns the voters with their advertised addresses.
 func (m *member) votersProto() []*quorumv1.Voter {
 	var out []*quorumv1.Voter
 	for _, server := range m.servers() {

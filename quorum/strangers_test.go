@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// stranger is a program that knows the address of a quorum node and nothing else.
+// stranger is an attacker that has only a quorum node's address.
 type stranger struct{ *quorumtest.Host }
 
 // say sends one preamble to a node and returns the node's answer.
@@ -36,7 +36,7 @@ func (s stranger) say(t *testing.T, addr string, p transport.Preamble) transport
 	return answer
 }
 
-// descendant is the standing of a made-up node whose lineage replaced the one in the answer.
+// descendant returns a forged handshake whose lineage supersedes the one in the response.
 func descendant(a transport.Response) transport.Handshake {
 	return transport.Handshake{
 		ClusterID: a.ClusterID, Lineage: fsm.LineageID{Number: a.Lineage.Number + 1, UUID: fsm.UUID{66}},
@@ -44,7 +44,7 @@ func descendant(a transport.Response) transport.Handshake {
 	}
 }
 
-// checkUnharmed fails if a node ended, or noted a successor of its lineage, and if the quorum does not commit.
+// checkUnharmed checks that no node has exited or been marked superseded, and that the quorum still commits.
 func checkUnharmed(t *testing.T, c *quorumtest.Cluster, broker int32) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -61,7 +61,7 @@ func checkUnharmed(t *testing.T, c *quorumtest.Cluster, broker int32) {
 	c.AwaitSame()
 }
 
-// TestStrangersCannotEndAQuorum: two packets for each node, the second of which claims a lineage that replaced the node's.
+// The attacker learns each node's lineage from one handshake and pretends to supersede it in a second.
 func TestStrangersCannotEndAQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -85,8 +85,7 @@ func TestStrangersCannotEndAQuorum(t *testing.T) {
 	})
 }
 
-// TestAFalseAddressCannotEndAQuorum: every client of the quorum port can register an address for a node that is down. The
-// other nodes dial it, and what answers there claims to be the quorum that replaced theirs.
+// The attacker registers its own address for a stopped node. When the others dial it, it poses as a restored quorum.
 func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -110,7 +109,7 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 	})
 }
 
-// TestStrangersCannotMoveALivingNode: what answers at the false address takes every connection in the name of the node.
+// The attacker registers its own address for a running node and impersonates that node there.
 func TestStrangersCannotMoveALivingNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -164,7 +163,7 @@ func (s stranger) impersonate(t *testing.T, answer func(transport.Preamble) tran
 			if err != nil {
 				return
 			}
-			transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response { //nolint:errcheck // the caller's end is looked at
+			transport.AcceptHandshake(conn, func(p transport.Preamble) transport.Response { //nolint:errcheck // the test checks the dialing side
 				asked.Add(1)
 				return answer(p)
 			})
@@ -182,7 +181,7 @@ func TestAnEmptyNodeStartsAfterAnyPlan(t *testing.T) {
 		conn := c.Conn("stranger", n.Addr)
 		defer conn.Close()
 		who := peerOf(n)
-		for _, size := range []int{100, 30_000, 300_000} { // bytes that JSON writes with six each
+		for _, size := range []int{100, 30_000, 300_000} { // JSON escapes each of these bytes as six
 			planID := fsm.UUID{byte(size)}.Bytes()
 			_, err := quorumv1.NewQuorumServiceClient(conn).Prepare(t.Context(), &quorumv1.PrepareRequest{Plan: &quorumv1.Plan{
 				PlanId: planID, ClusterId: fsm.UUID{1}.String(), Lineage: &metadatav1.LineageID{Number: 1, Uuid: fsm.UUID{2}.Bytes()},

@@ -11,26 +11,26 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// A leader whose disk hangs goes on with its heartbeats, so nobody elects another, and nothing is committed for ever
-// (hashicorp/raft#503). An error instead of the hanging write would be no way out: the write may still land later. So
-// such a leader ends its process, and a follower says that it is not ready.
+// A leader with a hung disk keeps sending heartbeats, so it is never replaced and nothing commits (hashicorp/raft#503).
+// The watchdog makes such a leader exit, and marks such a follower as not ready. Failing the write after a timeout
+// would be unsafe, because it could still reach the disk later.
 const (
-	// stallTick is the clock of the watchdog. It counts ticks, not time: a pause of the whole process drops them, and
-	// a process that was paused has not been waiting for its disk.
+	// stallTick is the watchdog's interval. The watchdog counts ticks instead of elapsed time, so that a paused process
+	// is not mistaken for a hung disk.
 	stallTick = 100 * time.Millisecond
-	// stallTicks is how long one operation of the store may take.
+	// stallTicks is how many ticks a store operation may take.
 	stallTicks = 20
-	// stackBytesMax bounds the goroutine stacks in the log.
+	// stackBytesMax limits the stack dump that is logged for a stall.
 	stackBytesMax = 64 << 10
 )
 
-// watchdog counts for how many ticks one operation has been the oldest that runs.
+// watchdog counts the ticks for which the same operation has been the oldest.
 type watchdog struct {
 	id    uint64
 	ticks int
 }
 
-// tick is told which operation is the oldest, 0 for none, and returns whether it takes too long.
+// tick reports whether the oldest running operation has stalled. An id of 0 means that the store is idle.
 func (w *watchdog) tick(oldest uint64) (stalled bool) {
 	if oldest == 0 || oldest != w.id {
 		w.id, w.ticks = oldest, 0
@@ -40,7 +40,7 @@ func (w *watchdog) tick(oldest uint64) (stalled bool) {
 	return w.ticks >= stallTicks
 }
 
-// watchStore runs the watchdog, and keeps Raft's clock at the pace of the store, until the member stops.
+// watchStore runs the watchdog and adjusts the election timeout until the member stops.
 func (m *member) watchStore() {
 	ticker := time.NewTicker(stallTick)
 	defer ticker.Stop()
@@ -64,22 +64,22 @@ func (m *member) watchStore() {
 // stalled is called at every tick of a stall.
 func (m *member) stalled(op raftstore.Operation) {
 	if m.stall.Swap(&op) == nil {
-		m.logger.Error("the raft store does not answer", "operation", op.What, "since", op.Since.UTC().Format(time.RFC3339Nano),
+		m.logger.Error("raft store stalled", "operation", op.What, "since", op.Since.UTC().Format(time.RFC3339Nano),
 			"leading", m.raft.State() == raft.Leader, "stacks", stacks())
 	}
 	if m.raft.State() == raft.Leader {
-		m.node.fail(exit.Broken("look at the disk under "+m.cfg.DataDir+"; the node may be started again once it answers",
-			"this node leads, and %s in its raft store has not returned for %d ticks of %s", op.What, stallTicks, stallTick))
+		m.node.fail(exit.Broken("check the disk that holds "+m.cfg.DataDir+", then restart the node",
+			"the leader's disk is not responding: %s in the raft store has not returned for %d checks, %s apart", op.What, stallTicks, stallTick))
 	}
 }
 
 func (m *member) recovered() {
 	if op := m.stall.Swap(nil); op != nil {
-		m.logger.Info("the raft store answers again", "operation", op.What, "took", time.Since(op.Since).String())
+		m.logger.Info("raft store recovered", "operation", op.What, "duration", time.Since(op.Since).String())
 	}
 }
 
-// stallReason is why a stalled node is not ready, empty if it does not stall.
+// stallReason describes the current stall, or returns "".
 func (m *member) stallReason() string {
 	op := m.stall.Load()
 	if op == nil {
@@ -88,7 +88,7 @@ func (m *member) stallReason() string {
 	return fmt.Sprintf("disk: %s in the raft store has not returned for %s", op.What, time.Since(op.Since).Round(stallTick))
 }
 
-// stacks are those of the goroutines of the process, as many as the log shall hold.
+// stacks returns all goroutine stacks, truncated to stackBytesMax.
 func stacks() string {
 	buf := make([]byte, stackBytesMax)
 	return string(buf[:runtime.Stack(buf, true)])

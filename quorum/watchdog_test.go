@@ -11,7 +11,7 @@ func TestWatchdogCountsTicksOfOneOperation(t *testing.T) {
 	repeat := func(id uint64, n int) []uint64 { return slices.Repeat([]uint64{id}, n) }
 	cases := map[string]struct {
 		oldest  []uint64 // at each tick
-		stalled bool     // at the last
+		stalled bool     // after the last tick
 	}{
 		"idle":                     {repeat(0, 100), false},
 		"one operation, in time":   {repeat(7, stallTicks), false},
@@ -36,14 +36,14 @@ func TestWatchdogCountsTicksOfOneOperation(t *testing.T) {
 	}
 }
 
-// TestPauseOfTheProcessIsNoStall: a ticker drops what it could not deliver, so that a pause of any length is one tick.
+// A ticker drops missed ticks, so a pause of any length counts as one tick.
 func TestPauseOfTheProcessIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ticker := time.NewTicker(stallTick)
 		defer ticker.Stop()
 		var dog watchdog
 		dog.tick(1)
-		time.Sleep(time.Hour) // nobody reads the ticker
+		time.Sleep(time.Hour) // the ticker is not read
 		for len(ticker.C) > 0 {
 			<-ticker.C
 			if dog.tick(1) {

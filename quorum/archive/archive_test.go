@@ -17,7 +17,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// imageAt is an image of a lineage whose last record has a metadata offset.
+// imageAt returns an image with the given lineage and metadata offset.
 func imageAt(t *testing.T, lineage byte, offset int64) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -29,7 +29,7 @@ func imageAt(t *testing.T, lineage byte, offset int64) *fsm.Image {
 	return img
 }
 
-// world is an archive and the image that it is given.
+// world is an archive and its input image.
 type world struct {
 	*Archive
 	t   *testing.T
@@ -49,7 +49,7 @@ func newWorld(t *testing.T, cfg Config) *world {
 	return w
 }
 
-// keep moves the image, keeps it, and returns what is in the directory.
+// keep archives a new image and returns the directory listing.
 func (w *world) keep(lineage byte, offset int64) []string {
 	w.t.Helper()
 	w.img = imageAt(w.t, lineage, offset)
@@ -59,7 +59,7 @@ func (w *world) keep(lineage byte, offset int64) []string {
 	return w.entries()
 }
 
-// entries are the files as lineage:offset; others by their name.
+// entries lists snapshots as lineage:offset, and other files by name.
 func (w *world) entries() (out []string) {
 	w.t.Helper()
 	entries, err := os.ReadDir(w.cfg.Dir)
@@ -117,10 +117,10 @@ func TestOnlyWhatMovedIsWritten(t *testing.T) {
 	before := info()
 	want(t, "again", w.keep(1, 5), "1:5")
 	if after := info(); !os.SameFile(before, after) || w.Status().Written != 1 {
-		t.Error("an image that did not move was written again")
+		t.Error("an unchanged image was written again")
 	}
 	want(t, "moved", w.keep(1, 8), "1:5", "1:8")
-	want(t, "behind", w.keep(1, 6), "1:5", "1:8") // a node that shares the directory is further
+	want(t, "behind", w.keep(1, 6), "1:5", "1:8") // another node sharing the directory is ahead
 	if s := w.Status(); s.Written != 2 || s.LastOffset != 8 || s.LastFile != nameOf(imageAt(t, 1, 8)).String() {
 		t.Errorf("status %+v", s)
 	}
@@ -162,7 +162,7 @@ func TestRetention(t *testing.T) {
 	want(t, "it leaves the first alone", w.entries(), "1:4", "2:12", "2:13", "2:14")
 }
 
-// TestTheNewestGoodFileIsNeverRemoved: damage to newer ones must not cost it.
+// Damaged newer files must not push out the last readable one.
 func TestTheNewestGoodFileIsNeverRemoved(t *testing.T) {
 	w := newWorld(t, Config{Interval: time.Hour})
 	for offset := int64(1); offset <= 4; offset++ {

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// choose finds the plan: the committed one, one that an earlier attempt prepared, or a new one.
+// choose selects the plan: a committed one, else one prepared by an earlier attempt, else a new one.
 func (f *flow) choose(ctx context.Context) error {
 	plan, err := f.committedPlan()
 	if err != nil {
@@ -39,7 +39,7 @@ func (f *flow) choose(ctx context.Context) error {
 	return f.describe()
 }
 
-// describe fills the result with the plan.
+// describe copies the plan's ids into the result.
 func (f *flow) describe() (err error) {
 	f.result.ClusterID = f.plan.GetClusterId()
 	if f.result.PlanID, err = fsm.UUIDFromBytes(f.plan.GetPlanId()); err != nil {
@@ -53,7 +53,7 @@ func (f *flow) describe() (err error) {
 	return nil
 }
 
-// committedPlan is the plan that some voter has carried out; nil if none has. Any difference to it is refused.
+// committedPlan returns the plan that any voter has committed, or nil. It fails if that plan differs from the request.
 func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 	var plan *quorumv1.Plan
 	for _, v := range f.voters {
@@ -73,7 +73,7 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 	return plan, f.same(plan)
 }
 
-// same refuses a plan that is committed and is not what was asked for.
+// same checks that a committed plan matches the request.
 func (f *flow) same(plan *quorumv1.Plan) error {
 	const fix = "nothing was changed; the voters of a running quorum cannot be changed yet"
 	if id := f.opts.ClusterID; id != "" && id != plan.GetClusterId() {
@@ -96,20 +96,21 @@ func (f *flow) same(plan *quorumv1.Plan) error {
 	return nil
 }
 
-// sameBeginning refuses a committed plan whose lineage begins with something else than what was asked for.
+// sameBeginning checks that a committed plan starts from the requested snapshot, or from none for init.
 func (f *flow) sameBeginning(plan *quorumv1.Plan) error {
 	switch {
 	case f.restore == nil && plan.GetSnapshot() != nil && !f.done():
-		return refuse("repeat the skiff snapshot restore that was interrupted; it goes on where it stopped",
-			"a restore of cluster %s is committed on some of the voters and not on all", plan.GetClusterId())
+		return refuse("repeat the interrupted skiff snapshot restore to resume it",
+			"a restore of cluster %s is committed on only some of the voters", plan.GetClusterId())
 	case f.restore == nil:
 		return nil
 	}
 	if other := f.restore.differs(plan); other != "" {
-		return refuse("nothing was changed; to restore over it stop these nodes, move their data directories away (name them with --witness), start the nodes with empty ones, and repeat",
-			"the voters are initialised already, as cluster %s, by %s", plan.GetClusterId(), other)
+		return refuse("nothing was changed. To restore anyway: stop these nodes, move their data directories away, start them with empty directories, and repeat the command with --witness for each old directory",
+			"the voters are already initialised as cluster %s, by %s", plan.GetClusterId(), other)
 	}
-	// Whether this build would write the same bytes does not matter: every voter holds them since it prepared the plan.
+	// This build may encode the snapshot differently. That is harmless, because every voter already has the plan's
+	// copy.
 	_, err := f.restore.adopt(plan)
 	return err
 }
@@ -131,7 +132,7 @@ func (f *flow) describeWanted() string {
 	return describeVoters(&quorumv1.Plan{Voters: f.wantedVoters()})
 }
 
-// wantedVoters are the voters with the directories that they have now.
+// wantedVoters returns the requested voters with their current directory ids.
 func (f *flow) wantedVoters() []*quorumv1.Voter {
 	out := make([]*quorumv1.Voter, len(f.voters))
 	for i, v := range f.voters {
@@ -140,7 +141,7 @@ func (f *flow) wantedVoters() []*quorumv1.Voter {
 	return out
 }
 
-// wanted tells whether a plan is what was asked for.
+// wanted reports whether plan matches the request.
 func (f *flow) wanted(plan *quorumv1.Plan) bool {
 	if id := f.opts.ClusterID; id != "" && id != plan.GetClusterId() {
 		return false
@@ -151,8 +152,8 @@ func (f *flow) wanted(plan *quorumv1.Plan) bool {
 	return slices.EqualFunc(plan.GetVoters(), f.wantedVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
 }
 
-// preparedPlan is the plan of an earlier attempt that is what was asked for, held by most voters; nil if there is none.
-// A restore's must moreover begin with the very bytes that this build makes of the snapshot.
+// preparedPlan returns the matching plan that the most voters have prepared, or nil. For a restore, this build must
+// also produce the same snapshot bytes, because it may have to upload them to the remaining voters.
 func (f *flow) preparedPlan() (*quorumv1.Plan, error) {
 	plan := f.mostPrepared()
 	if plan == nil || f.restore == nil {
@@ -182,8 +183,8 @@ func (f *flow) mostPrepared() *quorumv1.Plan {
 	return best
 }
 
-// replaceable refuses to put a plan in the place of one that may have been committed where we do not look: of every
-// other plan that a voter holds, a majority of its own voters must say that they have not committed it.
+// replaceable checks that other prepared plans can be overwritten. Such a plan may be committed on nodes outside this
+// request. A majority of its voters must confirm that they have not committed it, or two quorums could form.
 func (f *flow) replaceable(ctx context.Context) error {
 	seen := map[string]bool{}
 	for _, v := range f.voters {
@@ -205,7 +206,7 @@ func (f *flow) uncommitted(ctx context.Context, plan *quorumv1.Plan) error {
 	for _, v := range plan.GetVoters() {
 		s, err := f.nodes.ask(ctx, v.GetAddress())
 		if err != nil || !bytes.Equal(s.GetDirectoryId(), v.GetDirectoryId()) {
-			continue // nothing is known about this one
+			continue // this voter's state is unknown
 		}
 		if s.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED {
 			return refuse("nothing was changed; complete that init, or start the nodes with empty directories",
@@ -215,7 +216,7 @@ func (f *flow) uncommitted(ctx context.Context, plan *quorumv1.Plan) error {
 	}
 	if free <= len(plan.GetVoters())/2 {
 		return refuse("start the other voters of that plan, complete that init, or start the nodes with empty directories",
-			"an init with voters %s is prepared, and only %d of %d of them say that it is not committed", describeVoters(plan), free, len(plan.GetVoters()))
+			"an earlier init with voters %s may have been committed: only %d of %d of them confirm that it was not", describeVoters(plan), free, len(plan.GetVoters()))
 	}
 	return nil
 }
@@ -251,10 +252,10 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 	return plan, nil
 }
 
-// newUUID gives a random uuid whose text does not begin with a dash, so that it can stand on a command line.
+// newUUID returns a random UUID whose text does not start with a dash, which a command line would parse as a flag.
 func newUUID() (u fsm.UUID) {
 	for {
-		rand.Read(u[:]) // never fails: crypto/rand ends the process instead
+		rand.Read(u[:]) // crypto/rand never returns an error
 		u[6] = u[6]&0x0f | 0x40
 		u[8] = u[8]&0x3f | 0x80
 		if u.String()[0] != '-' {

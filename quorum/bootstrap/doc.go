@@ -1,6 +1,6 @@
-// Package bootstrap makes a quorum of empty nodes: the tool's side of `skiff quorum init`.
+// Package bootstrap turns empty nodes into a quorum. It is the client side of `skiff quorum init` and `skiff snapshot
+// restore`.
 //
-// Init asks every voter who it is, prepares one plan on all of them, and commits it on all of them. Nothing is kept
-// outside the nodes: whoever repeats the command takes the plan up from them and goes on where the last attempt
-// stopped, or learns that there is nothing left to do. A plan that is committed anywhere is never replaced.
+// Both run a two-phase commit: prepare one plan on all voters, then commit it on all voters. The client keeps no state.
+// A repeated command reads the plan back from the nodes and resumes. A committed plan is never replaced.
 package bootstrap

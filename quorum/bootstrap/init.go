@@ -13,62 +13,57 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Voter is a quorum node that shall vote.
+// Voter is a member of the new quorum.
 type Voter struct {
-	// NodeID of the node.
 	NodeID int32
-	// Address is host:port, as the other nodes are to dial it.
+	// Address is the host:port that the other nodes dial.
 	Address string
 }
 
-// Options of Init. The zero value is right.
+// Options configures Init and Restore. The zero value is valid.
 type Options struct {
-	// ClusterID of the cluster; empty for a new random one.
+	// ClusterID is generated if it is empty.
 	ClusterID string
-	// Dial connects to host:port; nil for TCP.
+	// Dial connects to host:port. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Progress is told what happens, in sentences; nil for nobody.
+	// Progress, if set, receives progress messages.
 	Progress func(line string)
-	// AttemptTimeout bounds one request to one node; 0 for 5 s. A step in which a node reads a snapshot is given more.
+	// AttemptTimeout limits one request. The default is 5 s. Requests that make a node read a snapshot get more time.
 	AttemptTimeout time.Duration
 }
 
-// Result is what the quorum is now.
+// Result describes the resulting quorum.
 type Result struct {
-	// ClusterID of the cluster.
 	ClusterID string
-	// PlanID of the plan that was carried out.
-	PlanID fsm.UUID
-	// Lineage that began with it.
-	Lineage fsm.LineageID
-	// AlreadyInitialised: every node had carried out this very plan before; nothing was changed.
+	PlanID    fsm.UUID
+	Lineage   fsm.LineageID
+	// AlreadyInitialised is true if every node had already committed this plan.
 	AlreadyInitialised bool
-	// Resumed: a plan of an earlier attempt was taken up.
+	// Resumed is true if the plan came from an earlier attempt.
 	Resumed bool
-	// Warnings about the choice of voters.
+	// Warnings holds advice for the operator, for example about an even number of voters.
 	Warnings []string
 }
 
-// RefusedError is returned when init would make something else than what is there. Repeating it cannot help.
+// RefusedError is returned when the request conflicts with the nodes' state. Retrying does not help.
 type RefusedError struct {
-	// Cause is a sentence with both values.
+	// Cause describes the conflict.
 	Cause string
 	// Fix is the next step.
 	Fix string
 }
 
-// Error is the cause.
+// Error returns the cause.
 func (e *RefusedError) Error() string { return e.Cause }
 
 func refuse(fix, format string, args ...any) error {
 	return &RefusedError{Cause: fmt.Sprintf(format, args...), Fix: fix}
 }
 
-// ErrVoters is returned when the list of voters makes no quorum.
+// ErrVoters is returned for an empty or malformed list of voters.
 var ErrVoters = errors.New("the list of voters is not valid")
 
-// Init makes a quorum of the voters, or takes up an attempt that was interrupted. Nodes that do not answer are asked
-// again until ctx ends.
+// Init creates a quorum, or resumes an interrupted attempt. It waits for unreachable nodes until ctx is done.
 func Init(ctx context.Context, voters []Voter, opts Options) (Result, error) {
 	if err := checkVoters(voters); err != nil {
 		return Result{}, err
@@ -79,7 +74,7 @@ func Init(ctx context.Context, voters []Voter, opts Options) (Result, error) {
 	return f.result, err
 }
 
-// run asks, plans and, unless it is a dry run, carries the plan out.
+// run reads the voters' state, chooses a plan, and executes it unless dryRun is set.
 func (f *flow) run(ctx context.Context, dryRun bool) error {
 	if err := f.askAll(ctx); err != nil {
 		return err
@@ -112,7 +107,7 @@ func checkVoters(voters []Voter) error {
 			return fmt.Errorf("%w: %w", ErrVoters, err)
 		}
 		if v.NodeID < 0 || ids[v.NodeID] || addresses[v.Address] {
-			return fmt.Errorf("%w: %d@%s is negative or given twice", ErrVoters, v.NodeID, v.Address)
+			return fmt.Errorf("%w: %d@%s has a negative id, or its id or address is given twice", ErrVoters, v.NodeID, v.Address)
 		}
 		ids[v.NodeID], addresses[v.Address] = true, true
 	}
@@ -121,10 +116,10 @@ func checkVoters(voters []Voter) error {
 
 // flow is one run of Init or Restore.
 type flow struct {
-	voters  []Voter // by node id
+	voters  []Voter // sorted by node id
 	opts    Options
 	nodes   nodes
-	status  map[int32]*quorumv1.StatusResponse // of the voters, by node id
+	status  map[int32]*quorumv1.StatusResponse // keyed by node id
 	restore *rebirth                           // nil for Init
 	plan    *quorumv1.Plan
 	result  Result
@@ -145,12 +140,12 @@ func newFlow(voters []Voter, opts Options) *flow {
 	return f
 }
 
-// oneAtATime lets several goroutines tell their progress.
+// oneAtATime serialises calls of the progress function, because uploads run concurrently.
 func oneAtATime(tell func(string)) func(string) {
 	if tell == nil {
 		return func(string) {}
 	}
-	var mu sync.Mutex // held while the caller's function runs: it only writes a line
+	var mu sync.Mutex
 	return func(line string) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -160,7 +155,7 @@ func oneAtATime(tell func(string)) func(string) {
 
 func (f *flow) close() { f.nodes.close() }
 
-// done tells whether every voter has carried out the plan.
+// done reports whether every voter has committed the plan.
 func (f *flow) done() bool {
 	for _, s := range f.status {
 		if s.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED {
@@ -170,7 +165,7 @@ func (f *flow) done() bool {
 	return true
 }
 
-// askAll learns who every voter is.
+// askAll fetches each voter's status and checks its identity.
 func (f *flow) askAll(ctx context.Context) error {
 	answers, err := f.nodes.askUntil(ctx, addressesOf(f.voters))
 	if err != nil {
@@ -199,7 +194,7 @@ func addressesOf(voters []Voter) []string {
 	return out
 }
 
-// prepareAll writes the plan on every voter that has not carried it out.
+// prepareAll stores the plan on every voter that has not committed it.
 func (f *flow) prepareAll(ctx context.Context) error {
 	for _, v := range f.voters {
 		if f.formatted(v) {
@@ -210,16 +205,17 @@ func (f *flow) prepareAll(ctx context.Context) error {
 			return c.Prepare(ctx, &quorumv1.PrepareRequest{Plan: f.plan})
 		})
 		if err != nil {
-			return fmt.Errorf("prepare node %d at %s: %w; repeat the command to go on", v.NodeID, v.Address, err)
+			return fmt.Errorf("prepare node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 		}
 		if resp.GetRefusal() != "" {
-			return refuse("look at the node with skiff quorum status", "node %d at %s refuses: %s", v.NodeID, v.Address, resp.GetRefusal())
+			return refuse("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal())
 		}
 	}
 	return nil
 }
 
-// commitAll carries the plan out on every voter that has not done so. One that fails does not keep the others from it.
+// commitAll commits the plan on the remaining voters. It continues after a failure, because a majority is enough to
+// serve.
 func (f *flow) commitAll(ctx context.Context) error {
 	var errs []error
 	for _, v := range f.voters {
@@ -232,15 +228,16 @@ func (f *flow) commitAll(ctx context.Context) error {
 		})
 		switch {
 		case err != nil:
-			errs = append(errs, fmt.Errorf("commit on node %d at %s: %w; repeat the command to go on", v.NodeID, v.Address, err))
+			errs = append(errs, fmt.Errorf("commit on node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err))
 		case resp.GetRefusal() != "":
-			errs = append(errs, refuse("look at the node with skiff quorum status", "node %d at %s refuses: %s", v.NodeID, v.Address, resp.GetRefusal()))
+			errs = append(errs, refuse("check the node with skiff quorum status", "node %d at %s rejected the request: %s", v.NodeID, v.Address, resp.GetRefusal()))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// stepTimeout bounds a step of the plan on one node, which may have to read a snapshot.
+// stepTimeout returns the timeout for Prepare and Commit. It is longer for a restore, because the node reads the
+// snapshot.
 func (f *flow) stepTimeout() time.Duration {
 	if f.plan.GetSnapshot() != nil {
 		return max(f.opts.AttemptTimeout, stageStall)

@@ -144,7 +144,7 @@ func TestInitWaitsForNodesAndSaysForWhom(t *testing.T) {
 	})
 }
 
-// cutAfter is a tool that dies after a number of requests have been sent.
+// cutAfter simulates a client that dies after a number of writes.
 type cutAfter struct {
 	net.Conn
 	tool *dyingTool
@@ -166,7 +166,7 @@ func (d *dyingTool) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 var errDied = errors.New("the tool died")
 
-// Write sends until the tool's time has come; every gRPC frame burst is one.
+// Write fails once the allowed writes are used up.
 func (c cutAfter) Write(p []byte) (int, error) {
 	c.tool.mu.Lock()
 	dead := c.tool.left == 0
@@ -181,8 +181,7 @@ func (c cutAfter) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestInitResumesWhereverTheToolDied: the tool dies at every point of its conversation; whoever repeats the command
-// makes one quorum of the nodes.
+// Init is interrupted after each possible number of writes. Repeating it must always produce one quorum.
 func TestInitResumesWhereverTheToolDied(t *testing.T) {
 	for left := 1; ; left++ {
 		finished := false
@@ -213,8 +212,7 @@ func TestInitResumesWhereverTheToolDied(t *testing.T) {
 	}
 }
 
-// TestPreparedPlanIsReplacedOnlyWhileUncommitted: an interrupted init with other voters gives way; a committed one
-// does not.
+// An interrupted init with other voters can be replaced, unless it is committed.
 func TestPreparedPlanIsReplacedOnlyWhileUncommitted(t *testing.T) {
 	for left := 1; ; left++ {
 		committed, finished := 0, false
@@ -225,7 +223,7 @@ func TestPreparedPlanIsReplacedOnlyWhileUncommitted(t *testing.T) {
 			defer cancel()
 			_, err := bootstrap.Init(ctx, c.Voters(), bootstrap.Options{Dial: tool.Dial, AttemptTimeout: time.Second})
 			finished = err == nil
-			time.Sleep(time.Second) // what the tool had asked for before it died is done by now
+			time.Sleep(time.Second) // let the dead client's requests finish
 			for _, n := range c.Nodes {
 				if n.Status().Formatted {
 					committed++
@@ -245,8 +243,8 @@ func TestPreparedPlanIsReplacedOnlyWhileUncommitted(t *testing.T) {
 	}
 }
 
-// TestWipedDiskStaysOut: a node that comes back with an empty directory is not ready, does not exit, and neither votes
-// nor disturbs the others; init refuses to paper over it.
+// A node that returns with an empty directory stays up but not ready. It does not vote, and a repeated init does not
+// admit it.
 func TestWipedDiskStaysOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
@@ -264,7 +262,7 @@ func TestWipedDiskStaysOut(t *testing.T) {
 			return strings.Contains(wiped.Status().NotReady, fmt.Sprintf("go on without node %d", wiped.ID))
 		})
 		if _, err := initWith(t, c, c.Voters(), bootstrap.Options{}); err == nil {
-			t.Error("init took the wiped node in")
+			t.Error("init admitted the wiped node")
 		} else {
 			wantRefused(t, err, "wiped or replaced")
 		}

@@ -14,11 +14,10 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// askPause is between two rounds of asking who has not answered.
+// askPause is the delay between retries of unreachable nodes.
 const askPause = 250 * time.Millisecond
 
-// nodes are connections to quorum nodes, by address, made when they are first used. One goroutine uses it, but for
-// the requests of one round.
+// nodes is a pool of lazy connections, keyed by address.
 type nodes struct {
 	opts  Options
 	mu    sync.Mutex
@@ -55,12 +54,12 @@ func (n *nodes) client(address string) (quorumv1.QuorumServiceClient, error) {
 	return quorumv1.NewQuorumServiceClient(conn), nil
 }
 
-// call makes one request to one node within the time of an attempt.
+// call sends one request with the default timeout.
 func call[R any](ctx context.Context, n *nodes, address string, do func(context.Context, quorumv1.QuorumServiceClient) (R, error)) (R, error) {
 	return callWithin(ctx, n, n.opts.AttemptTimeout, address, do)
 }
 
-// callWithin makes one request to one node within a time.
+// callWithin sends one request with the given timeout.
 func callWithin[R any](ctx context.Context, n *nodes, timeout time.Duration, address string,
 	do func(context.Context, quorumv1.QuorumServiceClient) (R, error),
 ) (R, error) {
@@ -74,14 +73,14 @@ func callWithin[R any](ctx context.Context, n *nodes, timeout time.Duration, add
 	return do(ctx, client)
 }
 
-// ask asks one node for its status.
+// ask returns one node's status.
 func (n *nodes) ask(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
 	return call(ctx, n, address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.StatusResponse, error) {
 		return c.Status(ctx, &quorumv1.StatusRequest{})
 	})
 }
 
-// askUntil asks every node until all have answered or ctx ends; then the error says who has not, and why.
+// askUntil retries until every node has returned its status. If ctx is done first, the error lists the missing nodes.
 func (n *nodes) askUntil(ctx context.Context, addresses []string) ([]*quorumv1.StatusResponse, error) {
 	answers, told := make([]*quorumv1.StatusResponse, len(addresses)), ""
 	for {
@@ -102,7 +101,7 @@ func (n *nodes) askUntil(ctx context.Context, addresses []string) ([]*quorumv1.S
 	}
 }
 
-// askRound asks, at once, every node that has not answered.
+// askRound concurrently fetches the statuses that are still missing.
 func (n *nodes) askRound(ctx context.Context, addresses []string, answers []*quorumv1.StatusResponse) []error {
 	errs := make([]error, len(addresses))
 	var wg sync.WaitGroup
@@ -115,7 +114,7 @@ func (n *nodes) askRound(ctx context.Context, addresses []string, answers []*quo
 	return errs
 }
 
-// describeWaiting is empty when nobody failed.
+// describeWaiting lists the failed nodes, or returns "".
 func describeWaiting(addresses []string, errs []error) string {
 	var tried []string
 	for i, err := range errs {

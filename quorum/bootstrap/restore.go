@@ -13,40 +13,39 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Restoration says what a quorum is restored from.
+// Restoration holds the inputs of a restore.
 type Restoration struct {
-	// Image of the snapshot. Every invariant holds on it.
+	// Image is the validated snapshot to restore.
 	Image *fsm.Image
-	// Replace gives the new quorum the cluster id of the image: it takes the place of the cluster that was lost, and its
-	// brokers follow it. Otherwise the cluster id is another one, and no broker of that cluster comes near it.
+	// Replace keeps the snapshot's cluster id, so that the existing brokers join the new quorum. Otherwise the result
+	// is a separate cluster, for example for a drill.
 	Replace bool
-	// Witnesses show how far the lost cluster had got after the snapshot was saved.
+	// Witnesses show how far the lost cluster advanced after the snapshot.
 	Witnesses []Witness
-	// Controllers are further addresses at which nodes of the lost quorum may be running.
+	// Controllers lists extra addresses to check for running nodes of the old quorum.
 	Controllers []string
-	// EndRunning permits to take the place of a quorum of which a majority runs.
+	// EndRunning allows the restore even if a majority of the old quorum is running.
 	EndRunning bool
-	// DryRun finds out what would be done, and asks nodes questions only.
+	// DryRun computes the result without changing any node.
 	DryRun bool
 }
 
-// Witness is somebody who has seen the lost cluster: the new lineage gives out no number that a witness has seen.
+// Witness is a surviving copy of the lost cluster's metadata. The restore starts its offsets and epochs above those of
+// every witness.
 type Witness struct {
-	// Name of the witness, for messages: a file, a directory.
-	Name string
-	// ClusterID that it belongs to.
+	// Name is the file or directory, for messages.
+	Name      string
 	ClusterID string
-	// Lineage that it followed.
-	Lineage fsm.Lineage
-	// NextOffset of its metadata.
+	Lineage   fsm.Lineage
+	// NextOffset is the witness's next metadata offset.
 	NextOffset int64
-	// Epoch is the controller epoch that it has seen.
+	// Epoch is the witness's controller epoch.
 	Epoch int64
-	// Controllers are the addresses at which it knows the quorum's nodes.
+	// Controllers lists the quorum addresses in the witness's metadata.
 	Controllers []string
 }
 
-// Testimony is what an image of the lost cluster shows.
+// Testimony returns the Witness for an image of the lost cluster.
 func Testimony(name string, img *fsm.Image) Witness {
 	return Witness{
 		Name: name, ClusterID: img.ClusterID(), Lineage: img.Lineage(), NextOffset: img.NextOffset(),
@@ -54,20 +53,20 @@ func Testimony(name string, img *fsm.Image) Witness {
 	}
 }
 
-// Restored is what a restore made, or would make.
+// Restored is the result of a restore or a dry run.
 type Restored struct {
 	Result
-	// Before is the image of the snapshot, After the one that the new lineage begins with.
+	// Before is the snapshot's image. After is the first image of the new lineage.
 	Before, After *fsm.Image
-	// Running are the nodes of a running quorum that the restore ends, or would end.
+	// Running lists the running nodes of the old quorum, which the restore stops permanently.
 	Running []int32
 }
 
-// ErrRestoration is returned when a restoration contradicts itself.
-var ErrRestoration = errors.New("the restoration is not possible")
+// ErrRestoration is returned when the inputs of a restore contradict each other.
+var ErrRestoration = errors.New("cannot restore")
 
-// Restore makes a quorum of empty nodes that begins with a snapshot, or takes up an attempt that was interrupted. It is
-// Init with one step before it: the image of the new lineage is brought to every voter, which verifies it.
+// Restore creates a quorum from a snapshot, or resumes an interrupted attempt. It works like Init, but first uploads
+// the new lineage's first image to every voter.
 func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (Restored, error) {
 	if err := checkVoters(voters); err != nil {
 		return Restored{}, err
@@ -83,35 +82,36 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running}, err
 }
 
-// rebirth is the restoration that a flow carries out.
+// rebirth is the restore-specific state of a flow.
 type rebirth struct {
 	Restoration
-	known fsm.LineageParams // what the image and the witnesses show
-	// image that the plan's lineage begins with, and what it is as a stream; set when the plan is chosen.
+	known fsm.LineageParams // lower bounds from the snapshot and the witnesses
+	// image is the new lineage's first image, and snapshot describes its encoding. Both are set when the plan is
+	// chosen.
 	image    *fsm.Image
 	snapshot *quorumv1.PlanSnapshot
-	// running are the nodes of the quorum whose place it takes, if a majority of them runs.
+	// running lists the old quorum's nodes if a majority of them is running.
 	running []int32
 }
 
-// check gives the greatest numbers that image and witnesses show, or refuses.
+// check validates the inputs and returns the bounds that the new lineage must exceed.
 func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 	own := r.Image.ClusterID()
 	switch {
 	case r.Replace && clusterID != "" && clusterID != own:
-		return fsm.LineageParams{}, fmt.Errorf("%w: it shall replace cluster %s and have the cluster id %s", ErrRestoration, own, clusterID)
+		return fsm.LineageParams{}, fmt.Errorf("%w: a restore that replaces cluster %s cannot use the different cluster id %s", ErrRestoration, own, clusterID)
 	case !r.Replace && clusterID == own:
-		return fsm.LineageParams{}, fmt.Errorf("%w: the cluster id %s is that of the snapshot, and only a restore that replaces that cluster may have it", ErrRestoration, own)
+		return fsm.LineageParams{}, fmt.Errorf("%w: cluster id %s is the snapshot's own; use it only to replace that cluster", ErrRestoration, own)
 	}
 	known := fsm.LineageParams{Number: r.Image.Lineage().ID.Number + 1}
 	for _, w := range r.Witnesses {
 		if w.ClusterID != own {
-			return fsm.LineageParams{}, fmt.Errorf("%w: %s is of cluster %s, the snapshot of cluster %s", ErrRestoration, w.Name, w.ClusterID, own)
+			return fsm.LineageParams{}, fmt.Errorf("%w: witness %s belongs to cluster %s, but the snapshot belongs to cluster %s", ErrRestoration, w.Name, w.ClusterID, own)
 		}
 		known.Number = max(known.Number, w.Lineage.ID.Number+1)
 		known.KnownNextOffset = max(known.KnownNextOffset, w.NextOffset)
 		known.KnownEpoch = max(known.KnownEpoch, w.Epoch)
-		if !r.Replace { // another cluster takes nobody's place
+		if !r.Replace { // a separate cluster supersedes no lineage
 			continue
 		}
 		for _, a := range r.Image.Lineage().Unrelated(w.Lineage, r.Image.NextOffset()) {
@@ -127,7 +127,7 @@ func knows(list []fsm.Ancestor, a fsm.Ancestor) bool {
 	return slices.ContainsFunc(list, func(k fsm.Ancestor) bool { return k.UUID == a.UUID })
 }
 
-// knewLess tells whether a plan was made without some of what the witnesses show.
+// knewLess reports whether the current witnesses show a higher position, or more lineages, than the plan accounts for.
 func (r *rebirth) knewLess(plan *quorumv1.Plan) bool {
 	s := plan.GetSnapshot()
 	replaced, err := fsm.AncestorsFromProto(s.GetReplaced())
@@ -136,26 +136,26 @@ func (r *rebirth) knewLess(plan *quorumv1.Plan) bool {
 		slices.ContainsFunc(r.known.Replaced, func(a fsm.Ancestor) bool { return !knows(replaced, a) })
 }
 
-// differs tells what a plan has that this restore would not make; empty when the plan is of this restore. Whether its
-// bytes are the same is for adopt to say.
+// differs describes how plan conflicts with this restore, or returns "". It does not compare the encoded snapshot;
+// adopt does.
 func (r *rebirth) differs(plan *quorumv1.Plan) string {
 	digest := r.Image.Digest()
 	switch s := plan.GetSnapshot(); {
 	case s == nil:
-		return "an init, which began with an empty cluster"
+		return "an init of an empty cluster"
 	case string(s.GetSourceDigest()) != string(digest[:]):
-		return fmt.Sprintf("the restore of another snapshot, with the digest %x and not %s", s.GetSourceDigest(), digest)
+		return fmt.Sprintf("the restore of another snapshot (digest %x, not %s)", s.GetSourceDigest(), digest)
 	case r.Replace && plan.GetClusterId() != r.Image.ClusterID():
-		return fmt.Sprintf("a restore as the new cluster %s, not in the place of cluster %s", plan.GetClusterId(), r.Image.ClusterID())
+		return fmt.Sprintf("a restore as the new cluster %s, not as a replacement of cluster %s", plan.GetClusterId(), r.Image.ClusterID())
 	case !r.Replace && plan.GetClusterId() == r.Image.ClusterID():
-		return fmt.Sprintf("a restore in the place of cluster %s, not as a new cluster", plan.GetClusterId())
+		return fmt.Sprintf("a restore that replaced cluster %s instead of creating a new one", plan.GetClusterId())
 	case r.knewLess(plan):
-		return "a restore that knew less of what the lost cluster had done than the witnesses that are named now"
+		return "a restore that did not account for all of these witnesses"
 	}
 	return ""
 }
 
-// adopt makes the plan's image from the snapshot and tells whether it is, byte for byte, what the plan says.
+// adopt rebuilds the first image with the plan's parameters and reports whether its bytes match the plan.
 func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
 	s := plan.GetSnapshot()
 	lineage, err := fsm.LineageIDFromProto(plan.GetLineage())
@@ -176,8 +176,8 @@ func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
 	return proto.Equal(r.snapshot, s), nil
 }
 
-// bear makes the image that the lineage begins with, and describes it. Every voter checks all its invariants before it
-// accepts it; here, beside the image that it comes from, that would take the most memory of all.
+// bear builds the new lineage's first image and computes its size and checksum. It leaves the invariant check to the
+// voters, because this process already holds two images in memory.
 func (r *rebirth) bear(birth fsm.LineageParams) error {
 	img, err := fsm.StartLineage(r.Image, birth)
 	if err != nil {

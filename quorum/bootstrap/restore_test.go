@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// lost is the image of a cluster that was lost: two brokers and a topic that they led.
+// lost returns the image to restore: two brokers and one topic.
 func lost(t *testing.T) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -62,7 +62,7 @@ func restoreWith(t *testing.T, c *quorumtest.Cluster, r bootstrap.Restoration, o
 	return bootstrap.Restore(ctx, c.Voters(), r, opts)
 }
 
-// checkReborn compares the quorum with what the restore promised.
+// checkReborn compares the running quorum with the restore's result.
 func checkReborn(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored) {
 	t.Helper()
 	awaitOne(t, c)
@@ -81,7 +81,7 @@ func checkReborn(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored) {
 	}
 }
 
-// TestRestoreBeginsANewLineage on every voter, and a repetition finds nothing to do; the nodes start again from it.
+// A restore reaches every voter, is idempotent, and survives a restart.
 func TestRestoreBeginsANewLineage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
@@ -107,8 +107,7 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 	})
 }
 
-// TestRestoreOfSomethingElseIsRefused once a plan is committed: another file, another kind of restore, witnesses that know
-// more, an init that came first.
+// After a commit, a restore with another file, mode or newer witnesses is refused. So is a restore after an init.
 func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 3, nil)
@@ -124,7 +123,7 @@ func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 		wantRefused(t, err, "another snapshot", img.Digest().String())
 		witness := bootstrap.Witness{Name: "w", ClusterID: img.ClusterID(), Lineage: fsm.Lineage{ID: fsm.LineageID{Number: 5, UUID: fsm.UUID{8}}}}
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img, Witnesses: []bootstrap.Witness{witness}}, bootstrap.Options{})
-		wantRefused(t, err, "knew less")
+		wantRefused(t, err, "did not account for")
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: img}, bootstrap.Options{ClusterID: fsm.UUID{9}.String()})
 		wantRefused(t, err, fsm.UUID{9}.String())
 
@@ -134,17 +133,17 @@ func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 	})
 }
 
-// TestContradictoryRestorationsAreRefused before any node is asked.
+// Invalid inputs are rejected before any node is contacted.
 func TestContradictoryRestorationsAreRefused(t *testing.T) {
 	img := lost(t)
-	voters := []bootstrap.Voter{{NodeID: 101, Address: "nobody:1"}}
+	voters := []bootstrap.Voter{{NodeID: 101, Address: "unused:1"}}
 	for name, c := range map[string]struct {
 		r         bootstrap.Restoration
 		clusterID string
 	}{
-		"replaces under another id": {bootstrap.Restoration{Image: img, Replace: true}, fsm.UUID{9}.String()},
-		"a drill under the old id":  {bootstrap.Restoration{Image: img}, img.ClusterID()},
-		"a witness of a stranger":   {bootstrap.Restoration{Image: img, Witnesses: []bootstrap.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, ""},
+		"replaces under another id":      {bootstrap.Restoration{Image: img, Replace: true}, fsm.UUID{9}.String()},
+		"a drill under the old id":       {bootstrap.Restoration{Image: img}, img.ClusterID()},
+		"a witness from another cluster": {bootstrap.Restoration{Image: img, Witnesses: []bootstrap.Witness{{Name: "w", ClusterID: fsm.UUID{7}.String()}}}, ""},
 	} {
 		if _, err := bootstrap.Restore(t.Context(), voters, c.r, bootstrap.Options{ClusterID: c.clusterID}); !errors.Is(err, bootstrap.ErrRestoration) {
 			t.Errorf("%s: %v", name, err)
@@ -152,7 +151,7 @@ func TestContradictoryRestorationsAreRefused(t *testing.T) {
 	}
 }
 
-// TestWitnessesRaiseTheNewNumbers above what they have seen.
+// The new offsets and epochs must exceed those of every witness.
 func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.Start(t, 1, nil)
@@ -172,7 +171,7 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 	})
 }
 
-// TestSameFileTwiceMakesTwoClusters: their lineages have nothing to do with each other.
+// Two restores of one file create unrelated lineages.
 func TestSameFileTwiceMakesTwoClusters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		img := lost(t)
@@ -191,8 +190,7 @@ func TestSameFileTwiceMakesTwoClusters(t *testing.T) {
 	})
 }
 
-// TestARestoreTakesThePlaceOfAnEarlierOne that is named as a witness: whoever followed that one follows this one. A drill takes
-// nobody's place.
+// A restore supersedes an earlier attempt that is given as a witness. A drill supersedes nothing.
 func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 	for _, replace := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -219,7 +217,7 @@ func TestARestoreTakesThePlaceOfAnEarlierOne(t *testing.T) {
 	}
 }
 
-// TestRestoreResumesWhereverTheToolDied: whoever repeats the command ends with one quorum, of the plan that was prepared.
+// Repeating an interrupted restore produces one quorum, with the plan that was already prepared.
 func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
 	for left := 1; ; left++ {
 		finished := false
@@ -246,7 +244,7 @@ func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
 	}
 }
 
-// TestInitDoesNotEndARestore that is committed on some of the voters.
+// Init must refuse to complete a partly committed restore.
 func TestInitDoesNotEndARestore(t *testing.T) {
 	for left := 1; ; left++ {
 		finished, partly := false, false
@@ -257,7 +255,7 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 			defer cancel()
 			_, err := bootstrap.Restore(ctx, c.Voters(), bootstrap.Restoration{Image: lost(t), Replace: true}, bootstrap.Options{Dial: tool.Dial, AttemptTimeout: time.Second})
 			finished = err == nil
-			time.Sleep(time.Second) // what the tool had asked for before it died is done by now
+			time.Sleep(time.Second) // let the dead client's requests finish
 			formatted := 0
 			for _, n := range c.Nodes {
 				if n.Status().Formatted {
@@ -283,8 +281,8 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 	}
 }
 
-// TestRestoreSparesARunningQuorum: one of three disks is lost, and the operator "replaces" that node by a restore. Without the
-// refusal the two healthy nodes would end for good.
+// One of three disks is lost, and the operator mistakenly runs a restore. It must be refused, because it would
+// permanently stop the two healthy nodes.
 func TestRestoreSparesARunningQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -312,7 +310,7 @@ func TestRestoreSparesARunningQuorum(t *testing.T) {
 		if err != nil || !slices.Equal(planned.Running, []int32{101, 102}) {
 			t.Errorf("permitted: running %v, %v", planned.Running, err)
 		}
-		c.Crash(c.Nodes[0]) // one of three cannot go on
+		c.Crash(c.Nodes[0]) // one of three is not a majority
 		if _, err := restore(bootstrap.Restoration{}); err != nil {
 			t.Errorf("without a majority: %v", err)
 		}

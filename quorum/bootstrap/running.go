@@ -12,7 +12,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// controllersOf returns the addresses at which an image has the quorum nodes of its cluster.
+// controllersOf returns the addresses of the quorum nodes registered in img.
 func controllersOf(img *fsm.Image) []string {
 	var list []string
 	for c := range img.Controllers() {
@@ -23,8 +23,8 @@ func controllersOf(img *fsm.Image) []string {
 	return list
 }
 
-// spareRunning refuses to take the place of a quorum of which a majority runs: as soon as its nodes meet the new quorum they end
-// for good. A restore that some voter has carried out goes on, because the new quorum exists already.
+// spareRunning refuses to replace a quorum that still has a running majority, because its nodes would stop permanently.
+// A restore that is already committed on a voter may continue.
 func (f *flow) spareRunning(ctx context.Context) error {
 	if f.restore == nil || !f.restore.Replace || slices.ContainsFunc(f.voters, f.formatted) {
 		return nil
@@ -34,9 +34,9 @@ func (f *flow) spareRunning(ctx context.Context) error {
 	if len(ids) == 0 || f.restore.EndRunning {
 		return nil
 	}
-	return refuse("nothing was changed. docs/restore.md, \"Replace a quorum node\", says how to replace the disk of one node; "+
-		"if the running quorum is to end, repeat the command with --yes-end-the-running-quorum",
-		"a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would end them for good",
+	return refuse("nothing was changed. To replace one node's disk, see \"Replace a quorum node\" in docs/restore.md; "+
+		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum",
+		"a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
 		f.restore.Image.ClusterID(), len(ids), voters, joinIDs(ids))
 }
 
@@ -48,9 +48,8 @@ func joinIDs(ids []int32) string {
 	return strings.Join(words, ", ")
 }
 
-// running looks for a majority of a quorum of the cluster that the snapshot is of. It returns the node ids of its voters that answer,
-// and how many voters there are; nothing if no majority answers. It asks at the addresses that the snapshot, the witnesses and the
-// caller know, and at those that the nodes name.
+// running searches for a running majority of the old quorum. It tries all known addresses, and then those in the
+// responses. It returns the responding voters and the number of voters, or zero values without a majority.
 func (f *flow) running(ctx context.Context) (ids []int32, voters int) {
 	var members []*quorumv1.StatusResponse
 	asked := map[string]bool{}
@@ -59,7 +58,7 @@ func (f *flow) running(ctx context.Context) (ids []int32, voters int) {
 			asked[address] = true
 		}
 		answers := make([]*quorumv1.StatusResponse, len(next))
-		f.nodes.askRound(ctx, next, answers) // a node that does not answer does not run
+		f.nodes.askRound(ctx, next, answers) // unreachable nodes count as stopped
 		next = nil
 		for _, s := range answers {
 			if s.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED || s.GetPlan().GetClusterId() != f.restore.Image.ClusterID() {
@@ -81,7 +80,7 @@ func (f *flow) running(ctx context.Context) (ids []int32, voters int) {
 	return nil, 0
 }
 
-// answering returns the node ids of the voters that a node knows and that are among the members of its own lineage.
+// answering returns the ids of the voters in s that have responded and have the same lineage.
 func answering(s *quorumv1.StatusResponse, members []*quorumv1.StatusResponse) []int32 {
 	var ids []int32
 	for _, v := range s.GetVoters() {

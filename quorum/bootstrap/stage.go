@@ -15,27 +15,26 @@ import (
 )
 
 const (
-	// stagePartBytes is how much of a snapshot goes in one message.
+	// stagePartBytes is the size of one upload message.
 	stagePartBytes = 256 << 10
-	// stageStall is how long a node may take to make room for a part, or to verify what it has received.
+	// stageStall is how long a node may take to accept a message or to verify the snapshot.
 	stageStall = 2 * time.Minute
-	// progressEvery is how often a long transfer says how far it is.
+	// progressEvery is the time between progress messages.
 	progressEvery = time.Second
 )
 
-// measured learns size and checksum of a stream.
+// measured is a writer that computes size and checksum.
 type measured struct {
 	hash hash.Hash
 	size int64
 }
 
-// Write takes note of p.
 func (m *measured) Write(p []byte) (int, error) {
 	m.size += int64(len(p))
 	return m.hash.Write(p)
 }
 
-// stageAll brings the plan's snapshot to every voter that has not carried out the plan, to all at once.
+// stageAll uploads the snapshot concurrently to all voters that have not committed the plan.
 func (f *flow) stageAll(ctx context.Context) error {
 	if f.restore == nil {
 		return nil
@@ -51,7 +50,7 @@ func (f *flow) stageAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// stage brings the snapshot to one voter.
+// stage uploads the snapshot to one voter.
 func (f *flow) stage(ctx context.Context, v Voter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -59,15 +58,15 @@ func (f *flow) stage(ctx context.Context, v Voter) error {
 	defer watch.Stop()
 	refusal, err := f.send(ctx, v, watch)
 	if err != nil {
-		return fmt.Errorf("bring the snapshot to node %d at %s: %w; repeat the command to go on", v.NodeID, v.Address, err)
+		return fmt.Errorf("upload the snapshot to node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
 	}
 	if refusal != "" {
-		return refuse("look at the node with skiff quorum status", "node %d at %s refuses the snapshot: %s", v.NodeID, v.Address, refusal)
+		return refuse("check the node with skiff quorum status", "node %d at %s rejected the snapshot: %s", v.NodeID, v.Address, refusal)
 	}
 	return nil
 }
 
-// send streams the image. The node may answer before the end: it holds the snapshot already, or refuses it.
+// send streams the image. The node responds early if it already has the snapshot or rejects it.
 func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal string, err error) {
 	client, err := f.nodes.client(v.Address)
 	if err != nil {
@@ -78,7 +77,7 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 		return "", err
 	}
 	parts := &stageWriter{stream: stream, watch: watch, total: f.restore.snapshot.GetSizeBytes(), told: time.Now(), tell: func(percent int64) {
-		f.opts.Progress(fmt.Sprintf("bringing the snapshot to node %d at %s: %d%% of %d bytes", v.NodeID, v.Address, percent, f.restore.snapshot.GetSizeBytes()))
+		f.opts.Progress(fmt.Sprintf("uploading the snapshot to node %d at %s: %d%% of %d bytes", v.NodeID, v.Address, percent, f.restore.snapshot.GetSizeBytes()))
 	}}
 	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot()}
 	err = stream.Send(first)
@@ -94,7 +93,7 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 	return resp.GetRefusal(), err
 }
 
-// stageWriter sends what is written to it in parts.
+// stageWriter writes to an upload stream and reports progress.
 type stageWriter struct {
 	stream interface {
 		Send(*quorumv1.StageSnapshotRequest) error

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// emptied starts the cluster's nodes with empty directories and gives the old ones.
+// emptied restarts the nodes with empty directories and returns the old directories.
 func emptied(t *testing.T, c *quorumtest.Cluster) (old []string) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -39,7 +39,7 @@ func wantSuperseded(t *testing.T, err error, lineages ...fsm.LineageID) {
 	}
 }
 
-// TestNodeOfTheOldLineageStopsForGood when it meets the lineage that replaced its own, and at each later start.
+// An old node exits when it meets the restored quorum, and refuses every later start.
 func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
@@ -65,7 +65,7 @@ func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
 	})
 }
 
-// TestDrillSupersedesNobody: a restore as a new cluster is a stranger to the nodes of the old one, also at their addresses.
+// A restore as a new cluster must not stop the old nodes, even if it uses their addresses.
 func TestDrillSupersedesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)

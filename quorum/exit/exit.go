@@ -29,8 +29,8 @@ func (e *Error) Error() string { return e.Cause }
 // Unwrap returns the wrapped error.
 func (e *Error) Unwrap() error { return e.Err }
 
-// OrLeaveStopped ends the next step for a directory that is not what it was.
-const OrLeaveStopped = "or leave the node stopped: `skiff quorum status` shows if the others go on without it, and \"Replace a quorum node\" in docs/restore.md how to give it a new disk"
+// OrLeaveStopped is the second half of the Fix for a damaged or wrong data directory.
+const OrLeaveStopped = "or leave the node stopped and check the others with `skiff quorum status`; to give it a new disk, see \"Replace a quorum node\" in docs/restore.md"
 
 // Refused returns an Error with CodeRefused. The cause is formatted as by fmt.Errorf.
 func Refused(fix, format string, args ...any) *Error {

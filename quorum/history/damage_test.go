@@ -21,8 +21,7 @@ func flipAt(t *testing.T, s segment, at int64) {
 	must(t, os.WriteFile(s.path, b, 0o600))
 }
 
-// TestDamageIsAHoleThatCanBeFilled: a file that is damaged while the node runs costs what is behind the damage in it, and that is
-// had from elsewhere like anything that is missing; also by the next process, which finds it anew.
+// The rest of a damaged segment becomes a hole that can be filled, also after a restart.
 func TestDamageIsAHoleThatCanBeFilled(t *testing.T) {
 	for name, at := range map[string]func(s segment) int64{
 		"first block": func(s segment) int64 { return s.Base + 40 },
@@ -43,7 +42,7 @@ func TestDamageIsAHoleThatCanBeFilled(t *testing.T) {
 				return nil
 			}))
 			if !visited[victim.First-1] || !visited[victim.Next] {
-				t.Error("the walk does not go on over the damage")
+				t.Error("the walk stopped at the damage")
 			}
 			holes := h.lack.Holes()
 			if len(holes) != 1 || holes[0].From < victim.First || holes[0].Next != victim.Next {
@@ -61,13 +60,13 @@ func TestDamageIsAHoleThatCanBeFilled(t *testing.T) {
 			must(t, again.Walk(t.Context(), 0, func(_, _ *fsm.Image, _ *controllerv1.EntryApplied) error { return nil }))
 			wantAll(t, again, h.w)
 			if left := again.Holes(); len(left) > 0 {
-				t.Errorf("the next process finds the holes %v", left)
+				t.Errorf("holes after reopening: %v", left)
 			}
 		})
 	}
 }
 
-// TestPiecesEndBeforeDamage: a follower and a peer are told of nothing behind it.
+// Brokers and peers must not receive entries from after the damage.
 func TestPiecesEndBeforeDamage(t *testing.T) {
 	h := newHoled(t, 60)
 	victim := h.whole.segments[2]
@@ -81,16 +80,16 @@ func TestPiecesEndBeforeDamage(t *testing.T) {
 		t.Errorf("the pieces end at %d, want within %d to %d", next, victim.First, victim.Next)
 	}
 	if _, ok, err := h.whole.Cost(t.Context(), h.hole.Lineage, victim.First, 1<<40); ok || err != nil {
-		t.Errorf("what is behind damage has a cost; %v", err)
+		t.Errorf("Cost succeeded across damage; %v", err)
 	}
 }
 
-// TestDamageOfTheSegmentThatIsWrittenEndsIt: what follows is kept in another.
+// Later entries go to a new segment.
 func TestDamageOfTheSegmentThatIsWrittenEndsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, w := feed.New(feed.Options{}), newWriter(t, 1)
 		f.Reset(w.img)
-		r, end := recording(t, Options{Dir: t.TempDir(), MaxAge: 100 * 365 * 24 * time.Hour}, f) // the entries are of 1970
+		r, end := recording(t, Options{Dir: t.TempDir(), MaxAge: 100 * 365 * 24 * time.Hour}, f) // the entries' timestamps are in 1970
 		must(t, r.Sync(t.Context()))
 		f.Publish(w.claim(101, 1), w.img)
 		for range 5 {

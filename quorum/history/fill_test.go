@@ -16,14 +16,14 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// holed are a log without a gap and one that lacks some entries of it.
+// holed is a complete log and a copy with a hole.
 type holed struct {
 	w           *writer
 	whole, lack *Log
 	hole        Hole
 }
 
-// newHoled makes both of n entries, of which the second log lacks those from a third to two thirds.
+// newHoled writes n entries and omits the middle third from the copy.
 func newHoled(t *testing.T, n int) holed {
 	t.Helper()
 	w := newWriter(t, 1)
@@ -49,7 +49,7 @@ func newHoled(t *testing.T, n int) holed {
 	return h
 }
 
-// pieces of the whole log that hold the hole.
+// pieces returns the missing range from the complete log.
 func (h holed) pieces(t *testing.T) []Piece {
 	t.Helper()
 	var list []Piece
@@ -100,7 +100,7 @@ func TestFilledHoleIsHistory(t *testing.T) {
 	}
 }
 
-// TestHoleBehindAnEmptySegmentIsFilled: the segment that ends before the hole has no entry, and its name is the filled one's.
+// The segment before the hole is empty, so the filled segment has the same file name.
 func TestHoleBehindAnEmptySegmentIsFilled(t *testing.T) {
 	w := newWriter(t, 1)
 	h := holed{w: w, whole: open(t, Options{Dir: t.TempDir()}), lack: open(t, Options{Dir: t.TempDir()})}
@@ -114,7 +114,7 @@ func TestHoleBehindAnEmptySegmentIsFilled(t *testing.T) {
 	wantAll(t, open(t, h.lack.o), w)
 }
 
-// frameOf makes a sound frame of other entries.
+// frameOf encodes entries as a frame with a valid checksum.
 func (h holed) frameOf(t *testing.T, p Piece, change func([]*controllerv1.EntryApplied)) Piece {
 	t.Helper()
 	entries, err := p.Entries()
@@ -129,7 +129,7 @@ func (h holed) frameOf(t *testing.T, p Piece, change func([]*controllerv1.EntryA
 	return forged
 }
 
-// otherValue changes what an entry says, so that it still folds.
+// otherValue alters an entry in a way that still applies.
 func otherValue(t *testing.T, e *controllerv1.EntryApplied) {
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	must(t, err)
@@ -140,7 +140,7 @@ func otherValue(t *testing.T, e *controllerv1.EntryApplied) {
 	must(t, err)
 }
 
-// TestFalsePiecesFillNothing: each of the ways in which a peer may be wrong is found, and what is there stays as it is.
+// Every kind of bad input from a peer is rejected and leaves the log unchanged.
 func TestFalsePiecesFillNothing(t *testing.T) {
 	h := newHoled(t, 30)
 	good := h.pieces(t)
@@ -182,17 +182,17 @@ func TestFalsePiecesFillNothing(t *testing.T) {
 	wantAll(t, h.lack, h.w)
 }
 
-// TestCutFrameIsNoPiece: a frame of any other length, or of another kind, is refused before anything is decoded.
+// A frame of the wrong length or kind is rejected before decoding.
 func TestCutFrameIsNoPiece(t *testing.T) {
 	frame := newHoled(t, 9).pieces(t)[0].Frame
 	for _, bad := range [][]byte{nil, frame[:frameHeadBytes], frame[:len(frame)-1], append(slices.Clone(frame), 0), appendFrame(nil, frameImageEnd, nil)} {
 		if _, err := PieceOf(bad); err == nil {
-			t.Errorf("a frame of %d bytes is taken", len(bad))
+			t.Errorf("a frame of %d bytes was accepted", len(bad))
 		}
 	}
 }
 
-// TestKilledFillLeavesTheHole: what a crash leaves is removed, and the hole is found again.
+// Open deletes the files of an interrupted fill and finds the hole again.
 func TestKilledFillLeavesTheHole(t *testing.T) {
 	h := newHoled(t, 30)
 	f, err := h.lack.Fill(t.Context(), h.hole)
@@ -207,7 +207,6 @@ func TestKilledFillLeavesTheHole(t *testing.T) {
 	}
 }
 
-// TestNothingIsFilledThatTheBoundWouldRemove.
 func TestNothingIsFilledThatTheBoundWouldRemove(t *testing.T) {
 	h := newHoled(t, 30)
 	h.lack.o.MaxBytes = 5000
@@ -222,7 +221,7 @@ func TestNothingIsFilledThatTheBoundWouldRemove(t *testing.T) {
 	}
 }
 
-// TestPiecesHoldEveryEntryOnce, from any metadata offset, and say what they cost.
+// Pieces and Cost must be correct from every starting offset.
 func TestPiecesHoldEveryEntryOnce(t *testing.T) {
 	h := newHoled(t, 30)
 	end := h.w.img.NextOffset()

@@ -17,7 +17,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// writer makes entries as a controller does. It keeps the image after each, by next metadata offset.
+// writer generates entries like a controller. It keeps every image, keyed by next metadata offset.
 type writer struct {
 	t      testing.TB
 	img    *fsm.Image
@@ -37,7 +37,7 @@ func newWriter(t testing.TB, lineage byte) *writer {
 	return w
 }
 
-// entry folds batches into an entry. Each takes a second.
+// entry builds and applies an entry. Each batch advances the clock by one second.
 func (w *writer) entry(batches ...*metadatav1.Batch) *controllerv1.EntryApplied {
 	w.t.Helper()
 	digest := w.img.Digest()
@@ -86,7 +86,7 @@ func config(key, value string) *metadatav1.Record {
 	}}}
 }
 
-// bulk is an entry of about a number of bytes that do not become smaller.
+// bulk returns an incompressible entry of about the given size.
 func (w *writer) bulk(n int) *controllerv1.EntryApplied {
 	var b strings.Builder
 	for i := 0; b.Len() < n; i++ {
@@ -144,7 +144,7 @@ func TestEveryEarlierImageCanBeTold(t *testing.T) {
 	again := open(t, o)
 	wantAll(t, again, w)
 	if again.Image().Digest() != w.img.Digest() {
-		t.Fatal("the image after the last entry is another one after opening")
+		t.Fatal("the last image changed after reopening")
 	}
 	must(t, again.Append(w.bulk(10)), again.Flush())
 	wantAll(t, again, w)
@@ -168,7 +168,7 @@ func TestWalkVisitsEveryEntryOnce(t *testing.T) {
 	}
 }
 
-// TestAWalkEndsWhereItsVisitorStops, also when there are more segments.
+// ErrStop must also skip the remaining segments.
 func TestAWalkEndsWhereItsVisitorStops(t *testing.T) {
 	l, w := open(t, Options{Dir: t.TempDir(), SegmentBytes: 4000}), newWriter(t, 1)
 	fill(t, l, w, 40, 500)
@@ -217,7 +217,7 @@ func TestWhatIsNotKeptIsRefused(t *testing.T) {
 	}
 }
 
-// TestWhatIsOlderThanARestoreIsNowhere: the answer must not send anybody to other nodes.
+// The error must not suggest other nodes, because none has the data.
 func TestWhatIsOlderThanARestoreIsNowhere(t *testing.T) {
 	w := newWriter(t, 1)
 	w.claim(101, 1)
@@ -260,7 +260,7 @@ func TestTheOldestGoesFirstAndTheNewestNever(t *testing.T) {
 	}
 }
 
-// TestATornEndIsCutOff: whatever length a crash leaves, what was whole before is there, and the log goes on.
+// After truncation at any length, the complete blocks survive and appends continue.
 func TestATornEndIsCutOff(t *testing.T) {
 	dir := t.TempDir()
 	l, w := open(t, Options{Dir: dir}), newWriter(t, 1)
@@ -273,7 +273,7 @@ func TestATornEndIsCutOff(t *testing.T) {
 	begun := 0
 	for length := range whole {
 		if length%7 != 0 && length < len(whole)-120 {
-			continue // one length within the image, or within a block, is like another
+			continue // lengths inside one frame are equivalent
 		}
 		other := t.TempDir()
 		must(t, os.WriteFile(segmentPath(other, 1), whole[:length], 0o600))
@@ -293,7 +293,7 @@ func TestATornEndIsCutOff(t *testing.T) {
 	t.Logf("%d lengths of %d bytes, the first image at %d, all of it %d", len(whole), len(whole), begun+1, base)
 }
 
-// entryAt reads the entry at a metadata offset out of a whole log.
+// entryAt returns the entry at a metadata offset.
 func entryAt(t testing.TB, w *writer, l *Log, next int64) *controllerv1.EntryApplied {
 	t.Helper()
 	var found *controllerv1.EntryApplied
@@ -309,7 +309,7 @@ func entryAt(t testing.TB, w *writer, l *Log, next int64) *controllerv1.EntryApp
 	return found
 }
 
-// TestAFlippedByteIsFound: no reader takes a changed file for a whole one.
+// Every corrupted byte must be detected.
 func TestAFlippedByteIsFound(t *testing.T) {
 	dir := t.TempDir()
 	l, w := open(t, Options{Dir: dir}), newWriter(t, 1)
@@ -362,13 +362,13 @@ func FuzzSegment(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What was accepted reads again as the same, without the rest.
+		// The accepted prefix alone must give the same result.
 		must(t, os.WriteFile(path, data[:s.Bytes], 0o600))
 		again, err := scan(path, decoder)
 		if err != nil || again.fault != nil || again.image.Digest() != s.image.Digest() || again.Next != s.Next {
-			t.Fatalf("the part of %d bytes that was accepted reads as another: %v, %v", s.Bytes, err, again.fault)
+			t.Fatalf("the accepted prefix of %d bytes reads differently: %v, %v", s.Bytes, err, again.fault)
 		}
-		// And the pieces of it are all of it.
+		// Its pieces must cover all of its entries.
 		next := s.First
 		must(t, s.pieces(t.Context(), s.First, func(p Piece) error {
 			entries, err := p.Entries()

@@ -34,14 +34,14 @@ func publish(f *feed.Feed, w *writer, n int) {
 	}
 }
 
-// TestRecorderWritesWhatIsPublished, goes on after a start that folds anew, and makes a gap where entries are missing.
+// The recorder resumes after a restart that replays entries, and leaves a hole where entries are missing.
 func TestRecorderWritesWhatIsPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Dir: t.TempDir()}
 		f, w := feed.New(feed.Options{MaxEntries: 16}), newWriter(t, 1)
 		f.Reset(w.img)
 		r, end := recording(t, o, f)
-		must(t, r.Sync(t.Context())) // it begins at the image that it finds
+		must(t, r.Sync(t.Context())) // it starts from the feed's current image
 		f.Publish(w.claim(101, 1), w.img)
 		publish(f, w, 10)
 		must(t, r.Sync(t.Context()))
@@ -49,10 +49,10 @@ func TestRecorderWritesWhatIsPublished(t *testing.T) {
 		publish(f, w, 1)
 		time.Sleep(flushInterval + time.Millisecond)
 		synctest.Wait()
-		wantAll(t, r.Log(), w) // without being asked
+		wantAll(t, r.Log(), w) // without a Sync call
 		end()
 
-		// The node starts behind its history, and reaches it.
+		// The restarted node replays entries that the history already has.
 		behind := feed.New(feed.Options{MaxEntries: 16})
 		behind.Reset(w.images[3])
 		r, end = recording(t, o, behind)
@@ -63,7 +63,7 @@ func TestRecorderWritesWhatIsPublished(t *testing.T) {
 		wantAll(t, r.Log(), w)
 		end()
 
-		// More than the feed keeps went by.
+		// More entries were published than the feed keeps.
 		missed := w.img.NextOffset()
 		ahead := feed.New(feed.Options{MaxEntries: 16})
 		ahead.Reset(w.img)
@@ -80,7 +80,7 @@ func TestRecorderWritesWhatIsPublished(t *testing.T) {
 	})
 }
 
-// TestRecorderFollowsANewLineage: what the node becomes is another history, in the same files.
+// A new lineage is recorded in the same directory.
 func TestRecorderFollowsANewLineage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, w := feed.New(feed.Options{}), newWriter(t, 1)
@@ -98,7 +98,7 @@ func TestRecorderFollowsANewLineage(t *testing.T) {
 	})
 }
 
-// TestRecorderOutlivesAFaultOfTheDisk: it says so to who waits, and goes on with a gap when the disk is back.
+// Sync reports the disk error. Recording resumes, with a hole, when the disk recovers.
 func TestRecorderOutlivesAFaultOfTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, w := feed.New(feed.Options{}), newWriter(t, 1)
@@ -108,7 +108,7 @@ func TestRecorderOutlivesAFaultOfTheDisk(t *testing.T) {
 		r.log.file.Close()
 		f.Publish(w.claim(101, 1), w.img)
 		if err := r.Sync(t.Context()); err == nil {
-			t.Fatal("a history that cannot be written is synced")
+			t.Fatal("Sync succeeded although the history cannot be written")
 		}
 		time.Sleep(retryInterval + time.Second)
 		publish(f, w, 2)
@@ -120,7 +120,6 @@ func TestRecorderOutlivesAFaultOfTheDisk(t *testing.T) {
 	})
 }
 
-// TestEventsTellWhatChangedAndWhy.
 func TestEventsTellWhatChangedAndWhy(t *testing.T) {
 	w := newWriter(t, 1)
 	before := w.img
@@ -147,7 +146,7 @@ func TestEventsTellWhatChangedAndWhy(t *testing.T) {
 	}
 }
 
-// TestPartitionThatNeverWasHasNoEvents: the creation of its topic is none of its own.
+// Creating a topic is not an event for a partition that the topic does not have.
 func TestPartitionThatNeverWasHasNoEvents(t *testing.T) {
 	w := newWriter(t, 1)
 	w.claim(101, 7)

@@ -8,7 +8,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestSecurityIsInTheHistory: each change of an entry, a credential and a token is told, and no key is.
+// Changes of ACLs, credentials and tokens are reported without their secrets.
 func TestSecurityIsInTheHistory(t *testing.T) {
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
 		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,

@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Config is what the operator says the directory should be. Open compares it with the meta file.
+// Config holds the node's configured identity. Open compares it with the meta file.
 type Config struct {
 	NodeID  int32
 	DataDir string
@@ -30,21 +30,20 @@ type Config struct {
 	Logger, StoreLogger hclog.Logger
 }
 
-// Directory is the node's directory and what stands in it. One goroutine uses it at a time: the one that opens the
-// node, later the one that holds Node.change.
+// Directory is a locked data directory. It is not safe for concurrent use.
 type Directory struct {
 	cfg  Config
 	meta meta
 	plan *prepared // nil when no plan is prepared
-	// staged is the snapshot that was verified last in this process; nil if there is none.
+	// staged caches the last snapshot that this process verified. It may be nil.
 	staged *staged
 	lock   *os.File
 }
 
-// Open finds out who the directory is, making it if it is empty. A commit that was interrupted is completed.
+// Open locks the data directory and loads its identity, creating both if needed. It completes an interrupted commit.
 func Open(cfg Config) (*Directory, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the data directory: %w", err)
+		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
 	lock, err := raftstore.Lock(cfg.DataDir)
 	if err != nil {
@@ -87,7 +86,7 @@ func (d *Directory) load() error {
 	return nil
 }
 
-// firstStart gives the directory its uuid.
+// firstStart assigns the directory id.
 func (d *Directory) firstStart() error {
 	d.meta = meta{NodeID: d.cfg.NodeID, Directory: NewUUID()}
 	return d.meta.save(d.cfg.DataDir)
@@ -98,7 +97,7 @@ func (d *Directory) check() error {
 	path := filepath.Join(d.cfg.DataDir, MetaFile)
 	if d.meta.NodeID != d.cfg.NodeID {
 		if !d.meta.formatted() && d.plan == nil {
-			d.meta.NodeID = d.cfg.NodeID // nobody has counted on the old id yet
+			d.meta.NodeID = d.cfg.NodeID // no plan refers to the old id yet
 			return d.meta.save(d.cfg.DataDir)
 		}
 		return exit.Refused("mount the volume that belongs to this node, or correct node.id",
@@ -112,16 +111,16 @@ func (d *Directory) check() error {
 			"%s belongs to cluster %s, but cluster.id is %s", path, have, want)
 	}
 	if want, have := d.cfg.LogStore, d.meta.Store.Kind; want != have {
-		return exit.Refused(fmt.Sprintf("set raft.log.store=%s; the kind of a store cannot be changed in place", have),
-			"%s pins a raft store of kind %s, but raft.log.store is %s", path, have, want)
+		return exit.Refused(fmt.Sprintf("set raft.log.store=%s; it cannot be changed after init", have),
+			"%s was initialised with raft store %s, but raft.log.store is %s", path, have, want)
 	}
 	if have := d.meta.Store.Format; have > raftstore.Format {
-		return exit.Refused("start the newer version again", "%s pins a raft store of format %d, this version knows up to %d", path, have, raftstore.Format)
+		return exit.Refused("run the newer Skiff version that wrote this directory", "%s requires raft store format %d; this version supports up to %d", path, have, raftstore.Format)
 	}
 	return nil
 }
 
-// Prepare writes the plan, in the place of one that is not being committed. A refusal is a sentence for the tool.
+// Prepare stores p, replacing any uncommitted plan. A non-empty refusal explains to the operator why p was rejected.
 func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 	if err := d.meta.checkVoter(&p); err != nil {
 		return err.Error(), nil
@@ -130,7 +129,7 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 		if held.equal(&p) {
 			return "", nil
 		}
-		return fmt.Sprintf("node %d is initialised by plan %s for cluster %s; plan %s differs", d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
+		return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s and cannot accept plan %s", d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
 	}
 	if refusal := d.checkStaged(&p); refusal != "" {
 		return refusal, nil
@@ -143,7 +142,7 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 	return "", d.dropStaged(p.ID)
 }
 
-// committed is the plan that can no longer be replaced; nil if there is none.
+// committed returns the plan whose commit has started or finished, or nil.
 func (d *Directory) committed() *Plan {
 	switch {
 	case d.meta.formatted():
@@ -154,7 +153,7 @@ func (d *Directory) committed() *Plan {
 	return nil
 }
 
-// Plan is the plan that the node knows of, prepared or committed; nil if there is none.
+// Plan returns the prepared or committed plan, or nil.
 func (d *Directory) Plan() *Plan {
 	if p := d.committed(); p != nil || d.plan == nil {
 		return p
@@ -162,15 +161,15 @@ func (d *Directory) Plan() *Plan {
 	return &d.plan.Plan
 }
 
-// Commit makes the prepared plan the node's identity. From its first write on, a crash does not take it back: the
-// next start completes it.
+// Commit formats the directory with the prepared plan. Its first write is the commit point: after a crash, Open
+// finishes the rest.
 func (d *Directory) Commit(planID string) (refusal string, err error) {
 	held := d.Plan()
 	if held == nil {
 		return fmt.Sprintf("no plan is prepared on node %d", d.meta.NodeID), nil
 	}
 	if held.ID != planID {
-		return fmt.Sprintf("node %d holds plan %s, not plan %s", d.meta.NodeID, held.ID, planID), nil
+		return fmt.Sprintf("node %d has plan %s, not plan %s", d.meta.NodeID, held.ID, planID), nil
 	}
 	if d.meta.formatted() {
 		return "", nil
@@ -187,7 +186,7 @@ func (d *Directory) Commit(planID string) (refusal string, err error) {
 	return "", d.complete()
 }
 
-// verifyStaged looks at the snapshot's bytes once more: after the first write of the commit there is no way back.
+// verifyStaged rechecks the snapshot's checksum while the commit can still be refused.
 func (d *Directory) verifyStaged() error {
 	if d.plan.Plan.Snapshot == nil {
 		return nil
@@ -195,8 +194,7 @@ func (d *Directory) verifyStaged() error {
 	return copyStaged(d.cfg.DataDir, &d.plan.Plan, io.Discard)
 }
 
-// complete carries out a plan whose commit has begun: store and first snapshot, then meta, then the plan's end. Each
-// step may have been done before.
+// complete creates the Raft store, writes the meta file, and deletes the plan file. It can be repeated after a crash.
 func (d *Directory) complete() error {
 	pin := raftstore.Pin{Kind: d.cfg.LogStore, UUID: NewUUID(), Format: raftstore.Format}
 	if err := d.meta.checkVoter(&d.plan.Plan); err != nil {
@@ -217,11 +215,11 @@ func (d *Directory) complete() error {
 	return d.finish()
 }
 
-// finish removes the plan, of which meta has the content, and then its snapshot, which is Raft's first.
+// finish deletes the plan file and staged snapshots. The meta file and the Raft store now have their contents.
 func (d *Directory) finish() error {
 	d.plan, d.staged = nil, nil
 	if err := os.Remove(filepath.Join(d.cfg.DataDir, planFile)); err != nil && !os.IsNotExist(err) {
-		return fmt.Errorf("remove the plan that was carried out: %w", err)
+		return fmt.Errorf("remove the completed plan: %w", err)
 	}
 	return d.dropStaged()
 }
@@ -235,7 +233,7 @@ func (d *Directory) Formatted() bool { return d.meta.formatted() }
 // StorePin identifies the directory's Raft store. It is zero until the directory is formatted.
 func (d *Directory) StorePin() raftstore.Pin { return d.meta.Store }
 
-// LockPlace is where the lock of the data directory is.
+// LockPlace returns a watch on the lock file, which detects a deleted or unmounted directory.
 func (d *Directory) LockPlace() (disk.PathWatch, error) {
 	return disk.WatchPath(filepath.Join(d.cfg.DataDir, raftstore.LockFile))
 }

@@ -28,7 +28,7 @@ func openIdentityIn(t *testing.T, dir string) *Directory {
 	return id
 }
 
-// planFor is a plan in which the directory votes.
+// planFor returns a plan with the directory as its only voter.
 func planFor(id *Directory) Plan {
 	p := testPlan()
 	p.Voters[0] = Voter{NodeID: id.meta.NodeID, DirectoryID: id.meta.Directory.String(), Address: "a:9093"}
@@ -60,7 +60,7 @@ func TestDirectoryHasOneOwner(t *testing.T) {
 	}
 }
 
-// TestCommitIsCompletedFromEveryCrashPoint: once the commit has begun, the next start ends it, whatever was done.
+// Once a commit has started, the next Open completes it.
 func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 	crashes := map[string]func(id *Directory) error{
 		"plan marked": func(*Directory) error { return nil },
@@ -135,7 +135,7 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 	if refusal, err := id.Commit(second.ID); refusal != "" || err != nil {
 		t.Fatalf("%q, %v", refusal, err)
 	}
-	prepareOn(t, id, second) // the same again is no contradiction
+	prepareOn(t, id, second) // Prepare is idempotent
 	if refusal, err := id.Prepare(first); !strings.Contains(refusal, first.ID) || !strings.Contains(refusal, second.ID) || err != nil {
 		t.Errorf("%q, %v; want both plans named", refusal, err)
 	}
@@ -156,7 +156,7 @@ func TestPlanForSomebodyElseIsRefused(t *testing.T) {
 	}
 }
 
-// TestWrongDirectoryIsRefusedWithBothValues: exit code 78, the file, what was expected and what is there, the next step.
+// The error must have exit code 78, the file, both values and a next step.
 func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 	formatted := func(t *testing.T) (string, Plan) {
 		dir := t.TempDir()
@@ -232,7 +232,7 @@ func TestNodeIDMayBeCorrectedBeforeInit(t *testing.T) {
 	prepareOn(t, again, planFor(again))
 	again.Close()
 	if _, err := Open(testConfig(dir)); err == nil {
-		t.Error("a plan counts on node 102, and node 101 took its directory")
+		t.Error("node 101 opened a directory whose plan is for node 102")
 	}
 }
 

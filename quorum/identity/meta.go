@@ -17,46 +17,43 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// Files of a node's directory. docs/formats/quorum-meta.md describes meta and plan.
+// Files in the data directory. See docs/formats/quorum-meta.md.
 const (
 	MetaFile = "meta"
 	planFile = "plan"
-	// metaFormat is the newest version of both files; a reader that meets a newer one refuses. Version 2 knows plans
-	// with a snapshot, and a file without one is still written as version 1.
+	// metaFormat is the newest supported version of both files. Version 2 adds the plan's snapshot. A file without one
+	// is still written as version 1, so that older releases can read it.
 	metaFormat = 2
-	// fileBytesMax bounds both files: a plan of 100 voters has some 20 KiB.
+	// fileBytesMax limits both files. See planBytesMax.
 	fileBytesMax = 256 << 10
 )
 
-// Kinds of small file, as their envelope names them.
+// Magic numbers of the two files.
 const (
 	metaMagic = "SKQM"
 	planMagic = "SKQP"
 )
 
-// meta is who a directory is. It is written at the first start, with a directory uuid and nothing else, and once more
-// when init commits; after that it never changes.
+// meta is the content of the meta file. The first start writes the node id and directory id. The commit adds the plan
+// and the store's pin. After that the file never changes.
 type meta struct {
-	// NodeID of the node that owns the directory.
 	NodeID int32 `json:"node_id"`
-	// Directory is made at the first start.
+	// Directory is a random id. A wiped disk gets a new one, so it cannot vote as the old member.
 	Directory fsm.UUID `json:"-"`
-	// Plan is what init made of the node; nil before.
+	// Plan is nil before init.
 	Plan *Plan `json:"plan,omitempty"`
-	// Store pins the raft store; its zero value before init.
+	// Store is zero before init.
 	Store raftstore.Pin `json:"-"`
 
-	// The forms of the uuids in the file.
+	// The JSON forms of Directory and Store.
 	DirectoryText string         `json:"directory_id"`
 	StoreKind     raftstore.Kind `json:"store_kind,omitempty"`
 	StoreText     string         `json:"store_id,omitempty"`
 	StoreFormat   byte           `json:"store_format,omitempty"`
 }
 
-// formatted tells that the node has been initialised.
 func (m *meta) formatted() bool { return m.Plan != nil }
 
-// self is who the node is for Raft.
 func (m *meta) self() transport.PeerID {
 	return transport.PeerID{NodeID: m.NodeID, Directory: m.Directory}
 }
@@ -64,11 +61,11 @@ func (m *meta) self() transport.PeerID {
 // prepared is the content of the plan file.
 type prepared struct {
 	Plan Plan `json:"plan"`
-	// Committing is set when the commit has begun: from then on it is completed at every start until meta is written.
+	// Committing is the commit point. Once it is set, every start tries to complete the plan.
 	Committing bool `json:"committing"`
 }
 
-// loadMeta reads the meta file of dir; nil if there is none. What else is in a directory without one is refused.
+// loadMeta reads the meta file. It returns nil for a new directory.
 func loadMeta(dir string) (*meta, error) {
 	path := filepath.Join(dir, MetaFile)
 	m := new(meta)
@@ -84,18 +81,18 @@ func loadMeta(dir string) (*meta, error) {
 	return m, nil
 }
 
-// refuseOrphans refuses a directory that has a node's data and no identity.
+// refuseOrphans fails if a directory without a meta file contains other node data.
 func refuseOrphans(dir string) error {
 	for _, name := range []string{raftstore.DirName, planFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return exit.Refused("mount the volume that has the file, "+exit.OrLeaveStopped,
-				"%s is missing but %s exists: the directory has lost its identity", filepath.Join(dir, MetaFile), filepath.Join(dir, name))
+				"%s is missing but %s exists: cannot determine which node the data belongs to", filepath.Join(dir, MetaFile), filepath.Join(dir, name))
 		}
 	}
 	return nil
 }
 
-// parse turns the texts of the file into values.
+// parse fills Directory and Store from their JSON forms.
 func (m *meta) parse() (err error) {
 	if m.Directory, err = fsm.ParseUUID(m.DirectoryText); err != nil {
 		return fmt.Errorf("directory_id: %w", err)
@@ -121,7 +118,7 @@ func (m *meta) save(dir string) error {
 	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.Plan.format(), m)
 }
 
-// loadPlan reads the plan file of dir; nil if there is none.
+// loadPlan reads the plan file. It returns nil if the file does not exist.
 func loadPlan(dir string) (*prepared, error) {
 	path := filepath.Join(dir, planFile)
 	p := new(prepared)
@@ -151,7 +148,7 @@ func readJSON(path, magic string, into any) error {
 		return exit.Refused(fix, "%w", err)
 	}
 	if version > metaFormat {
-		return exit.Refused("start the newer version again", "%s has format %d, this version knows up to %d", path, version, metaFormat)
+		return exit.Refused("run the newer Skiff version that wrote this directory", "%s has format %d; this version supports up to %d", path, version, metaFormat)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.DisallowUnknownFields()
@@ -161,7 +158,7 @@ func readJSON(path, magic string, into any) error {
 	return nil
 }
 
-// format is the version of a file that holds the plan, or none.
+// format returns the oldest file version that can hold p, which may be nil.
 func (p *Plan) format() uint32 {
 	if p != nil && p.Snapshot != nil {
 		return metaFormat
@@ -177,9 +174,9 @@ func writeJSON(path, magic string, version uint32, from any) error {
 	return disk.WriteSealed(path, magic, version, append(payload, '\n'))
 }
 
-// NewUUID gives a random uuid (RFC 9562 version 4).
+// NewUUID returns a random UUID (RFC 9562 version 4).
 func NewUUID() (u fsm.UUID) {
-	rand.Read(u[:]) // never fails: crypto/rand ends the process instead
+	rand.Read(u[:]) // crypto/rand never returns an error
 	u[6] = u[6]&0x0f | 0x40
 	u[8] = u[8]&0x3f | 0x80
 	return u

@@ -16,16 +16,16 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// votersMax bounds the voters of a plan; a quorum has 1, 3 or 5.
+// votersMax limits the voters of a plan. A typical quorum has 1, 3 or 5.
 const votersMax = 15
 
-// Plan is what init makes of the nodes.
+// Plan describes the quorum that an init or restore creates. All voters get the same plan.
 type Plan struct {
 	ID        string  `json:"plan_id"`
 	ClusterID string  `json:"cluster_id"`
 	Lineage   Lineage `json:"lineage"`
 	Voters    []Voter `json:"voters"`
-	// Snapshot that the lineage begins with; nil for init, whose lineage begins empty.
+	// Snapshot is the first image of a restore. It is nil for init.
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
 }
 
@@ -42,7 +42,7 @@ type Voter struct {
 	Address     string `json:"address"`
 }
 
-// check tells whether the plan can be carried out at all.
+// check validates the plan.
 func (p *Plan) check() error {
 	if _, err := fsm.ParseUUID(p.ID); err != nil {
 		return fmt.Errorf("plan id: %w", err)
@@ -51,10 +51,10 @@ func (p *Plan) check() error {
 		return fmt.Errorf("cluster id: %w", err)
 	}
 	if _, err := fsm.ParseUUID(p.Lineage.UUID); err != nil || p.Lineage.Number == 0 {
-		return fmt.Errorf("lineage %d/%q is none", p.Lineage.Number, p.Lineage.UUID)
+		return fmt.Errorf("invalid lineage %d/%q", p.Lineage.Number, p.Lineage.UUID)
 	}
 	if n := len(p.Voters); n == 0 || n > votersMax {
-		return fmt.Errorf("%d voters; a plan has 1 to %d", n, votersMax)
+		return fmt.Errorf("the plan has %d voters, want 1 to %d", n, votersMax)
 	}
 	if p.Snapshot != nil {
 		if err := p.Snapshot.check(); err != nil {
@@ -89,17 +89,16 @@ func checkVoters(voters []Voter) error {
 	return nil
 }
 
-// equal tells whether two plans are one: the same id and the same content.
 func (p *Plan) equal(q *Plan) bool {
 	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage && slices.Equal(p.Voters, q.Voters) &&
 		(p.Snapshot == nil) == (q.Snapshot == nil) && (p.Snapshot == nil || p.Snapshot.equal(*q.Snapshot))
 }
 
-// LineageID that the plan begins.
+// LineageID returns the lineage that the plan starts.
 func (p *Plan) LineageID() fsm.LineageID {
 	uuid, err := fsm.ParseUUID(p.Lineage.UUID)
 	if err != nil {
-		return fsm.LineageID{} // check forbids it
+		return fsm.LineageID{} // unreachable after check
 	}
 	return fsm.LineageID{Number: p.Lineage.Number, UUID: uuid}
 }
@@ -113,16 +112,16 @@ func (p *Plan) Voter(nodeID int32) (Voter, bool) {
 	return p.Voters[i], true
 }
 
-// Peer is who the voter is for Raft.
+// Peer returns the voter's Raft identity.
 func (v Voter) Peer() transport.PeerID {
 	directory, err := fsm.ParseUUID(v.DirectoryID)
 	if err != nil {
-		return transport.PeerID{NodeID: v.NodeID} // check forbids it
+		return transport.PeerID{NodeID: v.NodeID} // unreachable after check
 	}
 	return transport.PeerID{NodeID: v.NodeID, Directory: directory}
 }
 
-// Addresses of the voters, by peer.
+// Addresses returns the voters' initial addresses.
 func (p *Plan) Addresses() map[transport.PeerID]string {
 	out := make(map[transport.PeerID]string, len(p.Voters))
 	for _, v := range p.Voters {
@@ -140,7 +139,7 @@ func (p *Plan) createStore(dir string, pin raftstore.Pin, logger hclog.Logger) e
 	return raftstore.Create(dir, pin, first, logger)
 }
 
-// genesis is the image that every voter of a plan without a snapshot begins with.
+// genesis returns the first image of a new cluster.
 func (p *Plan) genesis() (*fsm.Image, error) {
 	lineage := p.LineageID()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -149,24 +148,24 @@ func (p *Plan) genesis() (*fsm.Image, error) {
 		NextMetadataOffset: 1,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the first image: %w", err)
+		return nil, fmt.Errorf("create the first image: %w", err)
 	}
 	return img, nil
 }
 
-// checkVoter tells whether this node may carry out the plan: it must be the voter that the plan means.
+// checkVoter checks that the plan lists this node with this directory.
 func (m *meta) checkVoter(p *Plan) error {
 	voter, found := p.Voter(m.NodeID)
 	if !found {
 		return fmt.Errorf("node %d is not among the plan's voters", m.NodeID)
 	}
 	if voter.Peer() != m.self() {
-		return fmt.Errorf("the plan means directory %s for node %d, this node's is %s", voter.DirectoryID, m.NodeID, m.Directory)
+		return fmt.Errorf("the plan expects directory id %s for node %d, but the node has %s", voter.DirectoryID, m.NodeID, m.Directory)
 	}
 	return nil
 }
 
-// writeFirstImage writes the image that every voter begins with: the plan's own snapshot, or that of an empty cluster.
+// writeFirstImage writes the staged snapshot for a restore, or an empty cluster's image for init.
 func (p *Plan) writeFirstImage(dir string, to io.Writer) error {
 	if p.Snapshot != nil {
 		return copyStaged(dir, p, to)
@@ -178,14 +177,14 @@ func (p *Plan) writeFirstImage(dir string, to io.Writer) error {
 	return fsm.WriteSnapshot(img, to)
 }
 
-// planBytesMax bounds a plan on the wire. Its JSON is at most six times as long, so that the files meta and plan, which
-// hold it, stay below smallFileMax: a larger file would be refused at every later start.
+// planBytesMax limits a plan's wire size. Its JSON is at most six times as long, which keeps the meta and plan files
+// below fileBytesMax. The node could not restart with a larger file.
 const planBytesMax = 32 << 10
 
-// PlanFromProto reads a plan from the wire.
+// PlanFromProto converts and validates a plan.
 func PlanFromProto(p *quorumv1.Plan) (Plan, error) {
 	if size := proto.Size(p); size > planBytesMax {
-		return Plan{}, fmt.Errorf("it has %d bytes, at most %d are allowed", size, planBytesMax)
+		return Plan{}, fmt.Errorf("size of %d bytes exceeds the limit of %d", size, planBytesMax)
 	}
 	id, err := fsm.UUIDFromBytes(p.GetPlanId())
 	if err != nil {
@@ -212,7 +211,7 @@ func PlanFromProto(p *quorumv1.Plan) (Plan, error) {
 	return out, out.check()
 }
 
-// Proto writes the plan to the wire. The plan has passed check.
+// Proto converts a valid plan to its wire form. It returns nil for nil.
 func (p *Plan) Proto() *quorumv1.Plan {
 	if p == nil {
 		return nil
@@ -228,7 +227,7 @@ func (p *Plan) lineageProto() *metadatav1.LineageID {
 	return &metadatav1.LineageID{Number: p.Lineage.Number, Uuid: uuidBytes(p.Lineage.UUID)}
 }
 
-// uuidBytes gives the bytes of a uuid that has passed check.
+// uuidBytes decodes a UUID that has already been validated.
 func uuidBytes(text string) []byte {
 	uuid, err := fsm.ParseUUID(text)
 	if err != nil {

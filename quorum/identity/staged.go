@@ -19,71 +19,70 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Files of a snapshot that a plan begins with, before the plan is carried out.
+// A restore stages its snapshot in the data directory before it prepares the plan.
 const (
-	// stagedPrefix and a plan id name a snapshot that is on disk, whole and verified.
+	// stagedPrefix followed by a plan id is the file name of a verified snapshot.
 	stagedPrefix = "staged-"
-	// StagingFile is one that is being received. What a crash leaves of it is overwritten.
+	// StagingFile receives an upload. A leftover from a crash is overwritten.
 	StagingFile = "staging.tmp"
-	// stagedBytesMax bounds a staged snapshot: some hundred million partitions.
-	stagedBytesMax = 16 << 30
-	// stagedBufferBytes is how much of one is read from the disk at a time.
+	// stagedBytesMax is enough for several hundred million partitions.
+	stagedBytesMax    = 16 << 30
 	stagedBufferBytes = 256 << 10
 )
 
-// Snapshot says what the lineage of a plan begins with. Two plans with the same one begin with the same bytes.
+// Snapshot describes the image that a restore starts from. Its checksum ensures that all voters get the same bytes.
 type Snapshot struct {
-	// Digest of the image, hexadecimal.
+	// Digest is the image's digest, in hex.
 	Digest string `json:"digest"`
-	// SizeBytes of the stream.
+	// SizeBytes is the size of the file.
 	SizeBytes int64 `json:"size_bytes"`
-	// Checksum is the SHA-256 of the stream, hexadecimal.
+	// Checksum is the file's SHA-256, in hex.
 	Checksum string `json:"sha256"`
-	// NextOffset of the image.
+	// NextOffset is the image's next metadata offset.
 	NextOffset int64 `json:"next_metadata_offset"`
-	// SourceDigest of the image that the lineage was born from, hexadecimal.
+	// SourceDigest is the digest of the backup that was restored, in hex.
 	SourceDigest string `json:"source_digest"`
-	// KnownNextOffset and KnownEpoch are what the witnesses showed; 0 for none. The tool reads them back when it resumes.
+	// KnownNextOffset and KnownEpoch are the highest values found on witnesses, or 0. An interrupted restore reuses
+	// them.
 	KnownNextOffset int64 `json:"known_next_metadata_offset"`
 	KnownEpoch      int64 `json:"known_controller_epoch"`
-	// Replaced are the lineages whose place the new one takes besides those that the snapshot continues.
+	// Replaced lists further lineages that this restore supersedes, such as an earlier attempt.
 	Replaced []ReplacedLineage `json:"replaced,omitempty"`
 }
 
-// ReplacedLineage is one of them.
+// ReplacedLineage is a superseded lineage and the metadata offset at which it diverges.
 type ReplacedLineage struct {
 	UUID       string `json:"uuid"`
 	ForkOffset int64  `json:"fork_offset"`
 }
 
-// equal tells whether two plans begin with the same.
 func (s *Snapshot) equal(o Snapshot) bool { return reflect.DeepEqual(*s, o) }
 
-// check tells whether the description can be of any snapshot.
+// check validates the fields.
 func (s *Snapshot) check() error {
 	for what, hexed := range map[string]string{"digest": s.Digest, "source digest": s.SourceDigest} {
 		if raw, err := hex.DecodeString(hexed); err != nil || len(raw) != len(fsm.Digest{}) {
-			return fmt.Errorf("%s %q is none", what, hexed)
+			return fmt.Errorf("invalid %s %q", what, hexed)
 		}
 	}
 	if raw, err := hex.DecodeString(s.Checksum); err != nil || len(raw) != sha256.Size {
-		return fmt.Errorf("checksum %q is no SHA-256", s.Checksum)
+		return fmt.Errorf("invalid SHA-256 checksum %q", s.Checksum)
 	}
 	if s.SizeBytes <= 0 || s.SizeBytes > stagedBytesMax {
-		return fmt.Errorf("a snapshot of %d bytes; it may have 1 to %d", s.SizeBytes, int64(stagedBytesMax))
+		return fmt.Errorf("the snapshot has %d bytes, want 1 to %d", s.SizeBytes, int64(stagedBytesMax))
 	}
 	if s.NextOffset <= 0 || s.KnownNextOffset < 0 || s.KnownEpoch < 0 {
-		return fmt.Errorf("next metadata offset %d, known %d, known controller epoch %d are not possible", s.NextOffset, s.KnownNextOffset, s.KnownEpoch)
+		return fmt.Errorf("invalid snapshot position: next metadata offset %d, witness offset %d, witness controller epoch %d", s.NextOffset, s.KnownNextOffset, s.KnownEpoch)
 	}
 	for _, r := range s.Replaced {
 		if _, err := fsm.ParseUUID(r.UUID); err != nil || r.ForkOffset < 0 {
-			return fmt.Errorf("replaced lineage %q, forked at %d, is none", r.UUID, r.ForkOffset)
+			return fmt.Errorf("invalid replaced lineage %q with fork offset %d", r.UUID, r.ForkOffset)
 		}
 	}
 	return nil
 }
 
-// SnapshotFromProto reads the description from the wire; nil for an absent one.
+// SnapshotFromProto converts and validates a description. It returns nil for nil.
 func SnapshotFromProto(p *quorumv1.PlanSnapshot) (*Snapshot, error) {
 	if p == nil {
 		return nil, nil
@@ -103,7 +102,6 @@ func SnapshotFromProto(p *quorumv1.PlanSnapshot) (*Snapshot, error) {
 	return s, s.check()
 }
 
-// toProto writes the description to the wire. It has passed check.
 func (s *Snapshot) toProto() *quorumv1.PlanSnapshot {
 	if s == nil {
 		return nil
@@ -113,14 +111,14 @@ func (s *Snapshot) toProto() *quorumv1.PlanSnapshot {
 		SourceDigest: hexBytes(s.SourceDigest), KnownNextMetadataOffset: s.KnownNextOffset, KnownControllerEpoch: s.KnownEpoch,
 	}
 	for _, r := range s.Replaced {
-		if uuid, err := fsm.ParseUUID(r.UUID); err == nil { // check has seen that it is one
+		if uuid, err := fsm.ParseUUID(r.UUID); err == nil { // always true after check
 			p.Replaced = append(p.Replaced, &metadatav1.LineageAncestor{Uuid: uuid.Bytes(), ForkOffset: r.ForkOffset})
 		}
 	}
 	return p
 }
 
-// hexBytes gives the bytes of a text that has passed check.
+// hexBytes decodes a string that has already been validated.
 func hexBytes(text string) []byte {
 	raw, err := hex.DecodeString(text)
 	if err != nil {
@@ -129,7 +127,7 @@ func hexBytes(text string) []byte {
 	return raw
 }
 
-// staged is a snapshot on this node's disk that was read back and is what its plan says.
+// staged describes a snapshot file that has been verified against its plan.
 type staged struct {
 	planID    string
 	snapshot  Snapshot
@@ -139,7 +137,7 @@ type staged struct {
 
 func stagedPath(dir, planID string) string { return filepath.Join(dir, stagedPrefix+planID) }
 
-// readStaged reads a snapshot as a whole: its bytes must be those that the plan means, and every invariant must hold.
+// readStaged loads a snapshot and checks its checksum, digest and invariants.
 func readStaged(path, planID string, want Snapshot) (*staged, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -152,15 +150,15 @@ func readStaged(path, planID string, want Snapshot) (*staged, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != want.Checksum {
-		return nil, fmt.Errorf("%s: its SHA-256 is %s, the plan's is %s", path, got, want.Checksum)
+		return nil, fmt.Errorf("%s: SHA-256 is %s, but the plan expects %s", path, got, want.Checksum)
 	}
 	if got := img.Digest().String(); got != want.Digest || img.NextOffset() != want.NextOffset {
-		return nil, fmt.Errorf("%s: digest %s and next metadata offset %d, the plan says %s and %d", path, got, img.NextOffset(), want.Digest, want.NextOffset)
+		return nil, fmt.Errorf("%s: digest %s and next metadata offset %d, but the plan expects %s and %d", path, got, img.NextOffset(), want.Digest, want.NextOffset)
 	}
 	return &staged{planID: planID, snapshot: want, clusterID: img.ClusterID(), lineage: img.Lineage().ID}, nil
 }
 
-// copyStaged copies the plan's snapshot and tells whether the bytes are still those that were verified.
+// copyStaged copies the plan's snapshot and fails if its checksum no longer matches.
 func copyStaged(dir string, p *Plan, to io.Writer) error {
 	path := stagedPath(dir, p.ID)
 	f, err := os.Open(path)
@@ -173,13 +171,13 @@ func copyStaged(dir string, p *Plan, to io.Writer) error {
 		return fmt.Errorf("copy %s: %w", path, err)
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != p.Snapshot.Checksum {
-		return fmt.Errorf("%w: %s: its SHA-256 is %s, the plan's is %s", disk.ErrDamaged, path, got, p.Snapshot.Checksum)
+		return fmt.Errorf("%w: %s: SHA-256 is %s, but the plan expects %s", disk.ErrDamaged, path, got, p.Snapshot.Checksum)
 	}
 	return nil
 }
 
-// AcceptSnapshot makes what was received into stagingFile the staged snapshot of a plan. A refusal is a sentence for the tool.
-// It takes as long as reading the snapshot; other plans' snapshots go, but for that of the plan the node holds.
+// AcceptSnapshot verifies StagingFile and renames it to the plan's staged snapshot. It deletes other staged snapshots,
+// except the prepared plan's. A non-empty refusal explains why the file was rejected.
 func (d *Directory) AcceptSnapshot(planID string, want Snapshot) (refusal string, err error) {
 	if d.committed() != nil {
 		return d.checkCommitted(planID, want), nil
@@ -203,16 +201,16 @@ func (d *Directory) AcceptSnapshot(planID string, want Snapshot) (refusal string
 	return "", d.dropStaged(keep...)
 }
 
-// checkCommitted is empty if the node's committed plan begins with that very snapshot, else the refusal.
+// checkCommitted returns a refusal unless the committed plan has this id and snapshot.
 func (d *Directory) checkCommitted(planID string, want Snapshot) (refusal string) {
 	p := d.committed()
 	if p.ID == planID && p.Snapshot != nil && p.Snapshot.equal(want) {
 		return ""
 	}
-	return fmt.Sprintf("node %d is initialised by plan %s for cluster %s", d.meta.NodeID, p.ID, p.ClusterID)
+	return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s", d.meta.NodeID, p.ID, p.ClusterID)
 }
 
-// isStaged tells whether the plan's snapshot is on the disk, reading it if this process has not done so yet.
+// isStaged reports whether the plan's snapshot is on disk. It verifies the file on first use.
 func (d *Directory) isStaged(planID string, want Snapshot) (bool, error) {
 	if s := d.staged; s != nil && s.planID == planID && s.snapshot.equal(want) {
 		return true, nil
@@ -241,7 +239,7 @@ func (d *Directory) NeedsSnapshot(planID string, want Snapshot) (needed bool, re
 	return !found, ""
 }
 
-// checkStaged refuses a plan whose snapshot is not here or does not belong to its lineage.
+// checkStaged returns a refusal if the plan's snapshot is missing or belongs to another lineage.
 func (d *Directory) checkStaged(p *Plan) (refusal string) {
 	if p.Snapshot == nil {
 		return ""
@@ -251,19 +249,19 @@ func (d *Directory) checkStaged(p *Plan) (refusal string) {
 	case err != nil:
 		return err.Error()
 	case !held:
-		return fmt.Sprintf("node %d does not hold the snapshot of plan %s", d.meta.NodeID, p.ID)
+		return fmt.Sprintf("node %d has not received the snapshot of plan %s", d.meta.NodeID, p.ID)
 	case d.staged.clusterID != p.ClusterID || d.staged.lineage != p.LineageID():
-		return fmt.Sprintf("the snapshot of plan %s is of cluster %s, lineage %s; the plan is of cluster %s, lineage %s",
+		return fmt.Sprintf("the snapshot of plan %s belongs to cluster %s, lineage %s, but the plan is for cluster %s, lineage %s",
 			p.ID, d.staged.clusterID, d.staged.lineage, p.ClusterID, p.LineageID())
 	}
 	return ""
 }
 
-// dropStaged removes the staged snapshots of all plans but those named, and what was being received.
+// dropStaged deletes StagingFile and all staged snapshots except those of the plans in keep.
 func (d *Directory) dropStaged(keep ...string) error {
 	entries, err := os.ReadDir(d.cfg.DataDir)
 	if err != nil {
-		return fmt.Errorf("look for staged snapshots: %w", err)
+		return fmt.Errorf("list staged snapshots: %w", err)
 	}
 	kept := map[string]bool{}
 	for _, planID := range keep {

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// supersededFile says that another lineage has taken the place of the directory's, for good.
+// The superseded file permanently marks a directory whose quorum was replaced by a restore.
 const (
 	supersededFile   = "superseded"
 	supersededMagic  = "SKQS"
@@ -20,16 +20,17 @@ const (
 
 // superseded is the content of the file.
 type superseded struct {
-	// ClusterID and Lineage are the directory's.
+	// ClusterID and Lineage identify the directory's own metadata.
 	ClusterID string  `json:"cluster_id"`
 	Lineage   Lineage `json:"lineage"`
-	// NextOffset of the metadata that the directory holds.
+	// NextOffset is the directory's next metadata offset.
 	NextOffset int64 `json:"next_metadata_offset"`
-	// By is the successor, ForkOffset the first metadata offset of Lineage that it does not continue, Peer who said so.
+	// By is the restored lineage. ForkOffset is the first offset that it does not share with Lineage. Peer is the node
+	// that reported it.
 	By         Lineage `json:"by"`
 	ForkOffset int64   `json:"fork_offset"`
 	Peer       string  `json:"peer"`
-	// At is when, RFC 3339.
+	// At is the time of the report, in RFC 3339 format.
 	At string `json:"at"`
 }
 
@@ -37,14 +38,13 @@ func lineageInFile(id fsm.LineageID) Lineage {
 	return Lineage{Number: id.Number, UUID: id.UUID.String()}
 }
 
-// exitError is the refusal of a directory that was superseded.
 func (s *superseded) exitError(dir string, self transport.PeerID) *exit.Error {
-	return exit.Refused("keep the directory as a witness or move it away, and do not start it again; "+transport.LostDisk(self.NodeID),
-		"%s: lineage %d/%s of cluster %s was superseded by lineage %d/%s, which continues it from metadata offset %d (this directory has it up to %d); node %s said so at %s",
+	return exit.Refused("do not start this node on this directory again, and keep the directory until the restore is confirmed; "+transport.LostDisk(self.NodeID),
+		"%s: the cluster was restored without this directory: lineage %d/%s of cluster %s was superseded by lineage %d/%s from metadata offset %d (this directory ends at %d); reported by node %s at %s",
 		filepath.Join(dir, supersededFile), s.Lineage.Number, s.Lineage.UUID, s.ClusterID, s.By.Number, s.By.UUID, s.ForkOffset, s.NextOffset-1, s.Peer, s.At)
 }
 
-// refuseSuperseded refuses a directory whose lineage another one has taken the place of.
+// refuseSuperseded fails if the directory has a superseded file.
 func (d *Directory) refuseSuperseded() error {
 	s := new(superseded)
 	switch err := readJSON(filepath.Join(d.cfg.DataDir, supersededFile), supersededMagic, s); {

@@ -10,8 +10,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// tale is a true history: a first snapshot, a claim and three registrations of one request each. A test doctors what it
-// tells.
+// tale is a valid history for tests to corrupt: a snapshot, a claim and three registrations.
 type tale struct {
 	base    *fsm.Image
 	entries []*controllerv1.EntryApplied
@@ -39,7 +38,7 @@ func newTale(t *testing.T) *tale {
 	return s
 }
 
-// registration is an entry that the open claim may decide next.
+// registration returns a valid next entry.
 func (s *tale) registration(broker int32) *metadatav1.Envelope {
 	epoch, claim, next := s.final.ControllerEpoch(), s.final.ClaimOffset(), s.final.NextOffset()
 	return &metadatav1.Envelope{
@@ -68,7 +67,7 @@ func (s *tale) encoded(t *testing.T, e *metadatav1.Envelope) []byte {
 	return data
 }
 
-// add folds an entry and tells it.
+// add applies an entry and appends it.
 func (s *tale) add(t *testing.T, epoch int64, e *metadatav1.Envelope) {
 	t.Helper()
 	told := &controllerv1.EntryApplied{FirstMetadataOffset: s.final.NextOffset(), ControllerEpoch: epoch, Envelope: s.encoded(t, e)}
@@ -79,7 +78,7 @@ func (s *tale) add(t *testing.T, epoch int64, e *metadatav1.Envelope) {
 	s.entries, s.final = append(s.entries, told), res.Image
 }
 
-// tell has a new stream told the entries.
+// tell delivers the entries to a new stream.
 func (s *tale) tell(h *History, name string, entries ...*controllerv1.EntryApplied) *Stream {
 	stream := h.Stream(name)
 	stream.Snapshot(s.base)
@@ -93,16 +92,16 @@ func refused(code controllerv1.ErrorCode) error {
 	return &controller.Refusal{Code: code, Message: "no"}
 }
 
-// TestHistoryFindsEachDoctoredOne: a true history passes, and each lie in it is found.
+// A valid history passes, and every kind of corruption is detected.
 func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 	const notDone, unknown = controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
 	cases := map[string]struct {
-		// doctor adds to a history that two streams were told whole.
+		// doctor corrupts a history that two streams have received in full.
 		doctor func(t *testing.T, s *tale, h *History)
 		want   string // empty if nothing is wrong
 	}{
 		"nothing": {func(*testing.T, *tale, *History) {}, ""},
-		"callers that were told the truth": {func(_ *testing.T, _ *tale, h *History) {
+		"accurate responses": {func(_ *testing.T, _ *tale, h *History) {
 			h.Answered(request(0), 2, nil)
 			h.Answered(request(1), 0, refused(unknown))
 			h.Answered(request(5), 0, refused(unknown))
@@ -110,7 +109,7 @@ func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 		}, ""},
 		"done, and lost": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
 		"done elsewhere": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
-		"not done, and yet in force": {func(_ *testing.T, _ *tale, h *History) {
+		"failed but applied": {func(_ *testing.T, _ *tale, h *History) {
 			h.Answered(request(1), 0, refused(notDone))
 		}, ") but is recorded at"},
 		"another entry in its place": {func(t *testing.T, s *tale, h *History) {

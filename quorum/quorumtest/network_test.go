@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// connected gives both ends of a connection from a to b.
+// connected returns both ends of a connection from a to b.
 func connected(t *testing.T, n *Network) (near, far net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(0)
@@ -115,7 +115,7 @@ func TestDialIsRefusedHangsOrTakesTime(t *testing.T) {
 		n := NewNetwork()
 		a := n.Host("a")
 		if _, err := a.Dial(t.Context(), "b:1"); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("nobody listens: %v", err)
+			t.Errorf("closed port: %v", err)
 		}
 		n.Cut("b", "a") // the answer cannot come back
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)

@@ -17,7 +17,7 @@ import (
 
 func boltKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// boltValue of a key: it names the key at its start and its end, and its size differs from its neighbours'.
+// boltValue returns a value that starts and ends with its key. Sizes vary between keys.
 func boltValue(n uint64) []byte {
 	b := boltKey(n)
 	b = append(b, bytes.Repeat([]byte{byte(n)}, int(n*37%3000))...)
@@ -27,7 +27,7 @@ func boltValue(n uint64) []byte {
 	return append(b, boltKey(n)...)
 }
 
-// openBoltDB opens a bbolt as hashicorp's raft-boltdb is opened.
+// openBoltDB opens a database with the store's options.
 func openBoltDB(t testing.TB, path string) *bbolt.DB {
 	t.Helper()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, NoSync: true})
@@ -79,7 +79,8 @@ func mustOpenReader(t testing.TB, path string) *boltReader {
 	return f
 }
 
-// scanKeys reads the keys from one on and checks each value; it returns the first and the number of keys, which are dense.
+// scanKeys checks that the keys >= from are consecutive and have the right values. It returns the first key and the
+// count.
 func scanKeys(t testing.TB, f *boltReader, from uint64) (first, n uint64) {
 	t.Helper()
 	err := f.Each("logs", boltKey(from), func(k, v []byte) error {
@@ -91,7 +92,7 @@ func scanKeys(t testing.TB, f *boltReader, from uint64) (first, n uint64) {
 			return fmt.Errorf("key %d after %d", key, first+n-1)
 		}
 		if !bytes.Equal(v, boltValue(key)) {
-			return fmt.Errorf("key %d has the value of another", key)
+			return fmt.Errorf("key %d has the wrong value", key)
 		}
 		n++
 		return nil
@@ -133,8 +134,7 @@ func TestFileIsReadWhileItIsLockedByItsOwner(t *testing.T) {
 	}
 }
 
-// TestReaderBesideABusyWriter: a log that grows at its end and is cut at its head, with a commit every few microseconds. Every
-// value that is read is the one that was written, and no key is missing.
+// The writer appends and compacts with a commit every few microseconds. Every value read must be correct.
 func TestReaderBesideABusyWriter(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	db := openBoltDB(t, path)
@@ -164,7 +164,7 @@ func TestReaderBesideABusyWriter(t *testing.T) {
 	t.Logf("%d scans beside the writer", scans)
 }
 
-// scanGrowing reads all keys; the head may be cut away under it, so only the order and the values are certain.
+// scanGrowing checks only order and values, because the oldest keys may be deleted during the scan.
 func scanGrowing(t *testing.T, f *boltReader) {
 	t.Helper()
 	last := uint64(0)
@@ -174,7 +174,7 @@ func scanGrowing(t *testing.T, f *boltReader) {
 			return fmt.Errorf("key %d after %d", key, last)
 		}
 		if !bytes.Equal(v, boltValue(key)) {
-			return fmt.Errorf("key %d has the value of another", key)
+			return fmt.Errorf("key %d has the wrong value", key)
 		}
 		last = key
 		return nil
@@ -184,8 +184,8 @@ func scanGrowing(t *testing.T, f *boltReader) {
 	}
 }
 
-// TestDamageIsAnError: no damage makes it panic, hang, or read much memory. What it reads beside damage is not judged: bbolt
-// has no checksums but on its meta pages.
+// Damage must never cause a panic, a hang or a large allocation. Wrong values are tolerated, because bbolt checksums
+// only its meta pages.
 func TestDamageIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "db")
@@ -245,7 +245,7 @@ func TestDamageIsAnError(t *testing.T) {
 	}
 }
 
-// FuzzOpen: whatever the bytes are, it ends with an error or without.
+// FuzzOpen checks that arbitrary input causes no panic or hang.
 func FuzzOpen(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "db")
 	db := openBoltDB(f, path)

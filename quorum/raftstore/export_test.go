@@ -1,6 +1,6 @@
 package raftstore
 
-// What the process tests need to read a vote without the code under test.
+// These let the process tests read a vote without using the code under test.
 var (
 	KeyCurrentTerm = keyCurrentTerm
 	VoteKey        = voteKey

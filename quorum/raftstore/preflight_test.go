@@ -86,7 +86,7 @@ func damage(t *testing.T, snaps *snapshotsIn, index uint64, n int64) {
 	}
 }
 
-// TestDamagedSnapshotFallsBackOnlyIfTheLogCoversTheGap: data is never given up for a snapshot that cannot be read (I22).
+// An older snapshot may be used only if no entry is lost (I22).
 func TestDamagedSnapshotFallsBackOnlyIfTheLogCoversTheGap(t *testing.T) {
 	logs, snaps := logAndSnapshots(t, 3, 12, 5, 9)
 	damage(t, snaps, 9, 10)

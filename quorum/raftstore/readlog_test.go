@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// storeLogs appends entries from one index up to another, as a leader of term 2.
+// storeLogs appends the entries [from, to) in term 2.
 func storeLogs(t *testing.T, store Engine, from, to uint64, bytes int) {
 	t.Helper()
 	var logs []*raft.Log
@@ -23,7 +23,7 @@ func storeLogs(t *testing.T, store Engine, from, to uint64, bytes int) {
 	}
 }
 
-// readIndexes are those of the entries that ReadLog gives.
+// readIndexes returns the indexes that ReadLog visits.
 func readIndexes(t *testing.T, dir string, from uint64) (indexes []uint64) {
 	t.Helper()
 	err := ReadLog(dir, from, func(e LogEntry) error {
@@ -46,7 +46,7 @@ func upTo(from, to uint64) (list []uint64) {
 	return list
 }
 
-// TestReadLogReadsAStoreThatIsHeld: the store stays open, and locked, as in a node that runs.
+// The store stays open and locked, as in a running node.
 func TestReadLogReadsAStoreThatIsHeld(t *testing.T) {
 	for _, kind := range []Kind{Bolt, WAL} {
 		t.Run(string(kind), func(t *testing.T) {
@@ -89,13 +89,12 @@ func TestReadLogReadsAStoreThatIsHeld(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := readIndexes(t, dir, 319); !slices.Equal(got, []uint64{319}) {
-				t.Errorf("of a store that nobody holds: %v", got)
+				t.Errorf("closed store: %v", got)
 			}
 		})
 	}
 }
 
-// TestReadLogOfADamagedStore ends with an error that names the file.
 func TestReadLogOfADamagedStore(t *testing.T) {
 	for _, kind := range []Kind{Bolt, WAL} {
 		dir := t.TempDir()

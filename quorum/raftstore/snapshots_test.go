@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// recordingSink remembers how it ended.
+// recordingSink counts Close and Cancel calls.
 type recordingSink struct {
 	bytes.Buffer
 	closed, cancelled int
@@ -57,7 +57,7 @@ func sinkOver(inner *recordingSink) *verifyingSink {
 	return &verifyingSink{inner: inner, verifier: fsm.NewSnapshotVerifier()}
 }
 
-// TestSinkNeverCountsWhatCannotBeRead: raft closes a sink twice and compacts the log after the second nil.
+// Raft closes a sink twice and compacts the log if the second Close succeeds.
 func TestSinkNeverCountsWhatCannotBeRead(t *testing.T) {
 	good := encodedSnapshot(t)
 	flipped := bytes.Clone(good)
@@ -78,7 +78,7 @@ func TestSinkNeverCountsWhatCannotBeRead(t *testing.T) {
 	}
 	for name, c := range cases {
 		s := sinkOver(c.inner)
-		s.Write(c.data) //nolint:errcheck // raft's io.Copy stops; a Persist that ignores it must not get away with it
+		s.Write(c.data) //nolint:errcheck // Close must fail even if the caller ignores this error
 		first, second := s.Close(), s.Close()
 		if (first == nil) != c.ok || !errors.Is(second, first) {
 			t.Errorf("%s: Close gives %v, then %v", name, first, second)

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/exit"
 )
 
-// crashingEngine is a stable store that loses power after a number of writes: later ones never happen.
+// crashingEngine simulates a power cut after a number of writes.
 type crashingEngine struct {
 	*raft.InmemStore
 	left int
@@ -50,8 +50,8 @@ func (e *crashingEngine) Close() error { return nil }
 
 func noFatal(error) {}
 
-// castVote does what hashicorp/raft does when it votes: new term, then the vote in two steps. SetUint64 ends its
-// goroutine when the write fails, so it runs in one of its own.
+// castVote makes the same three writes as hashicorp/raft. It uses a goroutine, because a failing SetUint64 ends its
+// caller's.
 func castVote(g *Store, term uint64, candidate string) {
 	done := make(chan struct{})
 	go func() {
@@ -81,7 +81,7 @@ func TestVoteIsAtomic(t *testing.T) {
 		}
 		if err != nil {
 			if err.Error() != "not found" {
-				t.Errorf("absence reads %q; hashicorp/raft knows \"not found\" only", err)
+				t.Errorf("a missing key returns %q; hashicorp/raft requires \"not found\"", err)
 			}
 			continue
 		}
@@ -91,7 +91,7 @@ func TestVoteIsAtomic(t *testing.T) {
 	}
 }
 
-// TestHeldTermIsNotAVote: until its candidate comes, both keys say what was before.
+// Until the candidate is set, both keys return the previous vote.
 func TestHeldTermIsNotAVote(t *testing.T) {
 	g := newStore(&crashingEngine{InmemStore: raft.NewInmemStore(), left: 100}, noFatal)
 	castVote(g, 3, "a")
@@ -156,8 +156,8 @@ func TestStoresKeepTheirContract(t *testing.T) {
 			if term, err := g.GetUint64(keyCurrentTerm); term != genesisTerm || err != nil {
 				t.Errorf("current term %d, %v", term, err)
 			}
-			castVote(g, 9, "somebody")
-			if c, err := g.Get(keyLastVoteCand); !bytes.Equal(c, []byte("somebody")) || err != nil {
+			castVote(g, 9, "candidate")
+			if c, err := g.Get(keyLastVoteCand); !bytes.Equal(c, []byte("candidate")) || err != nil {
 				t.Errorf("candidate %q, %v", c, err)
 			}
 			if err := pin.check(e, "x"); err != nil {
@@ -262,7 +262,7 @@ func TestOldestOperation(t *testing.T) {
 	}
 }
 
-// deletions remembers the ranges that were deleted in one write each.
+// deletions records each DeleteRange call.
 type deletions struct {
 	*crashingEngine
 	ranges [][2]uint64
@@ -273,7 +273,7 @@ func (d *deletions) DeleteRange(first, last uint64) error {
 	return d.InmemStore.DeleteRange(first, last)
 }
 
-// TestCompactionDoesNotHoldUpAppends: the head of the log goes piece by piece, its tail and all of it in one write.
+// A prefix is deleted in batches. A suffix or the whole log is deleted in one write.
 func TestCompactionDoesNotHoldUpAppends(t *testing.T) {
 	const entries = 3 * deleteMax
 	cases := map[string]struct {

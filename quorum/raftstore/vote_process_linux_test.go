@@ -32,7 +32,7 @@ import (
 
 var everyWrite = flag.Bool("vote.every", false, "kill at every write of a vote, not only at some")
 
-// nodeVariable makes the test binary a node: id, directory and address, separated by semicolons.
+// nodeVariable makes the test binary run as a node. Its value is "id;directory;address".
 const nodeVariable = "SKIFF_TEST_NODE"
 
 func TestMain(m *testing.M) {
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runNode is a process that is one node, until it is killed or its parent is gone.
+// runNode runs a node until it is killed or its parent exits.
 func runNode(spec string) error {
 	part := strings.Split(spec, ";")
 	id, err := strconv.Atoi(part[0])
@@ -64,7 +64,7 @@ func runNode(spec string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
-		_, _ = os.Stdin.Read(make([]byte, 1)) // it ends with the parent
+		_, _ = os.Stdin.Read(make([]byte, 1)) // returns when the parent exits
 	}()
 	return node.Run(ctx)
 }
@@ -77,11 +77,11 @@ type voter struct {
 	ended     chan struct{}
 }
 
-// voters are a quorum of processes, and what is known of their votes.
+// voters is a quorum of processes and the votes found on their disks.
 type voters struct {
 	t     *testing.T
 	nodes []*voter
-	// cast are the votes that were found, by voter and term.
+	// cast maps voter and term to the candidate.
 	cast map[string]string
 }
 
@@ -105,7 +105,7 @@ func startVoters(t *testing.T) *voters {
 	return v
 }
 
-// freeAddress is a port that nobody uses. The node that is given it keeps it when it starts again.
+// freeAddress returns an unused address. A node keeps it across restarts.
 func freeAddress(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -150,13 +150,13 @@ func (v *voters) await(what string, ok func() bool) {
 	v.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !ok(); {
 		if time.Now().After(deadline) {
-			v.t.Fatalf("waited in vain for %s", what)
+			v.t.Fatalf("timed out waiting for %s", what)
 		}
 		<-time.After(5 * time.Millisecond)
 	}
 }
 
-// leader waits until one decides and the others follow it, and gives it.
+// leader waits for an active controller with two ready followers and returns it.
 func (v *voters) leader() *voter {
 	v.t.Helper()
 	var leader *voter
@@ -191,7 +191,7 @@ func (n *voter) status(ctx context.Context) *quorumv1.StatusResponse {
 	return s
 }
 
-// killAt has strace kill a node as it enters its nth such call, counted for each thread, and returns when strace is at it.
+// killAt attaches strace, which kills the node at a thread's nth use of the system call.
 func (v *voters) killAt(n *voter, call string, nth int) (stop func()) {
 	v.t.Helper()
 	var said bytes.Buffer
@@ -204,12 +204,12 @@ func (v *voters) killAt(n *voter, call string, nth int) (stop func()) {
 	}
 	v.await("strace", func() bool { return traced(pid) })
 	return func() {
-		_ = strace.Process.Signal(os.Interrupt) // it may have ended with what it traced
+		_ = strace.Process.Signal(os.Interrupt) // it may have exited with the node
 		_ = strace.Wait()
 	}
 }
 
-// traced tells whether every thread of a process is traced.
+// traced reports whether strace is attached to every thread.
 func traced(pid int) bool {
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	if err != nil || len(tasks) == 0 {
@@ -224,9 +224,8 @@ func traced(pid int) bool {
 	return true
 }
 
-// TestVoteIsWholeWhereverItsProcessIsKilled kills a node at its nth write or sync while it votes, for itself or for
-// another, and reads its store then: the vote is one that was cast, for a candidate of just that term, and a vote that was
-// found once is never another. Each time the node starts again and the quorum goes on.
+// A node is killed at its nth write or sync during an election. The vote on its disk must name a candidate of that
+// term, and must never change within a term.
 func TestVoteIsWholeWhereverItsProcessIsKilled(t *testing.T) {
 	if err := exec.Command("strace", "-qq", "-o", os.DevNull, "-e", "trace=none", "true").Run(); err != nil {
 		if os.Getenv("SKIFF_CI") != "" {
@@ -251,12 +250,12 @@ func TestVoteIsWholeWhereverItsProcessIsKilled(t *testing.T) {
 	}
 	t.Logf("%d kills while a node voted; %d votes were found", killed, len(v.cast))
 	if killed == 0 || len(v.cast) == 0 {
-		t.Error("nobody was killed, or nobody had voted")
+		t.Error("no node was killed, or no vote was found")
 	}
 }
 
-// killWhileVoting kills the leader, and one of the others at the nth call of what follows: the one that is to stand for
-// election, or the one that is to vote for it. It returns false when the node did not come to that call.
+// killWhileVoting kills the leader, and then the candidate or the voter at its nth system call. It returns false if the
+// node never reached that call.
 func (v *voters) killWhileVoting(call string, nth int, candidate bool) bool {
 	v.t.Helper()
 	leader := v.leader()
@@ -276,7 +275,7 @@ func (v *voters) killWhileVoting(call string, nth int, candidate bool) bool {
 	select {
 	case <-victim.ended:
 		gone = true
-	case <-time.After(time.Second): // it has voted without coming to the call
+	case <-time.After(time.Second): // it voted with fewer calls
 	}
 	stop()
 	v.kill(victim)
@@ -287,7 +286,7 @@ func (v *voters) killWhileVoting(call string, nth int, candidate bool) bool {
 	return gone
 }
 
-// checkStore reads the store of a node that was killed.
+// checkStore verifies the vote on a killed node's disk.
 func (v *voters) checkStore(n *voter) {
 	v.t.Helper()
 	b, err := readBallot(n.dir)
@@ -299,10 +298,10 @@ func (v *voters) checkStore(n *voter) {
 	}
 }
 
-// ballot is what a stable store says of a node's term and vote.
+// ballot is the term and vote in a node's store.
 type ballot struct {
 	current   uint64 // the node's term
-	term      uint64 // of its vote, 0 if it never voted
+	term      uint64 // term of the vote, or 0
 	candidate string
 }
 
@@ -332,7 +331,7 @@ func readBallot(dir string) (b ballot, err error) {
 	return b, nil
 }
 
-// check compares a ballot with what is known: who stood in which term, and what the node was found to have voted before.
+// check verifies a ballot against the term's candidates and the node's earlier ballots.
 func (v *voters) check(voter string, b ballot, stood func(candidate string, term uint64) bool) error {
 	if b.term == 0 {
 		return nil
@@ -344,14 +343,14 @@ func (v *voters) check(voter string, b ballot, stood func(candidate string, term
 	case b.term > b.current:
 		return fmt.Errorf("a vote in term %d in a store of term %d", b.term, b.current)
 	case known && before != b.candidate:
-		return fmt.Errorf("the vote in term %d was for %s, and is for %s", b.term, before, b.candidate)
+		return fmt.Errorf("the vote in term %d changed from %s to %s", b.term, before, b.candidate)
 	case !stood(b.candidate, b.term):
-		return fmt.Errorf("the vote in term %d is for %s, who did not stand: its log was not looked at", b.term, b.candidate)
+		return fmt.Errorf("the vote in term %d is for %s, which was not a candidate", b.term, b.candidate)
 	}
 	return nil
 }
 
-// stood tells whether a candidate has said that it stands in a term, which it does before it writes its own vote.
+// stood reports whether a node logged its candidacy for the term. It does so before it writes its own vote.
 func (v *voters) stood(candidate string, term uint64) bool {
 	said := regexp.MustCompile(fmt.Sprintf(`voting for self: term=%d id=%s\b`, term, regexp.QuoteMeta(candidate)))
 	for _, n := range v.nodes {
@@ -366,14 +365,14 @@ func (v *voters) stood(candidate string, term uint64) bool {
 	return false
 }
 
-// TestDoctoredBallotsAreFound: each of the three things that a ballot may have wrong.
+// The checker must detect each of the three kinds of invalid ballot.
 func TestDoctoredBallotsAreFound(t *testing.T) {
 	stood := func(candidate string, term uint64) bool {
 		return candidate == "a" && term == 5 || candidate == "b" && term == 6
 	}
 	cases := map[string]struct {
 		ballots []ballot
-		wrong   bool // the last of them
+		wrong   bool // whether the last ballot is invalid
 	}{
 		"never voted":                          {[]ballot{{current: 4}}, false},
 		"for one who stood":                    {[]ballot{{5, 5, "a"}, {6, 5, "a"}, {6, 6, "b"}}, false},

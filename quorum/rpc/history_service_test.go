@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestHistoryIsReadForFewAtATime (I20): operators and nodes have places of their own, and who finds none is told so at once.
+// Queries and backfill have separate limits, and a request over the limit fails immediately (I20).
 func TestHistoryIsReadForFewAtATime(t *testing.T) {
 	s := NewHistoryService(HistoryDeps{})
 	for _, slots := range []chan struct{}{s.readers, s.senders} {

@@ -296,7 +296,7 @@ func (p *process) raftID() transport.PeerID {
 	var fields struct {
 		ID string `json:"raft_id"`
 	}
-	if err := json.Unmarshal([]byte(p.find("is a member of the quorum")), &fields); err != nil {
+	if err := json.Unmarshal([]byte(p.find("quorum member started")), &fields); err != nil {
 		p.t.Fatal(err)
 	}
 	id, err := transport.ParsePeerID(fields.ID)

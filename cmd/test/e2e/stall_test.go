@@ -211,7 +211,7 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, words := range []string{"the raft store does not answer", "has not returned for 20 ticks", "goroutine ", "exit_code=70"} {
+	for _, words := range []string{"raft store stalled", "has not returned for 20 checks", "goroutine ", "exit_code=70"} {
 		if !strings.Contains(string(log), words) {
 			t.Errorf("its log does not say %q", words)
 		}
