@@ -355,7 +355,7 @@ func TestFollowerRestoresWhileTheOtherStalls(t *testing.T) {
 }
 
 // The leader stops, gracefully or not, with 64 calls in flight.
-func TestShutdownUnderLoadTellsTheTruth(t *testing.T) {
+func TestShutdownUnderLoadReturnsAccurateResults(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		s := newStage(t, disk.Under)

@@ -23,7 +23,7 @@ func (n *Node) watchDataDir(lock disk.PathWatch) {
 		}
 		m, err := n.member.Load(), lock.Check()
 		if err == nil && m != nil {
-			err = m.store.CheckPlace()
+			err = m.store.CheckPath()
 		}
 		if !errors.Is(err, disk.ErrGone) {
 			continue // the store's watchdog handles a hung disk

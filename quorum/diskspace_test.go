@@ -20,8 +20,8 @@ const (
 	nearly = 1 << 20 // nearly full
 )
 
-// newOnRoom starts three nodes, each on a separate disk with plenty of free space.
-func newOnRoom(t *testing.T) (*quorumtest.Cluster, map[int32]*atomic.Int64) {
+// newWithFreeSpace starts three nodes, each on a separate disk with plenty of free space.
+func newWithFreeSpace(t *testing.T) (*quorumtest.Cluster, map[int32]*atomic.Int64) {
 	t.Helper()
 	free := map[int32]*atomic.Int64{}
 	c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
@@ -35,7 +35,7 @@ func newOnRoom(t *testing.T) (*quorumtest.Cluster, map[int32]*atomic.Int64) {
 	return c, free
 }
 
-func hasBallast(n *quorumtest.Node) bool {
+func hasReserve(n *quorumtest.Node) bool {
 	info, err := os.Stat(filepath.Join(n.Dir, "ballast"))
 	return err == nil && info.Size() >= 1<<20
 }
@@ -43,7 +43,7 @@ func hasBallast(n *quorumtest.Node) bool {
 // The leader must choose the voter with free space, not the one whose disk is also full.
 func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c, free := newOnRoom(t)
+		c, free := newWithFreeSpace(t)
 		leader := c.Active()
 		full, roomy := c.Others(leader)[0], c.Others(leader)[1]
 		free[full.ID].Store(nearly)
@@ -58,25 +58,25 @@ func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 			t.Errorf("%s leads after %s, want %s", c.Active().Name, took, roomy.Name)
 		}
 		mustRegister(t, c, 1)
-		if !hasBallast(leader) {
+		if !hasReserve(leader) {
 			t.Error("a follower deleted its reserve file")
 		}
 	})
 }
 
 // With all disks nearly full, the leader accepts only deletions until space is freed.
-func TestLeaderGoesOnWhenNobodyHasRoom(t *testing.T) {
+func TestLeaderAcceptsOnlyDeletionsWhenAllDisksAreFull(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c, free := newOnRoom(t)
+		c, free := newWithFreeSpace(t)
 		leader := c.Active()
-		c.Await("the reserve file", func() bool { return hasBallast(leader) })
+		c.Await("the reserve file", func() bool { return hasReserve(leader) })
 		term := leader.Status().Term
 		for _, n := range c.Others(leader) {
 			free[n.ID].Store(nearly)
 		}
 		time.Sleep(3 * time.Second) // let the followers check their disks
 		free[leader.ID].Store(nearly)
-		c.Await("the reserve file to be deleted", func() bool { return !hasBallast(leader) })
+		c.Await("the reserve file to be deleted", func() bool { return !hasReserve(leader) })
 		conn := c.Conn("tool", leader.Addr)
 		defer conn.Close()
 		admin := controllerv1.NewAdminServiceClient(conn)
@@ -100,7 +100,7 @@ func TestLeaderGoesOnWhenNobodyHasRoom(t *testing.T) {
 			f.Store(plenty)
 		}
 		c.Await("topics to be created again", func() bool { return create() == nil })
-		c.Await("the reserve file", func() bool { return hasBallast(leader) })
+		c.Await("the reserve file", func() bool { return hasReserve(leader) })
 	})
 }
 

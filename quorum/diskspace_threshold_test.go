@@ -2,7 +2,7 @@ package quorum
 
 import "testing"
 
-func TestLowHasAWidth(t *testing.T) {
+func TestLowSpaceHasHysteresis(t *testing.T) {
 	const low = 100
 	for _, c := range []struct {
 		was  bool

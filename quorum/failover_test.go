@@ -114,7 +114,7 @@ func TestNextTakesOverWhenTheFirstIsDeadToo(t *testing.T) {
 }
 
 // Closed connections must not cause an election unless the leader's port also refuses.
-func TestLostConnectionAloneElectsNobody(t *testing.T) {
+func TestLostConnectionAloneCausesNoElection(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -136,7 +136,7 @@ func TestLostConnectionAloneElectsNobody(t *testing.T) {
 }
 
 // Stopping the leader gracefully advances the term by exactly one. Stopping a follower does not change it.
-func TestOrderlyStopDisturbsNobody(t *testing.T) {
+func TestGracefulStopCausesNoExtraElection(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		for range 10 {
@@ -167,7 +167,7 @@ func TestOrderlyStopDisturbsNobody(t *testing.T) {
 }
 
 // Every change that the killed leader acknowledged must be in its successor's metadata.
-func TestCallersOfAKilledLeaderAreAnsweredTheTruth(t *testing.T) {
+func TestAcknowledgedChangesSurviveAKilledLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		disk := &quorum.Disk{} // without a disk delay, the busy callers would keep virtual time from advancing
 		disk.Slow(time.Millisecond)

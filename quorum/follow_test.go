@@ -88,7 +88,7 @@ func registerMany(t *testing.T, c *quorumtest.Cluster, from, count int32) {
 }
 
 // A broker that has fallen behind the feed catches up from the history, without a snapshot.
-func TestBrokerThatWasAwayIsToldWhatItMissed(t *testing.T) {
+func TestLaggingBrokerCatchesUpFromTheHistory(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { quorum.SmallFeed(cfg, 4) })
 		registerMany(t, c, 100, 100) // make a snapshot larger than the missed entries

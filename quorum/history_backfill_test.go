@@ -260,8 +260,8 @@ func TestDamagedHistoryHeals(t *testing.T) {
 	})
 }
 
-// TestHoleThatNobodyCanFillIsNamed: no peer keeps a history.
-func TestHoleThatNobodyCanFillIsNamed(t *testing.T) {
+// TestUnfillableHoleIsReported: no peer keeps a history.
+func TestUnfillableHoleIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 			cfg.TrailingBytes = 1
@@ -289,12 +289,12 @@ func TestHoleThatNobodyCanFillIsNamed(t *testing.T) {
 		if got := behind.HoleReason(hole); !strings.Contains(got, "node 101: node 101 keeps no history") {
 			t.Errorf("%q", got)
 		}
-		wantHoleTold(t, c, behind, hole)
+		wantHoleReported(t, c, behind, hole)
 	})
 }
 
-// wantHoleTold checks that a history query returns the events around the hole and reports the gap.
-func wantHoleTold(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, hole history.Hole) {
+// wantHoleReported checks that a history query returns the events around the hole and reports the gap.
+func wantHoleReported(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, hole history.Hole) {
 	t.Helper()
 	cl, err := client.New(client.Config{Controllers: []string{n.Addr}, Dial: c.Net.Host("tool").Dial})
 	if err != nil {

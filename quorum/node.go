@@ -74,7 +74,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 		listener.Close()
 		return nil, err
 	}
-	lock, err := id.LockPlace()
+	lock, err := id.WatchLock()
 	if err != nil {
 		return nil, errors.Join(err, listener.Close(), id.Close())
 	}

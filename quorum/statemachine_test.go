@@ -167,7 +167,7 @@ func snapshotOf(t *testing.T, img *fsm.Image) io.ReadCloser {
 }
 
 // Restore rejects snapshots that are foreign, damaged or older than the image (I5, I6).
-func TestRestoreTakesOnlyOurOwnFuture(t *testing.T) {
+func TestRestoreRejectsForeignOrOlderSnapshots(t *testing.T) {
 	m := newTestMachine(t)
 	genesis := m.image.Load()
 	m.claim(t)

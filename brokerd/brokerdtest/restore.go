@@ -26,7 +26,7 @@ func (c *Cluster) Restore(img *fsm.Image, witnesses ...*fsm.Image) bootstrap.Res
 	c.t.Helper()
 	r := bootstrap.Restoration{Image: img, Replace: true}
 	for _, w := range witnesses {
-		r.Witnesses = append(r.Witnesses, bootstrap.Testimony("witness", w))
+		r.Witnesses = append(r.Witnesses, bootstrap.WitnessOf("witness", w))
 	}
 	return c.restore(r)
 }

@@ -104,7 +104,7 @@ func want(t *testing.T, what string, got []string, names ...string) {
 	}
 }
 
-func TestOnlyWhatMovedIsWritten(t *testing.T) {
+func TestUnchangedImageIsNotWritten(t *testing.T) {
 	w := newWorld(t, Config{Interval: time.Hour})
 	want(t, "first", w.keep(1, 5), "1:5")
 	info := func() os.FileInfo {
@@ -134,7 +134,7 @@ func TestOnlyWhatMovedIsWritten(t *testing.T) {
 	}
 }
 
-func TestADamagedFileOfTheSameImageIsWrittenAnew(t *testing.T) {
+func TestDamagedFileIsRewritten(t *testing.T) {
 	w := newWorld(t, Config{Interval: time.Hour})
 	w.keep(1, 5)
 	w.damage(1, 5)
@@ -209,7 +209,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestAFailureIsToldAndRetried(t *testing.T) {
+func TestFailureIsReportedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parent := filepath.Join(t.TempDir(), "mount")
 		w := newWorld(t, Config{Dir: filepath.Join(parent, "archive"), Interval: time.Hour})

@@ -76,7 +76,7 @@ func Init(ctx context.Context, voters []Voter, opts Options) (Result, error) {
 
 // run reads the voters' state, chooses a plan, and executes it unless dryRun is set.
 func (f *flow) run(ctx context.Context, dryRun bool) error {
-	if err := f.askAll(ctx); err != nil {
+	if err := f.fetchStatuses(ctx); err != nil {
 		return err
 	}
 	if err := f.choose(ctx); err != nil {
@@ -86,10 +86,10 @@ func (f *flow) run(ctx context.Context, dryRun bool) error {
 		f.result.AlreadyInitialised = true
 		return nil
 	}
-	if err := f.spareRunning(ctx); err != nil || dryRun {
+	if err := f.refuseIfRunning(ctx); err != nil || dryRun {
 		return err
 	}
-	for _, step := range []func(context.Context) error{f.stageAll, f.prepareAll, f.spareRunning, f.commitAll} {
+	for _, step := range []func(context.Context) error{f.stageAll, f.prepareAll, f.refuseIfRunning, f.commitAll} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ type flow struct {
 	opts    Options
 	nodes   nodes
 	status  map[int32]*quorumv1.StatusResponse // keyed by node id
-	restore *rebirth                           // nil for Init
+	restore *restoreState                      // nil for Init
 	plan    *quorumv1.Plan
 	result  Result
 }
@@ -141,15 +141,15 @@ func newFlow(voters []Voter, opts Options) *flow {
 }
 
 // oneAtATime serialises calls of the progress function, because uploads run concurrently.
-func oneAtATime(tell func(string)) func(string) {
-	if tell == nil {
+func oneAtATime(report func(string)) func(string) {
+	if report == nil {
 		return func(string) {}
 	}
 	var mu sync.Mutex
 	return func(line string) {
 		mu.Lock()
 		defer mu.Unlock()
-		tell(line)
+		report(line)
 	}
 }
 
@@ -165,9 +165,9 @@ func (f *flow) done() bool {
 	return true
 }
 
-// askAll fetches each voter's status and checks its identity.
-func (f *flow) askAll(ctx context.Context) error {
-	answers, err := f.nodes.askUntil(ctx, addressesOf(f.voters))
+// fetchStatuses fetches each voter's status and checks its identity.
+func (f *flow) fetchStatuses(ctx context.Context) error {
+	answers, err := f.nodes.awaitStatuses(ctx, addressesOf(f.voters))
 	if err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// askPause is the delay between retries of unreachable nodes.
-const askPause = 250 * time.Millisecond
+// pollInterval is the delay between retries of unreachable nodes.
+const pollInterval = 250 * time.Millisecond
 
 // nodes is a pool of lazy connections, keyed by address.
 type nodes struct {
@@ -73,41 +73,41 @@ func callWithin[R any](ctx context.Context, n *nodes, timeout time.Duration, add
 	return do(ctx, client)
 }
 
-// ask returns one node's status.
-func (n *nodes) ask(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
+// status returns one node's status.
+func (n *nodes) status(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
 	return call(ctx, n, address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.StatusResponse, error) {
 		return c.Status(ctx, &quorumv1.StatusRequest{})
 	})
 }
 
-// askUntil retries until every node has returned its status. If ctx is done first, the error lists the missing nodes.
-func (n *nodes) askUntil(ctx context.Context, addresses []string) ([]*quorumv1.StatusResponse, error) {
-	answers, told := make([]*quorumv1.StatusResponse, len(addresses)), ""
+// awaitStatuses retries until every node has returned its status. If ctx is done first, the error lists the missing nodes.
+func (n *nodes) awaitStatuses(ctx context.Context, addresses []string) ([]*quorumv1.StatusResponse, error) {
+	answers, reported := make([]*quorumv1.StatusResponse, len(addresses)), ""
 	for {
-		errs := n.askRound(ctx, addresses, answers)
+		errs := n.pollStatuses(ctx, addresses, answers)
 		waiting := describeWaiting(addresses, errs)
 		if waiting == "" {
 			return answers, nil
 		}
-		if waiting != told {
+		if waiting != reported {
 			n.opts.Progress(waiting)
-			told = waiting
+			reported = waiting
 		}
 		select {
-		case <-time.After(askPause):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return nil, errors.Join(fmt.Errorf("%s", waiting), ctx.Err())
 		}
 	}
 }
 
-// askRound concurrently fetches the statuses that are still missing.
-func (n *nodes) askRound(ctx context.Context, addresses []string, answers []*quorumv1.StatusResponse) []error {
+// pollStatuses concurrently fetches the statuses that are still missing.
+func (n *nodes) pollStatuses(ctx context.Context, addresses []string, answers []*quorumv1.StatusResponse) []error {
 	errs := make([]error, len(addresses))
 	var wg sync.WaitGroup
 	for i, address := range addresses {
 		if answers[i] == nil {
-			wg.Go(func() { answers[i], errs[i] = n.ask(ctx, address) })
+			wg.Go(func() { answers[i], errs[i] = n.status(ctx, address) })
 		}
 	}
 	wg.Wait()

@@ -45,8 +45,8 @@ type Witness struct {
 	Controllers []string
 }
 
-// Testimony returns the Witness for an image of the lost cluster.
-func Testimony(name string, img *fsm.Image) Witness {
+// WitnessOf returns the Witness for an image of the lost cluster.
+func WitnessOf(name string, img *fsm.Image) Witness {
 	return Witness{
 		Name: name, ClusterID: img.ClusterID(), Lineage: img.Lineage(), NextOffset: img.NextOffset(),
 		Epoch: max(img.ControllerEpoch(), img.EpochBase()), Controllers: controllersOf(img),
@@ -77,13 +77,13 @@ func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (
 	}
 	f := newFlow(voters, opts)
 	defer f.close()
-	f.restore = &rebirth{Restoration: r, known: known}
+	f.restore = &restoreState{Restoration: r, known: known}
 	err = f.run(ctx, r.DryRun)
 	return Restored{Result: f.result, Before: r.Image, After: f.restore.image, Running: f.restore.running}, err
 }
 
-// rebirth is the restore-specific state of a flow.
-type rebirth struct {
+// restoreState is the restore-specific state of a flow.
+type restoreState struct {
 	Restoration
 	known fsm.LineageParams // lower bounds from the snapshot and the witnesses
 	// image is the new lineage's first image, and snapshot describes its encoding. Both are set when the plan is
@@ -115,7 +115,7 @@ func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 			continue
 		}
 		for _, a := range r.Image.Lineage().Unrelated(w.Lineage, r.Image.NextOffset()) {
-			if !knows(known.Replaced, a) {
+			if !hasLineage(known.Replaced, a) {
 				known.Replaced = append(known.Replaced, a)
 			}
 		}
@@ -123,22 +123,22 @@ func (r *Restoration) check(clusterID string) (fsm.LineageParams, error) {
 	return known, nil
 }
 
-func knows(list []fsm.Ancestor, a fsm.Ancestor) bool {
+func hasLineage(list []fsm.Ancestor, a fsm.Ancestor) bool {
 	return slices.ContainsFunc(list, func(k fsm.Ancestor) bool { return k.UUID == a.UUID })
 }
 
-// knewLess reports whether the current witnesses show a higher position, or more lineages, than the plan accounts for.
-func (r *rebirth) knewLess(plan *quorumv1.Plan) bool {
+// missesWitnesses reports whether the current witnesses show a higher position, or more lineages, than the plan accounts for.
+func (r *restoreState) missesWitnesses(plan *quorumv1.Plan) bool {
 	s := plan.GetSnapshot()
 	replaced, err := fsm.AncestorsFromProto(s.GetReplaced())
 	return err != nil || plan.GetLineage().GetNumber() < r.known.Number || s.GetKnownNextMetadataOffset() < r.known.KnownNextOffset ||
 		s.GetKnownControllerEpoch() < r.known.KnownEpoch ||
-		slices.ContainsFunc(r.known.Replaced, func(a fsm.Ancestor) bool { return !knows(replaced, a) })
+		slices.ContainsFunc(r.known.Replaced, func(a fsm.Ancestor) bool { return !hasLineage(replaced, a) })
 }
 
 // differs describes how plan conflicts with this restore, or returns "". It does not compare the encoded snapshot;
 // adopt does.
-func (r *rebirth) differs(plan *quorumv1.Plan) string {
+func (r *restoreState) differs(plan *quorumv1.Plan) string {
 	digest := r.Image.Digest()
 	switch s := plan.GetSnapshot(); {
 	case s == nil:
@@ -149,14 +149,14 @@ func (r *rebirth) differs(plan *quorumv1.Plan) string {
 		return fmt.Sprintf("a restore as the new cluster %s, not as a replacement of cluster %s", plan.GetClusterId(), r.Image.ClusterID())
 	case !r.Replace && plan.GetClusterId() == r.Image.ClusterID():
 		return fmt.Sprintf("a restore that replaced cluster %s instead of creating a new one", plan.GetClusterId())
-	case r.knewLess(plan):
+	case r.missesWitnesses(plan):
 		return "a restore that did not account for all of these witnesses"
 	}
 	return ""
 }
 
 // adopt rebuilds the first image with the plan's parameters and reports whether its bytes match the plan.
-func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
+func (r *restoreState) adopt(plan *quorumv1.Plan) (bool, error) {
 	s := plan.GetSnapshot()
 	lineage, err := fsm.LineageIDFromProto(plan.GetLineage())
 	if err != nil {
@@ -166,20 +166,20 @@ func (r *rebirth) adopt(plan *quorumv1.Plan) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("the lineages that the plan replaces: %w", err)
 	}
-	birth := fsm.LineageParams{
+	params := fsm.LineageParams{
 		ClusterID: plan.GetClusterId(), UUID: lineage.UUID, Number: lineage.Number,
 		KnownNextOffset: s.GetKnownNextMetadataOffset(), KnownEpoch: s.GetKnownControllerEpoch(), Replaced: replaced,
 	}
-	if err := r.bear(birth); err != nil {
+	if err := r.buildFirstImage(params); err != nil {
 		return false, err
 	}
 	return proto.Equal(r.snapshot, s), nil
 }
 
-// bear builds the new lineage's first image and computes its size and checksum. It leaves the invariant check to the
+// buildFirstImage builds the new lineage's first image and computes its size and checksum. It leaves the invariant check to the
 // voters, because this process already holds two images in memory.
-func (r *rebirth) bear(birth fsm.LineageParams) error {
-	img, err := fsm.StartLineage(r.Image, birth)
+func (r *restoreState) buildFirstImage(params fsm.LineageParams) error {
+	img, err := fsm.StartLineage(r.Image, params)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRestoration, err)
 	}
@@ -190,8 +190,8 @@ func (r *rebirth) bear(birth fsm.LineageParams) error {
 	source, digest := r.Image.Digest(), img.Digest()
 	r.image, r.snapshot = img, &quorumv1.PlanSnapshot{
 		Digest: digest[:], SizeBytes: measure.size, Checksum: measure.hash.Sum(nil), NextMetadataOffset: img.NextOffset(),
-		SourceDigest: source[:], KnownNextMetadataOffset: birth.KnownNextOffset, KnownControllerEpoch: birth.KnownEpoch,
-		Replaced: fsm.AncestorsProto(birth.Replaced),
+		SourceDigest: source[:], KnownNextMetadataOffset: params.KnownNextOffset, KnownControllerEpoch: params.KnownEpoch,
+		Replaced: fsm.AncestorsProto(params.Replaced),
 	}
 	return nil
 }

@@ -62,8 +62,8 @@ func restoreWith(t *testing.T, c *quorumtest.Cluster, r bootstrap.Restoration, o
 	return bootstrap.Restore(ctx, c.Voters(), r, opts)
 }
 
-// checkReborn compares the running quorum with the restore's result.
-func checkReborn(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored) {
+// checkRestored compares the running quorum with the restore's result.
+func checkRestored(t *testing.T, c *quorumtest.Cluster, done bootstrap.Restored) {
 	t.Helper()
 	awaitOne(t, c)
 	img := c.Active().Image()
@@ -94,7 +94,7 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 		if err != nil || done.AlreadyInitialised || done.Resumed {
 			t.Fatalf("%+v, %v", done.Result, err)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 		again, err := restoreWith(t, c, r, bootstrap.Options{})
 		if err != nil || !again.AlreadyInitialised || again.Lineage != done.Lineage || again.After.Digest() != done.After.Digest() {
 			t.Errorf("again: %+v, %v", again.Result, err)
@@ -103,7 +103,7 @@ func TestRestoreBeginsANewLineage(t *testing.T) {
 			c.Crash(n)
 			c.Start(n)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 	})
 }
 
@@ -116,7 +116,7 @@ func TestRestoreOfSomethingElseIsRefused(t *testing.T) {
 		if err != nil || done.ClusterID == img.ClusterID() {
 			t.Fatalf("%+v, %v", done.Result, err)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: done.Before, Replace: true}, bootstrap.Options{})
 		wantRefused(t, err, "as the new cluster "+done.ClusterID)
 		_, err = restoreWith(t, c, bootstrap.Restoration{Image: done.After}, bootstrap.Options{})
@@ -163,7 +163,7 @@ func TestWitnessesRaiseTheNewNumbers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 		now := c.Active().Image()
 		if now.Lineage().ID.Number != 5 || now.NextOffset() <= 1<<50 || now.ControllerEpoch() <= 1<<40 {
 			t.Errorf("lineage %s, offset %d, controller epoch %d", now.Lineage().ID, now.NextOffset(), now.ControllerEpoch())
@@ -236,7 +236,7 @@ func TestRestoreResumesWhereverTheToolDied(t *testing.T) {
 			if finished && (!second.AlreadyInitialised || second.Lineage != first.Lineage) {
 				t.Errorf("finished, then %+v", second.Result)
 			}
-			checkReborn(t, c, second)
+			checkRestored(t, c, second)
 		})
 		if finished || t.Failed() {
 			return

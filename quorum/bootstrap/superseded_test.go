@@ -50,7 +50,7 @@ func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 		back := c.Nodes[2]
 		c.Crash(back)
 		fresh := back.Dir
@@ -61,12 +61,12 @@ func TestNodeOfTheOldLineageStopsForGood(t *testing.T) {
 		wantSuperseded(t, c.TryStart(back), img.Lineage().ID, done.Lineage)
 		back.Dir = fresh
 		c.Start(back)
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 	})
 }
 
 // A restore as a new cluster must not stop the old nodes, even if it uses their addresses.
-func TestDrillSupersedesNobody(t *testing.T) {
+func TestDrillDoesNotSupersedeTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
 		c.AwaitSame()
@@ -76,7 +76,7 @@ func TestDrillSupersedesNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		checkReborn(t, c, done)
+		checkRestored(t, c, done)
 		for i, n := range c.Nodes {
 			c.Crash(n)
 			n.Dir = old[i]

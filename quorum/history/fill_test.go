@@ -207,7 +207,7 @@ func TestKilledFillLeavesTheHole(t *testing.T) {
 	}
 }
 
-func TestNothingIsFilledThatTheBoundWouldRemove(t *testing.T) {
+func TestFillRespectsTheSizeLimit(t *testing.T) {
 	h := newHoled(t, 30)
 	h.lack.o.MaxBytes = 5000
 	f, err := h.lack.Fill(t.Context(), h.hole)

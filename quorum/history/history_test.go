@@ -132,7 +132,7 @@ func wantAll(t testing.TB, l *Log, w *writer) {
 	}
 }
 
-func TestEveryEarlierImageCanBeTold(t *testing.T) {
+func TestEveryEarlierImageCanBeRead(t *testing.T) {
 	o := Options{Dir: t.TempDir(), SegmentBytes: 4000}
 	l, w := open(t, o), newWriter(t, 1)
 	fill(t, l, w, 40, 500)
@@ -218,7 +218,7 @@ func TestWhatIsNotKeptIsRefused(t *testing.T) {
 }
 
 // The error must not suggest other nodes, because none has the data.
-func TestWhatIsOlderThanARestoreIsNowhere(t *testing.T) {
+func TestHistoryStartsAtTheRestore(t *testing.T) {
 	w := newWriter(t, 1)
 	w.claim(101, 1)
 	w.bulk(10)

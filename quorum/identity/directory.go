@@ -233,8 +233,8 @@ func (d *Directory) Formatted() bool { return d.meta.formatted() }
 // StorePin identifies the directory's Raft store. It is zero until the directory is formatted.
 func (d *Directory) StorePin() raftstore.Pin { return d.meta.Store }
 
-// LockPlace returns a watch on the lock file, which detects a deleted or unmounted directory.
-func (d *Directory) LockPlace() (disk.PathWatch, error) {
+// WatchLock returns a watch on the lock file, which detects a deleted or unmounted directory.
+func (d *Directory) WatchLock() (disk.PathWatch, error) {
 	return disk.WatchPath(filepath.Join(d.cfg.DataDir, raftstore.LockFile))
 }
 

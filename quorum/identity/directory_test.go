@@ -144,7 +144,7 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 	}
 }
 
-func TestPlanForSomebodyElseIsRefused(t *testing.T) {
+func TestPlanForAnotherDirectoryIsRefused(t *testing.T) {
 	id := openIdentityIn(t, t.TempDir())
 	p := planFor(id)
 	p.Voters[0].DirectoryID = NewUUID().String()

@@ -10,14 +10,14 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// tale is a valid history for tests to corrupt: a snapshot, a claim and three registrations.
-type tale struct {
+// fixture is a valid history for tests to corrupt: a snapshot, a claim and three registrations.
+type fixture struct {
 	base    *fsm.Image
 	entries []*controllerv1.EntryApplied
 	final   *fsm.Image
 }
 
-func newTale(t *testing.T) *tale {
+func newFixture(t *testing.T) *fixture {
 	base, err := fsm.Genesis(&metadatav1.LineageStarted{
 		ClusterId: fsm.UUID{1}.String(), NextMetadataOffset: 1,
 		Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(),
@@ -25,7 +25,7 @@ func newTale(t *testing.T) *tale {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &tale{base: base, final: base}
+	s := &fixture{base: base, final: base}
 	s.add(t, 5, &metadatav1.Envelope{Batches: []*metadatav1.Batch{{
 		RequestId: fsm.UUID{9}.Bytes(),
 		Records: []*metadatav1.Record{{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
@@ -39,7 +39,7 @@ func newTale(t *testing.T) *tale {
 }
 
 // registration returns a valid next entry.
-func (s *tale) registration(broker int32) *metadatav1.Envelope {
+func (s *fixture) registration(broker int32) *metadatav1.Envelope {
 	epoch, claim, next := s.final.ControllerEpoch(), s.final.ClaimOffset(), s.final.NextOffset()
 	return &metadatav1.Envelope{
 		ControllerEpoch: &epoch, ClaimOffset: &claim, FirstMetadataOffset: &next,
@@ -57,7 +57,7 @@ func (s *tale) registration(broker int32) *metadatav1.Envelope {
 func request(broker int32) fsm.UUID { return fsm.UUID{7, byte(broker)} }
 
 // encoded completes an envelope.
-func (s *tale) encoded(t *testing.T, e *metadatav1.Envelope) []byte {
+func (s *fixture) encoded(t *testing.T, e *metadatav1.Envelope) []byte {
 	t.Helper()
 	e.Format, e.ClusterId, e.Lineage = fsm.EnvelopeFormat, s.base.ClusterID(), s.base.Lineage().ID.Proto()
 	data, err := fsm.EncodeEnvelope(e)
@@ -68,7 +68,7 @@ func (s *tale) encoded(t *testing.T, e *metadatav1.Envelope) []byte {
 }
 
 // add applies an entry and appends it.
-func (s *tale) add(t *testing.T, epoch int64, e *metadatav1.Envelope) {
+func (s *fixture) add(t *testing.T, epoch int64, e *metadatav1.Envelope) {
 	t.Helper()
 	told := &controllerv1.EntryApplied{FirstMetadataOffset: s.final.NextOffset(), ControllerEpoch: epoch, Envelope: s.encoded(t, e)}
 	res := fsm.Follow(s.final, fsm.Entry{Envelope: e, ControllerEpoch: epoch, FirstOffset: told.FirstMetadataOffset})
@@ -78,8 +78,8 @@ func (s *tale) add(t *testing.T, epoch int64, e *metadatav1.Envelope) {
 	s.entries, s.final = append(s.entries, told), res.Image
 }
 
-// tell delivers the entries to a new stream.
-func (s *tale) tell(h *History, name string, entries ...*controllerv1.EntryApplied) *Stream {
+// deliver delivers the entries to a new stream.
+func (s *fixture) deliver(h *History, name string, entries ...*controllerv1.EntryApplied) *Stream {
 	stream := h.Stream(name)
 	stream.Snapshot(s.base)
 	for _, e := range entries {
@@ -93,67 +93,67 @@ func refused(code controllerv1.ErrorCode) error {
 }
 
 // A valid history passes, and every kind of corruption is detected.
-func TestHistoryFindsEachDoctoredOne(t *testing.T) {
+func TestHistoryDetectsCorruption(t *testing.T) {
 	const notDone, unknown = controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
 	cases := map[string]struct {
-		// doctor corrupts a history that two streams have received in full.
-		doctor func(t *testing.T, s *tale, h *History)
-		want   string // empty if nothing is wrong
+		// corrupt corrupts a history that two streams have received in full.
+		corrupt func(t *testing.T, s *fixture, h *History)
+		want    string // empty if nothing is wrong
 	}{
-		"nothing": {func(*testing.T, *tale, *History) {}, ""},
-		"accurate responses": {func(_ *testing.T, _ *tale, h *History) {
+		"nothing": {func(*testing.T, *fixture, *History) {}, ""},
+		"accurate responses": {func(_ *testing.T, _ *fixture, h *History) {
 			h.Answered(request(0), 2, nil)
 			h.Answered(request(1), 0, refused(unknown))
 			h.Answered(request(5), 0, refused(unknown))
 			h.Answered(request(6), 0, refused(notDone))
 		}, ""},
-		"done, and lost": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
-		"done elsewhere": {func(_ *testing.T, _ *tale, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
-		"failed but applied": {func(_ *testing.T, _ *tale, h *History) {
+		"done, and lost": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
+		"done elsewhere": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
+		"failed but applied": {func(_ *testing.T, _ *fixture, h *History) {
 			h.Answered(request(1), 0, refused(notDone))
 		}, ") but is recorded at"},
-		"another entry in its place": {func(t *testing.T, s *tale, h *History) {
-			other := newTale(t)
+		"another entry in its place": {func(t *testing.T, s *fixture, h *History) {
+			other := newFixture(t)
 			other.entries, other.final = other.entries[:1], imageAfter(t, other, 1)
 			other.add(t, 5, other.registration(7))
-			s.tell(h, "c", s.entries[0], other.entries[1])
+			s.deliver(h, "c", s.entries[0], other.entries[1])
 		}, "two entries at 2"},
-		"the same entry under another epoch": {func(_ *testing.T, s *tale, h *History) {
+		"the same entry under another epoch": {func(_ *testing.T, s *fixture, h *History) {
 			under6 := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 6, Envelope: s.entries[1].Envelope}
-			s.tell(h, "c", s.entries[0], under6)
+			s.deliver(h, "c", s.entries[0], under6)
 		}, "cannot fold"},
-		"an entry that never was committed": {func(t *testing.T, s *tale, h *History) {
+		"an entry that never was committed": {func(t *testing.T, s *fixture, h *History) {
 			final := s.final
 			s.add(t, 5, s.registration(7))
-			s.tell(h, "c", s.entries...)
+			s.deliver(h, "c", s.entries...)
 			s.final = final
 		}, "lead to the final offset"},
-		"a gap":          {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[2]) }, "out of order"},
-		"an entry twice": {func(_ *testing.T, s *tale, h *History) { s.tell(h, "c", s.entries[0], s.entries[0]) }, "out of order"},
-		"an epoch that falls": {func(_ *testing.T, s *tale, h *History) {
+		"a gap":          {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[2]) }, "out of order"},
+		"an entry twice": {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[0]) }, "out of order"},
+		"an epoch that falls": {func(_ *testing.T, s *fixture, h *History) {
 			fallen := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 4, Envelope: s.entries[1].Envelope}
-			s.tell(h, "c", s.entries[0], fallen)
+			s.deliver(h, "c", s.entries[0], fallen)
 		}, "epoch 4 at 2 after epoch 5"},
-		"an epoch that falls in a beat": {func(_ *testing.T, s *tale, h *History) {
-			s.tell(h, "c", s.entries...).Beat(&controllerv1.Beat{NextMetadataOffset: 5, ControllerEpoch: 4})
+		"an epoch that falls in a beat": {func(_ *testing.T, s *fixture, h *History) {
+			s.deliver(h, "c", s.entries...).Beat(&controllerv1.Beat{NextMetadataOffset: 5, ControllerEpoch: 4})
 		}, "epoch 4 after epoch 5"},
-		"a snapshot of the past": {func(_ *testing.T, s *tale, h *History) {
-			s.tell(h, "c", s.entries...).Snapshot(s.base)
+		"a snapshot of the past": {func(_ *testing.T, s *fixture, h *History) {
+			s.deliver(h, "c", s.entries...).Snapshot(s.base)
 		}, "received a snapshot that ends at 0"},
-		"a snapshot with another content": {func(t *testing.T, s *tale, h *History) {
-			other := newTale(t)
+		"a snapshot with another content": {func(t *testing.T, s *fixture, h *History) {
+			other := newFixture(t)
 			other.entries, other.final = other.entries[:3], imageAfter(t, other, 3)
 			other.add(t, 5, other.registration(7))
 			h.Stream("c").Snapshot(other.final)
 		}, "the digest is"},
-		"a last entry that no stream received": {func(t *testing.T, s *tale, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
+		"a last entry that no stream received": {func(t *testing.T, s *fixture, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			s, h := newTale(t), NewHistory()
-			s.tell(h, "a", s.entries...)
-			s.tell(h, "b", s.entries...)
-			c.doctor(t, s, h)
+			s, h := newFixture(t), NewHistory()
+			s.deliver(h, "a", s.entries...)
+			s.deliver(h, "b", s.entries...)
+			c.corrupt(t, s, h)
 			err := h.Check(s.final)
 			if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("%v; want %q", err, c.want)
@@ -163,7 +163,7 @@ func TestHistoryFindsEachDoctoredOne(t *testing.T) {
 }
 
 // imageAfter is the image after the first n entries.
-func imageAfter(t *testing.T, s *tale, n int) *fsm.Image {
+func imageAfter(t *testing.T, s *fixture, n int) *fsm.Image {
 	t.Helper()
 	img := s.base
 	for _, e := range s.entries[:n] {

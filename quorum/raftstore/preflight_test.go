@@ -20,7 +20,7 @@ func runPreflight(logs raft.LogStore, snaps raft.SnapshotStore) (StartState, err
 	return preflight(logs, snaps, &logSize{}, testSelf, hclog.NewNullLogger())
 }
 
-func TestPreflightTakesWhatIsWhole(t *testing.T) {
+func TestPreflightAcceptsACompleteLog(t *testing.T) {
 	cases := map[string]struct {
 		first, last uint64
 		snapshots   []uint64

@@ -58,7 +58,7 @@ func sinkOver(inner *recordingSink) *verifyingSink {
 }
 
 // Raft closes a sink twice and compacts the log if the second Close succeeds.
-func TestSinkNeverCountsWhatCannotBeRead(t *testing.T) {
+func TestSinkRejectsUnreadableSnapshots(t *testing.T) {
 	good := encodedSnapshot(t)
 	flipped := bytes.Clone(good)
 	flipped[len(flipped)/2] ^= 1

@@ -24,7 +24,7 @@ type Store struct {
 	inner   Engine
 	vote    vote
 	size    logSize
-	place   disk.PathWatch // where the files were at Open
+	watch   disk.PathWatch // where the files were at Open
 	ops     operations
 	fatal   func(error) // called once, with the first failed write
 	failed  atomic.Pointer[error]
@@ -67,7 +67,7 @@ func Open(o Options) (*Store, error) {
 	if err := o.Pin.check(inner, path); err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
-	place, err := disk.WatchPath(path)
+	watch, err := disk.WatchPath(path)
 	if err != nil {
 		return nil, errors.Join(err, inner.Close())
 	}
@@ -75,7 +75,7 @@ func Open(o Options) (*Store, error) {
 		inner = o.Wrap(inner)
 	}
 	s := newStore(inner, o.OnFailure)
-	s.place = place
+	s.watch = watch
 	return s, nil
 }
 
@@ -235,8 +235,8 @@ func (s *Store) Err() error {
 // Writing reports whether a write is in progress.
 func (s *Store) Writing() bool { return s.writing.Load() > 0 }
 
-// CheckPlace returns disk.ErrGone if the store's files were deleted, moved or unmounted since Open.
-func (s *Store) CheckPlace() error { return s.place.Check() }
+// CheckPath returns disk.ErrGone if the store's files were deleted, moved or unmounted since Open.
+func (s *Store) CheckPath() error { return s.watch.Check() }
 
 // Close closes the store.
 func (s *Store) Close() error { return s.inner.Close() }

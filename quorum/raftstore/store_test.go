@@ -228,7 +228,7 @@ func TestLogSizeCountsAndForgets(t *testing.T) {
 	}
 }
 
-func TestPaceForgets(t *testing.T) {
+func TestSlowWritesExpire(t *testing.T) {
 	var p writeLatency
 	start := time.Now()
 	at := func(d time.Duration) time.Time { return start.Add(d) }

@@ -97,7 +97,7 @@ func (r *restoring) testimony() ([]bootstrap.Witness, error) {
 		if err != nil {
 			return nil, config.Failed("leave the witness out, or name another one; nothing was touched", "witness %s: %v", path, err)
 		}
-		w := bootstrap.Testimony(path, img)
+		w := bootstrap.WitnessOf(path, img)
 		r.say(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))
 		list = append(list, w)
 	}

@@ -76,7 +76,7 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 	if err != nil {
 		return "", err
 	}
-	parts := &stageWriter{stream: stream, watch: watch, total: f.restore.snapshot.GetSizeBytes(), told: time.Now(), tell: func(percent int64) {
+	parts := &stageWriter{stream: stream, watch: watch, total: f.restore.snapshot.GetSizeBytes(), reported: time.Now(), report: func(percent int64) {
 		f.opts.Progress(fmt.Sprintf("uploading the snapshot to node %d at %s: %d%% of %d bytes", v.NodeID, v.Address, percent, f.restore.snapshot.GetSizeBytes()))
 	}}
 	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot()}
@@ -100,8 +100,8 @@ type stageWriter struct {
 	}
 	watch       *time.Timer
 	sent, total int64
-	told        time.Time
-	tell        func(percent int64)
+	reported    time.Time
+	report      func(percent int64)
 }
 
 // Write sends p as parts of at most stagePartBytes.
@@ -113,9 +113,9 @@ func (w *stageWriter) Write(p []byte) (n int, err error) {
 		}
 		w.watch.Reset(stageStall)
 		n, p, w.sent = n+len(part), p[len(part):], w.sent+int64(len(part))
-		if time.Since(w.told) >= progressEvery {
-			w.told = time.Now()
-			w.tell(w.sent * 100 / w.total)
+		if time.Since(w.reported) >= progressEvery {
+			w.reported = time.Now()
+			w.report(w.sent * 100 / w.total)
 		}
 	}
 	return n, nil

@@ -23,9 +23,9 @@ func controllersOf(img *fsm.Image) []string {
 	return list
 }
 
-// spareRunning refuses to replace a quorum that still has a running majority, because its nodes would stop permanently.
+// refuseIfRunning refuses to replace a quorum that still has a running majority, because its nodes would stop permanently.
 // A restore that is already committed on a voter may continue.
-func (f *flow) spareRunning(ctx context.Context) error {
+func (f *flow) refuseIfRunning(ctx context.Context) error {
 	if f.restore == nil || !f.restore.Replace || slices.ContainsFunc(f.voters, f.formatted) {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (f *flow) running(ctx context.Context) (ids []int32, voters int) {
 			asked[address] = true
 		}
 		answers := make([]*quorumv1.StatusResponse, len(next))
-		f.nodes.askRound(ctx, next, answers) // unreachable nodes count as stopped
+		f.nodes.pollStatuses(ctx, next, answers) // unreachable nodes count as stopped
 		next = nil
 		for _, s := range answers {
 			if s.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED || s.GetPlan().GetClusterId() != f.restore.Image.ClusterID() {
@@ -95,7 +95,7 @@ func answering(s *quorumv1.StatusResponse, members []*quorumv1.StatusResponse) [
 }
 
 // controllers returns the addresses at which the lost quorum may be running.
-func (r *rebirth) controllers() []string {
+func (r *restoreState) controllers() []string {
 	list := slices.Concat(controllersOf(r.Image), r.Controllers)
 	for _, w := range r.Witnesses {
 		list = append(list, w.Controllers...)

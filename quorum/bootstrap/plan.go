@@ -22,7 +22,7 @@ func (f *flow) choose(ctx context.Context) error {
 		return err
 	}
 	if plan == nil {
-		if err := f.replaceable(ctx); err != nil {
+		if err := f.checkReplaceable(ctx); err != nil {
 			return err
 		}
 		if plan, err = f.preparedPlan(); err != nil {
@@ -70,16 +70,16 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 	if plan == nil {
 		return nil, nil
 	}
-	return plan, f.same(plan)
+	return plan, f.checkSame(plan)
 }
 
-// same checks that a committed plan matches the request.
-func (f *flow) same(plan *quorumv1.Plan) error {
+// checkSame checks that a committed plan matches the request.
+func (f *flow) checkSame(plan *quorumv1.Plan) error {
 	const fix = "nothing was changed; the voters of a running quorum cannot be changed yet"
 	if id := f.opts.ClusterID; id != "" && id != plan.GetClusterId() {
 		return refuse(fix, "the quorum is initialised with cluster id %s, not %s", plan.GetClusterId(), id)
 	}
-	if err := f.sameBeginning(plan); err != nil {
+	if err := f.checkSameSource(plan); err != nil {
 		return err
 	}
 	if have, want := describeVoters(plan), f.describeWanted(); have != want {
@@ -96,8 +96,8 @@ func (f *flow) same(plan *quorumv1.Plan) error {
 	return nil
 }
 
-// sameBeginning checks that a committed plan starts from the requested snapshot, or from none for init.
-func (f *flow) sameBeginning(plan *quorumv1.Plan) error {
+// checkSameSource checks that a committed plan starts from the requested snapshot, or from none for init.
+func (f *flow) checkSameSource(plan *quorumv1.Plan) error {
 	switch {
 	case f.restore == nil && plan.GetSnapshot() != nil && !f.done():
 		return refuse("repeat the interrupted skiff snapshot restore to resume it",
@@ -183,9 +183,9 @@ func (f *flow) mostPrepared() *quorumv1.Plan {
 	return best
 }
 
-// replaceable checks that other prepared plans can be overwritten. Such a plan may be committed on nodes outside this
+// checkReplaceable checks that other prepared plans can be overwritten. Such a plan may be committed on nodes outside this
 // request. A majority of its voters must confirm that they have not committed it, or two quorums could form.
-func (f *flow) replaceable(ctx context.Context) error {
+func (f *flow) checkReplaceable(ctx context.Context) error {
 	seen := map[string]bool{}
 	for _, v := range f.voters {
 		plan := f.status[v.NodeID].GetPlan()
@@ -193,7 +193,7 @@ func (f *flow) replaceable(ctx context.Context) error {
 			continue
 		}
 		seen[string(plan.GetPlanId())] = true
-		if err := f.uncommitted(ctx, plan); err != nil {
+		if err := f.checkUncommitted(ctx, plan); err != nil {
 			return err
 		}
 		f.opts.Progress(fmt.Sprintf("replacing the plan for voters %s, which was prepared and not committed", describeVoters(plan)))
@@ -201,10 +201,10 @@ func (f *flow) replaceable(ctx context.Context) error {
 	return nil
 }
 
-func (f *flow) uncommitted(ctx context.Context, plan *quorumv1.Plan) error {
+func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan) error {
 	free := 0
 	for _, v := range plan.GetVoters() {
-		s, err := f.nodes.ask(ctx, v.GetAddress())
+		s, err := f.nodes.status(ctx, v.GetAddress())
 		if err != nil || !bytes.Equal(s.GetDirectoryId(), v.GetDirectoryId()) {
 			continue // this voter's state is unknown
 		}
@@ -242,10 +242,10 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 	if f.restore == nil {
 		return plan, nil
 	}
-	birth := f.restore.known
-	birth.ClusterID, birth.UUID = clusterID, fsm.UUID(plan.GetLineage().GetUuid())
-	plan.Lineage.Number = birth.Number
-	if err := f.restore.bear(birth); err != nil {
+	params := f.restore.known
+	params.ClusterID, params.UUID = clusterID, fsm.UUID(plan.GetLineage().GetUuid())
+	plan.Lineage.Number = params.Number
+	if err := f.restore.buildFirstImage(params); err != nil {
 		return nil, err
 	}
 	plan.Snapshot = f.restore.snapshot
