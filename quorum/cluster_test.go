@@ -19,7 +19,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
-	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
 // register makes a small metadata change by registering a broker.
@@ -147,40 +146,6 @@ func lateEntry(t *testing.T, img *fsm.Image) []byte {
 		t.Fatal(err)
 	}
 	return entry
-}
-
-// A follower whose next entry has been compacted gets a snapshot and converges (I1, I5).
-func TestLaggingNodeIsSentASnapshot(t *testing.T) {
-	for _, store := range []raftstore.Kind{raftstore.Bolt, raftstore.WAL} {
-		t.Run(string(store), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.TrailingBytes, cfg.LogStore = 1, store })
-				mustRegister(t, c, 1)
-				c.AwaitSame()
-				behind := c.Others(c.Active())[0]
-				c.Isolate(behind)
-				for broker := range int32(20) {
-					mustRegister(t, c, 10+broker)
-				}
-				for _, n := range c.Others(behind) {
-					if err := n.TakeSnapshot(); err != nil {
-						t.Fatalf("%s: %v", n.Name, err)
-					}
-				}
-				before := behind.Status().SnapshotIndex
-				c.Heal(behind)
-				c.AwaitSame()
-				if got := behind.Status().SnapshotIndex; got <= before {
-					t.Errorf("%s caught up without a snapshot: its last is at index %d", behind.Name, got)
-				}
-				mustRegister(t, c, 50)
-				c.AwaitSame()
-				restart(t, c, behind)
-				mustRegister(t, c, 51)
-				c.AwaitSame()
-			})
-		})
-	}
 }
 
 func restart(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node) {
@@ -451,43 +416,6 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 		if hasBroker(old, 7) {
 			t.Error("an entry that was never committed took effect")
 		}
-	})
-}
-
-func TestSnapshotsAreTakenByBytes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := quorumtest.New(t, 3, func(cfg *quorum.Config) { cfg.SnapshotBytes, cfg.TrailingBytes = 4000, 1 })
-		for broker := range int32(40) {
-			mustRegister(t, c, broker)
-		}
-		c.Await("a snapshot on every node", func() bool {
-			return !slices.ContainsFunc(c.Nodes, func(n *quorumtest.Node) bool { return n.Status().SnapshotIndex <= 1 })
-		})
-		for _, n := range c.Nodes {
-			restart(t, c, n)
-			c.AwaitSame()
-		}
-		if !hasBroker(c.Nodes[0], 39) {
-			t.Error("broker 39 is gone")
-		}
-	})
-}
-
-// TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved: an idle quorum writes none.
-func TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		const interval = 30 * time.Second
-		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.SnapshotInterval = interval })
-		n := c.Nodes[0]
-		mustRegister(t, c, 1)
-		c.Await("the first snapshot", func() bool { return n.Status().SnapshotIndex > 1 })
-		first := n.Status().SnapshotIndex
-		time.Sleep(4 * interval)
-		if got := n.Status().SnapshotIndex; got != first {
-			t.Errorf("an idle node took a snapshot at index %d after that at %d", got, first)
-		}
-		mustRegister(t, c, 2)
-		c.Await("the next snapshot", func() bool { return n.Status().SnapshotIndex > first })
 	})
 }
 

@@ -325,17 +325,14 @@ func wantHoleReported(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, h
 		}
 		return events, gaps, end
 	}
-	at := func(offset int64) *quorumv1.AsOf {
-		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}
-	}
 	newest := n.Image().AppliedOffset()
 	if events, gaps, end := ask(&quorumv1.HistoryRequest{}); events == 0 || gaps != 1 || !end.GetKnown() || end.GetNextMetadataOffset() != newest+1 || end.GetFromMetadataOffset() != 1 {
 		t.Errorf("all: %d events, %d gaps, %v", events, gaps, end)
 	}
-	if events, gaps, end := ask(&quorumv1.HistoryRequest{From: at(hole.From), Until: at(hole.Next - 1)}); events != 0 || gaps != 1 || !end.GetKnown() {
+	if events, gaps, end := ask(&quorumv1.HistoryRequest{From: asOfOffset(hole.From), Until: asOfOffset(hole.Next - 1)}); events != 0 || gaps != 1 || !end.GetKnown() {
 		t.Errorf("the hole: %d events, %d gaps, %v", events, gaps, end)
 	}
-	if _, gaps, _ := ask(&quorumv1.HistoryRequest{Until: at(hole.From - 1)}); gaps != 0 {
+	if _, gaps, _ := ask(&quorumv1.HistoryRequest{Until: asOfOffset(hole.From - 1)}); gaps != 0 {
 		t.Errorf("before the hole: %d gaps", gaps)
 	}
 	for broker, known := range map[int32]bool{1: true, 11: true, 999: false} { // broker 11 registered inside the hole and exists after it
@@ -347,14 +344,25 @@ func wantHoleReported(t *testing.T, c *quorumtest.Cluster, n *quorumtest.Node, h
 	if events, _, _ := ask(&quorumv1.HistoryRequest{From: long, BrokerIds: []int32{1, 2}, Registrations: true}); events != 1 {
 		t.Errorf("%d registrations of brokers 1 and 2, want 1", events)
 	}
+	wantImagesAround(t, cl, n, hole)
+}
+
+// wantImagesAround checks that past images can be read everywhere but in the hole.
+func wantImagesAround(t *testing.T, cl *client.Client, n *quorumtest.Node, hole history.Hole) {
+	t.Helper()
+	newest := n.Image().AppliedOffset()
 	for offset, want := range map[int64]string{newest + 1: "does not exist yet: the newest is", hole.From: "is not in the history, which has metadata offsets 0 to"} {
-		if _, err := cl.ImageAsOf(t.Context(), n.Addr, at(offset)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := cl.ImageAsOf(t.Context(), n.Addr, asOfOffset(offset)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("as of %d: %v, want %q", offset, err, want)
 		}
 	}
 	for _, offset := range []int64{0, hole.From - 1, hole.Next - 1, newest} {
-		if img, err := cl.ImageAsOf(t.Context(), n.Addr, at(offset)); err != nil || img.AppliedOffset() != offset {
+		if img, err := cl.ImageAsOf(t.Context(), n.Addr, asOfOffset(offset)); err != nil || img.AppliedOffset() != offset {
 			t.Errorf("as of %d: %v", offset, err)
 		}
 	}
+}
+
+func asOfOffset(offset int64) *quorumv1.AsOf {
+	return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}
 }

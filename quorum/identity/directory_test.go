@@ -158,17 +158,6 @@ func TestPlanForAnotherDirectoryIsRefused(t *testing.T) {
 
 // The error must have exit code 78, the file, both values and a next step.
 func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
-	formatted := func(t *testing.T) (string, Plan) {
-		dir := t.TempDir()
-		id := openIdentityIn(t, dir)
-		p := planFor(id)
-		prepareOn(t, id, p)
-		if refusal, err := id.Commit(p.ID); refusal != "" || err != nil {
-			t.Fatalf("%q, %v", refusal, err)
-		}
-		id.Close()
-		return dir, p
-	}
 	other := NewUUID().String()
 	cases := map[string]struct {
 		change func(t *testing.T, cfg *Config)
@@ -195,7 +184,7 @@ func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			dir, p := formatted(t)
+			dir, p := formattedDir(t)
 			cfg := testConfig(dir)
 			c.change(t, &cfg)
 			before, _ := os.ReadFile(filepath.Join(dir, MetaFile))
@@ -247,4 +236,16 @@ func testPlan() *Plan {
 		Lineage: Lineage{Number: 1, UUID: NewUUID().String()},
 		Voters:  []Voter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
 	}
+}
+
+func formattedDir(t *testing.T) (string, Plan) {
+	dir := t.TempDir()
+	id := openIdentityIn(t, dir)
+	p := planFor(id)
+	prepareOn(t, id, p)
+	if refusal, err := id.Commit(p.ID); refusal != "" || err != nil {
+		t.Fatalf("%q, %v", refusal, err)
+	}
+	id.Close()
+	return dir, p
 }

@@ -92,63 +92,65 @@ func refused(code controllerv1.ErrorCode) error {
 	return &controller.Refusal{Code: code, Message: "no"}
 }
 
+const notDone, unknown = controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
+
+var corruptions = map[string]struct {
+	// corrupt corrupts a history that two streams have received in full.
+	corrupt func(t *testing.T, s *fixture, h *History)
+	want    string // empty if nothing is wrong
+}{
+	"nothing": {func(*testing.T, *fixture, *History) {}, ""},
+	"accurate responses": {func(_ *testing.T, _ *fixture, h *History) {
+		h.Answered(request(0), 2, nil)
+		h.Answered(request(1), 0, refused(unknown))
+		h.Answered(request(5), 0, refused(unknown))
+		h.Answered(request(6), 0, refused(notDone))
+	}, ""},
+	"done, and lost": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
+	"done elsewhere": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
+	"failed but applied": {func(_ *testing.T, _ *fixture, h *History) {
+		h.Answered(request(1), 0, refused(notDone))
+	}, ") but is recorded at"},
+	"another entry in its place": {func(t *testing.T, s *fixture, h *History) {
+		other := newFixture(t)
+		other.entries, other.final = other.entries[:1], imageAfter(t, other, 1)
+		other.add(t, 5, other.registration(7))
+		s.deliver(h, "c", s.entries[0], other.entries[1])
+	}, "two entries at 2"},
+	"the same entry under another epoch": {func(_ *testing.T, s *fixture, h *History) {
+		under6 := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 6, Envelope: s.entries[1].Envelope}
+		s.deliver(h, "c", s.entries[0], under6)
+	}, "cannot fold"},
+	"an entry that never was committed": {func(t *testing.T, s *fixture, h *History) {
+		final := s.final
+		s.add(t, 5, s.registration(7))
+		s.deliver(h, "c", s.entries...)
+		s.final = final
+	}, "lead to the final offset"},
+	"a gap":          {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[2]) }, "out of order"},
+	"an entry twice": {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[0]) }, "out of order"},
+	"an epoch that falls": {func(_ *testing.T, s *fixture, h *History) {
+		fallen := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 4, Envelope: s.entries[1].Envelope}
+		s.deliver(h, "c", s.entries[0], fallen)
+	}, "epoch 4 at 2 after epoch 5"},
+	"an epoch that falls in a beat": {func(_ *testing.T, s *fixture, h *History) {
+		s.deliver(h, "c", s.entries...).Beat(&controllerv1.Beat{NextMetadataOffset: 5, ControllerEpoch: 4})
+	}, "epoch 4 after epoch 5"},
+	"a snapshot of the past": {func(_ *testing.T, s *fixture, h *History) {
+		s.deliver(h, "c", s.entries...).Snapshot(s.base)
+	}, "received a snapshot that ends at 0"},
+	"a snapshot with another content": {func(t *testing.T, s *fixture, h *History) {
+		other := newFixture(t)
+		other.entries, other.final = other.entries[:3], imageAfter(t, other, 3)
+		other.add(t, 5, other.registration(7))
+		h.Stream("c").Snapshot(other.final)
+	}, "the digest is"},
+	"a last entry that no stream received": {func(t *testing.T, s *fixture, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
+}
+
 // A valid history passes, and every kind of corruption is detected.
 func TestHistoryDetectsCorruption(t *testing.T) {
-	const notDone, unknown = controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
-	cases := map[string]struct {
-		// corrupt corrupts a history that two streams have received in full.
-		corrupt func(t *testing.T, s *fixture, h *History)
-		want    string // empty if nothing is wrong
-	}{
-		"nothing": {func(*testing.T, *fixture, *History) {}, ""},
-		"accurate responses": {func(_ *testing.T, _ *fixture, h *History) {
-			h.Answered(request(0), 2, nil)
-			h.Answered(request(1), 0, refused(unknown))
-			h.Answered(request(5), 0, refused(unknown))
-			h.Answered(request(6), 0, refused(notDone))
-		}, ""},
-		"done, and lost": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(5), 5, nil) }, "succeeded at 5 but is not"},
-		"done elsewhere": {func(_ *testing.T, _ *fixture, h *History) { h.Answered(request(1), 2, nil) }, "succeeded at 2 but is recorded at 3"},
-		"failed but applied": {func(_ *testing.T, _ *fixture, h *History) {
-			h.Answered(request(1), 0, refused(notDone))
-		}, ") but is recorded at"},
-		"another entry in its place": {func(t *testing.T, s *fixture, h *History) {
-			other := newFixture(t)
-			other.entries, other.final = other.entries[:1], imageAfter(t, other, 1)
-			other.add(t, 5, other.registration(7))
-			s.deliver(h, "c", s.entries[0], other.entries[1])
-		}, "two entries at 2"},
-		"the same entry under another epoch": {func(_ *testing.T, s *fixture, h *History) {
-			under6 := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 6, Envelope: s.entries[1].Envelope}
-			s.deliver(h, "c", s.entries[0], under6)
-		}, "cannot fold"},
-		"an entry that never was committed": {func(t *testing.T, s *fixture, h *History) {
-			final := s.final
-			s.add(t, 5, s.registration(7))
-			s.deliver(h, "c", s.entries...)
-			s.final = final
-		}, "lead to the final offset"},
-		"a gap":          {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[2]) }, "out of order"},
-		"an entry twice": {func(_ *testing.T, s *fixture, h *History) { s.deliver(h, "c", s.entries[0], s.entries[0]) }, "out of order"},
-		"an epoch that falls": {func(_ *testing.T, s *fixture, h *History) {
-			fallen := &controllerv1.EntryApplied{FirstMetadataOffset: 2, ControllerEpoch: 4, Envelope: s.entries[1].Envelope}
-			s.deliver(h, "c", s.entries[0], fallen)
-		}, "epoch 4 at 2 after epoch 5"},
-		"an epoch that falls in a beat": {func(_ *testing.T, s *fixture, h *History) {
-			s.deliver(h, "c", s.entries...).Beat(&controllerv1.Beat{NextMetadataOffset: 5, ControllerEpoch: 4})
-		}, "epoch 4 after epoch 5"},
-		"a snapshot of the past": {func(_ *testing.T, s *fixture, h *History) {
-			s.deliver(h, "c", s.entries...).Snapshot(s.base)
-		}, "received a snapshot that ends at 0"},
-		"a snapshot with another content": {func(t *testing.T, s *fixture, h *History) {
-			other := newFixture(t)
-			other.entries, other.final = other.entries[:3], imageAfter(t, other, 3)
-			other.add(t, 5, other.registration(7))
-			h.Stream("c").Snapshot(other.final)
-		}, "the digest is"},
-		"a last entry that no stream received": {func(t *testing.T, s *fixture, _ *History) { s.add(t, 5, s.registration(7)) }, "no stream received the entry at 5"},
-	}
-	for name, c := range cases {
+	for name, c := range corruptions {
 		t.Run(name, func(t *testing.T) {
 			s, h := newFixture(t), NewHistory()
 			s.deliver(h, "a", s.entries...)
