@@ -224,8 +224,8 @@ func (s *session) judge(err error, deadline time.Time) (final error, retry bool)
 			return nil, true
 		}
 		return &RefusedError{
-			Cause: fmt.Sprintf("broker id %d is alive elsewhere: %v", s.nodeID, err),
-			Fix:   "stop the other process, or give this one a node.id of its own", Err: err,
+			Cause: fmt.Sprintf("broker %d conflicts with a running broker: %v", s.nodeID, err),
+			Fix:   "stop the other process, or give this one its own node.id, log.dirs and advertised.listeners", Err: err,
 		}, false
 	case code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}, false

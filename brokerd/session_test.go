@@ -226,7 +226,7 @@ func TestRefusedRegistrations(t *testing.T) {
 		final bool
 		want  string
 	}{
-		{"another holder of the id", controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION, true, "broker id 1 is alive elsewhere"},
+		{"another holder of the id", controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION, true, "broker 1 conflicts with a running broker"},
 		{"another cluster", controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID, true, "INCONSISTENT_CLUSTER_ID"},
 		{"a bad registration", controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, true, "the controller refuses broker 1"},
 		{"no controller yet", controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT, false, ""},

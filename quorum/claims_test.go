@@ -444,6 +444,6 @@ func registration(broker int32) *controllerv1.RegisterRequest {
 	return &controllerv1.RegisterRequest{
 		BrokerId: broker, IncarnationId: idOf(1, broker).Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{idOf(2, broker).Bytes()},
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
+		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(broker)}},
 	}
 }

@@ -162,6 +162,9 @@ func (m *member) log() active.Log {
 func (m *member) env() *controller.Env {
 	limits := controller.DefaultLimits()
 	limits.RecoveryElectionWait = m.cfg.RecoveryWait
+	if m.cfg.UncleanRecoveryTimeout != 0 {
+		limits.UncleanRecoveryTimeout = m.cfg.UncleanRecoveryTimeout
+	}
 	return &controller.Env{
 		Now:      time.Now(),
 		Rand:     rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),

@@ -37,7 +37,7 @@ func fill(t *testing.T, c *quorumtest.Cluster) {
 	for id := int32(1); id <= 60; id++ {
 		req := &controllerv1.RegisterRequest{
 			BrokerId: id, IncarnationId: idOf(1, id).Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{idOf(2, id).Bytes()}, Rack: &rack,
-			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
+			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}
 		if _, _, err := active.Do(t.Context(), c.Active().Loop(), controller.RegisterBroker, req, &metadatav1.Cause{Principal: "test"}, idOf(3, id)); err != nil {
 			t.Fatal(err)

@@ -191,7 +191,7 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 		c.Start(twin)
 		err := c.Ended(twin)
 		var refused *brokerd.RefusedError
-		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, "broker id 1 is alive elsewhere") || refused.Fix == "" {
+		if !errors.As(err, &refused) || !strings.Contains(refused.Cause, "broker 1 conflicts with a running broker") || refused.Fix == "" {
 			t.Fatalf("the second holder of an id ends with %v", err)
 		}
 		c.AwaitReady()

@@ -77,7 +77,7 @@ func (s *Server) coordinator(img *fsm.Image, listener string, coordinatorType in
 	}
 	topic, ok := img.TopicByName(group.OffsetsTopic)
 	if !ok {
-		return refuse(kerr.CoordinatorNotAvailable, group.OffsetsTopic+" is being created")
+		return refuse(kerr.CoordinatorNotAvailable, s.autoCreate.offsetsTopicStatus())
 	}
 	p, _ := topic.Partition(group.PartitionOf(key, topic.NumPartitions()))
 	for b, l := range offeredBrokers(img, listener) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd/group"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -30,6 +31,8 @@ type autoCreator struct {
 	stopped bool
 	// creating holds the names in flight, each with a channel that is closed when it is no longer.
 	creating map[string]chan struct{}
+	// offsetsRefusal is the error of the last attempt to create __consumer_offsets, or nil.
+	offsetsRefusal *controllerv1.Error
 }
 
 // newAutoCreator returns an autoCreator that has nothing in flight.
@@ -82,6 +85,11 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
 	for _, t := range resp.GetTopics() {
+		if t.GetName() == group.OffsetsTopic {
+			a.mu.Lock()
+			a.offsetsRefusal = t.GetError()
+			a.mu.Unlock()
+		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
 			a.server.limited.Warn("cannot create a topic that a client asked for", "topic", t.GetName(), "error", e.GetMessage())
 		}
@@ -141,4 +149,19 @@ func (a *autoCreator) stop() {
 	a.stopped = true
 	a.mu.Unlock()
 	a.running.Wait()
+}
+
+// offsetsTopicStatus explains to a client why __consumer_offsets does not exist.
+func (a *autoCreator) offsetsTopicStatus() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	e := a.offsetsRefusal
+	if e == nil || e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
+		return group.OffsetsTopic + " is being created"
+	}
+	text := "cannot create " + group.OffsetsTopic + ": " + e.GetMessage()
+	if e.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR {
+		text += "; start more brokers or lower offsets.topic.replication.factor"
+	}
+	return text
 }

@@ -47,6 +47,7 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.fetchers.changed()
 	m.reconsider(d, img)
 	m.applied.Store(img)
+	m.awaiting.noteLeaderless(local.Followed)
 	m.tellInventory(d)
 }
 

@@ -58,6 +58,19 @@ func (a *awaiting) note(local fsm.LocalChanges) {
 	}
 }
 
+// noteLeaderless makes a report due if a partition has lost its leader, because unclean elections compare the logs
+// (ADR 0047). It runs after the roles have changed, so that the report includes the partition.
+func (a *awaiting) noteLeaderless(followed []fsm.LocalPartition) {
+	lostLeader := func(c fsm.LocalPartition) bool {
+		return c.NewLeaderEpoch && c.New.Leader == noLeader && !c.New.AwaitingInventory
+	}
+	if slices.ContainsFunc(followed, lostLeader) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.came++
+	}
+}
+
 func (a *awaiting) noteOne(id fsm.PartitionID, waits bool) {
 	_, waited := a.set[id]
 	switch {

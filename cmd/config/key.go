@@ -132,6 +132,7 @@ var keys = []Key{
 	{Name: "metadata.log.max.snapshot.interval.ms", Default: "3600000", kind: whole(0, maxInt64), roles: RoleQuorum, Doc: "Age of the last snapshot after which one is taken if anything changed, 0 for never."},
 	{Name: "auto.leader.rebalance.enable", Default: "true", kind: boolean, roles: RoleQuorum, Doc: "Whether partitions go back to their preferred leaders by themselves."},
 	{Name: "leader.imbalance.check.interval.seconds", Default: "30", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "How often that is looked at. Only a replica in the ISR is given a leadership."},
+	{Name: "unclean.recovery.timeout.ms", Default: "300000", kind: whole(-1, maxInt32), roles: RoleQuorum, Doc: "After a power failure of all in-sync replicas, how long a partition waits for the missing ones. Then the longest available log leads, and unflushed records may be lost. -1 waits forever."},
 	{Name: "recovery.election.wait.ms", Default: "60000", kind: whole(0, maxInt32), roles: RoleQuorum, Doc: "After a restore: how long an operator who wants leaders elected without the inventories of all brokers is asked to wait for them."},
 	{Name: "controller.quota.window.num", Default: "11", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "How many windows of a quota of controller_mutation_rate a client may save up."},
 	{Name: "controller.quota.window.size.seconds", Default: "1", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "Length of such a window."},

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -33,6 +34,8 @@ type Quorum struct {
 	BalanceInterval time.Duration
 	// RecoveryElectionWait for inventories that are missing after a restore.
 	RecoveryElectionWait time.Duration
+	// UncleanRecoveryTimeout is unclean.recovery.timeout.ms. It is never zero, which package quorum reads as "default".
+	UncleanRecoveryTimeout time.Duration
 	// Tokens are delegation tokens.
 	Tokens Tokens
 	// MutationWindows of the length MutationWindow are what a client may save up of its quota of controller_mutation_rate.
@@ -102,9 +105,10 @@ func (v *Values) quorum() (*Quorum, error) {
 		SnapshotBytes:    v.int64("metadata.log.max.record.bytes.between.snapshots"),
 		SnapshotInterval: v.millis("metadata.log.max.snapshot.interval.ms"),
 
-		AutoLeaderRebalance:  v.flag("auto.leader.rebalance.enable"),
-		BalanceInterval:      time.Duration(v.int64("leader.imbalance.check.interval.seconds")) * time.Second,
-		RecoveryElectionWait: v.millis("recovery.election.wait.ms"),
+		AutoLeaderRebalance:    v.flag("auto.leader.rebalance.enable"),
+		BalanceInterval:        time.Duration(v.int64("leader.imbalance.check.interval.seconds")) * time.Second,
+		RecoveryElectionWait:   v.millis("recovery.election.wait.ms"),
+		UncleanRecoveryTimeout: cmp.Or(v.millis("unclean.recovery.timeout.ms"), time.Nanosecond),
 	}
 	if q.Peers, err = parsePeers(v.text("controller.quorum.peers")); err != nil {
 		return nil, v.problem("controller.quorum.peers", "write id@host:port", "%v", err)

@@ -60,6 +60,8 @@ type broker struct {
 	beginning bool
 	// unheard counts consecutive checks in which a failed directory was still registered.
 	unheard int
+	// reported identifies the last inventory that the controller accepted.
+	reported string
 }
 
 // disk is the directory of one replica, with the checker's copy of its records.
@@ -110,6 +112,7 @@ func (b *broker) boot() {
 	b.runSession()
 	b.every(b.s.opt.Lag/2, b.shrinkAll)
 	b.every(5*time.Second, b.checkpoint)
+	b.every(time.Second, b.reportLogs)
 	b.every(time.Second, func() { b.logged, b.durable = b.img, b.img })
 }
 

@@ -86,7 +86,8 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 // topic config can allow it. So does KIP-966, if no replica is known to have all records.
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
-	if !lastKnown && !c.settings.now.unclean(c.topicNames[id.Topic]) {
+	longest := c.settings.elr && len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
+	if !lastKnown && !longest && !c.settings.now.unclean(c.topicNames[id.Topic]) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}
 	c.giveUp(t)

@@ -155,6 +155,7 @@ func New(opt Options) *Sim {
 		stats: Stats{petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
 	}
 	s.agenda.now = epochStart
+	s.limits.UncleanRecoveryTimeout = -1 // every broker returns, so the checker allows no election without one
 	s.trace.hash = fnv.New64a()
 	if opt.BatchRecords > 0 {
 		s.limits.MaxRecordsPerBatch = opt.BatchRecords

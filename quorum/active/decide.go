@@ -63,6 +63,9 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 		d.outcome.Err = refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "%s: %v", op.kind, err)
 	case v.refused != nil:
 		d.outcome.Err = v.refused
+		if broker, first := c.liveness.NoteRefusal(v.refused, env.Now); first {
+			c.log(hclog.Warn, "broker registration refused", "broker", broker, "reason", v.refused.Message)
+		}
 	default:
 		d.outcome.Reply = v.reply
 	}
@@ -71,6 +74,7 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 		for i := range parts {
 			parts[i].owner, parts[i].last = d, i == len(parts)-1
 			c.countFencings(parts[i].before, parts[i].batch)
+			c.noteUnclean(parts[i].before, parts[i].batch)
 			c.liveness.NoteFencings(parts[i].before, parts[i].batch)
 		}
 		c.tip.stage(parts)

@@ -25,7 +25,7 @@ func (c *Core) updateSoftState(update func(*controller.SoftState), env *controll
 	before := env.Inventories.Received()
 	update(&env.SoftState)
 	if env.Inventories.Received() != before {
-		c.recovery.due = true
+		c.recovery.due, c.unclean.due = true, true
 	}
 }
 

@@ -185,7 +185,7 @@ func unfenced(t *testing.T, l *Loop, m *modelLog, id int32) int64 {
 	reg, _, err := Do(t.Context(), l, controller.RegisterBroker, &controllerv1.RegisterRequest{
 		BrokerId: id, IncarnationId: fsm.UUID{byte(id), 1}.Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{fsm.UUID{byte(id), 2}.Bytes()},
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},
+		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 10000 + uint32(id)}},
 	}, nil, fsm.UUID{})
 	if err != nil {
 		t.Fatal(err)

@@ -49,6 +49,7 @@ func (c *Core) startTasks(now time.Time, img *fsm.Image) {
 	c.liveness.Reset(img, now)
 	c.recovery.begin(img.ClaimOffset(), now)
 	c.mutations.Reset()
+	c.unclean = uncleanElections{}
 	c.watch.Claimed(img, now)
 	c.nextTick = now.Add(c.cfg.tick())
 	for _, r := range c.tasks {
@@ -80,6 +81,7 @@ func (c *Core) onTick(now time.Time) {
 		return
 	}
 	c.extendSessionsAfterStall(now)
+	c.unclean.due = true
 	c.nextTick = now.Add(c.cfg.tick())
 	for _, r := range c.tasks {
 		if r.running || now.Before(r.at) {

@@ -75,7 +75,7 @@ func (n *node) registerOnly(id int32) *fsm.Broker {
 	reg := NewOp(controller.RegisterBroker, &controllerv1.RegisterRequest{
 		BrokerId: id, IncarnationId: fsm.UUID{byte(id), 1}.Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{fsm.UUID{byte(id), 2}.Bytes()},
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},
+		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 10000 + uint32(id)}},
 	}, nil, fsm.UUID{})
 	n.step(Submitted{reg})
 	n.commit(n.takeProposal())

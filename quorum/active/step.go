@@ -76,6 +76,7 @@ type Core struct {
 	mutations *controller.MutationQuotas
 	// recovery elects from inventories.
 	recovery recovery
+	unclean  uncleanElections
 	// tasks are done at ticks, the next of which is due at nextTick.
 	tasks    []*periodicTask
 	nextTick time.Time
@@ -102,6 +103,8 @@ type Counts struct {
 	Probes [controller.NumProbeResults]uint64
 	// Fencings are the brokers that this node decided to fence, by reason.
 	Fencings [NumFencings]uint64
+	// UncleanElections counts the unclean elections that this node decided.
+	UncleanElections uint64
 }
 
 // NewCore makes a Core that is idle.
@@ -131,6 +134,9 @@ func (c *Core) Step(now time.Time, events ...Event) []Effect {
 	c.advance(now)
 	if c.recovery.due { // by a report that was decided just now
 		c.electFromInventories()
+		c.advance(now)
+	}
+	if c.maybeElectLongestLogs() {
 		c.advance(now)
 	}
 	c.probe(now)

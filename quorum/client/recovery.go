@@ -73,3 +73,8 @@ func (c *Client) ListStrays(ctx context.Context, req *controllerv1.ListStraysReq
 func (c *Client) UndeleteTopic(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {
 	return invoke(ctx, c, services.UndeleteTopic, req, notIdempotent)
 }
+
+// Diagnose returns what the active controller holds in memory about a topic or a broker.
+func (c *Client) Diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest) (*controllerv1.DiagnoseResponse, error) {
+	return invoke(ctx, c, services.Diagnose, req, idempotent)
+}

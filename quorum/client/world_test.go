@@ -58,7 +58,7 @@ func register(t testing.TB, c *client.Client, id int32) broker {
 	resp, err := c.Register(within(t, 10*time.Second), &controllerv1.RegisterRequest{
 		BrokerId: id, IncarnationId: fsm.UUID{byte(id), byte(id >> 8), 1}.Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{fsm.UUID{byte(id), byte(id >> 8), 2}.Bytes()},
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},
+		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 10000 + uint32(id)}},
 	})
 	if err != nil {
 		t.Fatalf("register broker %d: %v", id, err)

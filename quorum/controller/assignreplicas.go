@@ -120,7 +120,7 @@ func (a *assigning) move(id fsm.PartitionID, was fsm.Partition, at int, director
 		c.election = a.env.automatic(a.img, id.Topic)
 	}
 	if a.forsakes(was, directory) {
-		c.lost = []int32{mine}
+		c.lost = &logLoss{broker: mine, kind: lostEverything}
 	}
 	if directory == a.broker.OnlyDirectory() && len(was.Directories) == 0 {
 		return c // it goes without saying

@@ -23,6 +23,9 @@ const maxRegistrationBytes = 64 << 10
 // epoch: the metadata offset of its own RegisterBroker record, so that it is caught up once it has applied that offset.
 func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest) Decision[*controllerv1.RegisterResponse] {
 	if refusal := env.checkRegistration(img, req); refusal != nil {
+		if refusal.Code != controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED {
+			refusal.registrant = proto.Int32(req.GetBrokerId())
+		}
 		return Decision[*controllerv1.RegisterResponse]{Refused: refusal}
 	}
 	records, why := env.register(img, req)
@@ -31,6 +34,7 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 		return refuse[*controllerv1.RegisterResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			"the registration of broker %d has %d bytes, at most %d are taken", rec.GetBrokerId(), size, maxRegistrationBytes)
 	}
+	was, _ := img.Broker(req.GetBrokerId())
 	epoch, now := rec.GetBrokerEpoch(), env.Now
 	return Decision[*controllerv1.RegisterResponse]{
 		Batches: env.batches(img, why, records),
@@ -40,7 +44,10 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 			ClusterId:        img.ClusterID(),
 			SessionTimeoutMs: env.Liveness.SessionTimeout().Milliseconds(),
 		},
-		Update: func(s *SoftState) { s.Liveness.Touch(req.GetBrokerId(), epoch, unknownOffset, now) },
+		Update: func(s *SoftState) {
+			s.Liveness.Touch(req.GetBrokerId(), epoch, unknownOffset, now)
+			s.Liveness.noteRegistration(was, req)
+		},
 	}
 }
 
@@ -74,6 +81,9 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 		records = append(records, e.beginELR(img, req)...)
 		rec.BrokerEpoch, rec.Fenced = img.NextOffset()+int64(len(records)), true
 		why = registrationReason(was, known, silent, req)
+		if _, ok := img.Controller(req.GetBrokerId()); ok {
+			why.Text += "; a quorum node has the same node.id"
+		}
 	}
 	return append(records, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: rec}}), why
 }
@@ -104,11 +114,17 @@ func idsOf(brokers []*fsm.Broker) []int32 {
 
 // lostBy lists the broker that registers unless it proves that its logs have every byte that was written to them (KIP-966): by the
 // epoch that it kept at a clean stop, or because the operating system has run since then and only the process died.
-func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) []int32 {
+func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *logLoss {
 	if known && (req.GetPreviousBrokerEpoch() == was.Epoch || onlyProcessDied(was, req)) {
 		return nil
 	}
-	return []int32{req.GetBrokerId()}
+	if !known {
+		return &logLoss{broker: req.GetBrokerId(), kind: lostEverything}
+	}
+	if len(droppedDirectories(was, req)) > 0 {
+		return &logLoss{broker: was.ID, kind: lostDirectories}
+	}
+	return &logLoss{broker: was.ID, kind: lostUnflushed}
 }
 
 // onlyProcessDied tells whether a broker that did not stop cleanly has all of its old directories, with every written byte.
@@ -158,7 +174,7 @@ func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrok
 		return refuse[*controllerv1.UnregisterBrokerResponse](
 			controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED, "broker %d is not registered", id)
 	}
-	records := append(slices.Collect(env.leave(img, []int32{id}, []int32{id})), &metadatav1.Record{
+	records := append(slices.Collect(env.leave(img, []int32{id}, &logLoss{broker: id, kind: lostEverything})), &metadatav1.Record{
 		Kind: &metadatav1.Record_UnregisterBroker{
 			UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: id, BrokerEpoch: b.Epoch},
 		},

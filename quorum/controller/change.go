@@ -37,6 +37,8 @@ type change struct {
 	// recovering is the target of the leader recovery state.
 	recovering bool
 	election   election
+	// longestLog is the live replica with the longest log, or noLeader if the logs have not been compared.
+	longestLog int32
 	// mayLead tells whether a broker is up, as it will be when the decision has taken effect.
 	mayLead func(broker int32) bool
 	// directories are the target, one for each of the present replicas; nil when none moves.
@@ -51,7 +53,7 @@ type change struct {
 // newChange begins with the partition as it is.
 func newChange(id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) *change {
 	return &change{
-		id: id, was: was, isr: was.ISR, recovering: was.Recovering, mayLead: mayLead,
+		id: id, was: was, isr: was.ISR, recovering: was.Recovering, mayLead: mayLead, longestLog: noLeader,
 		replicas: was.Replicas, adding: was.Adding, removing: was.Removing,
 	}
 }
@@ -114,7 +116,7 @@ func (c *change) decide() fsm.Partition {
 		now.ISR, now.Recovering, now.ELR, now.LastKnownELR = []int32{leader}, true, nil, nil
 	case fromISR, nobody:
 	}
-	if len(now.ISR) == 0 && !c.was.AwaitingInventory {
+	if len(now.ISR) == 0 && !c.was.AwaitingInventory && !c.elr {
 		c.keepLast(&now)
 	}
 	if now.Leader != noLeader {
@@ -200,10 +202,12 @@ func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	if c.election != electUnclean {
 		return noLeader, nobody
 	}
-	for _, id := range c.replicas {
-		if c.mayLead(id) {
-			return id, uncleanly
-		}
+	if c.longestLog != noLeader {
+		return c.longestLog, uncleanly
+	}
+	// With several live replicas, the partition stays leaderless until ElectLongestLogs has their reports.
+	if live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) }); len(live) == 1 {
+		return live[0], uncleanly
 	}
 	return noLeader, nobody
 }

@@ -39,7 +39,7 @@ func TestElectionMatrix(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := newChange(fooZero, row.was, allBut(3))
-			c.isr, c.election = row.isr, row.election
+			c.isr, c.election, c.longestLog = row.isr, row.election, 2
 			leader, unclean := c.elect()
 			if leader != row.leader || unclean != row.unclean {
 				t.Errorf("elected %d, unclean %t; want %d, %t", leader, unclean, row.leader, row.unclean)
@@ -111,7 +111,7 @@ func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
 func TestAnUncleanLeaderIsAloneAndRecovering(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8}
 	c := newChange(fooZero, was, allBut(1))
-	c.isr, c.election = nil, electUnclean
+	c.isr, c.election, c.longestLog = nil, electUnclean, 2
 	rec := c.record()
 	if rec.GetLeader() != 2 || !slices.Equal(rec.GetIsr().GetIds(), []int32{2}) || !rec.GetRecovering() {
 		t.Fatalf("record %v, want leader 2, ISR [2], recovering", rec)

@@ -122,7 +122,7 @@ func (c *configuring) resource(r *controllerv1.AlterConfigsResource) (fsm.Config
 	case resourceBrokerLogger, resourceClientMetrics, resourceGroup:
 		return fsm.ConfigResource{}, itemError(invalid, "only topics and brokers have configs in this version")
 	}
-	return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "config resource type %d is unknown", r.GetType())
+	return fsm.ConfigResource{}, itemError(invalid, "config resource type %d is unknown", r.GetType())
 }
 
 func (c *configuring) brokerResource(name string) (fsm.ConfigResource, *controllerv1.Error) {

@@ -29,6 +29,8 @@ type Decision[R any] struct {
 type Refusal struct {
 	Code    controllerv1.ErrorCode
 	Message string
+	// registrant is the broker id if the request was a registration; see [Liveness.NoteRefusal].
+	registrant *int32
 }
 
 // Error returns the code and the message.

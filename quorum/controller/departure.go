@@ -15,7 +15,7 @@ func (e *Env) leaveISRs(img *fsm.Image, gone []int32) []*metadatav1.Record {
 }
 
 // leave is leaveISRs, record by record; of the brokers in gone those in lost are no longer eligible either.
-func (e *Env) leave(img *fsm.Image, gone, lost []int32) iter.Seq[*metadatav1.Record] {
+func (e *Env) leave(img *fsm.Image, gone []int32, lost *logLoss) iter.Seq[*metadatav1.Record] {
 	return func(yield func(*metadatav1.Record) bool) {
 		for i := range gone {
 			if !e.departure(img, gone, lost, i).records(yield) {
@@ -25,7 +25,7 @@ func (e *Env) leave(img *fsm.Image, gone, lost []int32) iter.Seq[*metadatav1.Rec
 	}
 }
 
-func (e *Env) departure(img *fsm.Image, gone, lost []int32, i int) *departure {
+func (e *Env) departure(img *fsm.Image, gone []int32, lost *logLoss, i int) *departure {
 	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{}}
 }
 
@@ -41,12 +41,12 @@ func (d *departure) records(yield func(*metadatav1.Record) bool) bool {
 }
 
 // leaves tells whether a broker that goes means anything to a partition.
-func leaves(p *fsm.Partition, broker int32, lost []int32) bool {
-	return slices.Contains(p.ISR, broker) || p.Leader == broker || (slices.Contains(lost, broker) && slices.Contains(p.ELR, broker))
+func leaves(p *fsm.Partition, broker int32, lost *logLoss) bool {
+	return slices.Contains(p.ISR, broker) || p.Leader == broker || (lost.affects(broker) && counts(*p, broker))
 }
 
 // leaveISR takes the brokers in gone out of one ISR, and those in lost out of the list of eligible replicas.
-func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone, lost []int32) *change {
+func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone []int32, lost *logLoss) *change {
 	c := e.change(img, id, p, activeWithout(img, gone))
 	c.lost = lost
 	c.isr = without(p.ISR, gone...)
@@ -60,8 +60,9 @@ type departure struct {
 	env *Env
 	img *fsm.Image
 	// broker leaves, one of gone; those before it have left, and have taken the partitions that they had in common along.
-	broker             int32
-	before, gone, lost []int32
+	broker       int32
+	before, gone []int32
+	lost         *logLoss
 	// topic of the partition that is looked at, and its id as records have it.
 	topic   *fsm.Topic
 	topicID []byte
@@ -84,7 +85,7 @@ func (d *departure) enter(topic fsm.UUID) {
 	}
 	d.topic, _ = d.img.Topic(topic)
 	d.topicID = topic.Bytes()
-	eligible := d.env.eligibility(d.img, topic, nil)
+	eligible := d.env.eligibility(d.img, topic)
 	rules := topicRules{election: d.env.automatic(d.img, topic), elr: eligible.elr, minISR: eligible.minISR}
 	if d.alike = d.decided[rules]; d.alike == nil {
 		d.alike = map[fsm.PartitionState]*metadatav1.PartitionChange{}

@@ -62,7 +62,10 @@ func (h *moves) unclean(t *rapid.T) {
 
 func (h *moves) departAloneAndTogether(t *rapid.T) {
 	gone := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 3, rapid.ID[int32]).Draw(t, "gone")
-	lost := gone[:rapid.IntRange(0, len(gone)).Draw(t, "lost")]
+	var lost *logLoss
+	if len(gone) > 0 && rapid.Bool().Draw(t, "lost") {
+		lost = &logLoss{broker: rapid.SampledFrom(gone).Draw(t, "broker"), kind: lossKind(rapid.IntRange(0, 2).Draw(t, "kind"))}
+	}
 	got, want := slices.Collect(h.env.leave(h.img, gone, lost)), leaveAlone(h.img, h.env, gone, lost)
 	if !slices.EqualFunc(got, want, func(a, b *metadatav1.Record) bool { return proto.Equal(a, b) }) {
 		t.Fatalf("%v of whom %v lose their logs leave by\n%v\nand each partition alone by\n%v", gone, lost, got, want)
@@ -70,7 +73,7 @@ func (h *moves) departAloneAndTogether(t *rapid.T) {
 }
 
 // leaveAlone is leave in the plainest form.
-func leaveAlone(img *fsm.Image, env *Env, gone, lost []int32) []*metadatav1.Record {
+func leaveAlone(img *fsm.Image, env *Env, gone []int32, lost *logLoss) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	seen := map[fsm.PartitionID]bool{}
 	for _, broker := range gone {

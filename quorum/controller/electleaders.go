@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"fmt"
+
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -32,6 +34,9 @@ func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersReques
 	var records []*metadatav1.Record
 	for _, tp := range asked {
 		err, rec := env.electOne(v, kind, tp)
+		if err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED { // clients retry the whole request
+			return refuse[*controllerv1.ElectLeadersResponse](err.GetCode(), "%s", err.GetMessage())
+		}
 		if all && err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED {
 			continue
 		}
@@ -40,18 +45,27 @@ func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersReques
 			records = append(records, changeRecord(rec))
 		}
 	}
-	batches, refused := env.oneBatch(img, electionReason(kind), records)
+	batches, refused := env.oneBatch(img, env.electionReason(img, kind, records), records)
 	if refused != nil {
 		return Decision[*controllerv1.ElectLeadersResponse]{Refused: refused}
 	}
 	return Decision[*controllerv1.ElectLeadersResponse]{Batches: batches, Reply: reply}
 }
 
-func electionReason(kind election) *metadatav1.Reason {
-	if kind == electUnclean {
-		return reason("unclean_election_requested", "unclean elections were asked for")
+func (e *Env) electionReason(img *fsm.Image, kind election, records []*metadatav1.Record) *metadatav1.Reason {
+	if kind != electUnclean {
+		return reason("preferred_election_requested", "preferred leaders were asked for")
 	}
-	return reason("preferred_election_requested", "preferred leaders were asked for")
+	why := reason("unclean_election_requested", "an unclean election was requested")
+	for _, r := range records[:min(len(records), maxNamedInReason)] {
+		c := r.GetPartitionChange()
+		topic, _ := img.Topic(fsm.UUID(c.GetTopicId()))
+		p, _ := topic.Partition(c.GetPartitionId())
+		if l := e.liveLogs(img, fsm.PartitionID{Topic: topic.ID(), Partition: c.GetPartitionId()}, p); l != nil {
+			why.Text += fmt.Sprintf("; %s-%d %s", topic.Name(), c.GetPartitionId(), l)
+		}
+	}
+	return why
 }
 
 // candidatesFor lists the partitions where such an election may have something to do.
@@ -88,6 +102,13 @@ func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) 
 	}
 	c := e.change(v.img, id, was, active(v.img))
 	c.election = kind
+	if l := e.liveLogs(v.img, id, was); l != nil && kind == electUnclean {
+		if l.awaitsReports(e.Now) {
+			return itemError(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED,
+				"brokers %v have not reported their logs of %s-%d yet; retry in a moment", l.unreported, topic.Name(), id.Partition), nil
+		}
+		c.longestLog = l.winner()
+	}
 	rec := c.record()
 	switch {
 	case rec == nil && kind == electPreferred && c.isDrained(was.Replicas[0]):

@@ -56,6 +56,9 @@ type Limits struct {
 	// RecoveryElectionWait is recovery.election.wait.ms: how long an operator who wants leaders elected without all
 	// inventories is asked to wait for them, counted from the claim.
 	RecoveryElectionWait time.Duration
+	// UncleanRecoveryTimeout is unclean.recovery.timeout.ms: how long a partition waits for missing in-sync replicas
+	// after a power failure. A negative value means forever.
+	UncleanRecoveryTimeout time.Duration
 }
 
 // DefaultRecoveryElectionWait is enough for a broker to start and to look at its logs.
@@ -70,6 +73,7 @@ func DefaultLimits() Limits {
 		MaxElectionsPerRun:      1_000,
 		MaxRecoveriesPerRun:     10_000,
 		RecoveryElectionWait:    DefaultRecoveryElectionWait,
+		UncleanRecoveryTimeout:  5 * time.Minute,
 	}
 }
 

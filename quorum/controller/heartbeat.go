@@ -55,7 +55,7 @@ func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
 	}
 	switch stateOf(b) {
 	case stateFenced:
-		return req.GetGoodbye() || mayUnfence(b, req)
+		return req.GetGoodbye() || mayUnfence(img, b, req)
 	case stateUnfenced:
 		return req.GetGoodbye() || req.GetWantFence() || req.GetWantShutDown()
 	case stateControlledShutdown, stateShutdownNow:
@@ -63,9 +63,17 @@ func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
 	return true
 }
 
-func mayUnfence(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
+func mayUnfence(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 	// Only a new incarnation leaves controlled shutdown, or replaces the last directory that failed.
-	return len(b.Directories) > 0 && !b.HeldFenced() && !req.GetGoodbye() && !req.GetWantShutDown() && !req.GetWantFence() && !b.InControlledShutdown && isCaughtUp(b, req)
+	if len(b.Directories) == 0 || b.InControlledShutdown || b.HeldFenced() {
+		return false
+	}
+	if req.GetGoodbye() || req.GetWantShutDown() || req.GetWantFence() || !isCaughtUp(b, req) {
+		return false
+	}
+	// Another broker may have registered this address while b was paused or disconnected.
+	rival, _ := img.AddressRival(b)
+	return rival == nil
 }
 
 // Heartbeat decides what a heartbeat changes (Kafka's BrokerHeartbeatManager). In the steady state it changes nothing.
@@ -126,7 +134,7 @@ func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 		return stateShutdownNow
 	case now == stateFenced && req.GetWantShutDown():
 		return stateShutdownNow
-	case now == stateFenced && mayUnfence(b, req):
+	case now == stateFenced && mayUnfence(img, b, req):
 		return stateUnfenced
 	case now == stateUnfenced && req.GetWantFence() && req.GetWantShutDown():
 		return stateShutdownNow

@@ -33,6 +33,8 @@ type Inventories struct {
 	owed map[int32]int64
 	// received counts the reports.
 	received uint64
+	// waits holds the timers of leaderless partitions. ElectLongestLogs replaces the map in every run.
+	waits map[fsm.PartitionID]electionWait
 }
 
 // NewInventories returns an empty state.
@@ -42,7 +44,7 @@ func NewInventories() *Inventories {
 
 // Reset begins anew, as a controller does that has just opened the claim at this metadata offset.
 func (v *Inventories) Reset(claimed int64, now time.Time) {
-	v.since, v.claimed = now, claimed
+	v.since, v.claimed, v.waits = now, claimed, nil
 	clear(v.reports)
 	clear(v.owed)
 }
@@ -95,6 +97,27 @@ func (v *Inventories) of(img *fsm.Image, broker int32) *InventoryReport {
 	return r
 }
 
+// currentLog returns the log that a broker reported in the partition's present leader epoch. An older report is stale:
+// the partition has had a leader since, so the log may have changed.
+func (v *Inventories) currentLog(img *fsm.Image, broker int32, id fsm.PartitionID, leaderEpoch int32) (heldReplica, bool) {
+	r := v.of(img, broker)
+	if r == nil {
+		return noReplica, false
+	}
+	log, ok := r.replica(id)
+	return log, ok && log.stray == nil && log.reportedIn == leaderEpoch
+}
+
+// electionWait returns the timers of a leaderless partition. New timers start at now.
+func (v *Inventories) electionWait(id fsm.PartitionID, leaderEpoch int32, now time.Time) electionWait {
+	if v != nil {
+		if w, ok := v.waits[id]; ok && w.leaderEpoch == leaderEpoch {
+			return w
+		}
+	}
+	return electionWait{leaderEpoch: leaderEpoch, since: now}
+}
+
 // InventoryReport is the inventory of one incarnation of a broker. It is written until Seal and not afterwards.
 type InventoryReport struct {
 	broker int32
@@ -119,6 +142,8 @@ type heldReplica struct {
 	stray *controllerv1.StrayReplica
 	// movedTo are the replicas that the lineage before had last, where this one began with others.
 	movedTo []int32
+	// reportedIn is the leader epoch that the leaderless partition had when the report arrived.
+	reportedIn int32
 }
 
 // noReplica is the log of a broker that has none.
@@ -242,9 +267,11 @@ func (r *InventoryReport) kept(img *fsm.Image) *InventoryReport {
 			topic, _ = img.Topic(h.id.Topic)
 		}
 		if topic != nil {
-			if p, ok := topic.Partition(h.id.Partition); ok && p.Leader != noLeader {
+			p, ok := topic.Partition(h.id.Partition)
+			if ok && p.Leader != noLeader {
 				continue
 			}
+			h.reportedIn = p.LeaderEpoch
 		}
 		k.replicas = append(k.replicas, h)
 	}

@@ -25,6 +25,9 @@ type Liveness struct {
 	brokers map[int32]contact
 	// fencings are the metadata offsets at which brokers were fenced last, as far as this controller knows.
 	fencings map[int32]int64
+	// takeovers and refused record conflicts over broker ids; see registration_conflicts.go.
+	takeovers map[int32]takeover
+	refused   map[int32]refusedRegistration
 }
 
 // contact is the last news of one incarnation of a broker.
@@ -44,7 +47,10 @@ type contact struct {
 
 // NewLiveness makes an empty state. A broker that is silent for longer than sessionTimeout has expired.
 func NewLiveness(sessionTimeout time.Duration) *Liveness {
-	return &Liveness{sessionTimeout: sessionTimeout, brokers: map[int32]contact{}, fencings: map[int32]int64{}}
+	return &Liveness{
+		sessionTimeout: sessionTimeout, brokers: map[int32]contact{}, fencings: map[int32]int64{},
+		takeovers: map[int32]takeover{}, refused: map[int32]refusedRegistration{},
+	}
 }
 
 // SessionTimeout is the silence that a broker is granted.
@@ -54,6 +60,7 @@ func (l *Liveness) SessionTimeout() time.Duration { return l.sessionTimeout }
 func (l *Liveness) Clone() *Liveness {
 	c := *l
 	c.brokers, c.fencings = maps.Clone(l.brokers), maps.Clone(l.fencings)
+	c.takeovers, c.refused = maps.Clone(l.takeovers), maps.Clone(l.refused)
 	return &c
 }
 
@@ -129,7 +136,10 @@ func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
 }
 
 // Forget drops what is known about broker id.
-func (l *Liveness) Forget(id int32) { delete(l.brokers, id) }
+func (l *Liveness) Forget(id int32) {
+	delete(l.brokers, id)
+	delete(l.takeovers, id)
+}
 
 // Reset begins anew, as a controller does that has just opened its claim: every unfenced broker counts as heard now and
 // has a full session before it, and no reported offset is known.
@@ -137,6 +147,8 @@ func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	l.since = now
 	clear(l.brokers)
 	clear(l.fencings)
+	clear(l.takeovers)
+	clear(l.refused)
 	for b := range img.Brokers() {
 		if b.Fenced { // an earlier controller has fenced it, at the latest now
 			l.fencings[b.ID] = img.AppliedOffset()

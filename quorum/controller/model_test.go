@@ -49,6 +49,8 @@ func newModelWorld(t tester) *world {
 type model struct {
 	brokers map[int32]*modelBroker
 	parts   map[string]*modelPart
+	// logEnds are the log end offsets by broker, set while the controller has current reports.
+	logEnds map[int32]int64
 }
 
 type modelBroker struct{ up, stopping bool }
@@ -84,10 +86,10 @@ func (p *modelPart) settle(m *model, isr []int32, unclean bool) {
 		}
 	}
 	if p.leader == -1 && unclean {
-		for _, r := range p.replicas {
-			if p.leader == -1 && m.mayLead(r) {
-				p.leader, isr, p.recovering = r, []int32{r}, true
-			}
+		live := slices.DeleteFunc(slices.Clone(p.replicas), func(r int32) bool { return !m.mayLead(r) })
+		if len(live) == 1 || len(live) > 1 && m.logEnds != nil {
+			r := slices.MaxFunc(live, func(a, b int32) int { return int(m.logEnds[a] - m.logEnds[b]) })
+			p.leader, isr, p.recovering = r, []int32{r}, true
 		}
 	}
 	if len(isr) == 0 { // one stays: the leader, or the first replica that was a member
@@ -387,6 +389,8 @@ func (h *history) elect(t *rapid.T) {
 	}).Draw(t, "kind")
 	name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "topic")
 	req := &controllerv1.ElectLeadersRequest{Type: kind, Partitions: []*controllerv1.TopicPartition{{Topic: name}}}
+	h.reportLogs(t, name)
+	defer func() { h.model.logEnds = nil }()
 	tell(h.world, ElectLeaders(h.img, h.env, req), nil)
 	p := h.model.parts[name]
 	if p == nil {
@@ -400,6 +404,23 @@ func (h *history) elect(t *rapid.T) {
 		before, leader := fmt.Sprint(p.isr, p.leader, p.recovering), p.leader
 		p.leader = first
 		p.bump(before, leader)
+	}
+}
+
+// reportLogs makes every broker report a log of random length for the topic.
+func (h *history) reportLogs(t *rapid.T, name string) {
+	topic, ok := h.img.TopicByName(name)
+	if !ok {
+		return
+	}
+	h.model.logEnds = map[int32]int64{}
+	for b := range h.img.Brokers() {
+		h.model.logEnds[b.ID] = rapid.Int64Range(0, 3).Draw(t, "log end")
+		r := NewInventoryReport(b.ID, b.Epoch, h.img.NextOffset())
+		if err := r.Add([]*controllerv1.ReplicaInventory{{TopicId: topic.ID().Bytes(), LogEndOffset: h.model.logEnds[b.ID]}}); err != nil {
+			t.Fatal(err)
+		}
+		tell(h.world, ReportInventory(h.img, h.env, r), nil)
 	}
 }
 

@@ -36,10 +36,13 @@ func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterReques
 	if r := checkDirectories(img, req); r != nil {
 		return r
 	}
-	if r := checkEndpoints(req); r != nil {
+	if r := e.checkEndpoints(img, req); r != nil {
 		return r
 	}
 	if r := checkFeatures(img, req); r != nil {
+		return r
+	}
+	if r := e.checkNotACopy(img, req, incarnation); r != nil {
 		return r
 	}
 	if r := e.checkRecordsKept(img, req, incarnation); r != nil {
@@ -75,8 +78,8 @@ func (e *Env) checkNotAlive(img *fsm.Image, req *controllerv1.RegisterRequest, i
 		return nil
 	}
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION,
-		"broker id %d was used a moment ago by incarnation %s with other directories; if that process has ended, its session ends soon, else stop it or choose another id",
-		was.ID, was.IncarnationID)
+		"broker id %d is in use by a process%s with other log directories; if that process is dead, the id is free within %s; otherwise use another node.id",
+		was.ID, atAddress(was), e.Liveness.SessionTimeout())
 }
 
 // checkRecordsKept refuses a broker that comes back without a directory that it had while it alone has all records of
@@ -181,7 +184,7 @@ func isReserved(id fsm.UUID) bool {
 }
 
 // checkEndpoints sees to it that the broker can be reached, with a name that clients can choose by.
-func checkEndpoints(req *controllerv1.RegisterRequest) *Refusal {
+func (e *Env) checkEndpoints(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	listeners, err := fsm.ListenersFromProto(req.GetListeners())
 	if err != nil {
@@ -195,7 +198,7 @@ func checkEndpoints(req *controllerv1.RegisterRequest) *Refusal {
 			return refusal(invalid, "broker %d advertises listener %s without a host", req.GetBrokerId(), l.Name)
 		}
 	}
-	return nil
+	return e.checkAddressesFree(img, req.GetBrokerId(), listeners)
 }
 
 // FeatureName is the feature whose level says which records may be written, as Kafka's metadata.version does.

@@ -103,7 +103,7 @@ func (e *Env) rehearse(img *fsm.Image, batches []*metadatav1.Batch) (*controller
 	e.compareValues(r, img, after)
 	e.comparePartitions(r, img, after, delta)
 	r.Brokers = compareLoads(img, after)
-	r.Irreversible = bounded(append(irreversible(img, after, delta, r.GetRecords()), e.newlyCompacted(img, after, r.GetRecords())...))
+	r.Irreversible = bounded(append(e.irreversible(img, after, delta, r.GetRecords()), e.newlyCompacted(img, after, r.GetRecords())...))
 	return r, nil
 }
 
@@ -190,7 +190,7 @@ func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
 }
 
 // irreversible says what no later request brings back.
-func irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadatav1.Record) []string {
+func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadatav1.Record) []string {
 	var said []string
 	for _, t := range delta.Topics {
 		switch {
@@ -207,7 +207,11 @@ func irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadat
 		}
 		for _, p := range t.Partitions {
 			if p.Old != nil && p.New != nil && p.New.Recovering && !p.Old.Recovering {
-				said = append(said, fmt.Sprintf("%s-%d: what broker %d does not have is lost, also what was acknowledged", t.Name, p.Partition, p.New.Leader))
+				text := fmt.Sprintf("%s-%d: records that broker %d lacks are lost, including acknowledged ones", t.Name, p.Partition, p.New.Leader)
+				if l := e.liveLogs(before, fsm.PartitionID{Topic: t.New.ID(), Partition: p.Partition}, *p.Old); l != nil {
+					text += "; " + l.String()
+				}
+				said = append(said, text)
 			}
 		}
 	}
@@ -218,8 +222,25 @@ func irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadat
 			said = append(said, givenUp(before, b.ID)...)
 		}
 	}
+	said = append(said, e.pendingUncleanElections(before, after)...)
 	said = append(said, lostELRs(before, records)...)
 	return append(said, raisedELR(before, after, records)...)
+}
+
+// pendingUncleanElections warns of the elections that follow when a request turns unclean.leader.election.enable on.
+func (e *Env) pendingUncleanElections(before, after *fsm.Image) []string {
+	var said []string
+	for id := range after.Leaderless() {
+		if e.automatic(after, id.Topic) != electUnclean || e.automatic(before, id.Topic) == electUnclean {
+			continue
+		}
+		topic, _ := after.Topic(id.Topic)
+		p, _ := topic.Partition(id.Partition)
+		if l := e.liveLogs(after, id, p); l != nil {
+			said = append(said, fmt.Sprintf("%s-%d: an unclean election follows immediately and may lose acknowledged records; %s", topic.Name(), id.Partition, l))
+		}
+	}
+	return said
 }
 
 // givenUp says which partitions lose records if a broker that is forgotten comes back with an empty disk.

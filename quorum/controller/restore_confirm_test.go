@@ -33,11 +33,12 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ConfirmLineage":     refusedWhile(ConfirmLineage, &controllerv1.ConfirmLineageRequest{}),
 		"ListAwaiting":       refusedWhile(ListAwaiting, &controllerv1.ListAwaitingRequest{}),
 		"ElectAwaiting":      refusedWhile(ElectAwaiting, &controllerv1.ElectAwaitingRequest{Now: true}),
+		"Diagnose":           refusedWhile(Diagnose, &controllerv1.DiagnoseRequest{}),
 		"ListStrays":         refusedWhile(ListStrays, &controllerv1.ListStraysRequest{}),
 	}
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
-		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true,
+		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true,
 		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true,
 	}
 	w := newWorld(t)

@@ -18,7 +18,7 @@ const maxNamedInReason = 8
 // The reply lists them.
 func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 	ids := env.Liveness.Expired(img, env.Now)
-	if len(ids) == 0 {
+	if len(ids) == 0 || env.othersExpireSoon(img) {
 		return Decision[[]int32]{}
 	}
 	brokers := make([]*fsm.Broker, 0, len(ids))
@@ -32,6 +32,26 @@ func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 		Reply:   ids,
 		Update:  clearShutdowns(ids),
 	}
+}
+
+// othersExpireSoon reports whether every unfenced broker is silent while some still have a session. Fencing then waits
+// for those, for at most half a session. The wait costs nothing, because there is no broker to fail over to.
+//
+// Brokers that die together sent their last heartbeats at different times. Fenced one by one, they would shrink every
+// ISR to the broker that happened to expire last, and all partitions would depend on its return.
+func (e *Env) othersExpireSoon(img *fsm.Image) bool {
+	pending := false
+	for b := range img.Brokers() {
+		if b.Fenced {
+			continue
+		}
+		overdue := e.Liveness.Overdue(b, e.Now)
+		if e.Liveness.silence(b, e.Now) != silenceLong || overdue > e.Liveness.SessionTimeout()/2 {
+			return false
+		}
+		pending = pending || overdue <= 0
+	}
+	return pending
 }
 
 func clearShutdowns(ids []int32) func(*SoftState) {

@@ -52,6 +52,9 @@ func (w *world) cmdRegister(d *datadriven.TestData) string {
 		w.incarnations[id]--
 		req.IncarnationId = incarnation(id, w.incarnations[id]).Bytes()
 	}
+	if o.has("incarnation") {
+		req.IncarnationId = incarnation(id, byte(o.number("incarnation", 0))).Bytes()
+	}
 	if b, ok := w.img.Broker(id); ok && o.has("clean") {
 		req.PreviousBrokerEpoch = b.Epoch
 	}

@@ -231,3 +231,25 @@ func offsetText(offset int64) string {
 	}
 	return fmt.Sprintf("%d:%d", offset>>44, offset&(1<<44-1))
 }
+
+func (w *world) cmdElectLongest(*datadriven.TestData) string {
+	return tell(w, ElectLongestLogs(w.img, w.env), func(more bool) string { return when(more, "more to do\n") })
+}
+
+// cmdDiagnose shows the soft state: "diagnose topic=foo", "diagnose broker=1".
+func (w *world) cmdDiagnose(d *datadriven.TestData) string {
+	o := w.options(d)
+	broker := int32(o.number("broker", -1))
+	req := &controllerv1.DiagnoseRequest{Topic: o.text("topic", ""), BrokerId: &broker}
+	return tell(w, Diagnose(w.img, w.env, req), func(r *controllerv1.DiagnoseResponse) string {
+		text := when(r.GetRefusedRegistration() != "", r.GetRefusedRegistration()+"\n")
+		for _, p := range r.GetLeaderless() {
+			text += fmt.Sprint("partition ", p.GetPartitionId())
+			for _, log := range p.GetLogs() {
+				text += ", " + reportText(log)
+			}
+			text += when(p.ElectionInMs != nil, fmt.Sprintf(", election in %d ms", p.GetElectionInMs())) + "\n"
+		}
+		return text
+	})
+}

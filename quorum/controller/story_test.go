@@ -101,6 +101,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"awaiting": w.cmdAwaiting, "confirm": w.cmdConfirm, "strays": w.cmdStrays, "undelete": w.cmdUndelete,
 		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow, "reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
 		"assign-replicas": w.cmdAssignReplicas, "hold": w.cmdHold, "show": w.cmdShow,
+		"elect-longest": w.cmdElectLongest, "diagnose": w.cmdDiagnose,
 	}
 	maps.Copy(commands, w.securityCommands())
 	command, ok := commands[d.Cmd]
@@ -116,6 +117,7 @@ func tell[R any](w *world, d Decision[R], reply func(R) string) string {
 		if len(d.Batches) != 0 || d.Update != nil {
 			w.t.Errorf("a refused request has batches")
 		}
+		w.liveness.NoteRefusal(d.Refused, w.env.Now)
 		return "refused: " + errorText(&controllerv1.Error{Code: d.Refused.Code, Message: d.Refused.Message}) + "\n"
 	}
 	var b strings.Builder
@@ -175,6 +177,8 @@ func (w *world) cmdSet(d *datadriven.TestData) string {
 			w.env.Limits.MaxBatchBytes = toInt(w.t, value)
 		case "max-recoveries":
 			w.env.Limits.MaxRecoveriesPerRun = toInt(w.t, value)
+		case "unclean.recovery.timeout.ms":
+			w.env.Limits.UncleanRecoveryTimeout = time.Duration(toInt(w.t, value)) * time.Millisecond
 		case "max-elections":
 			w.env.Limits.MaxElectionsPerRun = toInt(w.t, value)
 		case "delete.topic.enable":

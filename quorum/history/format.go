@@ -32,7 +32,7 @@ func formatPartitionChange(old, now *fsm.Partition) string {
 		parts = append(parts, map[bool]string{true: "waiting for replicas to report their logs", false: "no longer waiting for replica reports"}[now.AwaitingInventory])
 	}
 	if old.Recovering != now.Recovering {
-		parts = append(parts, map[bool]string{true: "leader is recovering", false: "leader has recovered"}[now.Recovering])
+		parts = append(parts, map[bool]string{true: "unclean election (acknowledged records may be lost)", false: "leader has recovered"}[now.Recovering])
 	}
 	if len(parts) == 0 {
 		parts = append(parts, fmt.Sprintf("partition epoch %d -> %d", old.PartitionEpoch, now.PartitionEpoch))

@@ -29,7 +29,7 @@ func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide deci
 	}
 	// A rehearsal that made the controller prove by an entry that it still leads would itself come between what it shows
 	// and the request in earnest.
-	by.allowStale = controller.IsRehearsal(req)
+	by.allowStale = controller.IsRehearsal(req) || kind == "Diagnose"
 	return do(ctx, d, controller.Answered(controller.InTime(controller.Rehearsable(decide))), req, by)
 }
 

@@ -31,3 +31,8 @@ func (s *adminService) ListStrays(ctx context.Context, req *controllerv1.ListStr
 func (s *adminService) UndeleteTopic(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {
 	return doAdmin(ctx, s.Deps, controller.UndeleteTopic, req, "UndeleteTopic")
 }
+
+// Diagnose implements AdminService with [controller.Diagnose].
+func (s *adminService) Diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest) (*controllerv1.DiagnoseResponse, error) {
+	return doAdmin(ctx, s.Deps, controller.Diagnose, req, "Diagnose")
+}

@@ -67,7 +67,7 @@ func registerBroker(t *testing.T, conn *grpc.ClientConn, id int32) int64 {
 	resp, err := controllerv1.NewBrokerServiceClient(conn).Register(within(t, time.Minute), &controllerv1.RegisterRequest{
 		BrokerId: id, IncarnationId: fsm.UUID{byte(id), byte(id >> 8), 1}.Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{fsm.UUID{byte(id), byte(id >> 8), 2}.Bytes()},
-		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},
+		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 10000 + uint32(id)}},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/explain"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -70,7 +71,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted topicWish) (
 		if err != nil {
 			return nil, err
 		}
-		facts := explain.Facts{Image: img}
+		facts := explain.Facts{Image: img, Live: f.diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &id})}
 		if facts.Fencings, err = f.fencings(ctx, img, []int32{id}); err != nil {
 			return nil, err
 		}
@@ -97,6 +98,9 @@ func (f *finder) explain(ctx context.Context, args []string, wanted topicWish) (
 // explainTopic explains one partition, or all.
 func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic, partition *int32) ([]explain.Explanation, error) {
 	facts := explain.Facts{Image: img}
+	if img.NumLeaderless() > 0 {
+		facts.Live = f.diagnose(ctx, &controllerv1.DiagnoseRequest{Topic: t.Name()})
+	}
 	var err error
 	req := f.upTo(img, &quorumv1.HistoryRequest{Topic: t.Name(), PartitionId: partition, Newest: storyEvents})
 	story, err := f.history(ctx, req)
@@ -203,4 +207,24 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 		return &config.ExitError{Code: config.ExitUnhealthy, Cause: unhealthy + " is not as it should be"}
 	}
 	return nil
+}
+
+// diagnose fetches the details that only the active controller has. It returns nil if there is no such controller or if
+// it is of an older version: explain must work then, too.
+func (f *finder) diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest) *controllerv1.DiagnoseResponse {
+	if f.asOf != "" {
+		return nil
+	}
+	c, _, err := f.quorum()
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	ctx, cancel := f.briefly(ctx)
+	defer cancel()
+	resp, err := c.Diagnose(ctx, req)
+	if err != nil {
+		return nil
+	}
+	return resp
 }

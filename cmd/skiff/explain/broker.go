@@ -18,6 +18,7 @@ const directoryFailed = "directory_failed"
 func Broker(f Facts, id int32) Explanation {
 	e := Explanation{Subject: fmt.Sprintf("broker %d", id), Healthy: true, Because: []string{}, Needs: []string{}}
 	e.Story = story(f.Fencings, "broker", fmt.Sprint(id))
+	e.refusedRegistration(f)
 	b, ok := f.Image.Broker(id)
 	if !ok {
 		e.State = "not registered"
@@ -37,6 +38,10 @@ func Broker(f Facts, id int32) Explanation {
 	case b.InControlledShutdown:
 		e.because("it asked to shut down, and gives up its leaderships first")
 	}
+	if _, ok := f.Image.Controller(id); ok {
+		e.State += "; a quorum node has the same node.id"
+	}
+	e.sharedAddress(f, b)
 	e.restrained(f, b)
 	if b.Fenced {
 		e.aloneWithRecords(f, id)

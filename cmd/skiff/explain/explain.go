@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -43,6 +44,9 @@ type Facts struct {
 	Events []*quorumv1.HistoryEvent
 	// Fencings are the events of brokers' registrations, oldest first, up to that moment.
 	Fencings []*quorumv1.HistoryEvent
+	// Live is what the active controller holds in memory about the subject. It is nil for a moment in the past, or if no
+	// controller is active.
+	Live *controllerv1.DiagnoseResponse
 }
 
 // tell words an event in one line.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -36,7 +37,7 @@ func newCluster(t *testing.T) *cluster {
 		epoch := c.img.NextOffset()
 		c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
 			BrokerId: id, IncarnationId: slices.Repeat([]byte{byte(id)}, 16), BrokerEpoch: epoch, Fenced: true,
-			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}},
+			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "localhost", Port: 10000 + uint32(id)}},
 		}}})
 		c.fence(id, false, "it caught up")
 	}
@@ -156,8 +157,13 @@ func TestALeaderlessPartition(t *testing.T) {
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))
 	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
 	want(t, c.partition(), false,
-		[]string{"only [1] may lead without losing records", "replica 2 is not in the ISR", "replica 3 is not in the ISR"},
-		[]string{"broker 1 must come back: broker 1 is fenced since 12: its session ended", "an unclean election of one of [2 3]", "replica 2 must catch up", "replica 3 must catch up"})
+		[]string{"only replicas [1] can lead without losing records"},
+		[]string{"broker 1 must come back: broker 1 is fenced since 12: its session ended", "the longest log of brokers [2 3]"})
+	c.f.Live = &controllerv1.DiagnoseResponse{Leaderless: []*controllerv1.LeaderlessPartition{{
+		Logs: []*controllerv1.ReplicaReport{{BrokerId: 3, LogEndOffset: 2000}}, ElectionInMs: proto.Int64(90_000),
+	}}}
+	want(t, c.partition(), false, []string{"no leader", "the log on broker 3 ends at offset 2000"},
+		[]string{"must come back", "skiff elect --unclean orders-0", "or wait 1m30s"})
 }
 
 func TestAStuckReassignment(t *testing.T) {
@@ -220,4 +226,28 @@ func TestABrokerThatAloneHasRecords(t *testing.T) {
 	want(t, Broker(c.f, 1), false,
 		[]string{"its session ended", "only broker 1 has all records of 1 partitions, orders-0 among them"},
 		[]string{"send heartbeats", "applied the metadata", "`skiff broker unregister 1` gives these records up"})
+}
+
+func TestConflictsBetweenBrokers(t *testing.T) {
+	c := newCluster(t)
+	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
+		BrokerId: 49, IncarnationId: fsm.UUID{49}.Bytes(), BrokerEpoch: c.img.NextOffset(), Fenced: true,
+		Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "127.0.0.1", Port: 10001}},
+	}}})
+	c.fence(49, false, "")
+	want(t, c.partition(), false, []string{"brokers 1 and 49 both advertise localhost:10001"}, []string{"advertised.listeners"})
+	c.f.Live = &controllerv1.DiagnoseResponse{RefusedRegistration: "it is a copy"}
+	want(t, Broker(c.f, 49), false, []string{"it is a copy", "brokers 49 and 1 both advertise"}, []string{"advertised.listeners"})
+}
+
+func TestAnOffsetsTopicWithOneReplica(t *testing.T) {
+	c := newCluster(t)
+	id := fsm.UUID{8}
+	c.fold("", &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "__consumer_offsets", TopicId: id.Bytes()}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
+			TopicId: id.Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: 1,
+		}}})
+	topic, _ := c.img.Topic(id)
+	p, _ := topic.Partition(0)
+	want(t, Partition(c.f, topic, 0, p), false, []string{"replication factor 1"}, []string{"--replication-factor 3 --topic __consumer_offsets"})
 }

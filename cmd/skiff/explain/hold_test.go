@@ -65,7 +65,7 @@ func TestAPartitionInAFailedDirectory(t *testing.T) {
 	if e.Needs[0] != "broker 1 must come back: its log directory "+lost.String()+" on broker 1 is offline" {
 		t.Errorf("needs %q", e.Needs)
 	}
-	if e.Needs[1] != "or an operator accepts the loss of what the others have not: an unclean election of one of [2 3]" {
+	if e.Needs[1] != "or elect the longest log of brokers [2 3], and lose the records that it lacks: skiff elect --unclean orders-0" {
 		t.Errorf("needs %q", e.Needs)
 	}
 }

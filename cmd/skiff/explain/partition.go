@@ -3,6 +3,7 @@ package explain
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -21,10 +22,15 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 		e.awaiting(f, p)
 	case p.Leader == noLeader:
 		e.leaderless(f, p)
+		e.logEnds(f, number)
 	}
+	if leader, ok := f.Image.Broker(p.Leader); ok {
+		e.sharedAddress(f, leader)
+	}
+	e.fewOffsetsReplicas(f, topic.Name(), p)
 	e.refusing(f, topic.Name(), p)
 	e.reassigned(f, p)
-	if !p.AwaitingInventory {
+	if p.Leader != noLeader {
 		e.underReplicated(f, p)
 	}
 	e.imbalanced(f, p)
@@ -57,12 +63,51 @@ func (e *Explanation) leaderless(f Facts, p fsm.Partition) {
 	if len(may) == 0 {
 		may = p.ELR
 	}
-	e.because("it has no leader: of its replicas only %v may lead without losing records, and none of them is alive", may)
+	if len(may) > 0 {
+		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available", may)
+	} else {
+		may = p.LastKnownELR
+		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", may)
+	}
 	for _, id := range may {
-		e.needs("broker %d must come back: %s", id, absentReplica(f, p, id))
+		if why := absentReplica(f, p, id); why != "" {
+			e.needs("broker %d must come back: %s", id, why)
+		}
 	}
 	if lives := alive(f.Image, p); len(lives) > 0 {
-		e.needs("or an operator accepts the loss of what the others have not: an unclean election of one of %v", lives)
+		e.needs("or elect the longest log of brokers %v, and lose the records that it lacks: skiff elect --unclean %s", lives, e.Subject)
+	}
+}
+
+// logEnds shows what an unclean election would choose from, and when the controller will hold one by itself.
+func (e *Explanation) logEnds(f Facts, partition int32) {
+	for _, p := range f.Live.GetLeaderless() {
+		if p.GetPartitionId() != partition {
+			continue
+		}
+		for _, log := range p.GetLogs() {
+			e.because("the log on broker %d ends at offset %d, in leader epoch %d", log.GetBrokerId(), log.GetLogEndOffset(), log.GetLastLeaderEpoch())
+		}
+		if p.ElectionInMs != nil {
+			left := (time.Duration(p.GetElectionInMs()) * time.Millisecond).Round(time.Second)
+			e.needs("or wait %s: the controller then elects the longest log (unclean.recovery.timeout.ms)", left)
+		}
+	}
+}
+
+// fewOffsetsReplicas reports a __consumer_offsets that was created before the other brokers had joined.
+func (e *Explanation) fewOffsetsReplicas(f Facts, topic string, p fsm.Partition) {
+	const offsetsTopic, recommended = "__consumer_offsets", 3
+	if topic != offsetsTopic {
+		return
+	}
+	wanted := 0
+	for range f.Image.Brokers() {
+		wanted = min(wanted+1, recommended)
+	}
+	if len(p.Replicas) < wanted {
+		e.because("committed offsets have replication factor %d, although the cluster has brokers for %d", len(p.Replicas), wanted)
+		e.needs("add replicas: skiff reassign plan --replication-factor %d --topic %s, then skiff reassign apply", wanted, offsetsTopic)
 	}
 }
 

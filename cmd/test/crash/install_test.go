@@ -178,7 +178,7 @@ func (q *lagging) change() {
 		uuid := fsm.UUID{1, byte(id)}
 		req := &controllerv1.RegisterRequest{
 			BrokerId: id, IncarnationId: uuid.Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{uuid.Bytes()}, Rack: &rack,
-			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 9092}},
+			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}
 		ctx, cancel := context.WithTimeout(q.t.Context(), patience)
 		_, offset, err := active.Do(ctx, q.leader().Loop(), controller.RegisterBroker, req, &metadatav1.Cause{Principal: "test"}, uuid)

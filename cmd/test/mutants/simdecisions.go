@@ -42,8 +42,8 @@ var configEdits = []Edit{
 	unless(configFile, "if err := check(key, value); %s {", "err != nil", "bad values are refused"),
 	unless(configFile, "now[topicconfig.MinInSyncReplicas]; %s {", "had && !has", "the cluster keeps its min ISR while leaders depend on it"),
 	unless(configFile, "key == topicconfig.MinInSyncReplicas && %s {\n\t\t\tc.records", "c.img.FeatureLevel(fsm.FeatureELR) > 0", "eligible replicas end with the min ISR they were found by"),
-	unless(eligibleFile, "!slices.Contains(c.isr, id) && %s {", "!slices.Contains(c.lost, id)", "a restart without a clean stop ends eligibility"),
-	unless(eligibleFile, "c.was.AwaitingInventory || %s {", "len(c.isr) >= min(c.minISR, len(c.replicas))", "eligibility ends with a large ISR"),
+	unless(eligibleFile, "!slices.Contains(c.isr, id) && %s {", "!c.lost.affects(id)", "a restart without a clean stop ends eligibility"),
+	unless(eligibleFile, "c.was.AwaitingInventory || %s {", "c.enough(c.isr)", "eligibility ends with a large ISR"),
 	{
 		File: "quorum/controller/elect.go",
 		Old:  "if ok && topicconfig.UncleanLeaderElection(img, e.Defaults.Topics, t.Name()) {",

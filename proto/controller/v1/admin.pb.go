@@ -4876,6 +4876,199 @@ func (x *RehearsedCluster) GetChangedPartitions() int32 {
 	return 0
 }
 
+// DiagnoseRequest names a topic, a broker, or both.
+type DiagnoseRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// topic is the name of the topic, or empty.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// broker_id need not be registered.
+	BrokerId      *int32 `protobuf:"varint,3,opt,name=broker_id,json=brokerId,proto3,oneof" json:"broker_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseRequest) Reset() {
+	*x = DiagnoseRequest{}
+	mi := &file_controller_v1_admin_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseRequest) ProtoMessage() {}
+
+func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
+func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *DiagnoseRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *DiagnoseRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *DiagnoseRequest) GetBrokerId() int32 {
+	if x != nil && x.BrokerId != nil {
+		return *x.BrokerId
+	}
+	return 0
+}
+
+// DiagnoseResponse holds facts that are in neither the metadata nor the history.
+type DiagnoseResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// leaderless lists up to 10,000 partitions of the topic that have no leader.
+	Leaderless []*LeaderlessPartition `protobuf:"bytes,1,rep,name=leaderless,proto3" json:"leaderless,omitempty"`
+	// refused_registration is the reason why the last registration with this broker id was refused, or empty.
+	RefusedRegistration string `protobuf:"bytes,2,opt,name=refused_registration,json=refusedRegistration,proto3" json:"refused_registration,omitempty"`
+	// refused_at_ms is the time of that refusal, in milliseconds since 1970.
+	RefusedAtMs   int64 `protobuf:"varint,3,opt,name=refused_at_ms,json=refusedAtMs,proto3" json:"refused_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiagnoseResponse) Reset() {
+	*x = DiagnoseResponse{}
+	mi := &file_controller_v1_admin_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiagnoseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiagnoseResponse) ProtoMessage() {}
+
+func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
+func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *DiagnoseResponse) GetLeaderless() []*LeaderlessPartition {
+	if x != nil {
+		return x.Leaderless
+	}
+	return nil
+}
+
+func (x *DiagnoseResponse) GetRefusedRegistration() string {
+	if x != nil {
+		return x.RefusedRegistration
+	}
+	return ""
+}
+
+func (x *DiagnoseResponse) GetRefusedAtMs() int64 {
+	if x != nil {
+		return x.RefusedAtMs
+	}
+	return 0
+}
+
+// LeaderlessPartition describes the replicas that an unclean election can choose from.
+type LeaderlessPartition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// partition_id from 0.
+	PartitionId int32 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// logs of the live replicas that have reported, longest first.
+	Logs []*ReplicaReport `protobuf:"bytes,2,rep,name=logs,proto3" json:"logs,omitempty"`
+	// election_in_ms is the time until the controller stops waiting and elects the longest log. It is absent if only an
+	// operator can start that election.
+	ElectionInMs  *int64 `protobuf:"varint,3,opt,name=election_in_ms,json=electionInMs,proto3,oneof" json:"election_in_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaderlessPartition) Reset() {
+	*x = LeaderlessPartition{}
+	mi := &file_controller_v1_admin_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaderlessPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaderlessPartition) ProtoMessage() {}
+
+func (x *LeaderlessPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_admin_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaderlessPartition.ProtoReflect.Descriptor instead.
+func (*LeaderlessPartition) Descriptor() ([]byte, []int) {
+	return file_controller_v1_admin_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *LeaderlessPartition) GetPartitionId() int32 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
+func (x *LeaderlessPartition) GetLogs() []*ReplicaReport {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+func (x *LeaderlessPartition) GetElectionInMs() int64 {
+	if x != nil && x.ElectionInMs != nil {
+		return *x.ElectionInMs
+	}
+	return 0
+}
+
 var File_controller_v1_admin_proto protoreflect.FileDescriptor
 
 const file_controller_v1_admin_proto_rawDesc = "" +
@@ -5235,7 +5428,24 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\rquorum_margin\x18\x04 \x01(\x05R\fquorumMargin\x12\x1d\n" +
 	"\n" +
 	"min_margin\x18\x05 \x01(\x05R\tminMargin\x12-\n" +
-	"\x12changed_partitions\x18\x06 \x01(\x05R\x11changedPartitions*e\n" +
+	"\x12changed_partitions\x18\x06 \x01(\x05R\x11changedPartitions\"\x90\x01\n" +
+	"\x0fDiagnoseRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12 \n" +
+	"\tbroker_id\x18\x03 \x01(\x05H\x00R\bbrokerId\x88\x01\x01B\f\n" +
+	"\n" +
+	"_broker_id\"\xad\x01\n" +
+	"\x10DiagnoseResponse\x12B\n" +
+	"\n" +
+	"leaderless\x18\x01 \x03(\v2\".controller.v1.LeaderlessPartitionR\n" +
+	"leaderless\x121\n" +
+	"\x14refused_registration\x18\x02 \x01(\tR\x13refusedRegistration\x12\"\n" +
+	"\rrefused_at_ms\x18\x03 \x01(\x03R\vrefusedAtMs\"\xa8\x01\n" +
+	"\x13LeaderlessPartition\x12!\n" +
+	"\fpartition_id\x18\x01 \x01(\x05R\vpartitionId\x120\n" +
+	"\x04logs\x18\x02 \x03(\v2\x1c.controller.v1.ReplicaReportR\x04logs\x12)\n" +
+	"\x0eelection_in_ms\x18\x03 \x01(\x03H\x00R\felectionInMs\x88\x01\x01B\x11\n" +
+	"\x0f_election_in_ms*e\n" +
 	"\fElectionType\x12\x1d\n" +
 	"\x19ELECTION_TYPE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17ELECTION_TYPE_PREFERRED\x10\x01\x12\x19\n" +
@@ -5250,7 +5460,7 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x1fFEATURE_UPDATE_TYPE_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bFEATURE_UPDATE_TYPE_UPGRADE\x10\x01\x12&\n" +
 	"\"FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE\x10\x02\x12(\n" +
-	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\x84\v\n" +
+	"$FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE\x10\x032\xd1\v\n" +
 	"\fAdminService\x12W\n" +
 	"\fCreateTopics\x12\".controller.v1.CreateTopicsRequest\x1a#.controller.v1.CreateTopicsResponse\x12W\n" +
 	"\fDeleteTopics\x12\".controller.v1.DeleteTopicsRequest\x1a#.controller.v1.DeleteTopicsResponse\x12W\n" +
@@ -5267,7 +5477,8 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\fListAwaiting\x12\".controller.v1.ListAwaitingRequest\x1a#.controller.v1.ListAwaitingResponse\x12Z\n" +
 	"\rElectAwaiting\x12#.controller.v1.ElectAwaitingRequest\x1a$.controller.v1.ElectAwaitingResponse\x12Q\n" +
 	"\n" +
-	"ListStrays\x12 .controller.v1.ListStraysRequest\x1a!.controller.v1.ListStraysResponse\x12Z\n" +
+	"ListStrays\x12 .controller.v1.ListStraysRequest\x1a!.controller.v1.ListStraysResponse\x12K\n" +
+	"\bDiagnose\x12\x1e.controller.v1.DiagnoseRequest\x1a\x1f.controller.v1.DiagnoseResponse\x12Z\n" +
 	"\rUndeleteTopic\x12#.controller.v1.UndeleteTopicRequest\x1a$.controller.v1.UndeleteTopicResponseB;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
 
 var (
@@ -5283,7 +5494,7 @@ func file_controller_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_controller_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_controller_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_controller_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_controller_v1_admin_proto_goTypes = []any{
 	(ElectionType)(0),                  // 0: controller.v1.ElectionType
 	(ConfigOperation)(0),               // 1: controller.v1.ConfigOperation
@@ -5353,16 +5564,19 @@ var file_controller_v1_admin_proto_goTypes = []any{
 	(*RehearsedState)(nil),             // 65: controller.v1.RehearsedState
 	(*RehearsedBroker)(nil),            // 66: controller.v1.RehearsedBroker
 	(*RehearsedCluster)(nil),           // 67: controller.v1.RehearsedCluster
-	(*v1.Cause)(nil),                   // 68: metadata.v1.Cause
-	(*Error)(nil),                      // 69: controller.v1.Error
-	(v1.BrokerHold)(0),                 // 70: metadata.v1.BrokerHold
-	(*v1.LineageID)(nil),               // 71: metadata.v1.LineageID
-	(*v1.BrokerIDs)(nil),               // 72: metadata.v1.BrokerIDs
-	(*v1.QuotaEntity)(nil),             // 73: metadata.v1.QuotaEntity
-	(*v1.Record)(nil),                  // 74: metadata.v1.Record
+	(*DiagnoseRequest)(nil),            // 68: controller.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 69: controller.v1.DiagnoseResponse
+	(*LeaderlessPartition)(nil),        // 70: controller.v1.LeaderlessPartition
+	(*v1.Cause)(nil),                   // 71: metadata.v1.Cause
+	(*Error)(nil),                      // 72: controller.v1.Error
+	(v1.BrokerHold)(0),                 // 73: metadata.v1.BrokerHold
+	(*v1.LineageID)(nil),               // 74: metadata.v1.LineageID
+	(*v1.BrokerIDs)(nil),               // 75: metadata.v1.BrokerIDs
+	(*v1.QuotaEntity)(nil),             // 76: metadata.v1.QuotaEntity
+	(*v1.Record)(nil),                  // 77: metadata.v1.Record
 }
 var file_controller_v1_admin_proto_depIdxs = []int32{
-	68,  // 0: controller.v1.RequestContext.cause:type_name -> metadata.v1.Cause
+	71,  // 0: controller.v1.RequestContext.cause:type_name -> metadata.v1.Cause
 	4,   // 1: controller.v1.RequestContext.forwarded_by:type_name -> controller.v1.ForwardingBroker
 	5,   // 2: controller.v1.RequestContext.known_topics:type_name -> controller.v1.KnownTopic
 	3,   // 3: controller.v1.CreateTopicsRequest.context:type_name -> controller.v1.RequestContext
@@ -5371,33 +5585,33 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	9,   // 6: controller.v1.CreatableTopic.configs:type_name -> controller.v1.TopicConfig
 	11,  // 7: controller.v1.CreateTopicsResponse.topics:type_name -> controller.v1.CreateTopicResult
 	62,  // 8: controller.v1.CreateTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 9: controller.v1.CreateTopicResult.error:type_name -> controller.v1.Error
+	72,  // 9: controller.v1.CreateTopicResult.error:type_name -> controller.v1.Error
 	9,   // 10: controller.v1.CreateTopicResult.configs:type_name -> controller.v1.TopicConfig
 	3,   // 11: controller.v1.DeleteTopicsRequest.context:type_name -> controller.v1.RequestContext
 	13,  // 12: controller.v1.DeleteTopicsRequest.topics:type_name -> controller.v1.DeletableTopic
 	15,  // 13: controller.v1.DeleteTopicsResponse.topics:type_name -> controller.v1.DeleteTopicResult
 	62,  // 14: controller.v1.DeleteTopicsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 15: controller.v1.DeleteTopicResult.error:type_name -> controller.v1.Error
+	72,  // 15: controller.v1.DeleteTopicResult.error:type_name -> controller.v1.Error
 	3,   // 16: controller.v1.ElectLeadersRequest.context:type_name -> controller.v1.RequestContext
 	0,   // 17: controller.v1.ElectLeadersRequest.type:type_name -> controller.v1.ElectionType
 	17,  // 18: controller.v1.ElectLeadersRequest.partitions:type_name -> controller.v1.TopicPartition
 	19,  // 19: controller.v1.ElectLeadersResponse.partitions:type_name -> controller.v1.ElectLeaderResult
 	62,  // 20: controller.v1.ElectLeadersResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 21: controller.v1.ElectLeaderResult.error:type_name -> controller.v1.Error
+	72,  // 21: controller.v1.ElectLeaderResult.error:type_name -> controller.v1.Error
 	3,   // 22: controller.v1.UnregisterBrokerRequest.context:type_name -> controller.v1.RequestContext
-	69,  // 23: controller.v1.UnregisterBrokerResponse.error:type_name -> controller.v1.Error
+	72,  // 23: controller.v1.UnregisterBrokerResponse.error:type_name -> controller.v1.Error
 	62,  // 24: controller.v1.UnregisterBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
 	3,   // 25: controller.v1.HoldBrokerRequest.context:type_name -> controller.v1.RequestContext
-	70,  // 26: controller.v1.HoldBrokerRequest.hold:type_name -> metadata.v1.BrokerHold
-	69,  // 27: controller.v1.HoldBrokerResponse.error:type_name -> controller.v1.Error
+	73,  // 26: controller.v1.HoldBrokerRequest.hold:type_name -> metadata.v1.BrokerHold
+	72,  // 27: controller.v1.HoldBrokerResponse.error:type_name -> controller.v1.Error
 	62,  // 28: controller.v1.HoldBrokerResponse.rehearsal:type_name -> controller.v1.Rehearsal
 	3,   // 29: controller.v1.ConfirmLineageRequest.context:type_name -> controller.v1.RequestContext
-	71,  // 30: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
-	69,  // 31: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
+	74,  // 30: controller.v1.ConfirmLineageRequest.lineage:type_name -> metadata.v1.LineageID
+	72,  // 31: controller.v1.ConfirmLineageResponse.error:type_name -> controller.v1.Error
 	39,  // 32: controller.v1.ConfirmLineageResponse.undeleted:type_name -> controller.v1.UndeleteTopicResponse
 	62,  // 33: controller.v1.ConfirmLineageResponse.rehearsal:type_name -> controller.v1.Rehearsal
 	3,   // 34: controller.v1.ListAwaitingRequest.context:type_name -> controller.v1.RequestContext
-	71,  // 35: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
+	74,  // 35: controller.v1.ListAwaitingResponse.lineage:type_name -> metadata.v1.LineageID
 	30,  // 36: controller.v1.ListAwaitingResponse.partitions:type_name -> controller.v1.AwaitingPartition
 	31,  // 37: controller.v1.ListAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
 	28,  // 38: controller.v1.ListAwaitingResponse.missing_brokers:type_name -> controller.v1.MissingBroker
@@ -5405,7 +5619,7 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	29,  // 40: controller.v1.RecoveryElection.late:type_name -> controller.v1.ReplicaReport
 	3,   // 41: controller.v1.ElectAwaitingRequest.context:type_name -> controller.v1.RequestContext
 	17,  // 42: controller.v1.ElectAwaitingRequest.partitions:type_name -> controller.v1.TopicPartition
-	69,  // 43: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
+	72,  // 43: controller.v1.ElectAwaitingResponse.error:type_name -> controller.v1.Error
 	31,  // 44: controller.v1.ElectAwaitingResponse.elections:type_name -> controller.v1.RecoveryElection
 	19,  // 45: controller.v1.ElectAwaitingResponse.refused:type_name -> controller.v1.ElectLeaderResult
 	62,  // 46: controller.v1.ElectAwaitingResponse.rehearsal:type_name -> controller.v1.Rehearsal
@@ -5414,7 +5628,7 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	37,  // 49: controller.v1.StrayTopic.replicas:type_name -> controller.v1.StrayTopicReplica
 	29,  // 50: controller.v1.StrayTopicReplica.report:type_name -> controller.v1.ReplicaReport
 	3,   // 51: controller.v1.UndeleteTopicRequest.context:type_name -> controller.v1.RequestContext
-	69,  // 52: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
+	72,  // 52: controller.v1.UndeleteTopicResponse.error:type_name -> controller.v1.Error
 	62,  // 53: controller.v1.UndeleteTopicResponse.rehearsal:type_name -> controller.v1.Rehearsal
 	3,   // 54: controller.v1.AlterConfigsRequest.context:type_name -> controller.v1.RequestContext
 	41,  // 55: controller.v1.AlterConfigsRequest.resources:type_name -> controller.v1.AlterConfigsResource
@@ -5422,34 +5636,34 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	1,   // 57: controller.v1.ConfigChange.operation:type_name -> controller.v1.ConfigOperation
 	44,  // 58: controller.v1.AlterConfigsResponse.resources:type_name -> controller.v1.AlterConfigsResult
 	62,  // 59: controller.v1.AlterConfigsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 60: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
+	72,  // 60: controller.v1.AlterConfigsResult.error:type_name -> controller.v1.Error
 	3,   // 61: controller.v1.CreatePartitionsRequest.context:type_name -> controller.v1.RequestContext
 	46,  // 62: controller.v1.CreatePartitionsRequest.topics:type_name -> controller.v1.GrowingTopic
-	72,  // 63: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
+	75,  // 63: controller.v1.GrowingTopic.assignments:type_name -> metadata.v1.BrokerIDs
 	48,  // 64: controller.v1.CreatePartitionsResponse.topics:type_name -> controller.v1.CreatePartitionsResult
 	62,  // 65: controller.v1.CreatePartitionsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 66: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
+	72,  // 66: controller.v1.CreatePartitionsResult.error:type_name -> controller.v1.Error
 	3,   // 67: controller.v1.AlterReassignmentsRequest.context:type_name -> controller.v1.RequestContext
 	50,  // 68: controller.v1.AlterReassignmentsRequest.partitions:type_name -> controller.v1.Reassignment
-	72,  // 69: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
+	75,  // 69: controller.v1.Reassignment.replicas:type_name -> metadata.v1.BrokerIDs
 	52,  // 70: controller.v1.AlterReassignmentsResponse.partitions:type_name -> controller.v1.ReassignmentResult
 	62,  // 71: controller.v1.AlterReassignmentsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 72: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
+	72,  // 72: controller.v1.ReassignmentResult.error:type_name -> controller.v1.Error
 	3,   // 73: controller.v1.AlterClientQuotasRequest.context:type_name -> controller.v1.RequestContext
 	54,  // 74: controller.v1.AlterClientQuotasRequest.entries:type_name -> controller.v1.AlterQuotas
-	73,  // 75: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
+	76,  // 75: controller.v1.AlterQuotas.entity:type_name -> metadata.v1.QuotaEntity
 	55,  // 76: controller.v1.AlterQuotas.changes:type_name -> controller.v1.QuotaChange
 	57,  // 77: controller.v1.AlterClientQuotasResponse.entries:type_name -> controller.v1.AlterQuotasResult
 	62,  // 78: controller.v1.AlterClientQuotasResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	73,  // 79: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
-	69,  // 80: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
+	76,  // 79: controller.v1.AlterQuotasResult.entity:type_name -> metadata.v1.QuotaEntity
+	72,  // 80: controller.v1.AlterQuotasResult.error:type_name -> controller.v1.Error
 	3,   // 81: controller.v1.UpdateFeaturesRequest.context:type_name -> controller.v1.RequestContext
 	59,  // 82: controller.v1.UpdateFeaturesRequest.updates:type_name -> controller.v1.FeatureUpdate
 	2,   // 83: controller.v1.FeatureUpdate.type:type_name -> controller.v1.FeatureUpdateType
 	61,  // 84: controller.v1.UpdateFeaturesResponse.features:type_name -> controller.v1.FeatureUpdateResult
 	62,  // 85: controller.v1.UpdateFeaturesResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	69,  // 86: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
-	74,  // 87: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
+	72,  // 86: controller.v1.FeatureUpdateResult.error:type_name -> controller.v1.Error
+	77,  // 87: controller.v1.Rehearsal.records:type_name -> metadata.v1.Record
 	64,  // 88: controller.v1.Rehearsal.partitions:type_name -> controller.v1.RehearsedPartition
 	66,  // 89: controller.v1.Rehearsal.brokers:type_name -> controller.v1.RehearsedBroker
 	67,  // 90: controller.v1.Rehearsal.before:type_name -> controller.v1.RehearsedCluster
@@ -5457,41 +5671,46 @@ var file_controller_v1_admin_proto_depIdxs = []int32{
 	63,  // 92: controller.v1.Rehearsal.values:type_name -> controller.v1.RehearsedValue
 	65,  // 93: controller.v1.RehearsedPartition.before:type_name -> controller.v1.RehearsedState
 	65,  // 94: controller.v1.RehearsedPartition.after:type_name -> controller.v1.RehearsedState
-	6,   // 95: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
-	12,  // 96: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
-	16,  // 97: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
-	20,  // 98: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
-	40,  // 99: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
-	45,  // 100: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
-	49,  // 101: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
-	53,  // 102: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
-	58,  // 103: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
-	22,  // 104: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
-	24,  // 105: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
-	26,  // 106: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
-	32,  // 107: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
-	34,  // 108: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
-	38,  // 109: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
-	10,  // 110: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
-	14,  // 111: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
-	18,  // 112: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
-	21,  // 113: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
-	43,  // 114: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
-	47,  // 115: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
-	51,  // 116: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
-	56,  // 117: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
-	60,  // 118: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
-	23,  // 119: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
-	25,  // 120: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
-	27,  // 121: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
-	33,  // 122: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
-	35,  // 123: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
-	39,  // 124: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
-	110, // [110:125] is the sub-list for method output_type
-	95,  // [95:110] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	3,   // 95: controller.v1.DiagnoseRequest.context:type_name -> controller.v1.RequestContext
+	70,  // 96: controller.v1.DiagnoseResponse.leaderless:type_name -> controller.v1.LeaderlessPartition
+	29,  // 97: controller.v1.LeaderlessPartition.logs:type_name -> controller.v1.ReplicaReport
+	6,   // 98: controller.v1.AdminService.CreateTopics:input_type -> controller.v1.CreateTopicsRequest
+	12,  // 99: controller.v1.AdminService.DeleteTopics:input_type -> controller.v1.DeleteTopicsRequest
+	16,  // 100: controller.v1.AdminService.ElectLeaders:input_type -> controller.v1.ElectLeadersRequest
+	20,  // 101: controller.v1.AdminService.UnregisterBroker:input_type -> controller.v1.UnregisterBrokerRequest
+	40,  // 102: controller.v1.AdminService.AlterConfigs:input_type -> controller.v1.AlterConfigsRequest
+	45,  // 103: controller.v1.AdminService.CreatePartitions:input_type -> controller.v1.CreatePartitionsRequest
+	49,  // 104: controller.v1.AdminService.AlterReassignments:input_type -> controller.v1.AlterReassignmentsRequest
+	53,  // 105: controller.v1.AdminService.AlterClientQuotas:input_type -> controller.v1.AlterClientQuotasRequest
+	58,  // 106: controller.v1.AdminService.UpdateFeatures:input_type -> controller.v1.UpdateFeaturesRequest
+	22,  // 107: controller.v1.AdminService.HoldBroker:input_type -> controller.v1.HoldBrokerRequest
+	24,  // 108: controller.v1.AdminService.ConfirmLineage:input_type -> controller.v1.ConfirmLineageRequest
+	26,  // 109: controller.v1.AdminService.ListAwaiting:input_type -> controller.v1.ListAwaitingRequest
+	32,  // 110: controller.v1.AdminService.ElectAwaiting:input_type -> controller.v1.ElectAwaitingRequest
+	34,  // 111: controller.v1.AdminService.ListStrays:input_type -> controller.v1.ListStraysRequest
+	68,  // 112: controller.v1.AdminService.Diagnose:input_type -> controller.v1.DiagnoseRequest
+	38,  // 113: controller.v1.AdminService.UndeleteTopic:input_type -> controller.v1.UndeleteTopicRequest
+	10,  // 114: controller.v1.AdminService.CreateTopics:output_type -> controller.v1.CreateTopicsResponse
+	14,  // 115: controller.v1.AdminService.DeleteTopics:output_type -> controller.v1.DeleteTopicsResponse
+	18,  // 116: controller.v1.AdminService.ElectLeaders:output_type -> controller.v1.ElectLeadersResponse
+	21,  // 117: controller.v1.AdminService.UnregisterBroker:output_type -> controller.v1.UnregisterBrokerResponse
+	43,  // 118: controller.v1.AdminService.AlterConfigs:output_type -> controller.v1.AlterConfigsResponse
+	47,  // 119: controller.v1.AdminService.CreatePartitions:output_type -> controller.v1.CreatePartitionsResponse
+	51,  // 120: controller.v1.AdminService.AlterReassignments:output_type -> controller.v1.AlterReassignmentsResponse
+	56,  // 121: controller.v1.AdminService.AlterClientQuotas:output_type -> controller.v1.AlterClientQuotasResponse
+	60,  // 122: controller.v1.AdminService.UpdateFeatures:output_type -> controller.v1.UpdateFeaturesResponse
+	23,  // 123: controller.v1.AdminService.HoldBroker:output_type -> controller.v1.HoldBrokerResponse
+	25,  // 124: controller.v1.AdminService.ConfirmLineage:output_type -> controller.v1.ConfirmLineageResponse
+	27,  // 125: controller.v1.AdminService.ListAwaiting:output_type -> controller.v1.ListAwaitingResponse
+	33,  // 126: controller.v1.AdminService.ElectAwaiting:output_type -> controller.v1.ElectAwaitingResponse
+	35,  // 127: controller.v1.AdminService.ListStrays:output_type -> controller.v1.ListStraysResponse
+	69,  // 128: controller.v1.AdminService.Diagnose:output_type -> controller.v1.DiagnoseResponse
+	39,  // 129: controller.v1.AdminService.UndeleteTopic:output_type -> controller.v1.UndeleteTopicResponse
+	114, // [114:130] is the sub-list for method output_type
+	98,  // [98:114] is the sub-list for method input_type
+	98,  // [98:98] is the sub-list for extension type_name
+	98,  // [98:98] is the sub-list for extension extendee
+	0,   // [0:98] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_admin_proto_init() }
@@ -5503,13 +5722,15 @@ func file_controller_v1_admin_proto_init() {
 	file_controller_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[65].OneofWrappers = []any{}
+	file_controller_v1_admin_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_admin_proto_rawDesc), len(file_controller_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   65,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	AdminService_ListAwaiting_FullMethodName       = "/controller.v1.AdminService/ListAwaiting"
 	AdminService_ElectAwaiting_FullMethodName      = "/controller.v1.AdminService/ElectAwaiting"
 	AdminService_ListStrays_FullMethodName         = "/controller.v1.AdminService/ListStrays"
+	AdminService_Diagnose_FullMethodName           = "/controller.v1.AdminService/Diagnose"
 	AdminService_UndeleteTopic_FullMethodName      = "/controller.v1.AdminService/UndeleteTopic"
 )
 
@@ -70,6 +71,8 @@ type AdminServiceClient interface {
 	ElectAwaiting(ctx context.Context, in *ElectAwaitingRequest, opts ...grpc.CallOption) (*ElectAwaitingResponse, error)
 	// ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
 	ListStrays(ctx context.Context, in *ListStraysRequest, opts ...grpc.CallOption) (*ListStraysResponse, error)
+	// Diagnose returns what the active controller holds in memory about a topic or a broker, for `skiff explain`.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
 	// UndeleteTopic brings a topic back from the strays of the brokers, under its old id.
 	UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error)
 }
@@ -222,6 +225,16 @@ func (c *adminServiceClient) ListStrays(ctx context.Context, in *ListStraysReque
 	return out, nil
 }
 
+func (c *adminServiceClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiagnoseResponse)
+	err := c.cc.Invoke(ctx, AdminService_Diagnose_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) UndeleteTopic(ctx context.Context, in *UndeleteTopicRequest, opts ...grpc.CallOption) (*UndeleteTopicResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(UndeleteTopicResponse)
@@ -266,6 +279,8 @@ type AdminServiceServer interface {
 	ElectAwaiting(context.Context, *ElectAwaitingRequest) (*ElectAwaitingResponse, error)
 	// ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
 	ListStrays(context.Context, *ListStraysRequest) (*ListStraysResponse, error)
+	// Diagnose returns what the active controller holds in memory about a topic or a broker, for `skiff explain`.
+	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
 	// UndeleteTopic brings a topic back from the strays of the brokers, under its old id.
 	UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error)
 	mustEmbedUnimplementedAdminServiceServer()
@@ -319,6 +334,9 @@ func (UnimplementedAdminServiceServer) ElectAwaiting(context.Context, *ElectAwai
 }
 func (UnimplementedAdminServiceServer) ListStrays(context.Context, *ListStraysRequest) (*ListStraysResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListStrays not implemented")
+}
+func (UnimplementedAdminServiceServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedAdminServiceServer) UndeleteTopic(context.Context, *UndeleteTopicRequest) (*UndeleteTopicResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method UndeleteTopic not implemented")
@@ -596,6 +614,24 @@ func _AdminService_ListStrays_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiagnoseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).Diagnose(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_Diagnose_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).Diagnose(ctx, req.(*DiagnoseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_UndeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UndeleteTopicRequest)
 	if err := dec(in); err != nil {
@@ -676,6 +712,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListStrays",
 			Handler:    _AdminService_ListStrays_Handler,
+		},
+		{
+			MethodName: "Diagnose",
+			Handler:    _AdminService_Diagnose_Handler,
 		},
 		{
 			MethodName: "UndeleteTopic",

@@ -1,0 +1,202 @@
+package controller
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// An unclean election picks a leader that may lack acknowledged records. It happens in three cases:
+//
+//   - An operator requests it (ElectLeaders).
+//   - The topic has unclean.leader.election.enable=true.
+//   - The last in-sync replicas have restarted after a power failure, so none of them can prove that its log is
+//     complete. KIP-966 calls this unclean recovery.
+//
+// Kafka elects the first live replica, or the last leader, even if another replica still has every record. Here brokers
+// report their logs whenever a partition loses its leader, and the longest log wins (ADR 0047).
+
+// logReportTimeout is how long an unclean election waits for a live replica to report its log. A broker reports within
+// about a second; the timeout is for brokers of older versions, which report only when they start.
+const logReportTimeout = 5 * time.Second
+
+// electionWait holds the timers of one leaderless partition.
+type electionWait struct {
+	// leaderEpoch identifies the outage. A partition that loses its leader again starts new timers.
+	leaderEpoch int32
+	// since is when this controller first saw a live replica.
+	since time.Time
+	// unreportedSince is when it first missed the report of a live replica. It is zero if all have reported.
+	unreportedSince time.Time
+}
+
+// liveLogs describes the live replicas of a leaderless partition.
+type liveLogs struct {
+	id fsm.PartitionID
+	p  fsm.Partition
+	// reported holds the readable logs, longest first. Equal logs stay in replica order.
+	reported []reportedReplica
+	// unreported and unreadable are the other live replicas.
+	unreported, unreadable []int32
+	wait                   electionWait
+}
+
+// liveLogs collects the reports for a partition. It returns nil if an unclean election has no one to choose from.
+func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liveLogs {
+	isActive := active(img)
+	isLive := func(broker int32) bool { return isActive(broker) && hasOnline(img, &p, broker) }
+	if p.Leader != noLeader || p.AwaitingInventory || !slices.ContainsFunc(p.Replicas, isLive) {
+		return nil
+	}
+	l := &liveLogs{id: id, p: p, wait: e.Inventories.electionWait(id, p.LeaderEpoch, e.Now)}
+	for _, broker := range p.Replicas {
+		log, ok := e.Inventories.currentLog(img, broker, id, p.LeaderEpoch)
+		switch {
+		case !isLive(broker):
+		case !ok:
+			l.unreported = append(l.unreported, broker)
+		case log.unreadable:
+			l.unreadable = append(l.unreadable, broker)
+		default:
+			l.reported = append(l.reported, reportedReplica{broker: broker, present: true, active: true, held: log})
+		}
+	}
+	slices.SortStableFunc(l.reported, func(a, b reportedReplica) int { return b.held.compare(&a.held) })
+	if len(l.unreported) == 0 {
+		l.wait.unreportedSince = time.Time{}
+	} else {
+		l.wait.unreportedSince = cmp.Or(l.wait.unreportedSince, e.Now)
+	}
+	return l
+}
+
+// awaitsReports reports whether a report that could change the result may still arrive.
+func (l *liveLogs) awaitsReports(now time.Time) bool {
+	return len(l.unreported) > 0 && len(l.reported)+len(l.unreported) > 1 && now.Sub(l.wait.unreportedSince) < logReportTimeout
+}
+
+// winner returns the replica with the longest known log.
+func (l *liveLogs) winner() int32 {
+	if len(l.reported) > 0 {
+		return l.reported[0].broker
+	}
+	return slices.Concat(l.unreported, l.unreadable)[0]
+}
+
+func (l *liveLogs) hasReported(broker int32) bool {
+	return slices.ContainsFunc(l.reported, func(r reportedReplica) bool { return r.broker == broker })
+}
+
+// String lists the log of every replica, for the history and for dry runs.
+func (l *liveLogs) String() string {
+	var parts []string
+	for _, r := range l.reported[:min(len(l.reported), maxNamedInReason)] {
+		parts = append(parts, fmt.Sprintf("%d on broker %d (leader epoch %d)", r.held.end, r.broker, r.held.lastLeaderEpoch))
+	}
+	if unknown := slices.DeleteFunc(slices.Clone(l.p.Replicas), l.hasReported); len(unknown) > 0 {
+		parts = append(parts, fmt.Sprintf("unknown on brokers %v", unknown))
+	}
+	return "log end offsets: " + strings.Join(parts, ", ")
+}
+
+// missing returns the last in-sync replicas whose logs are unknown.
+func (l *liveLogs) missing() []int32 {
+	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool { return !counts(l.p, id) || l.hasReported(id) })
+}
+
+// recoveryIn returns the time until unclean recovery elects a leader. It returns false if the partition waits
+// indefinitely, for a replica or for an operator.
+//
+// Recovery needs one of the last in-sync replicas, because those lack at most their unflushed records. A replica that
+// had dropped out of the ISR earlier can be hours behind.
+func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
+	if len(l.p.ISR) > 0 || !slices.ContainsFunc(l.p.LastKnownELR, l.hasReported) {
+		return 0, false
+	}
+	missing := l.missing()
+	if len(missing) == 0 {
+		return 0, true
+	}
+	expected := func(id int32) bool { return e.isExpectedBack(img, l.p, id) }
+	if e.Limits.UncleanRecoveryTimeout < 0 || slices.ContainsFunc(missing, expected) {
+		return 0, false
+	}
+	return max(0, e.Limits.UncleanRecoveryTimeout-e.Now.Sub(l.wait.since)), true
+}
+
+// isExpectedBack reports whether a missing replica is known not to be on a lost machine. Its broker is still starting,
+// was taken out of service on purpose, or runs with the complete log in an offline directory. No timeout gives up its
+// records.
+func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
+	b, ok := img.Broker(id)
+	if !ok {
+		return false
+	}
+	running := e.Liveness.Alive(id, b.Epoch, e.Now)
+	return b.InControlledShutdown || b.HeldFenced() || running && (b.Fenced || slices.Contains(p.ELR, id))
+}
+
+// ElectLongestLogs holds the unclean elections that need no operator. The active controller runs it after every
+// inventory and at every tick while a partition has no leader. Each election is a batch of its own, so that the history
+// of a partition shows its log end offsets. The reply is true if another run has more to do.
+func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
+	waits := map[fsm.PartitionID]electionWait{}
+	d := Decision[bool]{Update: func(s *SoftState) { s.Inventories.waits = waits }}
+	for id := range img.Leaderless() {
+		p, _ := img.Partition(id)
+		l := env.liveLogs(img, id, p)
+		if l == nil {
+			continue
+		}
+		waits[id] = l.wait
+		if d.Reply || l.awaitsReports(env.Now) {
+			continue
+		}
+		why := env.uncleanReason(img, l)
+		if why == nil {
+			continue
+		}
+		if d.Reply = len(d.Batches) == env.Limits.MaxElectionsPerRun; d.Reply {
+			continue
+		}
+		c := env.change(img, id, p, active(img))
+		c.election, c.longestLog = electUnclean, l.winner()
+		if rec := c.record(); rec != nil {
+			d.Batches = append(d.Batches, env.batches(img, why, []*metadatav1.Record{changeRecord(rec)})...)
+		}
+	}
+	return d
+}
+
+// uncleanReason returns the reason for an unclean election of the partition, or nil if none is allowed now.
+func (e *Env) uncleanReason(img *fsm.Image, l *liveLogs) *metadatav1.Reason {
+	if e.automatic(img, l.id.Topic) == electUnclean {
+		return reason("unclean_election_enabled", "no in-sync replica is available and unclean.leader.election.enable is true; %s", l)
+	}
+	if left, ok := e.recoveryIn(img, l); !ok || left > 0 {
+		return nil
+	}
+	if missing := l.missing(); len(missing) > 0 {
+		return reason("unclean_recovery", "brokers %v did not return within unclean.recovery.timeout.ms, and the other in-sync "+
+			"replicas may have lost unflushed records; %s", missing, l)
+	}
+	return reason("unclean_recovery", "all in-sync replicas restarted and may have lost unflushed records; %s", l)
+}
+
+// IsUncleanElection reports whether a change gives the partition a leader that may lack acknowledged records.
+func IsUncleanElection(before *fsm.Image, c *metadatav1.PartitionChange) bool {
+	if c.GetRecovering() {
+		return true
+	}
+	// A record omits Recovering if the previous leader had not finished its own recovery.
+	if len(c.GetIsr().GetIds()) != 1 || c.Leader == nil || c.GetLeader() == noLeader {
+		return false
+	}
+	p, ok := before.Partition(fsm.PartitionID{Topic: fsm.UUID(c.GetTopicId()), Partition: c.GetPartitionId()})
+	return ok && p.Recovering && !slices.Contains(p.ISR, c.GetLeader()) && !slices.Contains(p.ELR, c.GetLeader())
+}
