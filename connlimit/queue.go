@@ -1,9 +1,8 @@
-// Package connlimit bounds the connections of a server that wait: they are open, and no request came on them yet.
+// Package connlimit limits a server's waiting connections: those that are open but have not sent a request yet.
 //
-// A server has to give a new client some seconds to speak. Silent and slow clients use that time up, so the number of
-// waiting connections needs a bound. If the server refused the newest connection at the bound, a few hundred silent ones
-// would close the port for everyone. A Queue gives up an old connection instead, and takes it from the address that has the
-// most. A client that speaks at once is served even during a flood.
+// A server must give a new client a few seconds to send its request. If it rejected new connections at the limit, a few
+// hundred silent ones would block the port. A Queue instead drops the oldest connection of the address that has the
+// most. A client that sends its request promptly is served even during a flood.
 package connlimit
 
 import (
@@ -13,10 +12,10 @@ import (
 	"sync"
 )
 
-// fairShare is the number of waiting connections that no address has to give up while another address has more.
+// fairShare is the number of waiting connections above which an address is the first to lose one.
 const fairShare = 16
 
-// Queue holds the waiting connections of one server, oldest first. Any goroutine may use it.
+// Queue holds the waiting connections of one server, oldest first. It is safe for concurrent use.
 type Queue struct {
 	max, reserved int
 
@@ -30,11 +29,11 @@ type waiter struct {
 	known bool
 }
 
-// NewQueue returns a queue for at most size connections. The reserved places are for known addresses only.
+// NewQueue returns a queue with size slots, of which reserved are for known addresses only.
 func NewQueue(size, reserved int) *Queue { return &Queue{max: size, reserved: reserved} }
 
-// Add puts a new connection into the queue. If the queue was full it returns the connection that has to go, which the
-// caller closes; it is nil otherwise. An address is known if the server has work to do for it on other connections.
+// Add enqueues a new connection. If the queue overflows, Add returns a connection that the caller must close. Set known
+// if the server is already serving this address on another connection.
 func (q *Queue) Add(conn net.Conn, known bool) (dropped net.Conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -54,7 +53,8 @@ func (q *Queue) Add(conn net.Conn, known bool) (dropped net.Conn) {
 	return nil
 }
 
-// drop removes the oldest connection of the address that has the most, or the oldest of all if each has its fair share.
+// drop removes the oldest connection of the address that has the most. If no address exceeds fairShare, it removes the
+// oldest overall.
 func (q *Queue) drop(eligible func(waiter) bool) net.Conn {
 	counts := make(map[string]int)
 	greedy, most := "", fairShare
@@ -72,8 +72,7 @@ func (q *Queue) drop(eligible func(waiter) bool) net.Conn {
 	return conn
 }
 
-// Remove takes a connection out, because a request came on it or because it was closed. It does nothing if the connection is
-// not in the queue.
+// Remove dequeues a connection that has sent a request or was closed. It does nothing if the connection is not queued.
 func (q *Queue) Remove(conn net.Conn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -82,19 +81,19 @@ func (q *Queue) Remove(conn net.Conn) {
 	}
 }
 
-// Len returns how many connections wait.
+// Len returns the number of waiting connections.
 func (q *Queue) Len() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.waiting)
 }
 
-// ipv6Network is the length of the network part. A host chooses the rest of its IPv6 address itself, a new one for each
-// connection if it likes.
+// ipv6Network is the prefix length that identifies an IPv6 host. A host can vary the remaining bits for each
+// connection.
 const ipv6Network = 64
 
-// Host returns the part of a remote address by which connections are counted: the IPv4 address, the /64 network of an IPv6
-// address, or the host name on a network of a test.
+// Host returns the key by which connections are counted: the IPv4 address, the /64 prefix of an IPv6 address, or the
+// host name on a test network.
 func Host(addr net.Addr) string {
 	text := addr.String()
 	if ip, err := netip.ParseAddrPort(text); err == nil {

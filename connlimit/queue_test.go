@@ -20,7 +20,7 @@ func from(host string, port int) *conn {
 	return &conn{remote: address(fmt.Sprintf("%s:%d", host, port))}
 }
 
-// TestAFloodGivesUpItsOwnConnections: neither other addresses nor the newest connection pay for it.
+// A flood must displace neither other addresses nor the newest connection.
 func TestAFloodGivesUpItsOwnConnections(t *testing.T) {
 	q := NewQueue(64, 8)
 	var others []net.Conn
@@ -51,7 +51,7 @@ func TestAFloodGivesUpItsOwnConnections(t *testing.T) {
 	}
 }
 
-// TestKnownAddressesHaveReservedPlaces, also when every unknown connection has an address of its own.
+// The reserve must hold even if every unknown connection comes from a different address.
 func TestKnownAddressesHaveReservedPlaces(t *testing.T) {
 	q := NewQueue(64, 8)
 	for i := range 1000 {

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// BenchmarkLoad is what a new coordinator does before it answers: per committed offset, of which 100 stand in a batch.
+// BenchmarkLoad measures the load time per committed offset, with 100 offsets per batch.
 func BenchmarkLoad(b *testing.B) {
 	l := newFakeLog()
 	var records []recordbatch.Record

@@ -17,26 +17,24 @@ import (
 	"github.com/skiffmq/skiff/loglimit"
 )
 
-// OffsetsTopic holds the groups' records.
+// OffsetsTopic is the internal topic that stores group membership and committed offsets.
 const OffsetsTopic = "__consumer_offsets"
 
-// Config of a Coordinator. All fields must be set but Limits and CommitTimeout.
+// Config configures a Coordinator. Limits, MemberBytesMax and CommitTimeout are optional.
 type Config struct {
 	// NodeID is this broker's id.
 	NodeID int32
 	// Replicas are the partitions that this broker holds.
 	Replicas Replicas
-	// Limits of the groups.
-	Limits state.Limits
+	Limits   state.Limits
 	// MemberBytesMax bounds the memory of the members of all groups. Default 256 MiB.
 	MemberBytesMax int64
-	// CommitTimeout is how long a client waits for the in-sync replicas to have what it commits
-	// (offsets.commit.timeout.ms). Default 5 s.
+	// CommitTimeout is how long a commit waits for the in-sync replicas (offsets.commit.timeout.ms). Default 5 s.
 	CommitTimeout time.Duration
 	Logger        hclog.Logger
 }
 
-// Replicas is what the coordinator needs of brokerd/replica's Manager.
+// Replicas is the part of replica.Manager that the coordinator uses.
 type Replicas interface {
 	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
@@ -48,19 +46,19 @@ type Replicas interface {
 type Coordinator struct {
 	cfg    Config
 	budget *memberBudget
-	// topic is the offsets topic that the shards stand by. apply: owned by the goroutine that calls Apply.
+	// topic is the offsets topic as of the last Apply. Only the goroutine that calls Apply uses it.
 	topic *fsm.Topic
 	// running counts the shards' goroutines.
 	running sync.WaitGroup
 
 	mu sync.RWMutex
-	// mu guards the following. partitions is how many the topic has, 0 without one.
+	// mu guards the following. partitions is the partition count of the offsets topic, or 0 if it does not exist.
 	partitions int32
 	shards     map[int32]*shard
 	closed     bool
 }
 
-// New returns a coordinator that has no groups before Apply.
+// New returns a Coordinator. It serves no groups until Apply is called.
 func New(cfg Config) *Coordinator {
 	cfg.Limits = cfg.Limits.WithDefaults()
 	if cfg.CommitTimeout <= 0 {
@@ -73,9 +71,10 @@ func New(cfg Config) *Coordinator {
 	return &Coordinator{cfg: cfg, budget: budget, shards: map[int32]*shard{}}
 }
 
-// PartitionOf is the partition that a group belongs to, of that many: Java's hash of the name without its sign bit. Kafka takes the
-// absolute value instead, so that about half of all names are in another partition there. It stays as it is, because offsets that
-// were committed are found by it.
+// PartitionOf returns the partition of the offsets topic that stores a group.
+//
+// It clears the sign bit of Java's String.hashCode. Kafka takes the absolute value instead, so about half of all groups
+// map to a different partition there. Do not change it: existing clusters would no longer find their committed offsets.
 func PartitionOf(group string, partitions int32) int32 {
 	var hash int32
 	for _, unit := range utf16.Encode([]rune(group)) {
@@ -84,12 +83,12 @@ func PartitionOf(group string, partitions int32) int32 {
 	return hash & 0x7fffffff % partitions
 }
 
-// Apply begins to coordinate where this broker has become the leader, and ends where it is no longer. The replicas have their roles by
-// then. It is called on one goroutine and waits for nobody.
+// Apply starts and stops shards to match the partition leaders in img. It does not block. Call it from a single
+// goroutine, after the replica manager has applied the same image.
 func (c *Coordinator) Apply(img *fsm.Image) {
 	topic, _ := img.TopicByName(OffsetsTopic)
 	if topic == c.topic {
-		return // an image shares with the one before it what did not change
+		return // images share unchanged topics
 	}
 	c.topic = topic
 	if topic == nil {
@@ -105,8 +104,8 @@ func (c *Coordinator) Apply(img *fsm.Image) {
 	c.lead(topic.ID(), topic.NumPartitions(), epochs)
 }
 
-// lead makes the shards those of the partitions that this broker leads, with their leader epochs. A partition that is led in the same
-// leader epoch as before goes on.
+// lead runs one shard for each entry of epochs, which maps a partition to its leader epoch. A running shard is kept if
+// its leader epoch has not changed.
 func (c *Coordinator) lead(topic fsm.UUID, partitions int32, epochs map[int32]int32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +127,7 @@ func (c *Coordinator) lead(topic fsm.UUID, partitions int32, epochs map[int32]in
 	}
 }
 
-// Close ends all shards and waits until they have. Who waits for them is told NOT_COORDINATOR.
+// Close stops all shards and waits for them. Waiting requests get NOT_COORDINATOR.
 func (c *Coordinator) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -139,8 +138,8 @@ func (c *Coordinator) Close() {
 	c.running.Wait()
 }
 
-// Handle has a request to one group answered by its coordinator, if that is this broker. It returns when there is an answer, which for
-// JoinGroup may take a rebalance, or when ctx ends.
+// Handle serves a request for one group. It blocks until the response is ready or ctx is done; a JoinGroup blocks for
+// the whole rebalance. If this broker does not coordinate the group, the response is NOT_COORDINATOR.
 func (c *Coordinator) Handle(ctx context.Context, group string, call state.Call) kmsg.Response {
 	s := c.shard(group)
 	if s == nil {
@@ -156,7 +155,7 @@ func (c *Coordinator) Handle(ctx context.Context, group string, call state.Call)
 	return s.submit(ctx, call)
 }
 
-// shard of a group, nil if another broker has it.
+// shard returns the shard of a group, or nil if this broker does not coordinate the group.
 func (c *Coordinator) shard(group string) *shard {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -179,24 +178,24 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *km
 	for _, s := range shards {
 		some := s.submit(ctx, state.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
-		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // one that has just gone elsewhere is listed there
+		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // a partition that just moved is listed by its new leader
 			all.ErrorCode = some.ErrorCode
 		}
 	}
 	return all
 }
 
-// Stats are figures of the groups that this broker coordinates.
+// Stats describes the groups that this broker coordinates.
 type Stats struct {
-	// Groups and Offsets are how many there are.
+	// Groups and Offsets count the groups and their committed offsets.
 	Groups, Offsets int64
-	// Loading are the partitions whose groups are not known yet.
+	// Loading is the number of partitions that are still being loaded.
 	Loading int
 	// MemberBytes is the memory that group members use.
 	MemberBytes int64
 }
 
-// Stats may be called from any goroutine.
+// Stats returns the current counts. It is safe for concurrent use.
 func (c *Coordinator) Stats() Stats {
 	all := Stats{MemberBytes: c.budget.inUse()}
 	c.mu.RLock()

@@ -19,7 +19,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// within runs a test in a bubble with a coordinator that leads the one partition there is.
+// within runs a test in a synctest bubble, with a coordinator that leads the only partition.
 func within(t *testing.T, test func(t *testing.T, c *Coordinator, l *fakeLog)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFakeLog()
@@ -31,7 +31,7 @@ func within(t *testing.T, test func(t *testing.T, c *Coordinator, l *fakeLog)) {
 	})
 }
 
-// commit commits offset for partition 0 of topic foo and returns the error of the answer.
+// commit commits an offset for foo-0 and returns the error in the response.
 func commit(t *testing.T, c *Coordinator, group string, offset int64) *kerr.Error {
 	t.Helper()
 	req := kmsg.NewPtrOffsetCommitRequest()
@@ -43,7 +43,7 @@ func commit(t *testing.T, c *Coordinator, group string, offset int64) *kerr.Erro
 	return refusal(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// committed asks for that offset; -1 if there is none.
+// committed returns the committed offset of foo-0, or -1.
 func committed(t *testing.T, c *Coordinator, group string) (int64, *kerr.Error) {
 	t.Helper()
 	req := kmsg.NewPtrOffsetFetchRequest()
@@ -67,7 +67,7 @@ func wantOffset(t *testing.T, c *Coordinator, group string, want int64) {
 	}
 }
 
-// TestACommitIsVisibleOnlyBelowTheHighWatermark (I23): until then the offset is the last one, and heartbeats are answered.
+// I23: until a commit is replicated, OffsetFetch returns the previous offset. Heartbeats do not wait for it.
 func TestACommitIsVisibleOnlyBelowTheHighWatermark(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		if err := commit(t, c, "g", 5); err != nil {
@@ -90,7 +90,7 @@ func TestACommitIsVisibleOnlyBelowTheHighWatermark(t *testing.T) {
 	})
 }
 
-// TestANewCoordinatorWaitsForItsEpoch (I23): what the last one has answered may be above the high watermark that the new leader knows.
+// I23: commits that the previous coordinator acknowledged can be above the new leader's high watermark.
 func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		for i := range 3 {
@@ -106,7 +106,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 		}
 		beat := kmsg.NewPtrHeartbeatRequest()
 		if resp := c.Handle(t.Context(), "g", state.Call{Request: beat}).(*kmsg.HeartbeatResponse); resp.ErrorCode != 0 {
-			t.Errorf("a heartbeat while it loads is answered %+v", resp)
+			t.Errorf("a heartbeat during loading got %+v", resp)
 		}
 		time.Sleep(time.Minute)
 		if _, err := committed(t, c, "g"); err != kerr.CoordinatorLoadInProgress {
@@ -121,7 +121,7 @@ func TestANewCoordinatorWaitsForItsEpoch(t *testing.T) {
 	})
 }
 
-// TestWaitingRequestsGetNotCoordinator when the leadership goes, whichever of log and metadata knows it first.
+// Either a failed append or the metadata can be the first sign that leadership has moved.
 func TestWaitingRequestsGetNotCoordinator(t *testing.T) {
 	for name, lose := range map[string]func(*Coordinator, *fakeLog){
 		"metadata": func(c *Coordinator, _ *fakeLog) { c.lead(fsm.UUID{1}, 1, nil) },
@@ -135,17 +135,17 @@ func TestWaitingRequestsGetNotCoordinator(t *testing.T) {
 				synctest.Wait()
 				lose(c, l)
 				if err := <-waiting; err != kerr.NotCoordinator {
-					t.Errorf("who waited is told %v", err)
+					t.Errorf("a waiting request got %v", err)
 				}
 				if _, err := committed(t, c, "g"); err != kerr.NotCoordinator && err != kerr.CoordinatorLoadInProgress {
-					t.Errorf("who comes later is told %v", err)
+					t.Errorf("a later request got %v", err)
 				}
 			})
 		})
 	}
 }
 
-// TestALogThatRefuses: what was certainly not written changes nothing, and the coordinator goes on.
+// A write that definitely failed changes nothing, and the coordinator keeps serving.
 func TestALogThatRefuses(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.refusal = replica.ErrNotEnoughReplicas })
@@ -163,7 +163,6 @@ func TestALogThatRefuses(t *testing.T) {
 	})
 }
 
-// TestAnUnknownWriteOutcomeReloadsTheLog: after an error that leaves open whether a commit was written, the log says it, and this broker goes on.
 func TestAnUnknownWriteOutcomeReloadsTheLog(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.after = errors.New("nobody foresaw this") })
@@ -179,7 +178,7 @@ func TestAnUnknownWriteOutcomeReloadsTheLog(t *testing.T) {
 	})
 }
 
-// TestWritesAreBatched as far as the topic takes them.
+// Batches must respect the topic's max.message.bytes.
 func TestWritesAreBatched(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.held, l.bytesMax = true, 2000 })
@@ -204,7 +203,7 @@ func TestWritesAreBatched(t *testing.T) {
 	})
 }
 
-// TestTheWriteQueueIsBounded (I20): a write for which there is no room is refused at once.
+// I20: a write fails immediately if the queue is full.
 func TestTheWriteQueueIsBounded(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.held = true })
@@ -229,7 +228,7 @@ func TestTheWriteQueueIsBounded(t *testing.T) {
 	})
 }
 
-// TestAThousandMembers join, are given their partitions and beat. The record of their group has more than a megabyte.
+// The group record of a thousand members exceeds 1 MB.
 func TestAThousandMembers(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
 		l.change(func() { l.bytesMax = 16 << 20 })
@@ -248,7 +247,7 @@ func TestAThousandMembers(t *testing.T) {
 	})
 }
 
-// beOneOfMany joins a group and gets an assignment: the leader gives each member its own id.
+// beOneOfMany joins a group and syncs. The leader uses each member's id as its assignment.
 func beOneOfMany(t *testing.T, c *Coordinator, client string) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Version, join.Group, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis, join.ProtocolType = 9, "many", 45_000, 60_000, "consumer"

@@ -1,19 +1,20 @@
-// Package group coordinates consumer groups: it runs brokerd/group/state over the partitions of __consumer_offsets that this broker
-// leads. A group belongs to the partition that its name hashes to, and the leader of that partition is its coordinator.
+// Package group is the consumer group coordinator. Each group hashes to a partition of __consumer_offsets, and the
+// leader of that partition coordinates it. Package state implements the protocol; this package supplies the goroutines,
+// timers and log access.
 //
 // # Goroutines
 //
-//	shard.run     one for each partition led here: loads it, and then owns its groups
-//	shard.append  at most one for each of them: writes what has come together meanwhile, and waits for the in-sync replicas
+//	shard.run     one per partition led by this broker: loads the partition, then owns its groups
+//	shard.append  at most one per shard: appends the queued writes and waits for the in-sync replicas
 //
-// A shard lives for one leader epoch, and loads its partition anew should it not know what the log has of a write. The metadata starts and ends it ([Coordinator.Apply]); whoever waits for it when it ends is
-// told NOT_COORDINATOR and finds the next one, which reads the log anew. Requests do not wait for the log unless they write:
-// heartbeats are answered whatever the disk does.
+// A shard lasts for one leader epoch; [Coordinator.Apply] starts and stops it. When it stops, waiting requests get
+// NOT_COORDINATOR and their clients look up the new coordinator. Only requests that write wait for the log, so a slow
+// disk does not delay heartbeats.
 //
-// # What is answered is in the log
+// # Durability
 //
-// A shard reads its partition up to the high watermark, and only once that has reached the start of its own leader epoch: all that
-// any coordinator before it has confirmed is below, and nothing that could still be cut. An offset is told, and a commit
-// answered, when the high watermark has passed its record. So committed offsets are not lost and do not go back while a member
-// of the ISR survives (I17).
+// A commit is acknowledged, and becomes visible, only after the high watermark has passed its record (I23). A new shard
+// waits until the high watermark reaches the start of its own leader epoch, and loads the log up to the high watermark.
+// That range has everything that earlier coordinators acknowledged, and nothing that could still be truncated.
+// Committed offsets are therefore safe as long as one ISR member survives (I17).
 package group

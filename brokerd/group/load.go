@@ -12,29 +12,29 @@ import (
 )
 
 const (
-	// loadBytes are read at a time, and loadBytesMax of a batch decompressed.
+	// loadBytes is the size of one read. loadBytesMax bounds a record batch after decompression.
 	loadBytes    = 1 << 20
 	loadBytesMax = 128 << 20
-	// loadWait is how long a look for a higher high watermark waits for news.
+	// loadWait is how long one read waits for the high watermark to advance.
 	loadWait = 100 * time.Millisecond
-	// loadPause is the wait before another attempt.
+	// loadPause is the delay before a failed load is retried.
 	loadPause = time.Second
-	// reloadPause leaves the metadata time to say who leads now.
+	// reloadPause delays a reload, so that a leader change can arrive first and stop the shard.
 	reloadPause = 100 * time.Millisecond
 )
 
-// load reads the partition, again and again until it succeeds, and returns false when the shard ends before.
+// load reads the partition and retries until it succeeds. It returns false if the shard is stopped first.
 func (s *shard) load() bool {
 	begun := time.Now()
 	for {
-		s.groups = state.New(s.limits, s.budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are no secrets
+		s.groups = state.New(s.limits, s.budget, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))) //nolint:gosec // member ids are not secret
 		records, err := s.read()
 		if s.life.Err() != nil {
 			return false
 		}
 		if err == nil {
 			s.groups.Loaded(time.Now())
-			s.logger.Info("coordinating", "records", records, "took", time.Since(begun))
+			s.logger.Info("loaded groups and committed offsets", "records", records, "duration", time.Since(begun))
 			return true
 		}
 		s.logger.Warn("cannot load committed offsets", "error", err)
@@ -44,17 +44,17 @@ func (s *shard) load() bool {
 	}
 }
 
-// read takes in the log from its start to the high watermark.
+// read replays the log from its start offset to the high watermark.
 func (s *shard) read() (records int, err error) {
 	start, err := s.replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampEarliest})
 	if err != nil {
-		return 0, fmt.Errorf("find the start: %w", err)
+		return 0, fmt.Errorf("get the log start offset: %w", err)
 	}
 	offset := start.Offset
 	for s.life.Err() == nil {
 		end, err := s.replicas.ListOffset(s.id, replica.ListOffsetQuery{CurrentLeaderEpoch: s.leaderEpoch, Timestamp: replica.TimestampLatest})
 		if err != nil && !errors.Is(err, replica.ErrOffsetNotAvailable) {
-			return records, fmt.Errorf("find the end: %w", err)
+			return records, fmt.Errorf("get the high watermark: %w", err)
 		}
 		if err == nil && offset >= end.Offset {
 			return records, nil
@@ -80,8 +80,8 @@ func (s *shard) read() (records int, err error) {
 	return records, s.life.Err()
 }
 
-// loadBatch takes in one record batch from an offset on, and returns the offset after it. A record that is none of Kafka's is left out:
-// it must not keep all groups of the partition from their offsets.
+// loadBatch replays the records of a batch, starting at offset from, and returns the next offset. It skips malformed
+// records, because one bad record must not make all groups of the partition unavailable.
 func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err error) {
 	h, err := recordbatch.Parse(b)
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *shard) loadBatch(b []byte, from int64) (records int, next int64, err er
 		}
 		records++
 		if err := s.groups.Load(state.Record{Key: r.Key, Value: r.Value}); err != nil {
-			s.logger.Error("a record is left out", "offset", r.Offset, "error", err)
+			s.logger.Error("skipped a malformed record in __consumer_offsets", "offset", r.Offset, "error", err)
 		}
 		return true
 	})

@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// fakeLog is a partition that one broker leads. Records count when its high watermark has passed them: at once, unless it is held.
+// fakeLog is an in-memory partition leader. Its high watermark follows each append unless held is set.
 type fakeLog struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced by each change
@@ -21,10 +21,10 @@ type fakeLog struct {
 	end     int64
 	high    int64
 	held    bool
-	// epoch in which this broker leads, and where that began.
+	// epoch is the leader epoch, and epochStart its first offset.
 	epoch      int32
 	epochStart int64
-	// bytesMax of a batch; refusal is what an append is told, and after what one that was written is.
+	// bytesMax bounds a batch. refusal fails an append before the write, and after fails it afterwards.
 	bytesMax       int
 	refusal, after error
 	appends        int
@@ -34,7 +34,7 @@ func newFakeLog() *fakeLog {
 	return &fakeLog{changed: make(chan struct{}), epoch: 1, bytesMax: 1 << 20}
 }
 
-// change alters the log and wakes who waits.
+// change modifies the log and wakes all waiters.
 func (l *fakeLog) change(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,29 +22,29 @@ type shard struct {
 	budget      *memberBudget
 	logger      hclog.Logger
 
-	life   context.Context //nolint:containedctx // it is the shard's life, not a call's
+	life   context.Context //nolint:containedctx // the lifetime of the shard, not of a call
 	resign context.CancelFunc
-	// service takes calls; it is nil while the partition is being loaded.
+	// service accepts calls. It is nil while the partition is being loaded.
 	service atomic.Pointer[service]
-	// numGroups and numOffsets are what Stats tells.
+	// numGroups and numOffsets are read by Stats.
 	numGroups, numOffsets atomic.Int64
 
-	// run: owned by the goroutine of run. queue are writes that wait for the one under way, queued their bytes.
-	// batchBytes is how much is written together.
+	// The run goroutine owns the following. queue holds the writes that wait for the current append, and queued is
+	// their size. batchBytes is the size limit of the next batch.
 	groups     *state.Groups
 	queue      []*state.Write
 	queued     int
 	batchBytes int
-	// appended gives the batch under way back; it is nil while there is none.
+	// appended delivers the result of the append in flight. It is nil if no append is in flight.
 	appended chan batch
 }
 
-// service is the time from one loading of the partition to its end.
+// service holds the channels of a loaded shard. Each reload creates a new one.
 type service struct {
 	calls chan *state.Call
 	// abandoned receives calls whose client stopped waiting.
 	abandoned chan *state.Call
-	// ended is closed when nobody answers any more.
+	// ended is closed when the shard stops serving.
 	ended chan struct{}
 }
 
@@ -57,7 +57,7 @@ func (c *Coordinator) newShard(id fsm.PartitionID, leaderEpoch int32) *shard {
 	return s
 }
 
-// submit hands a call to the shard and waits for the answer.
+// submit passes a call to the shard's goroutine and waits for the response.
 func (s *shard) submit(ctx context.Context, call state.Call) kmsg.Response {
 	now := s.service.Load()
 	if now == nil {
@@ -88,8 +88,8 @@ func (s *shard) submit(ctx context.Context, call state.Call) kmsg.Response {
 	return state.Refuse(call.Request, kerr.CoordinatorNotAvailable)
 }
 
-// whileLoading answers before it is known which groups there are. Members keep their sessions, and whoever waits for an assignment
-// begins anew, as in Kafka: older clients do not expect to be told the reason.
+// whileLoading returns the response for a request that arrives while the partition is loading. Heartbeat succeeds and
+// SyncGroup triggers a rejoin, as in Kafka, because older clients do not expect COORDINATOR_LOAD_IN_PROGRESS there.
 func whileLoading(req kmsg.Request) kmsg.Response {
 	switch req.(type) {
 	case *kmsg.HeartbeatRequest:
@@ -101,8 +101,8 @@ func whileLoading(req kmsg.Request) kmsg.Response {
 	}
 }
 
-// run is the life of the shard. If it is not known what the log has of a write, the partition is loaded anew: mostly another broker leads
-// by then, which the metadata is about to say.
+// run loads and serves the partition until the shard is stopped. It reloads after a write with an unknown outcome,
+// which usually means that leadership has moved.
 func (s *shard) run() {
 	defer s.resign()
 	for s.load() {
@@ -115,7 +115,7 @@ func (s *shard) run() {
 	}
 }
 
-// serve answers calls until the shard ends, or a write fails in a way that leaves open what the log has.
+// serve handles calls until the shard is stopped or a write has an unknown outcome.
 func (s *shard) serve() {
 	now := &service{calls: make(chan *state.Call), abandoned: make(chan *state.Call), ended: make(chan struct{})}
 	s.updateStats()
@@ -149,7 +149,7 @@ func (s *shard) serve() {
 	}
 }
 
-// pause waits, and returns false when the shard ends before.
+// pause sleeps for d. It returns false if the shard is stopped first.
 func (s *shard) pause(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -161,17 +161,16 @@ func (s *shard) pause(d time.Duration) bool {
 	}
 }
 
-// updateStats tells Stats what there is.
 func (s *shard) updateStats() {
 	groups, offsets := s.groups.Size()
 	s.numGroups.Store(int64(groups))
 	s.numOffsets.Store(int64(offsets))
 }
 
-// applyEffects does what the groups have decided.
+// applyEffects sends the responses and queues the writes.
 func (s *shard) applyEffects(e state.Effects) {
 	for _, r := range e.Replies {
-		r.To.Answer <- r.Response // there is room: a call is answered once
+		r.To.Answer <- r.Response // never blocks: the channel is buffered and gets one response
 	}
 	for _, w := range e.Writes {
 		size := sizeOf(w)

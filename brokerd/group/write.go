@@ -13,22 +13,22 @@ import (
 )
 
 const (
-	// batchBytesMax is how much is written together. It fits into Kafka's default of max.message.bytes; a single write that
-	// is larger goes alone, and the topic's limit judges it.
+	// batchBytesMax bounds the writes combined into one record batch. It is below Kafka's default max.message.bytes. A
+	// larger write is appended alone, subject to the topic's limit.
 	batchBytesMax = 900 << 10
-	// queueBytesMax bounds what waits to be written (I20). A write beyond it is refused, and its client asks again.
+	// queueBytesMax bounds the write queue (I20). Further writes fail with a retriable error.
 	queueBytesMax = 32 << 20
-	// recordBytes is what a record has around its key and value, at most.
+	// recordBytes is the maximum encoding overhead of one record.
 	recordBytes = 32
 )
 
-// batch are writes that are appended together, and what became of them.
+// batch is a list of writes that are appended together, with the result.
 type batch struct {
 	writes []*state.Write
 	err    error
 }
 
-// sizeOf is about how many bytes a write takes in the log.
+// sizeOf estimates the encoded size of a write.
 func sizeOf(w *state.Write) int {
 	size := 0
 	for _, r := range w.Records {
@@ -37,7 +37,7 @@ func sizeOf(w *state.Write) int {
 	return size
 }
 
-// appendNext appends what has come together, unless a batch is under way.
+// appendNext starts appending the queued writes, unless an append is already in flight.
 func (s *shard) appendNext() {
 	if s.appended != nil || len(s.queue) == 0 {
 		return
@@ -60,8 +60,8 @@ func (s *shard) appendNext() {
 	}()
 }
 
-// append writes a batch and waits for the in-sync replicas, for as long as it takes: until this broker leads no more it is not known
-// whether they will have it. Clients have a timeout of their own.
+// append writes a batch and waits for the in-sync replicas. It has no timeout, because the batch can still commit as
+// long as this broker leads. Client requests time out separately.
 func (s *shard) append(writes []*state.Write) error {
 	now := time.Now().UnixMilli()
 	var records []recordbatch.Record
@@ -81,20 +81,20 @@ func (s *shard) append(writes []*state.Write) error {
 	return s.replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
 }
 
-// completeBatch tells the groups what became of a batch. It returns false when it is not known what the log will have: somebody has to read
-// it anew.
+// completeBatch passes the result of an append to the groups. It returns false if the outcome is unknown; the caller
+// must then reload the partition.
 func (s *shard) completeBatch(b batch) bool {
 	o, known := outcome(b.err)
 	switch {
 	case !known:
-		s.logger.Info("coordinating ends: it is not known what the log has", "error", b.err)
+		s.logger.Info("reloading groups after a write with an unknown outcome", "error", b.err)
 		return false
 	case o.Refusal == kerr.MessageTooLarge && len(b.writes) > 1:
 		for _, w := range b.writes {
 			s.queued += sizeOf(w)
 		}
 		s.queue = append(b.writes, s.queue...)
-		s.batchBytes /= 2 // the topic takes less than is usual; at last each goes alone
+		s.batchBytes /= 2 // the topic has a low max.message.bytes: retry with smaller batches
 		return true
 	}
 	for _, w := range b.writes {
@@ -103,7 +103,8 @@ func (s *shard) completeBatch(b batch) bool {
 	return true
 }
 
-// outcome is what an append means for the groups, with the codes that Kafka's coordinator gives to the errors of a log.
+// outcome maps an append error to the code that Kafka's coordinator uses. known is false if the records may or may not
+// be in the log.
 func outcome(err error) (o state.Outcome, known bool) {
 	switch {
 	case err == nil:

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// commit handles OffsetCommit. It is answered when the log has the offsets.
+// commit handles OffsetCommit. It responds once the records are committed to the log.
 func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 	g := s.groups[req.Group]
 	if refusal := s.checkCommit(g, req); refusal != nil {
@@ -54,7 +54,7 @@ func (s *Groups) commit(c *Call, req *kmsg.OffsetCommitRequest) {
 	})
 }
 
-// writeOffsets writes records of offsets. Until they are settled nobody takes these offsets for old.
+// writeOffsets writes offset records. The offsets cannot expire while the write is in flight.
 func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition, done func(*kerr.Error)) {
 	for _, p := range partitions {
 		g.committing[p]++
@@ -69,19 +69,20 @@ func (s *Groups) writeOffsets(g *group, records []Record, partitions []Partition
 	})
 }
 
-// committed is the offset that a request commits for one partition.
+// committed returns the offset that a request commits for one partition.
 func (s *Groups) committed(req *kmsg.OffsetCommitRequest, topic [16]byte, p kmsg.OffsetCommitRequestTopicPartition) *Offset {
 	o := &Offset{
 		Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: text(p.Metadata), TopicID: topic,
 		CommittedMs: s.now.UnixMilli(), ExpiresMs: -1,
 	}
-	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis >= 0 { // until KIP-211 clients said it
+	if req.Version >= 2 && req.Version <= 4 && req.RetentionTimeMillis >= 0 { // before KIP-211, clients chose the retention
 		o.ExpiresMs = o.CommittedMs + min(req.RetentionTimeMillis, 1<<50)
 	}
 	return o
 }
 
-// checkCommit judges who commits (ClassicGroup.validateOffsetCommit). g is nil if there is no such group.
+// checkCommit checks that the client may commit (Kafka's ClassicGroup.validateOffsetCommit). g is nil if the group does
+// not exist.
 func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest) *kerr.Error {
 	anonymous := req.Generation < 0 && req.MemberID == "" && req.InstanceID == nil
 	switch {
@@ -90,7 +91,7 @@ func (s *Groups) checkCommit(g *group, req *kmsg.OffsetCommitRequest) *kerr.Erro
 	case g == nil && req.Generation >= 0:
 		return kerr.IllegalGeneration
 	case g == nil, g.phase == empty && req.Generation < 0:
-		return nil // partitions that were assigned by hand, or an administrator
+		return nil // a consumer with manual assignment, or an admin tool
 	case anonymous:
 		return kerr.UnknownMemberID
 	}

@@ -9,10 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// classicType is what ListGroups calls groups of this protocol, beside those of KIP-848.
+// classicType is the group type in ListGroups responses. KIP-848 added other types.
 const classicType = "classic"
 
-// noGroupVersion is the first version of DescribeGroups that says that there is no such group (KIP-1043). Before, it is Dead.
+// noGroupVersion is the first DescribeGroups version that returns GROUP_ID_NOT_FOUND (KIP-1043). Earlier versions
+// report an unknown group as Dead.
 const noGroupVersion = 6
 
 // describe handles DescribeGroups for one group.
@@ -23,13 +24,13 @@ func (s *Groups) describe(c *Call, req *kmsg.DescribeGroupsRequest) {
 	if g := s.groups[out.Group]; g != nil {
 		g.describe(&out)
 	} else if req.Version >= noGroupVersion {
-		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, kmsg.StringPtr("there is no group of this name")
+		out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, kmsg.StringPtr("the group does not exist")
 	}
 	resp.Groups = []kmsg.DescribeGroupsResponseGroup{out}
 	s.reply(c, resp)
 }
 
-// describe fills in what is known. Assignments are told of a stable group only.
+// describe fills in the group's state and members. As in Kafka, only a stable group includes assignments.
 func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
 	out.State, out.ProtocolType = string(g.phase), g.protocolType
 	if g.phase == stable {
@@ -46,7 +47,7 @@ func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
 	}
 }
 
-// list handles ListGroups for the groups of this partition. Filters are compared in any case, as Kafka's tools write them.
+// list handles ListGroups for this partition. Filters are case-insensitive, as in Kafka.
 func (s *Groups) list(c *Call, req *kmsg.ListGroupsRequest) {
 	wanted := func(filter []string, value string) bool {
 		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })

@@ -1,33 +1,30 @@
-// Package state decides for consumer groups: who their members are, when they share partitions out anew, and which offsets they
-// have committed. It is Kafka's classic group protocol (KIP-62, KIP-345, KIP-394), as a machine without a clock: events go in,
-// answers and records come out.
+// Package state implements Kafka's classic consumer group protocol (KIP-62, KIP-345, KIP-394) as a deterministic state
+// machine: membership, rebalances and committed offsets.
 //
-// [Groups] holds the groups whose records are in one partition of __consumer_offsets. Its owner, one goroutine of brokerd/group,
-// gives it requests, the time, and news of records that were written, and does what the returned [Effects] say. Time and dice are
-// arguments; nothing here waits, locks or writes.
+// [Groups] holds the groups of one partition of __consumer_offsets. One goroutine of package group feeds it requests,
+// the current time and write results, and carries out the returned [Effects]. The package has no clock, lock or I/O of
+// its own.
 //
-// # What is in the log
+// # Persistent state
 //
-// Committed offsets, and for each group its members with their assignments as of the last generation. They change only in fold, which is given
-// records that are in the log for good: while a partition is loaded, and later as each write is confirmed. So nothing that is
-// answered can be taken back, and nothing has to be undone when a write fails.
+// The log stores committed offsets, and the members and assignments of each group's last generation. Offsets change in
+// memory only when a committed record is replayed, either during loading or after a write. Responses therefore never
+// expose uncommitted data, and a failed write needs no rollback (ADR 0009).
 //
-// The rest, who is joining and when members were last heard of, is in memory alone. A new coordinator finds the members of
-// the last generation in the log and gives each of them a whole session to be heard.
+// Rebalances in progress and heartbeat times are kept only in memory. A new coordinator restores the last generation
+// from the log and gives each member a full session timeout.
 //
-// # The states of a group
+// # Group states
 //
-//	Empty ------join-----> PreparingRebalance ----all joined, or time is up----> CompletingRebalance
-//	  ^                       ^    |                                                  |
-//	  |                       |    +--nobody did--> Empty         the leader's assignment is in the log
-//	  |                       |                                                       v
-//	  |                       +------a member joins, leaves or falls silent------- Stable
-//	  +--the last one left
+//	Empty ------join-----> PreparingRebalance ----all joined, or timeout----> CompletingRebalance
+//	  ^                       |    ^                                               |
+//	  +----no members left----+    |                                  the assignment is committed
+//	                               |                                               v
+//	                               +-----a member joins, leaves or times out---- Stable
 //
-// A group that has neither members nor records is forgotten, which Kafka calls Dead.
+// A group without members or records is dropped. Kafka calls that state Dead.
 //
 // # Messages
 //
-// Requests and answers are Kafka's own (kmsg), one group each: the protocol is what this package is about, and another set of types would say the
-// same again.
+// Requests and responses are kmsg types, each for a single group. Separate types would only duplicate them.
 package state

@@ -9,8 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// FuzzLoad gives a coordinator a log that anybody may have written. It must not panic, and what it makes of a record it can write and read
-// again.
+// FuzzLoad loads arbitrary records. Loading must not panic, and a decoded record must survive a round trip.
 func FuzzLoad(f *testing.F) {
 	now := time.Unix(1_900_000_000, 0)
 	offset := offsetRecord("g", Partition{"foo", 1}, &Offset{Offset: 5, LeaderEpoch: 2, Metadata: "m", TopicID: [16]byte{7}, CommittedMs: 1, ExpiresMs: -1})

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// phase is the state of a group, by the name that Kafka's clients know.
+// phase is the state of a group. The values are the names used in Kafka's protocol.
 type phase string
 
 const (
@@ -18,53 +18,54 @@ const (
 	preparingRebalance  phase = "PreparingRebalance"
 	completingRebalance phase = "CompletingRebalance"
 	stable              phase = "Stable"
-	// dead is said of groups that there are not.
+	// dead is reported for a group that does not exist.
 	dead phase = "Dead"
 )
 
-// consumerType is the protocol type of consumers; Kafka Connect and others have theirs.
+// consumerType is the protocol type of consumers. Kafka Connect, for example, uses another.
 const consumerType = "consumer"
 
-// group is one group. Its offsets, and recorded, change only in fold.
+// group is the state of one group. The fields offsets and recorded change only in Groups.apply.
 type group struct {
 	id    string
 	phase phase
 	// since is when the phase began.
 	since time.Time
-	// generation counts the times that partitions were shared out.
+	// generation increases with each rebalance.
 	generation int32
-	// protocolType is "" until somebody joined; protocol is the assignor of the generation, "" while there are no members.
+	// protocolType is empty until the first member joins. protocol is the assignor of this generation, and is empty if
+	// there are no members.
 	protocolType, protocol string
-	// leader is the member that assigns. Invariant: a member, or "" if there are none.
+	// leader is the member that computes the assignment. Invariant: it is in members, or both are empty.
 	leader  string
 	members map[string]*member
-	// static are the ids of static members by their instance id (KIP-345). Invariant: members.
+	// static maps instance ids to member ids (KIP-345). Invariant: every value is in members.
 	static map[string]string
-	// pending are ids that were given out and not yet used, with the time at which they expire (KIP-394).
+	// pending holds the member ids that were issued but not used yet (KIP-394).
 	pending map[string]pendingMember
 	// charged is the usage that the budget has recorded for this group, by host.
 	charged map[string]int
-	// joined numbers members, so that they have an order.
+	// joined counts the members ever added. It provides member.number.
 	joined int64
 
-	// initial says that the rebalance began with an empty group. It then lasts until joinBy whoever has joined, and is
-	// extended, by joinLeft at most, while newcomers arrive (KIP-134).
+	// initial is set if the rebalance began with an empty group. Such a rebalance always lasts until joinBy. If a
+	// member arrived meanwhile (newcomer), it is extended, by at most joinLeft in total (KIP-134).
 	initial, newcomer bool
 	joinLeft          time.Duration
-	// joinBy ends PreparingRebalance.
+	// joinBy is the deadline of PreparingRebalance.
 	joinBy time.Time
-	// syncBy is when members that have not asked for their assignment are taken for gone; zero when all have.
+	// syncBy is the deadline for SyncGroup; members that miss it are removed. It is zero once all members have synced.
 	syncBy time.Time
 
 	offsets map[Partition]Offset
-	// committing counts the writes under way for a partition's offset.
+	// committing counts the offset writes in flight, by partition.
 	committing map[Partition]int
-	// writes counts all writes under way.
+	// writes counts all writes in flight.
 	writes int
-	// recorded says that the log has a record of the group beside its offsets.
+	// recorded is set if the log has a group metadata record for this group.
 	recorded bool
 
-	// wake is when the group is looked at next; alarm is its place in the heap of alarms, -1 for none.
+	// wake is the time of the next timeout check. alarm is the group's index in the timer heap, or -1.
 	wake  time.Time
 	alarm int
 }
@@ -76,7 +77,7 @@ func newGroup(id string, now time.Time) *group {
 	}
 }
 
-// member is one member. At most one of joining and syncing is set.
+// member is a group member. At most one of joining and syncing is set.
 type member struct {
 	id, instance     string // instance is "" for a dynamic member
 	clientID, host   string
@@ -85,20 +86,20 @@ type member struct {
 	protocols        []kmsg.JoinGroupRequestProtocol
 	assignment       []byte
 	number           int64
-	// fresh says that the client has not heard yet that it is a member.
+	// fresh is set until the member's first JoinGroup completes.
 	fresh bool
-	// deadline is when the member is taken for gone unless it is heard.
+	// deadline is when the session expires.
 	deadline time.Time
-	// joining and syncing are parked requests.
+	// joining and syncing are the member's parked JoinGroup and SyncGroup, which await a response.
 	joining, syncing *Call
-	// unsynced says that the member has not asked for its assignment in this generation.
+	// unsynced is set if the member has not sent SyncGroup in this generation.
 	unsynced bool
 }
 
-// isParked tells whether the member waits for us, which is as good as a heartbeat.
+// isParked reports whether an established member is waiting for a response. Its session cannot expire meanwhile.
 func (m *member) isParked() bool { return !m.fresh && (m.joining != nil || m.syncing != nil) }
 
-// metadataFor returns what the member says beside a protocol.
+// metadataFor returns the member's metadata for a protocol.
 func (m *member) metadataFor(protocol string) []byte {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
@@ -108,7 +109,7 @@ func (m *member) metadataFor(protocol string) []byte {
 	return nil
 }
 
-// hasProtocols tells whether a member offers exactly this.
+// hasProtocols reports whether the member has exactly these protocols and metadata.
 func (m *member) hasProtocols(protocols []kmsg.JoinGroupRequestProtocol) bool {
 	return slices.EqualFunc(m.protocols, protocols, func(a, b kmsg.JoinGroupRequestProtocol) bool {
 		return a.Name == b.Name && string(a.Metadata) == string(b.Metadata)
@@ -120,7 +121,7 @@ func (g *group) inOrder() []*member {
 	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int { return cmp.Compare(a.number, b.number) })
 }
 
-// find returns a member that is who it says it is.
+// find looks up a member. If an instance id is given, it must belong to that member id.
 func (g *group) find(id string, instance *string) (*member, *kerr.Error) {
 	if instance != nil {
 		known, ok := g.static[*instance]
@@ -138,10 +139,9 @@ func (g *group) find(id string, instance *string) (*member, *kerr.Error) {
 	return m, nil
 }
 
-// enter begins a phase.
 func (g *group) enter(p phase, now time.Time) { g.phase, g.since = p, now }
 
-// add makes somebody a member.
+// add adds a member. The first member becomes the leader.
 func (g *group) add(m *member) {
 	if len(g.members) == 0 {
 		g.leader = m.id
@@ -154,7 +154,7 @@ func (g *group) add(m *member) {
 	}
 }
 
-// remove ends a membership. The next oldest member leads if the leader is gone.
+// remove removes a member. If it was the leader, the oldest remaining member takes over.
 func (g *group) remove(m *member) {
 	delete(g.members, m.id)
 	if m.instance != "" && g.static[m.instance] == m.id {
@@ -169,7 +169,7 @@ func (g *group) remove(m *member) {
 	}
 }
 
-// rebalanceTimeout is that of the slowest member.
+// rebalanceTimeout returns the longest rebalance timeout of all members.
 func (g *group) rebalanceTimeout() time.Duration {
 	longest := time.Duration(0)
 	for _, m := range g.members {
@@ -178,7 +178,7 @@ func (g *group) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// allJoined tells whether nobody is missing in a rebalance.
+// allJoined reports whether every member, including pending ones, has sent JoinGroup.
 func (g *group) allJoined() bool {
 	if len(g.pending) > 0 {
 		return false
@@ -202,7 +202,7 @@ func (g *group) candidates() map[string]int {
 	return offered
 }
 
-// supportsProtocols tells whether somebody can be a member beside those that there are.
+// supportsProtocols reports whether a joining client has a protocol in common with all current members.
 func (g *group) supportsProtocols(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) bool {
 	if len(g.members) == 0 {
 		return protocolType != "" && len(protocols) > 0
@@ -213,8 +213,8 @@ func (g *group) supportsProtocols(protocolType string, protocols []kmsg.JoinGrou
 	})
 }
 
-// selectProtocol chooses the protocol: each member votes for the first of its own that all others have too. Of two with as many
-// votes the older member's wins.
+// selectProtocol picks the group's protocol by vote. Each member votes for its first protocol that all members support.
+// The oldest member's preference breaks a tie.
 func (g *group) selectProtocol() string {
 	offered, votes, best := g.candidates(), map[string]int{}, ""
 	members := g.inOrder()
@@ -233,7 +233,7 @@ func (g *group) selectProtocol() string {
 	return best
 }
 
-// nextDeadline is when something in the group is due.
+// nextDeadline returns the earliest timeout in the group.
 func (g *group) nextDeadline() (at time.Time, ok bool) {
 	consider := func(t time.Time) {
 		if !t.IsZero() && (!ok || t.Before(at)) {
@@ -255,8 +255,8 @@ func (g *group) nextDeadline() (at time.Time, ok bool) {
 	return at, ok
 }
 
-// subscribes tells whether a member of the generation reads a topic. Known is false when that cannot be said: for other groups than
-// those of consumers, and while they are sharing out.
+// subscribes reports whether any member subscribes to a topic. known is false during a rebalance, and if the members do
+// not use the consumer protocol.
 func (g *group) subscribes(topic string) (subscribed, known bool) {
 	if g.protocolType != consumerType || g.phase != stable && g.phase != empty {
 		return true, false

@@ -8,41 +8,40 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Call is a request to one group, and who made it.
+// Call is a request for one group, together with its sender.
 type Call struct {
-	// Request of one of the types that [Groups.Ask] knows. When a JoinGroup or SyncGroup has to wait, its
-	// large fields are cleared, so that it does not keep the request frame in memory.
+	// Request has one of the types listed at [Groups.Handle]. When a JoinGroup or SyncGroup has to wait, its large
+	// fields are cleared, so that it does not keep the request frame in memory.
 	Request kmsg.Request
-	// ClientID of the client, and Host that it connects from.
+	// ClientID and Host identify the sender.
 	ClientID, Host string
-	// Answer has room for one: the owner of the groups sends the reply there.
+	// Answer receives the response. It must have a buffer of one.
 	Answer chan kmsg.Response
 	// Accepted, if not nil, runs on the caller's goroutine once the coordinator has received the call.
 	Accepted func()
 }
 
-// Reply is the answer to a call, perhaps to one that was made long ago.
+// Reply is the response to a call, which may be an earlier call that was parked.
 type Reply struct {
 	To       *Call
 	Response kmsg.Response
 }
 
-// Effects are what the owner of the groups has to do.
+// Effects lists the actions that the caller must carry out.
 type Effects struct {
-	// Replies to send.
 	Replies []Reply
-	// Writes to append to the log, in this order. Each is given back to [Groups.Settle].
+	// Writes must be appended to the log in order. Report the result of each to [Groups.CompleteWrite].
 	Writes []*Write
 }
 
-// Write is a list of records that go into the log together.
+// Write is a list of records that are appended atomically.
 type Write struct {
 	Records []Record
-	// done is told what became of them, after they were folded.
+	// done receives the result, after any committed records have been applied.
 	done func(refusal *kerr.Error)
 }
 
-// Groups are the groups of one partition of __consumer_offsets. They are owned by one goroutine.
+// Groups holds the groups of one partition of __consumer_offsets. It is not safe for concurrent use.
 type Groups struct {
 	limits Limits
 	budget Budget
@@ -51,24 +50,24 @@ type Groups struct {
 	alarms alarms
 	// offsets counts the committed offsets of all groups.
 	offsets int
-	// cleanup is when committed offsets are next looked at for their age.
+	// cleanup is the time of the next check for expired offsets.
 	cleanup time.Time
 
-	// now and out are of the event that is being handled.
+	// now and out are the time and the effects of the current event.
 	now time.Time
 	out Effects
 }
 
-// New returns the state of a partition without records. Member ids are drawn from dice.
+// New returns the state of an empty partition. random generates member ids.
 func New(limits Limits, budget Budget, random *rand.Rand) *Groups {
 	return &Groups{limits: limits, budget: budget, random: random, groups: map[string]*group{}}
 }
 
-// Size is how many groups and committed offsets there are.
+// Size returns the number of groups and of committed offsets.
 func (s *Groups) Size() (groups, offsets int) { return len(s.groups), s.offsets }
 
-// Handle handles a request: JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch from version 8 on, DescribeGroups,
-// DeleteGroups, OffsetDelete, each for one group, or ListGroups.
+// Handle processes ListGroups, or one of these requests for a single group: JoinGroup, SyncGroup, Heartbeat,
+// LeaveGroup, OffsetCommit, OffsetFetch (version 8 or later), DescribeGroups, DeleteGroups, OffsetDelete.
 func (s *Groups) Handle(now time.Time, c *Call) Effects {
 	s.now = now
 	switch req := c.Request.(type) {
@@ -100,15 +99,16 @@ func (s *Groups) Handle(now time.Time, c *Call) Effects {
 	return s.effects()
 }
 
-// Outcome is what became of a write.
+// Outcome is the result of a write.
 type Outcome struct {
-	// InLog says that the records are in the log for good.
+	// InLog is set if the records are committed.
 	InLog bool
-	// Refusal is what those who wait for the write are told; nil if all is well. It may be set beside InLog.
+	// Refusal is the error for the waiting clients, or nil. It can be set together with InLog, for example if the ISR
+	// shrank below min.insync.replicas after the append.
 	Refusal *kerr.Error
 }
 
-// CompleteWrite says what became of a write. Those that are in the log are settled in its order.
+// CompleteWrite applies the result of a write. Committed writes must be completed in log order.
 func (s *Groups) CompleteWrite(now time.Time, w *Write, o Outcome) Effects {
 	s.now = now
 	if o.InLog {
@@ -120,7 +120,7 @@ func (s *Groups) CompleteWrite(now time.Time, w *Write, o Outcome) Effects {
 	return s.effects()
 }
 
-// Next is when [Groups.Tick] has something to do.
+// Next returns when [Groups.Tick] must be called next.
 func (s *Groups) Next() time.Time {
 	if next, ok := s.alarms.first(); ok && next.Before(s.cleanup) {
 		return next
@@ -128,7 +128,7 @@ func (s *Groups) Next() time.Time {
 	return s.cleanup
 }
 
-// Tick does what is due.
+// Tick handles expired sessions, rebalance timeouts and offset retention.
 func (s *Groups) Tick(now time.Time) Effects {
 	s.now = now
 	for {
@@ -150,7 +150,6 @@ func (s *Groups) Tick(now time.Time) Effects {
 	return s.effects()
 }
 
-// effects gives away what the event led to.
 func (s *Groups) effects() Effects {
 	out := s.out
 	s.out = Effects{}
@@ -163,7 +162,7 @@ func (s *Groups) reply(c *Call, resp kmsg.Response) {
 
 func (s *Groups) refuse(c *Call, refusal *kerr.Error) { s.reply(c, Refuse(c.Request, refusal)) }
 
-// write has records of a group written. settled runs when it is known what became of them.
+// write requests a write of a group's records. done runs when the result is known.
 func (s *Groups) write(g *group, records []Record, done func(refusal *kerr.Error)) {
 	g.writes++
 	s.out.Writes = append(s.out.Writes, &Write{Records: records, done: func(refusal *kerr.Error) {
@@ -173,7 +172,7 @@ func (s *Groups) write(g *group, records []Record, done func(refusal *kerr.Error
 	}})
 }
 
-// group returns a group and makes it if there is none.
+// group returns the group with this id, creating it if necessary.
 func (s *Groups) group(id string) *group {
 	g := s.groups[id]
 	if g == nil {
@@ -183,8 +182,8 @@ func (s *Groups) group(id string) *group {
 	return g
 }
 
-// dropIfUnused forgets a group of which nothing is left. Kafka keeps it until its offsets are looked at; here a client that asks
-// for group after group leaves nothing behind.
+// dropIfUnused drops a group that has no members, records or writes in flight. Kafka waits for the next retention
+// check, which lets a client pile up empty groups.
 func (s *Groups) dropIfUnused(g *group) {
 	if len(g.members)+len(g.pending)+len(g.offsets)+g.writes > 0 || g.recorded || s.groups[g.id] != g {
 		return
@@ -194,7 +193,7 @@ func (s *Groups) dropIfUnused(g *group) {
 	delete(s.groups, g.id)
 }
 
-// arm makes sure that the group is looked at by then.
+// arm schedules a timeout check of the group no later than at.
 func (s *Groups) arm(g *group, at time.Time) {
 	if g.alarm < 0 || at.Before(g.wake) {
 		s.alarms.set(g, at)

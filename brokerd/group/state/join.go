@@ -10,15 +10,17 @@ import (
 )
 
 const (
-	// memberIDRequiredVersion is the first version of JoinGroup whose clients come back with the id that they are given (KIP-394).
+	// memberIDRequiredVersion is the first JoinGroup version in which a new client first gets a member id and then
+	// joins again with it (KIP-394).
 	memberIDRequiredVersion = 4
-	// skipAssignmentVersion is the first version in which a leader can be told to leave the assignment as it is (KIP-814).
+	// skipAssignmentVersion is the first JoinGroup version with the SkipAssignment flag (KIP-814).
 	skipAssignmentVersion = 9
-	// joinRecheckMin is the least time between two looks at a group of which nobody has joined: members may ask for no time at all.
+	// joinRecheckMin is the minimum extension of a rebalance that no member has joined. Without it, a rebalance timeout
+	// of 0 would cause a busy loop.
 	joinRecheckMin = time.Second
 )
 
-// join handles JoinGroup (classicGroupJoin of Kafka's GroupMetadataManager). It is answered when the rebalance has ended.
+// join handles JoinGroup (Kafka's GroupMetadataManager.classicGroupJoin). It responds when the join phase is over.
 func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
 	g := s.groups[req.Group]
 	refusal := s.checkJoin(g, req)
@@ -48,7 +50,7 @@ func (s *Groups) join(c *Call, req *kmsg.JoinGroupRequest) {
 	s.completeIfAllJoined(g)
 }
 
-// checkJoin judges what does not depend on which member asks. g is nil if there is no such group.
+// checkJoin validates a JoinGroup against the limits and the group's protocols. g is nil if the group does not exist.
 func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 	session := millis(req.SessionTimeoutMillis)
 	switch {
@@ -73,8 +75,8 @@ func (s *Groups) checkJoin(g *group, req *kmsg.JoinGroupRequest) *kerr.Error {
 	return nil
 }
 
-// hasCapacity tells whether the group can take a member in. While it rebalances, only those who have joined count: the others may
-// be gone (KAFKA-10284).
+// hasCapacity reports whether group.max.size allows this member. During a rebalance only members that have rejoined
+// count, because the others may be dead.
 func (s *Groups) hasCapacity(g *group, id string) bool {
 	m, known := g.members[id]
 	if _, expected := g.pending[id]; !known && !expected && len(g.pending) >= s.limits.MembersMax {
@@ -96,7 +98,8 @@ func (s *Groups) hasCapacity(g *group, id string) bool {
 	return true
 }
 
-// requireID gives a new client its member id and lets it come back with it, so that one that does not is no member (KIP-394).
+// requireID issues a member id, with which the client must join again. This keeps a client that times out and retries
+// from adding a new member each time (KIP-394).
 func (s *Groups) requireID(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	id := s.memberID(c.ClientID)
 	expiry := s.now.Add(millis(req.SessionTimeoutMillis))
@@ -107,7 +110,7 @@ func (s *Groups) requireID(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	s.reply(c, resp)
 }
 
-// admit makes the caller a member and begins a rebalance.
+// admit adds the caller as a new member and starts a rebalance.
 func (s *Groups) admit(g *group, c *Call, req *kmsg.JoinGroupRequest, id string) {
 	m := &member{id: id, clientID: c.ClientID, host: c.Host, fresh: true}
 	if req.InstanceID != nil {
@@ -126,15 +129,15 @@ func (s *Groups) admit(g *group, c *Call, req *kmsg.JoinGroupRequest, id string)
 	s.rebalance(g)
 }
 
-// rejoin handles a JoinGroup of somebody who says that it is a member.
+// rejoin handles a JoinGroup with an existing member id.
 func (s *Groups) rejoin(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	m, refusal := g.find(req.MemberID, req.InstanceID)
 	if refusal != nil {
 		s.refuse(c, refusal)
 		return
 	}
-	// A follower that has nothing new to say missed our answer, or asks again in vain. Its leader is the one that may ask for
-	// a rebalance, for reasons of its own; until it has assigned, it too may just have missed the answer.
+	// A member with unchanged metadata probably missed the response, so repeat it. The exception is the leader of a
+	// stable group: it rejoins to force a rebalance, for example after a topic got more partitions.
 	if m.hasProtocols(req.Protocols) && (g.phase == completingRebalance || g.phase == stable && m.id != g.leader) {
 		s.reply(c, g.joinResponse(m, req))
 		return
@@ -157,7 +160,7 @@ func (s *Groups) parkJoin(m *member, c *Call, req *kmsg.JoinGroupRequest) {
 	req.Protocols, req.Reason, req.UnknownTags = nil, nil, kmsg.Tags{} // see Call.Request
 }
 
-// failParked answers what a member has parked: it asks anew, or somebody else has its place.
+// failParked fails a member's parked requests, for example because a newer request replaces them.
 func (s *Groups) failParked(m *member, refusal *kerr.Error) {
 	for _, parked := range []**Call{&m.joining, &m.syncing} {
 		if *parked != nil {
@@ -167,7 +170,8 @@ func (s *Groups) failParked(m *member, refusal *kerr.Error) {
 	}
 }
 
-// protocolsOf returns what a member offers, each protocol once. It is copied, so that it does not keep the whole request.
+// protocolsOf returns the request's protocols without duplicates. It copies the metadata, which points into the request
+// frame.
 func protocolsOf(req *kmsg.JoinGroupRequest) []kmsg.JoinGroupRequestProtocol {
 	list := make([]kmsg.JoinGroupRequestProtocol, 0, len(req.Protocols))
 	for _, p := range req.Protocols {
@@ -178,7 +182,7 @@ func protocolsOf(req *kmsg.JoinGroupRequest) []kmsg.JoinGroupRequestProtocol {
 	return list
 }
 
-// rebalance begins one, unless one is under way (prepareRebalance).
+// rebalance moves the group to PreparingRebalance, unless it is there already (Kafka's prepareRebalance).
 func (s *Groups) rebalance(g *group) {
 	if g.phase == preparingRebalance {
 		return
@@ -200,15 +204,15 @@ func (s *Groups) rebalance(g *group) {
 	s.arm(g, g.joinBy)
 }
 
-// completeIfAllJoined ends a rebalance when nobody is missing. An initial one lasts as long as it was given, unless everybody has
-// gone: who is going to come is not known.
+// completeIfAllJoined ends the join phase early if all members have joined. An initial rebalance waits for its full
+// delay unless the group is empty, because more members may be about to start.
 func (s *Groups) completeIfAllJoined(g *group) {
 	if g.phase == preparingRebalance && g.allJoined() && (!g.initial || len(g.members) == 0) {
 		s.completeJoin(g)
 	}
 }
 
-// joinTimedOut ends a rebalance without those who are missing, or gives newcomers some more time.
+// joinTimedOut ends the join phase, or extends an initial rebalance during which new members arrived.
 func (s *Groups) joinTimedOut(g *group) {
 	if g.initial && g.newcomer && g.joinLeft > 0 {
 		more := min(max(0, s.limits.InitialRebalanceDelay), g.joinLeft)
@@ -220,8 +224,8 @@ func (s *Groups) joinTimedOut(g *group) {
 	s.completeJoin(g)
 }
 
-// completeJoin begins the next generation with those who have joined (completeClassicGroupJoin). Static members stay although they
-// have not: they may be restarting.
+// completeJoin starts the next generation (Kafka's completeClassicGroupJoin). It removes dynamic members that did not
+// rejoin. Static members stay, because they may be restarting.
 func (s *Groups) completeJoin(g *group) {
 	for _, m := range g.inOrder() {
 		if m.joining == nil && m.instance == "" {
@@ -230,7 +234,7 @@ func (s *Groups) completeJoin(g *group) {
 	}
 	members := g.inOrder()
 	if !g.leaderJoined(members) && len(members) > 0 {
-		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), joinRecheckMin)) // nobody is here to assign; sessions end the wait
+		g.joinBy = s.now.Add(max(g.rebalanceTimeout(), joinRecheckMin)) // no member can lead: wait for a rejoin or session expiry
 		s.arm(g, g.joinBy)
 		return
 	}
@@ -239,8 +243,8 @@ func (s *Groups) completeJoin(g *group) {
 	if len(members) == 0 {
 		g.protocol = ""
 		g.enter(empty, s.now)
-		if g.recorded || g.writes > 0 { // otherwise the log knows of no members that could be gone
-			s.write(g, []Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // if it is not written, they are found gone again
+		if g.recorded || g.writes > 0 { // otherwise the log has no members to clear
+			s.write(g, []Record{g.record(s.now, nil)}, func(*kerr.Error) {}) // on failure, the next coordinator expires them again
 		}
 		s.dropIfUnused(g)
 		return
@@ -259,7 +263,8 @@ func (s *Groups) completeJoin(g *group) {
 	}
 }
 
-// leaderJoined makes sure that the leader is somebody who has joined, and tells whether there is one.
+// leaderJoined replaces a leader that has not rejoined with the oldest member that has. It returns false if no member
+// has rejoined.
 func (g *group) leaderJoined(members []*member) bool {
 	if leader, ok := g.members[g.leader]; ok && leader.joining != nil {
 		return true
@@ -271,13 +276,14 @@ func (g *group) leaderJoined(members []*member) bool {
 	return i >= 0
 }
 
-// touch begins a member's session anew.
+// touch restarts a member's session timeout.
 func (s *Groups) touch(g *group, m *member) {
 	m.deadline = s.now.Add(m.session)
 	s.arm(g, m.deadline)
 }
 
-// joinResponse is the answer to a member of the generation: the leader gets the list of all, to assign them.
+// joinResponse returns a successful JoinGroup response. Only the leader gets the member list, to compute the
+// assignment.
 func (g *group) joinResponse(m *member, req *kmsg.JoinGroupRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	resp.Generation, resp.LeaderID, resp.MemberID = g.generation, g.leader, m.id
@@ -301,13 +307,13 @@ func (g *group) roster() []kmsg.JoinGroupResponseMember {
 	return list
 }
 
-// memberID draws an id that begins with what its client calls itself.
+// memberID generates an id of the form prefix-UUID, as Kafka does.
 func (s *Groups) memberID(prefix string) string {
 	var id [16]byte
 	for i := range id {
 		id[i] = byte(s.random.Uint32())
 	}
-	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // a uuid of version 4
+	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80 // UUID version 4
 	text := hex.EncodeToString(id[:])
 	uuid := text[:8] + "-" + text[8:12] + "-" + text[12:16] + "-" + text[16:20] + "-" + text[20:]
 	return prefix[:min(len(prefix), nameBytesMax-len(uuid)-1)] + "-" + uuid
@@ -315,7 +321,7 @@ func (s *Groups) memberID(prefix string) string {
 
 func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// nullable is how messages write a text that may be missing.
+// nullable converts an empty string to null.
 func nullable(text string) *string {
 	if text == "" {
 		return nil

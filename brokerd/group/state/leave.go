@@ -32,7 +32,6 @@ func (s *Groups) leave(c *Call, req *kmsg.LeaveGroupRequest) {
 	s.reply(c, resp)
 }
 
-// leaveOne ends one membership.
 func (s *Groups) leaveOne(groupID, id string, instance *string) *kerr.Error {
 	g := s.groups[groupID]
 	if g == nil {
@@ -75,7 +74,7 @@ func (s *Groups) Abandon(now time.Time, c *Call) Effects {
 	return s.effects()
 }
 
-// expel ends a membership, and has the others share out anew.
+// expel removes a member and starts a rebalance.
 func (s *Groups) expel(g *group, m *member) {
 	s.failParked(m, kerr.UnknownMemberID)
 	g.remove(m)
@@ -83,7 +82,7 @@ func (s *Groups) expel(g *group, m *member) {
 	s.completeIfAllJoined(g)
 }
 
-// handleTimeouts does what is due in one group.
+// handleTimeouts processes the deadlines of a group that have passed.
 func (s *Groups) handleTimeouts(g *group) {
 	for id, p := range g.pending {
 		if !s.now.Before(p.expiry) {

@@ -2,28 +2,29 @@ package state
 
 import "time"
 
-// Limits are the rules that an operator may change, and the bounds on what clients can make a coordinator keep (I20). Zero values
-// mean the defaults, which are Kafka's but for MembersMax.
+// Limits holds the configurable timeouts and size limits of groups (I20). Zero values select the defaults, which match
+// Kafka's except for MembersMax.
 type Limits struct {
 	// SessionMin and SessionMax bound the session timeout that a member may ask for (group.min.session.timeout.ms,
 	// group.max.session.timeout.ms). Default 6 s and 30 minutes.
 	SessionMin, SessionMax time.Duration
 	// InitialRebalanceDelay is how long the first member of an empty group waits for others
-	// (group.initial.rebalance.delay.ms, KIP-134). Default 3 s; negative for not at all.
+	// (group.initial.rebalance.delay.ms, KIP-134). Default 3 s; a negative value disables the delay.
 	InitialRebalanceDelay time.Duration
-	// MembersMax of one group (group.max.size). Default 10,000; Kafka has none.
+	// MembersMax bounds the members of a group (group.max.size). Default 10,000; unlimited in Kafka.
 	MembersMax int
-	// MetadataBytesMax of one committed offset (offset.metadata.max.bytes). Default 4096.
+	// MetadataBytesMax bounds the metadata of a committed offset (offset.metadata.max.bytes). Default 4096.
 	MetadataBytesMax int
 	// OffsetRetention is how long the offsets of a group without members are kept (offsets.retention.minutes). Default 7 days.
 	OffsetRetention time.Duration
-	// CleanupInterval is how often they are looked at (offsets.retention.check.interval.ms). Default 10 minutes.
+	// CleanupInterval is how often expired offsets are deleted (offsets.retention.check.interval.ms). Default 10
+	// minutes.
 	CleanupInterval time.Duration
 }
 
 const (
-	// newMemberTimeout is how long a new member may be parked in its first JoinGroup. It has no session yet: its client
-	// cannot send heartbeats before it is answered.
+	// newMemberTimeout bounds a new member's first JoinGroup. The session timeout cannot apply yet, because the client
+	// starts sending heartbeats only after the response.
 	newMemberTimeout = 5 * time.Minute
 	// nameBytesMax is the longest string that Kafka's records can hold.
 	nameBytesMax = 1<<15 - 1
@@ -33,7 +34,7 @@ const (
 	protocolsMax = 100
 )
 
-// WithDefaults returns l with its zero values replaced.
+// WithDefaults returns l with zero values replaced by the defaults.
 func (l Limits) WithDefaults() Limits {
 	for _, d := range []struct {
 		field *time.Duration

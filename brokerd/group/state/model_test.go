@@ -11,13 +11,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestGenerationsAndOffsetsOnlyGrow has clients join, assign, commit, fall silent and leave, while the log stalls, refuses and
-// changes hands, in any order. What they are told is held against what a dumb observer has written down:
+// TestGenerationsAndOffsetsOnlyGrow runs random client actions while the log stalls, fails and changes leaders. It
+// checks that:
 //
-//   - a member is given what the leader of its generation has assigned to it, and a generation has one leader;
-//   - no assignment is of an older generation than one that somebody was given before;
-//   - the committed offset is the last one in the log, and not below one that was answered (I23);
-//   - whoever waits is answered, and once.
+//   - each generation has one leader, and each member gets the assignment from that leader;
+//   - assignments never go back to an older generation;
+//   - the committed offset is the last one in the log, and never below an acknowledged one (I23);
+//   - every request gets exactly one response.
 func TestGenerationsAndOffsetsOnlyGrow(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{world: newWorld(t), rt: t, leaders: map[int32]string{}}
@@ -77,16 +77,16 @@ func instanceOf(client string) *string {
 	return nil
 }
 
-// model is what the observer knows.
+// model tracks the responses that clients have seen.
 type model struct {
 	*world
 	rt *rapid.T
-	// leaders are those whose assignments were given out, by generation; newest is the last of these.
+	// leaders maps a generation to the leader that assigned it. newest is the highest such generation.
 	leaders map[int32]string
 	newest  int32
-	// next is the offset that is committed next, answered the last one that was.
+	// next numbers the commits. answered is the highest acknowledged offset.
 	next, answered int64
-	// rosters are the members that each client was told of as leader.
+	// rosters holds the member list that each client received as leader.
 	rosters map[string][]kmsg.JoinGroupResponseMember
 }
 
@@ -101,7 +101,7 @@ func (m *model) join(client string, old bool) {
 	m.ask(client, req)
 }
 
-// rebalance has clients do what brings a group together, if nothing is in their way.
+// rebalance makes the clients join and sync.
 func (m *model) rebalance(clients []string) {
 	for range 2 { // the second time with the id that they were given
 		for _, c := range clients {
@@ -155,7 +155,6 @@ func (m *model) commit(client string) {
 	m.ask(client, req)
 }
 
-// checkResponse looks at one answer.
 func (m *model) checkResponse(client string, req kmsg.Request, resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.JoinGroupResponse:
@@ -182,7 +181,7 @@ func (m *model) assigned(generation int32, member, assignment string) {
 	m.newest = generation
 	words := strings.Fields(assignment)
 	if len(words) == 3 && instanceOf(m.clientOf(member)) != nil && m.clientOf(words[2]) == m.clientOf(member) {
-		words[2] = member // a static member has what the process before it was given
+		words[2] = member // a restarted static member keeps its assignment
 	}
 	if len(words) != 3 || words[0] != fmt.Sprint(generation) || words[2] != member {
 		m.rt.Fatalf("member %s of generation %d is given %q", member, generation, assignment)
@@ -193,7 +192,7 @@ func (m *model) assigned(generation int32, member, assignment string) {
 	m.leaders[generation] = words[1]
 }
 
-// clientOf is the client that a member id was drawn for.
+// clientOf returns the client that a member id was issued to.
 func (m *model) clientOf(member string) string {
 	parts := uuid.FindStringSubmatch(member)
 	if parts == nil {
@@ -202,7 +201,7 @@ func (m *model) clientOf(member string) string {
 	return parts[1]
 }
 
-// checkOffset asks for the committed offset.
+// checkOffset compares the committed offset with the log.
 func (m *model) checkOffset() {
 	want := int64(-1)
 	for _, r := range m.log {
@@ -223,7 +222,7 @@ func (m *model) checkOffset() {
 	}
 }
 
-// end lets the log take everything and a quarter of an hour pass: nobody waits then, and nobody is a member.
+// end completes all writes and waits 15 minutes. No request or member may remain afterwards.
 func (m *model) end() {
 	m.holding, m.refusal = false, nil
 	m.completeWrites()
@@ -232,6 +231,6 @@ func (m *model) end() {
 		m.rt.Fatalf("%s still waits for the answer to %T", client, c.Request)
 	}
 	if g := m.groups.groups["g"]; g != nil && (g.phase != empty || len(g.members)+len(g.pending) > 0) {
-		m.rt.Fatalf("nobody was heard for long, and the group is %s with %d members", g.phase, len(g.members))
+		m.rt.Fatalf("after all sessions expired, the group is %s with %d members", g.phase, len(g.members))
 	}
 }

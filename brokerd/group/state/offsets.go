@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fetch handles OffsetFetch for one group, in the form of version 8 and above. What was never committed is at offset -1, and
-// that is no error.
+// fetch handles OffsetFetch for one group, in the format of version 8. A partition without a committed offset gets
+// offset -1 and no error.
 func (s *Groups) fetch(c *Call, req *kmsg.OffsetFetchRequest) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	requested := req.Groups[0]
@@ -39,13 +39,12 @@ func (s *Groups) fetch(c *Call, req *kmsg.OffsetFetchRequest) {
 	s.reply(c, resp)
 }
 
-// otherTopic reports whether an offset was committed for another topic than the one with this id. The id is zero if no topic has the
-// name: it was deleted, or the broker has not applied its creation yet.
+// otherTopic reports whether an offset belongs to a different topic with the same name. id is the current topic id, or
+// zero if the broker knows no topic with that name.
 func otherTopic(o Offset, id [16]byte) bool {
 	return o.TopicID != [16]byte{} && o.TopicID != id
 }
 
-// fetched is the answer for one partition.
 func fetched(number int32, o Offset, committed bool) kmsg.OffsetFetchResponseGroupTopicPartition {
 	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = number, -1, -1, kmsg.StringPtr("")
@@ -55,7 +54,8 @@ func fetched(number int32, o Offset, committed bool) kmsg.OffsetFetchResponseGro
 	return p
 }
 
-// allOffsets lists everything, by topic and partition. The topic id is that of the commits, for the caller to compare.
+// allOffsets returns all offsets, sorted by topic and partition. It includes the topic id of each commit, so that the
+// caller can filter out deleted topics.
 func allOffsets(offsets map[Partition]Offset) []kmsg.OffsetFetchResponseGroupTopic {
 	topics := []kmsg.OffsetFetchResponseGroupTopic{}
 	for _, p := range sorted(maps.Keys(offsets)) {
@@ -77,7 +77,7 @@ func sorted(partitions func(yield func(Partition) bool)) []Partition {
 	})
 }
 
-// deleteOffsets handles OffsetDelete (KIP-496). What a member reads stays.
+// deleteOffsets handles OffsetDelete (KIP-496). Offsets of subscribed topics cannot be deleted.
 func (s *Groups) deleteOffsets(c *Call, req *kmsg.OffsetDeleteRequest) {
 	g := s.groups[req.Group]
 	switch {
@@ -118,13 +118,14 @@ func (s *Groups) deleteOffsets(c *Call, req *kmsg.OffsetDeleteRequest) {
 	})
 }
 
-// has tells whether the log has an offset of the partition, or is about to.
+// has reports whether the partition has a committed offset or a write in flight.
 func (g *group) has(p Partition) bool {
 	_, committed := g.offsets[p]
 	return committed || g.committing[p] > 0
 }
 
-// writeTombstones writes the end of offsets, and with whole that of the group. done is told at once if there is nothing to write.
+// writeTombstones deletes the offsets of partitions, and also the group record if whole is set. done runs immediately
+// if there is nothing to delete.
 func (s *Groups) writeTombstones(g *group, partitions []Partition, whole bool, done func(*kerr.Error)) {
 	var records []Record
 	for _, p := range partitions {
@@ -168,7 +169,7 @@ func (s *Groups) delete(c *Call, req *kmsg.DeleteGroupsRequest) {
 	})
 }
 
-// expireOffsets ends offsets that nobody has needed for long, and groups of which then nothing is left (KIP-211).
+// expireOffsets deletes expired offsets, and empty groups that have no offsets left (KIP-211).
 func (s *Groups) expireOffsets() {
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
@@ -180,13 +181,13 @@ func (s *Groups) expireOffsets() {
 		}
 		over := g.phase == empty && len(old) == len(g.offsets) && g.writes == 0
 		if len(old) > 0 || over && g.recorded {
-			s.writeTombstones(g, old, over, func(*kerr.Error) {}) // what was not written is found again next time
+			s.writeTombstones(g, old, over, func(*kerr.Error) {}) // the next check retries a failure
 		}
 	}
 }
 
-// expired tells whether an offset is older than it may get: counted from the time at which the group lost its last member, or from
-// the commit, where there never was one or no member reads the topic any more.
+// expired reports whether an offset has exceeded its retention. For an empty group, retention counts from when the last
+// member left. For standalone consumers and unsubscribed topics, it counts from the commit.
 func (s *Groups) expired(g *group, p Partition) bool {
 	o := g.offsets[p]
 	since := o.CommittedMs

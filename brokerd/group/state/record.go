@@ -9,55 +9,55 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Record is one record of __consumer_offsets, in Kafka's own format. A nil value ends what the key stands for.
+// Record is a record of __consumer_offsets, in Kafka's format. A nil value is a tombstone.
 type Record struct{ Key, Value []byte }
 
-// Versions of keys and values. The key's says what the record is.
+// Schema versions of keys and values. The key version identifies the record type.
 const (
-	// offsetKeyOld and offsetKey are of committed offsets; they are laid out alike.
+	// offsetKeyOld and offsetKey mark a committed offset. Both have the same layout.
 	offsetKeyOld, offsetKey int16 = 0, 1
-	// groupKey is of groups.
+	// groupKey marks group metadata.
 	groupKey int16 = 2
-	// expiringOffsetValue is the one version that has a time of its own to expire at.
+	// expiringOffsetValue is the only version with an explicit expiry time.
 	expiringOffsetValue int16 = 1
-	// offsetValue can hold a topic id, as a tag that brokers of Kafka before 4.1 skip.
+	// offsetValue has the topic id in a tagged field, which Kafka ignores before 4.1.
 	offsetValue int16 = 4
-	// groupValue is what Kafka writes.
+	// groupValue is the version that Kafka writes.
 	groupValue int16 = 3
 )
 
-// ErrMalformed is returned for a record that is none of Kafka's.
-var ErrMalformed = errors.New("malformed record of __consumer_offsets")
+// ErrMalformed is returned for a record that cannot be decoded.
+var ErrMalformed = errors.New("malformed record in __consumer_offsets")
 
-// Partition is a partition by the name of its topic, as consumers commit it.
+// Partition identifies a partition by topic name, as OffsetCommit does.
 type Partition struct {
 	Topic  string
 	Number int32
 }
 
-// Offset is what was committed for a partition.
+// Offset is a committed offset.
 type Offset struct {
 	Offset      int64
 	LeaderEpoch int32
 	Metadata    string
-	// TopicID of the topic that was read; zero if the record has none. A topic of the same name may have come after it.
+	// TopicID distinguishes the topic from a later one with the same name. It is zero if the record has no id.
 	TopicID [16]byte
-	// CommittedMs is when it was committed, and ExpiresMs when it expires, -1 for by the general rule; in milliseconds since 1970.
+	// CommittedMs and ExpiresMs are Unix times in milliseconds. ExpiresMs is -1 if Limits.OffsetRetention applies.
 	CommittedMs, ExpiresMs int64
 }
 
-// entry is a decoded record. Exactly one of partition and whole says what it is about.
+// entry is a decoded record. At most one of partition and isGroup is set.
 type entry struct {
 	group string
-	// partition of a committed offset; offset is nil for none any more.
+	// partition is set for an offset record. offset is nil for a tombstone.
 	partition *Partition
 	offset    *Offset
-	// isGroup says that the record is the group's own; members is nil when there is no group any more.
+	// isGroup is set for a group metadata record. value is nil for a tombstone.
 	isGroup bool
 	value   *kmsg.GroupMetadataValue
 }
 
-// offsetRecord encodes a committed offset, or with nil its end.
+// offsetRecord encodes a committed offset, or a tombstone if o is nil.
 func offsetRecord(group string, p Partition, o *Offset) Record {
 	key := kmsg.OffsetCommitKey{Version: offsetKey, Group: group, Topic: p.Topic, Partition: p.Number}
 	r := Record{Key: key.AppendTo(nil)}
@@ -75,12 +75,11 @@ func offsetRecord(group string, p Partition, o *Offset) Record {
 	return r
 }
 
-// groupTombstone encodes that there is no group any more.
 func groupTombstone(group string) Record {
 	return Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: group}).AppendTo(nil)}
 }
 
-// record encodes the group with these assignments, or with nil with those that its members have.
+// record encodes the group's metadata. If assignments is nil, it uses the members' current assignments.
 func (g *group) record(now time.Time, assignments map[string][]byte) Record {
 	value := kmsg.GroupMetadataValue{
 		Version: groupValue, ProtocolType: g.protocolType, Generation: g.generation, Protocol: nullable(g.protocol), Leader: nullable(g.leader),
@@ -100,12 +99,12 @@ func (g *group) record(now time.Time, assignments map[string][]byte) Record {
 	return Record{Key: (&kmsg.GroupMetadataKey{Version: groupKey, Group: g.id}).AppendTo(nil), Value: value.AppendTo(nil)}
 }
 
-// decode reads a record. One of a kind that a newer broker, or Kafka's new protocol, has written is a zero entry.
+// decode parses a record. It returns a zero entry for unknown record types, such as those of KIP-848.
 func decode(r Record) (entry, error) {
 	if len(r.Key) < 2 {
 		return entry{}, fmt.Errorf("%w: key of %d bytes", ErrMalformed, len(r.Key))
 	}
-	switch version := int16(binary.BigEndian.Uint16(r.Key)); version { //nolint:gosec // the bits are the number
+	switch version := int16(binary.BigEndian.Uint16(r.Key)); version { //nolint:gosec // the field is a signed integer
 	case offsetKeyOld, offsetKey:
 		return decodeOffset(r)
 	case groupKey:
@@ -118,7 +117,7 @@ func decode(r Record) (entry, error) {
 func decodeOffset(r Record) (entry, error) {
 	var key kmsg.OffsetCommitKey
 	if err := key.ReadFrom(r.Key); err != nil {
-		return entry{}, fmt.Errorf("%w: key of an offset: %w", ErrMalformed, err)
+		return entry{}, fmt.Errorf("%w: offset key: %w", ErrMalformed, err)
 	}
 	e := entry{group: key.Group, partition: &Partition{Topic: key.Topic, Number: key.Partition}}
 	if r.Value == nil {
@@ -145,7 +144,7 @@ func decodeOffset(r Record) (entry, error) {
 func decodeGroup(r Record) (entry, error) {
 	var key kmsg.GroupMetadataKey
 	if err := key.ReadFrom(r.Key); err != nil {
-		return entry{}, fmt.Errorf("%w: key of a group: %w", ErrMalformed, err)
+		return entry{}, fmt.Errorf("%w: group key: %w", ErrMalformed, err)
 	}
 	e := entry{group: key.Group, isGroup: true}
 	if r.Value == nil {

@@ -5,7 +5,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Refuse answers a request with an error, wherever its answer has a place for one. It is used of requests for one group.
+// Refuse returns an error response to a group request. Depending on the API, the code is set at the top level, per
+// group or per partition.
 func Refuse(request kmsg.Request, refusal *kerr.Error) kmsg.Response {
 	code := refusal.Code
 	resp := request.ResponseKind()
@@ -46,7 +47,7 @@ func Refuse(request kmsg.Request, refusal *kerr.Error) kmsg.Response {
 	return resp
 }
 
-// refuseCommit gives every partition the error: the answer to OffsetCommit has no other place.
+// refuseCommit sets the error on every partition, because OffsetCommit has no top-level error code.
 func refuseCommit(req *kmsg.OffsetCommitRequest, code int16) []kmsg.OffsetCommitResponseTopic {
 	topics := make([]kmsg.OffsetCommitResponseTopic, 0, len(req.Topics))
 	for _, t := range req.Topics {
@@ -62,7 +63,6 @@ func refuseCommit(req *kmsg.OffsetCommitRequest, code int16) []kmsg.OffsetCommit
 	return topics
 }
 
-// refuseFetch answers for each group that was asked about.
 func refuseFetch(req *kmsg.OffsetFetchRequest, resp *kmsg.OffsetFetchResponse, code int16) {
 	for _, g := range req.Groups {
 		out := kmsg.NewOffsetFetchResponseGroup()

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// hear prints an answer and remembers what the client learns from it.
+// hear prints a response and updates the client's state from it.
 func (w *world) hear(client string, resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.JoinGroupResponse:
@@ -95,7 +95,7 @@ func (w *world) hearDescribed(g kmsg.DescribeGroupsResponseGroup) {
 	}
 }
 
-// either is an error by its name, or what is said without one.
+// either returns the name of the error code, or the given text on success.
 func either(code int16, good string) string {
 	var err *kerr.Error
 	if !errors.As(kerr.ErrorForCode(code), &err) {
@@ -104,7 +104,7 @@ func either(code int16, good string) string {
 	return " " + err.Message
 }
 
-// recordText is a record as a story shows it.
+// recordText formats a record for the script output.
 func (w *world) recordText(r Record) string {
 	e, err := decode(r)
 	switch {
@@ -126,7 +126,7 @@ func (w *world) recordText(r Record) string {
 	}
 }
 
-// check looks for broken invariants.
+// check verifies the invariants of all groups.
 func (s *Groups) check(t tester) {
 	s.checkBudget(t)
 	for id, g := range s.groups {
@@ -141,7 +141,7 @@ func (s *Groups) check(t tester) {
 		}
 		for instance, member := range g.static {
 			if m, ok := g.members[member]; !ok || m.instance != instance {
-				t.Errorf("group %s: instance %s is member %s, who is not", id, instance, member)
+				t.Errorf("group %s: instance %s maps to %s, which is not its member", id, instance, member)
 			}
 		}
 		for _, m := range g.members {
@@ -150,10 +150,10 @@ func (s *Groups) check(t tester) {
 			}
 		}
 		if at, due := g.nextDeadline(); due && (g.alarm < 0 || g.wake.After(at)) {
-			t.Errorf("group %s is looked at %s, something is due %s", id, g.wake, at)
+			t.Errorf("group %s is checked at %s but has a deadline at %s", id, g.wake, at)
 		}
 		if len(g.members)+len(g.pending)+len(g.offsets)+g.writes == 0 && !g.recorded {
-			t.Errorf("group %s is void and still there", id)
+			t.Errorf("group %s is unused but was not dropped", id)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Load takes in a record of the partition's log. Records are loaded in the log's order, before anything is asked.
+// Load replays one record. The caller must load the whole log, in order, before the first request.
 func (s *Groups) Load(r Record) error {
 	e, err := decode(r)
 	if err != nil || e.partition == nil && !e.isGroup {
@@ -20,7 +20,7 @@ func (s *Groups) Load(r Record) error {
 	return nil
 }
 
-// Loaded ends the loading. The members that the log knows have a whole session to be heard.
+// Loaded finishes loading. Each restored member gets a full session timeout to find this coordinator.
 func (s *Groups) Loaded(now time.Time) {
 	s.now = now
 	s.cleanup = now.Add(s.limits.CleanupInterval)
@@ -33,11 +33,11 @@ func (s *Groups) Loaded(now time.Time) {
 	}
 }
 
-// fold takes in a record that we have written.
+// fold applies a committed record that this coordinator wrote.
 func (s *Groups) fold(r Record) {
 	e, err := decode(r)
 	if err != nil {
-		panic("a record that was made here cannot be read: " + err.Error())
+		panic("cannot decode a record that this coordinator encoded: " + err.Error())
 	}
 	s.apply(e)
 }
@@ -57,7 +57,7 @@ func (s *Groups) apply(e entry) {
 	}
 }
 
-// restore brings back the members of the last generation.
+// restore sets the group's generation and members from its metadata record.
 func (g *group) restore(v *kmsg.GroupMetadataValue) {
 	g.members, g.static = map[string]*member{}, map[string]string{}
 	g.generation, g.protocolType, g.protocol = v.Generation, v.ProtocolType, text(v.Protocol)
@@ -82,7 +82,7 @@ func (g *group) restore(v *kmsg.GroupMetadataValue) {
 	}
 }
 
-// text is what a nullable string says; null and nothing are the same here.
+// text converts a null string to an empty one.
 func text(nullable *string) string {
 	if nullable == nil {
 		return ""

@@ -5,8 +5,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// joinStatic handles the JoinGroup of a client that has an instance id and no member id: it starts, or starts again (KIP-345). In the latter
-// case it takes the place of its predecessor, under a new member id, and the group goes on as it is.
+// joinStatic handles a JoinGroup with an instance id but no member id (KIP-345). A known instance has restarted: it
+// replaces its old member under a new id, without a rebalance if possible.
 func (s *Groups) joinStatic(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	id := s.memberID(*req.InstanceID)
 	old, known := g.members[g.static[*req.InstanceID]]
@@ -20,14 +20,14 @@ func (s *Groups) joinStatic(g *group, c *Call, req *kmsg.JoinGroupRequest) {
 	s.parkJoin(m, c, req)
 	s.touch(g, m)
 	if g.phase != stable || g.selectProtocol() != g.protocol {
-		// Those who are sharing out just now may have named the old id to the leader.
+		// Either the protocol changes, or a running rebalance may already have sent the old member id to the leader.
 		s.rebalance(g)
 		return
 	}
 	s.keepAssignment(g, m, leader)
 }
 
-// replace gives the place of a static member to its next process.
+// replace gives a static member a new member id.
 func (s *Groups) replace(g *group, old *member, id string) *member {
 	m := *old
 	m.id = id
@@ -39,16 +39,17 @@ func (s *Groups) replace(g *group, old *member, id string) *member {
 	return &m
 }
 
-// keepAssignment lets a restarted member have the assignment of its predecessor, once the log knows its new id.
+// keepAssignment writes the new id of a restarted static member and then completes its JoinGroup. The member keeps its
+// assignment.
 //
-// A leader that restarts must not assign: the group is stable and would not listen. From version 9 on it is told to skip the
-// assignment (KIP-814); before that it is given the old leader's id, which it cannot take for its own (KAFKA-7728).
+// A restarted leader must not compute a new assignment, because a stable group would ignore it. From version 9 the
+// response sets SkipAssignment (KIP-814). Older clients get the previous leader id, so they act as followers.
 func (s *Groups) keepAssignment(g *group, m *member, leader string) {
 	generation := g.generation
 	s.write(g, []Record{g.record(s.now, nil)}, func(refusal *kerr.Error) {
 		c := m.joining
 		if c == nil || g.phase != stable || g.generation != generation {
-			return // a rebalance began meanwhile, and answers
+			return // a rebalance has started and will respond
 		}
 		m.joining = nil
 		s.touch(g, m)

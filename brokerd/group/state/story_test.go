@@ -17,8 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestStories runs every script in testdata. Clients have names; who a client is to the group stands for itself: the n-th member id
-// that client a was given is a.n.
+// TestStories runs the scripts in testdata. In a script, "a.2" stands for the second member id issued to client a.
 func TestStories(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -35,32 +34,32 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// tester is what stories and models need of a test; rapid's is not a testing.TB.
+// tester is the subset of testing.TB that rapid.T also implements.
 type tester interface {
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// world is a coordinator without a network, and its log.
+// world is a coordinator with an in-memory log.
 type world struct {
 	t          tester
 	now, start time.Time
 	limits     Limits
 	groups     *Groups
 	log        []Record
-	// held are writes that the log has not taken yet; holding keeps them there, refusal is what becomes of them.
+	// held lists the writes in flight. They stall while holding is set, and fail if refusal is set.
 	held    []*Write
 	holding bool
 	refusal *kerr.Error
-	// last is each client's newest member id; calls says who asked, names what ids are called.
+	// last maps a client to its newest member id, calls a call to its client, and names a member id to its script name.
 	last  map[string]string
 	calls map[*Call]string
 	names map[string]string
 	given map[string]int
-	// generations is what each client was told last.
+	// generations holds the last generation that each client received.
 	generations map[string]int32
 	out         strings.Builder
-	// heard is told of each answer; nil for nobody.
+	// heard, if not nil, is called for each response.
 	heard func(client string, req kmsg.Request, resp kmsg.Response)
 }
 
@@ -74,7 +73,7 @@ func newWorld(t tester) *world {
 	return w
 }
 
-// restart has another coordinator load the log.
+// restart loads the log into a new coordinator.
 func (w *world) restart() {
 	w.groups = New(w.limits, ledger{}, rand.New(rand.NewPCG(uint64(len(w.log)), uint64(len(w.names)))))
 	for _, r := range w.log {
@@ -112,7 +111,7 @@ func (w *world) run(d *datadriven.TestData) string {
 	return w.out.String()
 }
 
-// cmdSet changes limits, or what the log does: log=holds, log=takes, log=NOT_ENOUGH_REPLICAS.
+// cmdSet changes limits or the behavior of the log: log=holds, log=takes, log=NOT_ENOUGH_REPLICAS.
 func (w *world) cmdSet(d *datadriven.TestData, _ []string) {
 	for _, a := range d.CmdArgs {
 		value := a.Vals[0]
@@ -180,7 +179,7 @@ func (w *world) cmdLeave(d *datadriven.TestData, words []string) {
 	w.ask(words[1], req)
 }
 
-// cmdCommit: commit GROUP CLIENT foo/0=5 ...; generation=-1 and id= are those of a client without membership.
+// cmdCommit: commit GROUP CLIENT foo/0=5 ...; a standalone consumer uses generation=-1 and an empty id.
 func (w *world) cmdCommit(d *datadriven.TestData, words []string) {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Version = int16(w.number(option(d, "version", "8")))
@@ -237,7 +236,7 @@ func (w *world) cmdDeleteOffsets(_ *datadriven.TestData, words []string) {
 	w.ask("", req)
 }
 
-// cmdWait lets time pass, from one deadline to the next.
+// cmdWait advances the clock, stopping at each deadline.
 func (w *world) cmdWait(_ *datadriven.TestData, words []string) { w.wait(w.duration(words[0])) }
 
 func (w *world) wait(d time.Duration) {
@@ -251,7 +250,7 @@ func (w *world) wait(d time.Duration) {
 	w.now = end
 }
 
-// cmdFailover: another broker leads the partition. What was not in the log is lost, and so is who waited.
+// cmdFailover moves the partition to another broker. Writes in flight and parked requests are lost.
 func (w *world) cmdFailover(*datadriven.TestData, []string) {
 	w.restart()
 	clear(w.calls)
@@ -259,14 +258,14 @@ func (w *world) cmdFailover(*datadriven.TestData, []string) {
 
 func (w *world) cmdLog(*datadriven.TestData, []string) { w.say("%d records", len(w.log)) }
 
-// ask makes a request in a client's name.
+// ask sends a request from a client.
 func (w *world) ask(client string, req kmsg.Request) {
 	c := &Call{Request: req, ClientID: client, Host: "/10.0.0.1"}
 	w.calls[c] = client
 	w.act(w.groups.Handle(w.now, c))
 }
 
-// act does what the groups want.
+// act delivers the responses and queues the writes.
 func (w *world) act(e Effects) {
 	for _, r := range e.Replies {
 		client, waiting := w.calls[r.To]
@@ -283,7 +282,7 @@ func (w *world) act(e Effects) {
 	w.completeWrites()
 }
 
-// completeWrites lets the log take, or refuse, what waits for it.
+// completeWrites commits or fails the queued writes.
 func (w *world) completeWrites() {
 	for len(w.held) > 0 && !w.holding {
 		next := w.held[0]
@@ -327,7 +326,7 @@ func (w *world) errorNamed(name string) *kerr.Error {
 	return nil
 }
 
-// option is the value of key=value, or what it is by default. A key without a value is empty.
+// option returns the value of a key=value argument, or the default.
 func option(d *datadriven.TestData, key, otherwise string) string {
 	i := slices.IndexFunc(d.CmdArgs, func(a datadriven.CmdArg) bool { return a.Key == key })
 	if i < 0 {
@@ -336,7 +335,7 @@ func option(d *datadriven.TestData, key, otherwise string) string {
 	return strings.Join(d.CmdArgs[i].Vals, ",")
 }
 
-// idOf is the member id that a client uses: its newest one, unless the command says another.
+// idOf returns the client's newest member id, unless the command specifies one.
 func (w *world) idOf(d *datadriven.TestData, client string) string {
 	name := option(d, "id", "-")
 	if name == "-" {
@@ -369,7 +368,7 @@ func (w *world) generation(d *datadriven.TestData, client string) int32 {
 
 var uuid = regexp.MustCompile(`^(.+)-[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)
 
-// name is what a story calls a member id.
+// name returns the script name of a member id.
 func (w *world) name(id string) string {
 	parts := uuid.FindStringSubmatch(id)
 	if parts == nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// sync handles SyncGroup: members ask for their assignment, and the leader brings all of them. They are answered when the log has
-// the assignments.
+// sync handles SyncGroup. The leader's request carries the assignments of all members. Each member gets its own once
+// they are committed to the log.
 func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	switch {
@@ -37,7 +37,7 @@ func (s *Groups) sync(c *Call, req *kmsg.SyncGroupRequest) {
 	req.GroupAssignment, req.UnknownTags = nil, kmsg.Tags{} // see Call.Request
 }
 
-// markSynced takes note that a member has asked for its assignment.
+// markSynced records that a member has sent SyncGroup, and clears the deadline when all have.
 func (s *Groups) markSynced(g *group, m *member) {
 	m.unsynced = false
 	for _, other := range g.members {
@@ -48,7 +48,8 @@ func (s *Groups) markSynced(g *group, m *member) {
 	g.syncBy = time.Time{}
 }
 
-// assign writes what the leader has assigned, and then gives it to the members. Who was forgotten gets nothing.
+// assign writes the leader's assignments and then sends them to the waiting members. A member that the leader omitted
+// gets an empty assignment.
 func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 	assignments := make(map[string][]byte, len(g.members))
 	for _, a := range list {
@@ -64,7 +65,7 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 	generation := g.generation
 	s.write(g, []Record{g.record(s.now, assignments)}, func(refusal *kerr.Error) {
 		if g.phase != completingRebalance || g.generation != generation {
-			return // a rebalance began meanwhile, and has answered
+			return // a rebalance has started and failed the waiting requests
 		}
 		if refusal != nil {
 			s.refuseSyncs(g, writeError(refusal))
@@ -84,8 +85,8 @@ func (s *Groups) assign(g *group, list []kmsg.SyncGroupRequestGroupAssignment) {
 	})
 }
 
-// refuseSyncs tells all who wait for their assignment that there is none. Their sessions begin anew: while they waited they sent no
-// heartbeats.
+// refuseSyncs fails all parked SyncGroup requests. It restarts those members' sessions, because they could not send
+// heartbeats while waiting.
 func (s *Groups) refuseSyncs(g *group, refusal *kerr.Error) {
 	for _, m := range g.inOrder() {
 		if m.syncing != nil {
@@ -96,7 +97,6 @@ func (s *Groups) refuseSyncs(g *group, refusal *kerr.Error) {
 	}
 }
 
-// syncResponse is the answer to SyncGroup.
 func (g *group) syncResponse(m *member, req *kmsg.SyncGroupRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	resp.ProtocolType, resp.Protocol = kmsg.StringPtr(g.protocolType), kmsg.StringPtr(g.protocol)
@@ -107,7 +107,8 @@ func (g *group) syncResponse(m *member, req *kmsg.SyncGroupRequest) kmsg.Respons
 	return resp
 }
 
-// writeError is what members are told when the log does not take a group's record (appendGroupMetadataErrorToResponseError).
+// writeError maps a failed write of the group record to the error for its members (Kafka's
+// appendGroupMetadataErrorToResponseError).
 func writeError(refusal *kerr.Error) *kerr.Error {
 	if refusal == kerr.MessageTooLarge {
 		return kerr.UnknownServerError
@@ -115,7 +116,7 @@ func writeError(refusal *kerr.Error) *kerr.Error {
 	return refusal
 }
 
-// heartbeat handles Heartbeat. It tells members of a rebalance, and never waits for the log.
+// heartbeat handles Heartbeat. Members learn of a rebalance from its error code. It never waits for the log.
 func (s *Groups) heartbeat(c *Call, req *kmsg.HeartbeatRequest) {
 	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
 	if refusal == nil {
@@ -131,7 +132,7 @@ func (s *Groups) heartbeat(c *Call, req *kmsg.HeartbeatRequest) {
 	s.reply(c, req.ResponseKind())
 }
 
-// member finds the member that a request is from, and refuses one of another generation.
+// member looks up the sender of a request and checks its generation.
 func (s *Groups) member(groupID, id string, instance *string, generation int32) (*group, *member, *kerr.Error) {
 	g := s.groups[groupID]
 	if g == nil {

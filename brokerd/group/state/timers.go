@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// alarms are groups by the time at which something in them is due, the earliest first. A heartbeat moves a deadline back and
-// leaves the alarm alone: a group is looked at once too often rather than sorted in with each heartbeat.
+// alarms orders groups by their next timeout check. A heartbeat extends a deadline without updating the heap: an
+// occasional early check is cheaper than reordering on every heartbeat.
 type alarms struct{ heap groupHeap }
 
-// first is the earliest time.
+// first returns the time of the earliest check.
 func (a *alarms) first() (time.Time, bool) {
 	if len(a.heap) == 0 {
 		return time.Time{}, false
@@ -17,7 +17,7 @@ func (a *alarms) first() (time.Time, bool) {
 	return a.heap[0].wake, true
 }
 
-// due takes out a group whose time has come, or returns nil.
+// due removes and returns a group that is due for a check, or returns nil.
 func (a *alarms) due(now time.Time) *group {
 	if at, ok := a.first(); !ok || now.Before(at) {
 		return nil
