@@ -20,10 +20,10 @@ func (c *Core) onDisconnects(closings []Disconnect) {
 		return
 	}
 	for _, n := range closings {
-		herds := c.watch.Herds()
+		herds := c.watch.MassDisconnects()
 		c.liveness.Closed(n.BrokerID, n.BrokerEpoch, n.At)
 		c.watch.Closed(img, c.liveness, n.BrokerID, n.BrokerEpoch, n.At)
-		if c.watch.Herds() > herds {
+		if c.watch.MassDisconnects() > herds {
 			c.log(hclog.Warn, "many brokers closed their sessions at once; their sessions decide", "broker", n.BrokerID)
 		} else {
 			c.log(hclog.Info, "a broker closed its session without a goodbye", "broker", n.BrokerID, "broker_epoch", n.BrokerEpoch)
@@ -60,7 +60,7 @@ func (c *Core) fenceRefused() {
 // node that becomes active must have connected to them before they died.
 func (c *Core) probe(now time.Time) {
 	if !c.active() {
-		c.watch.Rest()
+		c.watch.Deactivate()
 	}
 	img := c.cfg.Image()
 	if img == nil {
@@ -68,12 +68,12 @@ func (c *Core) probe(now time.Time) {
 	}
 	if c.brokersChanged {
 		c.brokersChanged = false
-		c.watch.Look(img)
+		c.watch.SyncBrokers(img)
 	}
 	for _, p := range c.watch.Next(img, c.liveness, now) {
 		c.emit(Probe{Probe: p, Timeout: probeTimeout})
 	}
-	c.counts.MassDisconnects = c.watch.Herds()
+	c.counts.MassDisconnects = c.watch.MassDisconnects()
 }
 
 // Fencing is why a broker was fenced.

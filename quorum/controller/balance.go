@@ -20,11 +20,11 @@ func BalanceLeaders(img *fsm.Image, env *Env) Decision[bool] {
 	}
 	prefer := func(fsm.PartitionID) election { return electPreferred }
 	why := reason("leaders_balanced", "partitions went back to their preferred leaders")
-	return env.electSome(img, env.givenBack(img), why, prefer)
+	return env.electSome(img, env.readyForPreferred(img), why, prefer)
 }
 
-// givenBack yields the partitions whose preferred leader is able to lead them.
-func (e *Env) givenBack(img *fsm.Image) iter.Seq[fsm.PartitionID] {
+// readyForPreferred yields the partitions whose preferred leader is able to lead them.
+func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 	able := map[int32]bool{}
 	for b := range img.Brokers() {
 		able[b.ID] = b.Active() && !b.Drained() && e.Liveness.CaughtUp(b, img.AppliedOffset(), e.Now)

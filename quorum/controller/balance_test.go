@@ -81,9 +81,9 @@ type rolling struct {
 	// brokers are 1 to this; down are those that do not run.
 	brokers int32
 	down    map[int32]bool
-	// told is the metadata offset that each broker last told, heard when.
-	told  map[int32]int64
-	heard map[int32]time.Time
+	// reported is the metadata offset that each broker last told, heard when.
+	reported map[int32]int64
+	heard    map[int32]time.Time
 	// moves counts how often balancing gave a leadership away since the last restart.
 	moves map[fsm.PartitionID]int
 	wrong []string
@@ -91,7 +91,7 @@ type rolling struct {
 
 func (s *rolling) begin(brokers int32, racks, partitions int) {
 	s.brokers, s.down = brokers, map[int32]bool{}
-	s.told, s.heard, s.moves = map[int32]int64{}, map[int32]time.Time{}, map[fsm.PartitionID]int{}
+	s.reported, s.heard, s.moves = map[int32]int64{}, map[int32]time.Time{}, map[fsm.PartitionID]int{}
 	for id := int32(1); id <= brokers; id++ {
 		if racks > 0 {
 			s.racks[id] = fmt.Sprint("r", int(id)%racks)
@@ -99,7 +99,7 @@ func (s *rolling) begin(brokers int32, racks, partitions int) {
 		s.start(id, false)
 	}
 	for _, name := range []string{"a", "b"} {
-		tell(s.world, CreateTopics(s.img, s.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
+		commit(s.world, CreateTopics(s.img, s.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
 			{Name: name, NumPartitions: int32(partitions), ReplicationFactor: min(3, brokers)},
 		}}), nil)
 	}
@@ -117,9 +117,9 @@ func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionReques
 	}
 	wish(req)
 	s.liveness.Touch(id, b.Epoch, req.GetMetadataOffset(), s.env.Now)
-	s.told[id], s.heard[id] = max(s.told[id], req.GetMetadataOffset()), s.env.Now // no process unlearns, and a new one begins higher
+	s.reported[id], s.heard[id] = max(s.reported[id], req.GetMetadataOffset()), s.env.Now // no process unlearns, and a new one begins higher
 	d := Heartbeat(s.img, s.env, req)
-	s.take(d.Batches, d.Update)
+	s.apply(d.Batches, d.Update)
 	return d.Reply
 }
 
@@ -131,7 +131,7 @@ func (s *rolling) start(id int32, clean bool) {
 		req.PreviousBrokerEpoch = was.Epoch
 	}
 	d := RegisterBroker(s.img, s.env, req)
-	s.take(d.Batches, d.Update)
+	s.apply(d.Batches, d.Update)
 	delete(s.down, id)
 	s.beat(id, false, nothing)
 }
@@ -148,7 +148,7 @@ func (s *rolling) stop(id int32, clean bool) {
 		s.beat(id, false, func(r *controllerv1.SessionRequest) { r.WantShutDown = true })
 	}
 	d := FenceBroker(s.img, s.env, id, reason("stopped", "it stopped"))
-	s.take(d.Batches, d.Update)
+	s.apply(d.Batches, d.Update)
 	s.down[id] = true
 }
 
@@ -174,12 +174,12 @@ func (s *rolling) rejoin(chosen func() bool) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(byLeader)) {
-		s.take(AlterPartitions(s.img, s.env, byLeader[id]).Batches, nil)
+		s.apply(AlterPartitions(s.img, s.env, byLeader[id]).Batches, nil)
 	}
 }
 
-// take folds what was decided. The stories check the image after each batch; here it is checked at the end.
-func (s *rolling) take(batches []*metadatav1.Batch, update func(*SoftState)) {
+// apply folds what was decided. The stories check the image after each batch; here it is checked at the end.
+func (s *rolling) apply(batches []*metadatav1.Batch, update func(*SoftState)) {
 	if len(batches) > 0 {
 		img, _, err := fsm.FoldBatches(s.img, batches, s.img.ControllerEpoch())
 		if err != nil {
@@ -208,7 +208,7 @@ func (s *rolling) run() bool {
 	if limit := s.env.Limits.MaxElectionsPerRun; moved > limit {
 		s.complain("a run moves %d leaders, and %d are allowed", moved, limit)
 	}
-	s.take(d.Batches, d.Update)
+	s.apply(d.Batches, d.Update)
 	return d.Reply
 }
 
@@ -223,8 +223,8 @@ func (s *rolling) judge(img *fsm.Image, c *metadatav1.PartitionChange) {
 		s.complain("partition %d goes to %d, and %v prefers another", id.Partition, to, p.Replicas)
 	case !slices.Contains(p.ISR, to):
 		s.complain("partition %d goes to %d, which is not in the ISR %v", id.Partition, to, p.ISR)
-	case s.told[to] < b.Epoch || img.AppliedOffset()-s.told[to] > maxMetadataLag:
-		s.complain("partition %d goes to %d, which has applied %d of %d", id.Partition, to, s.told[to], img.AppliedOffset())
+	case s.reported[to] < b.Epoch || img.AppliedOffset()-s.reported[to] > maxMetadataLag:
+		s.complain("partition %d goes to %d, which has applied %d of %d", id.Partition, to, s.reported[to], img.AppliedOffset())
 	case s.env.Now.Sub(s.heard[to]) > s.liveness.SessionTimeout()/2:
 		s.complain("partition %d goes to %d, which is silent", id.Partition, to)
 	}
@@ -237,9 +237,9 @@ func (s *rolling) complain(format string, args ...any) {
 	s.wrong = append(s.wrong, fmt.Sprintf(format, args...))
 }
 
-// settle has everybody come back, and balancing run until it has nothing to do. Then the leaders are within a tenth of
+// converge has everybody come back, and balancing run until it has nothing to do. Then the leaders are within a tenth of
 // even.
-func (s *rolling) settle() {
+func (s *rolling) converge() {
 	for id := range s.down {
 		s.start(id, false)
 	}
@@ -283,12 +283,12 @@ func (s *rolling) walk(steps int) {
 		case n == 5:
 			s.rejoin(func() bool { return s.pick(3) > 0 })
 		case n == 6 && s.pick(20) == 0:
-			s.take([]*metadatav1.Batch{noise(s.world, maxMetadataLag)}, nil)
+			s.apply([]*metadatav1.Batch{noise(s.world, maxMetadataLag)}, nil)
 		case !s.down[id]:
 			s.beat(id, s.pick(4) == 0, nothing)
 		}
 	}
-	s.settle()
+	s.converge()
 }
 
 func newRolling(t tester, pick func(int) int, balance func(*fsm.Image, *Env) Decision[bool]) *rolling {
@@ -312,8 +312,8 @@ func TestLeadersAreEvenAfterRollingRestarts(t *testing.T) {
 	})
 }
 
-// TestTheSpreadIsReallyJudged plants one fault after the other, and the walks above find each.
-func TestTheSpreadIsReallyJudged(t *testing.T) {
+// TestBalanceCheckerFindsPlantedFaults plants one fault after the other, and the walks above find each.
+func TestBalanceCheckerFindsPlantedFaults(t *testing.T) {
 	prefer := func(fsm.PartitionID) election { return electPreferred }
 	for name, fault := range map[string]struct {
 		balance func(*fsm.Image, *Env) Decision[bool]

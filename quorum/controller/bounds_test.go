@@ -28,7 +28,7 @@ func TestProducerIDsRunOut(t *testing.T) {
 	if d.Refused != nil || d.Reply.GetFirstProducerId() != math.MaxInt64-ProducerIDBlock {
 		t.Fatalf("the last block: %v %v", d.Refused, d.Reply)
 	}
-	tell(w, d, nil)
+	commit(w, d, nil)
 	d = ReserveProducerIDs(w.img, w.env, req)
 	if d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
 		t.Errorf("after the last block: %v %v", d.Refused, d.Reply)
@@ -82,8 +82,8 @@ func TestBatchesStayInTheirBounds(t *testing.T) {
 	}
 }
 
-// TestChangesTakeNoMoreThanIsKeptForThem at their longest.
-func TestChangesTakeNoMoreThanIsKeptForThem(t *testing.T) {
+// TestSizeEstimateIsAnUpperBound at their longest.
+func TestSizeEstimateIsAnUpperBound(t *testing.T) {
 	for members := range 20 {
 		c := &metadatav1.PartitionChange{
 			TopicId: fsm.UUID{1}.Bytes(), PartitionId: math.MaxInt32, Leader: proto.Int32(noLeader), Recovering: proto.Bool(true), AwaitingInventory: proto.Bool(true),
@@ -92,7 +92,7 @@ func TestChangesTakeNoMoreThanIsKeptForThem(t *testing.T) {
 			c.Isr = &metadatav1.BrokerIDs{Ids: slices.Repeat([]int32{math.MaxInt32}, members)}
 		}
 		r := changeRecord(c)
-		if is, room := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), roomFor(r); is > room || room > 2*is {
+		if is, room := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), maxEncodedSize(r); is > room || room > 2*is {
 			t.Errorf("with an ISR of %d: %d bytes, and %d are kept for it", members, is, room)
 		}
 	}
@@ -112,7 +112,7 @@ func TestLargeClustersFence(t *testing.T) {
 		if d.Refused != nil || d.Reply.GetTopics()[0].GetError() != nil {
 			t.Fatalf("create: %v %v", d.Refused, d.Reply)
 		}
-		tell(w, d, nil)
+		commit(w, d, nil)
 	}
 	w.env.Now = w.env.Now.Add(time.Minute)
 	alive, _ := w.img.Broker(3)
@@ -125,7 +125,7 @@ func TestLargeClustersFence(t *testing.T) {
 	if !strings.HasSuffix(text, "broker 8 missed its session by 51.0 s, and 3 more") {
 		t.Errorf("reason %q", text)
 	}
-	tell(w, d, nil)
+	commit(w, d, nil)
 	if led := w.img.NumLedBy(3); led != 15_000 || w.img.NumLeaderless() != 0 {
 		t.Errorf("broker 3 leads %d, %d have no leader", led, w.img.NumLeaderless())
 	}
@@ -202,7 +202,7 @@ func TestBalancingCanBeTurnedOff(t *testing.T) {
 	w.up(1)
 	w.up(2)
 	w.create("foo", []int32{1, 2})
-	tell(w, FenceBroker(w.img, w.env, 1, reason("test", "test")), nil)
+	commit(w, FenceBroker(w.img, w.env, 1, reason("test", "test")), nil)
 	b, _ := w.img.Broker(1)
 	w.heartbeat(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: b.Epoch, MetadataOffset: b.Epoch})
 	topic, _ := w.img.TopicByName("foo")
@@ -221,8 +221,8 @@ func TestBalancingCanBeTurnedOff(t *testing.T) {
 	}
 }
 
-// TestAPartitionHasRoomForWhoRejoins up to the replicas that it may have at most (I20).
-func TestAPartitionHasRoomForWhoRejoins(t *testing.T) {
+// TestRejoinRespectsMaxReplicas up to the replicas that it may have at most (I20).
+func TestRejoinRespectsMaxReplicas(t *testing.T) {
 	w := newWorld(t)
 	p := fsm.Partition{Leader: noLeader, AwaitingInventory: true}
 	for id := range int32(fsm.MaxReplicas - 1) {

@@ -90,7 +90,7 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 	}
 	first, _ := topic.Partition(0)
 	factor := len(first.Replicas) - len(first.Removing)
-	before, err := g.comeBack(topic, t, factor)
+	before, err := g.recoverPartitions(topic, t, factor)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.CreateTopicsResponse]{Refused: refused}
 	}
-	if total := env.partitionsAsked(req); total > env.Limits.MaxPartitionsPerRequest {
+	if total := env.partitionsRequested(req); total > env.Limits.MaxPartitionsPerRequest {
 		return refuse[*controllerv1.CreateTopicsResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 			"the request asks for %d partitions, one request may ask for %d; split the request", total, env.Limits.MaxPartitionsPerRequest)
 	}
@@ -46,9 +46,9 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	return Decision[*controllerv1.CreateTopicsResponse]{Batches: batches, Reply: reply, Update: c.quota.commit}
 }
 
-// partitionsAsked counts in 64 bits, so that no request is large enough to look small. It does not judge: a count that
+// partitionsRequested counts in 64 bits, so that no request is large enough to look small. It does not judge: a count that
 // is not a legal one is refused later, with its topic.
-func (e *Env) partitionsAsked(req *controllerv1.CreateTopicsRequest) int64 {
+func (e *Env) partitionsRequested(req *controllerv1.CreateTopicsRequest) int64 {
 	var total int64
 	for _, t := range req.GetTopics() {
 		switch {

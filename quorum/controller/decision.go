@@ -70,17 +70,17 @@ func (e *Env) oneBatch(img *fsm.Image, why *metadatav1.Reason, records []*metada
 		return nil, nil
 	}
 	if limit := e.Limits.MaxRecordsPerBatch; len(records) > limit {
-		return nil, tooMuch("%d records; one request may write %d", len(records), limit)
+		return nil, tooLarge("%d records; one request may write %d", len(records), limit)
 	}
 	batch := e.emptyBatch(img, why)
 	batch.Records = records
 	if size, limit := proto.Size(batch), e.Limits.MaxBatchBytes; size > limit {
-		return nil, tooMuch("%d bytes of records; one request may write %d", size, limit)
+		return nil, tooLarge("%d bytes of records; one request may write %d", size, limit)
 	}
 	return []*metadatav1.Batch{batch}, nil
 }
 
-func tooMuch(format string, args ...any) *Refusal {
+func tooLarge(format string, args ...any) *Refusal {
 	return &Refusal{
 		Code:    controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 		Message: "the request needs " + fmt.Sprintf(format, args...) + "; split the request",
@@ -89,16 +89,16 @@ func tooMuch(format string, args ...any) *Refusal {
 
 // batches cuts the records of a repeatable decision into as many batches as the limits ask for. The order is kept.
 func (e *Env) batches(img *fsm.Image, why *metadatav1.Reason, records []*metadatav1.Record) []*metadatav1.Batch {
-	return e.cut(img, why, slices.Values(records))
+	return e.splitBatches(img, why, slices.Values(records))
 }
 
-// cut is batches for records that are made one by one: each is measured while it is still at hand.
-func (e *Env) cut(img *fsm.Image, why *metadatav1.Reason, records iter.Seq[*metadatav1.Record]) []*metadatav1.Batch {
+// splitBatches is batches for records that are made one by one: each is measured while it is still at hand.
+func (e *Env) splitBatches(img *fsm.Image, why *metadatav1.Reason, records iter.Seq[*metadatav1.Record]) []*metadatav1.Batch {
 	var out []*metadatav1.Batch
 	var last *metadatav1.Batch
 	head, size := 0, 0
 	for record := range records {
-		next := roomFor(record)
+		next := maxEncodedSize(record)
 		if last == nil || len(last.Records) >= e.Limits.MaxRecordsPerBatch || size+next > e.Limits.MaxBatchBytes {
 			before := last
 			last = e.emptyBatch(img, why)
@@ -115,16 +115,16 @@ func (e *Env) cut(img *fsm.Image, why *metadatav1.Reason, records iter.Seq[*meta
 	return out
 }
 
-// roomFor is what a record takes of its batch at most. The changes that come by the hundred thousand when a broker dies, of an
+// maxEncodedSize is what a record takes of its batch at most. The changes that come by the hundred thousand when a broker dies, of an
 // ISR and a leader, are not measured but estimated.
-func roomFor(record *metadatav1.Record) int {
+func maxEncodedSize(record *metadatav1.Record) int {
 	const (
 		head   = 6  // a record is a field of its batch, with a tag and a length
 		change = 48 // all but the ISR
 		perID  = 5
 		short  = 8 // a longer ISR is measured
 	)
-	if c, ok := record.GetKind().(*metadatav1.Record_PartitionChange); ok && statesISRAndLeader(c.PartitionChange) {
+	if c, ok := record.GetKind().(*metadatav1.Record_PartitionChange); ok && onlyISRAndLeader(c.PartitionChange) {
 		if isr := c.PartitionChange.GetIsr().GetIds(); len(isr) <= short {
 			return head + change + perID*len(isr)
 		}
@@ -132,8 +132,8 @@ func roomFor(record *metadatav1.Record) int {
 	return head + proto.Size(record)
 }
 
-// statesISRAndLeader tells whether a change says nothing of anything else that has a length.
-func statesISRAndLeader(c *metadatav1.PartitionChange) bool {
+// onlyISRAndLeader tells whether a change says nothing of anything else that has a length.
+func onlyISRAndLeader(c *metadatav1.PartitionChange) bool {
 	return c.Replicas == nil && c.RemovingReplicas == nil && c.AddingReplicas == nil && c.EligibleLeaderReplicas == nil &&
 		c.LastKnownElr == nil && c.Directories == nil && c.LeaderEpoch == nil
 }

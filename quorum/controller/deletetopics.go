@@ -37,7 +37,7 @@ func DeleteTopics(img *fsm.Image, env *Env, req *controllerv1.DeleteTopicsReques
 		Batches: batches, Reply: reply,
 		Update: func(s *SoftState) {
 			d.quota.commit(s)
-			s.Inventories.owe(d.holders, next)
+			s.Inventories.requireReport(d.holders, next)
 		},
 	}
 }

@@ -29,7 +29,7 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 		}
 		item := &controllerv1.LeaderlessPartition{PartitionId: n}
 		for _, r := range l.reported {
-			item.Logs = append(item.Logs, r.held.told(r.broker, true))
+			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}
 		if left, ok := e.recoveryIn(img, l); ok {
 			item.ElectionInMs = proto.Int64(left.Milliseconds())

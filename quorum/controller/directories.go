@@ -65,9 +65,9 @@ func among(directories []fsm.UUID, named [][]byte) []fsm.UUID {
 	return list
 }
 
-// tellsOfDirectories reports whether a heartbeat says something of the broker's directories that the registration does
+// reportsDirectoryChange reports whether a heartbeat says something of the broker's directories that the registration does
 // not say yet.
-func tellsOfDirectories(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
+func reportsDirectoryChange(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 	if len(req.GetOfflineDirectories())+len(req.GetCordonedDirectories())+len(b.CordonedDirectories) == 0 {
 		return false // nearly every heartbeat
 	}
@@ -75,10 +75,10 @@ func tellsOfDirectories(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 		!slices.Equal(among(b.Directories, req.GetCordonedDirectories()), b.CordonedDirectories)
 }
 
-// takeDirectories decides what a heartbeat says of directories (Kafka's handleDirectoriesOffline and
+// updateDirectories decides what a heartbeat says of directories (Kafka's handleDirectoriesOffline and
 // handleDirectoriesCordoned): the partitions in those that failed first, the registration last. A broker that has lost all
 // of them is fenced, and stays so until it registers again.
-func (e *Env) takeDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
+func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	failed := failedDirectories(b, req.GetOfflineDirectories())
 	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d fsm.UUID) bool { return slices.Contains(failed, d) })
 	change := &metadatav1.BrokerRegistrationChange{BrokerId: b.ID, BrokerEpoch: b.Epoch}
@@ -126,12 +126,12 @@ func (e *Env) leaveDirectories(img *fsm.Image, b *fsm.Broker, failed []fsm.UUID)
 	var records []*metadatav1.Record
 	for id := range img.PartitionsOf(b.ID) {
 		p, ok := img.Partition(id)
-		if !ok || !(len(failed) == len(b.Directories) || slices.Contains(failed, p.DirectoryOf(b.ID))) || !counts(p, b.ID) {
+		if !ok || !(len(failed) == len(b.Directories) || slices.Contains(failed, p.DirectoryOf(b.ID))) || !mayHaveAllRecords(p, b.ID) {
 			continue
 		}
 		c := e.leaveISR(img, id, p, []int32{b.ID}, nil)
-		if counts(c.after(), b.ID) {
-			c.pin(img, b)
+		if mayHaveAllRecords(c.after(), b.ID) {
+			c.pinDirectory(img, b)
 		}
 		if rec := c.record(); rec != nil {
 			records = append(records, changeRecord(rec))
@@ -140,15 +140,15 @@ func (e *Env) leaveDirectories(img *fsm.Image, b *fsm.Broker, failed []fsm.UUID)
 	return records
 }
 
-// counts tells whether a partition may be led one day by what a broker's replica has.
-func counts(p fsm.Partition, broker int32) bool {
+// mayHaveAllRecords tells whether a partition may be led one day by what a broker's replica has.
+func mayHaveAllRecords(p fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
 
-// pin writes down where a replica is of which nobody has said it: the registration is about to forget the directory, and the
+// pinDirectory writes down where a replica is of which nobody has said it: the registration is about to forget the directory, and the
 // metadata counts on what is in it. A broker that never had a choice has it in its only directory. Another one may have it
 // in any that failed: then it is lost until the broker says where it is found.
-func (c *change) pin(img *fsm.Image, b *fsm.Broker) {
+func (c *change) pinDirectory(img *fsm.Image, b *fsm.Broker) {
 	at := slices.Index(c.was.Replicas, b.ID)
 	if at < 0 || c.was.DirectoryOf(b.ID) != fsm.UnassignedDirectory {
 		return

@@ -106,7 +106,7 @@ func (l *liveLogs) String() string {
 
 // missing returns the last in-sync replicas whose logs are unknown.
 func (l *liveLogs) missing() []int32 {
-	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool { return !counts(l.p, id) || l.hasReported(id) })
+	return slices.DeleteFunc(slices.Clone(l.p.Replicas), func(id int32) bool { return !mayHaveAllRecords(l.p, id) || l.hasReported(id) })
 }
 
 // recoveryIn returns the time until unclean recovery elects a leader. It returns false if the partition waits

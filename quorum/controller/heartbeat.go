@@ -46,11 +46,11 @@ func isCaughtUp(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 // NeedsDecision tells whether a heartbeat may change the metadata or depends on what other brokers have applied. If it
 // does not, [Heartbeat] answers it from any image and needs no soft state, so that the session's own goroutine can.
 func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
-	b, ok := holder(img, req.GetBrokerId(), req.GetBrokerEpoch())
+	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
 		return false
 	}
-	if tellsOfDirectories(b, req) {
+	if reportsDirectoryChange(b, req) {
 		return true
 	}
 	switch stateOf(b) {
@@ -78,7 +78,7 @@ func mayUnfence(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest)
 
 // Heartbeat decides what a heartbeat changes (Kafka's BrokerHeartbeatManager). In the steady state it changes nothing.
 func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
-	b, ok := holder(img, req.GetBrokerId(), req.GetBrokerEpoch())
+	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
 		return Decision[*controllerv1.SessionResponse]{Reply: &controllerv1.SessionResponse{
 			Sequence:        req.GetSequence(),
@@ -95,11 +95,11 @@ func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decis
 // heartbeat decides one thing at a time: what the broker says of its directories comes first, so that nobody is unfenced
 // with one that failed, and its state with the next heartbeat. A goodbye has no next one.
 func (e *Env) heartbeat(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
-	if tellsOfDirectories(b, req) && !req.GetGoodbye() {
-		return e.takeDirectories(img, b, req)
+	if reportsDirectoryChange(b, req) && !req.GetGoodbye() {
+		return e.updateDirectories(img, b, req)
 	}
 	next := e.nextState(img, b, req)
-	d := e.transit(img, b, next, req)
+	d := e.transition(img, b, next, req)
 	d.Reply = &controllerv1.SessionResponse{
 		IsFenced:       next == stateFenced || next == stateShutdownNow,
 		ShouldShutDown: next == stateShutdownNow,
@@ -107,9 +107,9 @@ func (e *Env) heartbeat(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 	return d
 }
 
-// holder returns the registration of a broker, and whether this broker epoch holds it. A registration of an earlier
+// currentRegistration returns the registration of a broker, and whether this broker epoch holds it. A registration of an earlier
 // lineage is void: nobody holds it.
-func holder(img *fsm.Image, id int32, epoch int64) (*fsm.Broker, bool) {
+func currentRegistration(img *fsm.Image, id int32, epoch int64) (*fsm.Broker, bool) {
 	b, ok := img.Broker(id)
 	return b, ok && b.Epoch == epoch && epoch != fsm.VoidEpoch
 }
@@ -160,13 +160,13 @@ func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
 	return offset <= e.Liveness.LowestActiveOffset(img)
 }
 
-// transit makes the records that take the broker to its next state.
-func (e *Env) transit(img *fsm.Image, b *fsm.Broker, next brokerState, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
+// transition makes the records that take the broker to its next state.
+func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	var d Decision[*controllerv1.SessionResponse]
 	switch next {
 	case stateFenced, stateShutdownNow:
 		if !b.Fenced {
-			d.Batches = e.cut(img, fenceReason(b, req), e.fence(img, []*fsm.Broker{b}))
+			d.Batches = e.splitBatches(img, fenceReason(b, req), e.fence(img, []*fsm.Broker{b}))
 		}
 		if !b.Fenced || req.GetGoodbye() {
 			d.Update = afterFencing(b.ID, req.GetGoodbye())

@@ -116,7 +116,7 @@ func TestCatchUpTargetIsFixedAtRegistration(t *testing.T) {
 	w := newWorld(t)
 	w.up(2)
 	d := RegisterBroker(w.img, w.env, w.registration(1))
-	tell(w, d, nil)
+	commit(w, d, nil)
 	target := d.Reply.GetMetadataOffset()
 	for i := range 20 {
 		w.create(string(rune('a'+i)), []int32{2})
@@ -130,7 +130,7 @@ func TestCatchUpTargetIsFixedAtRegistration(t *testing.T) {
 
 // up registers and unfences a broker.
 func (w *world) up(id int32) *fsm.Broker {
-	tell(w, RegisterBroker(w.img, w.env, w.registration(id)), nil)
+	commit(w, RegisterBroker(w.img, w.env, w.registration(id)), nil)
 	b, _ := w.img.Broker(id)
 	w.heartbeat(&controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()})
 	b, _ = w.img.Broker(id)
@@ -147,7 +147,7 @@ func (w *world) create(name string, replicas ...[]int32) {
 	if d.Refused != nil || d.Reply.GetTopics()[0].GetError() != nil {
 		w.t.Fatalf("create %s: %v %v", name, d.Refused, d.Reply)
 	}
-	tell(w, d, nil)
+	commit(w, d, nil)
 }
 
 // setState puts a broker into a state, whatever leads there. What a state forbids must not be asked for.

@@ -73,8 +73,8 @@ type holding struct {
 
 // drain makes the records of a drain: the hold first, because the elections depend on it.
 func (h *holding) drain() []*metadatav1.Record {
-	records := h.state(nil)
-	moves := h.leaveTo(h.broker.ID)
+	records := h.holdRecord(nil)
+	moves := h.moveLeadersOff(h.broker.ID)
 	h.remaining = int32(h.img.NumLedBy(h.broker.ID) - len(moves)) //nolint:gosec // no broker leads so many
 	return append(records, moves...)
 }
@@ -82,26 +82,26 @@ func (h *holding) drain() []*metadatav1.Record {
 // fence makes the records of a fencing: partition changes first, the registration last.
 func (h *holding) fence() []*metadatav1.Record {
 	if h.broker.Fenced {
-		return h.state(nil)
+		return h.holdRecord(nil)
 	}
-	return append(h.env.leaveISRs(h.img, []int32{h.broker.ID}), h.state(proto.Bool(true))...)
+	return append(h.env.leaveISRs(h.img, []int32{h.broker.ID}), h.holdRecord(proto.Bool(true))...)
 }
 
 // resume makes the records that end a hold. Other brokers that are drained give up what this one may lead from now on. It
 // gets back what it is preferred for like any broker that comes back; and one that was held fenced is unfenced by its next
 // heartbeat.
 func (h *holding) resume() []*metadatav1.Record {
-	records := h.state(nil)
+	records := h.holdRecord(nil)
 	for b := range h.img.Brokers() {
 		if b.ID != h.broker.ID && b.Drained() && h.broker.Drained() {
-			records = append(records, h.leaveTo(b.ID)...)
+			records = append(records, h.moveLeadersOff(b.ID)...)
 		}
 	}
 	return records
 }
 
-// state is the record of the hold, none if the broker has it.
-func (h *holding) state(fenced *bool) []*metadatav1.Record {
+// holdRecord is the record of the hold, none if the broker has it.
+func (h *holding) holdRecord(fenced *bool) []*metadatav1.Record {
 	if h.broker.Hold == h.hold && fenced == nil {
 		return nil
 	}
@@ -110,8 +110,8 @@ func (h *holding) state(fenced *bool) []*metadatav1.Record {
 	})}
 }
 
-// leaveTo moves the leaderships of a drained broker to whoever else can lead, seen from after the hold.
-func (h *holding) leaveTo(drained int32) []*metadatav1.Record {
+// moveLeadersOff moves the leaderships of a drained broker to whoever else can lead, seen from after the hold.
+func (h *holding) moveLeadersOff(drained int32) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	mayLead := active(h.img)
 	for id := range h.img.LedBy(drained) {

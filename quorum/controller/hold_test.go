@@ -19,7 +19,7 @@ func TestAnInterruptedDrainIsFinished(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.cmdBrokers(&datadriven.TestData{CmdArgs: []datadriven.CmdArg{{Key: "1"}, {Key: "2"}}})
-		tell(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
+		commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
 			{Name: "foo", NumPartitions: 20, ReplicationFactor: 2},
 		}}), nil)
 		w.env.Limits.MaxRecordsPerBatch = 1

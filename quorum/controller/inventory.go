@@ -28,9 +28,9 @@ type Inventories struct {
 	// may not know of a deletion that the last controller decided.
 	claimed int64
 	reports map[int32]*InventoryReport
-	// owed are the metadata offsets that the next report of a broker has to reach: it had replicas of topics that were deleted
+	// required are the metadata offsets that the next report of a broker has to reach: it had replicas of topics that were deleted
 	// below them, and has not told what became of these.
-	owed map[int32]int64
+	required map[int32]int64
 	// received counts the reports.
 	received uint64
 	// waits holds the timers of leaderless partitions. ElectLongestLogs replaces the map in every run.
@@ -39,27 +39,27 @@ type Inventories struct {
 
 // NewInventories returns an empty state.
 func NewInventories() *Inventories {
-	return &Inventories{reports: map[int32]*InventoryReport{}, owed: map[int32]int64{}}
+	return &Inventories{reports: map[int32]*InventoryReport{}, required: map[int32]int64{}}
 }
 
 // Reset begins anew, as a controller does that has just opened the claim at this metadata offset.
 func (v *Inventories) Reset(claimed int64, now time.Time) {
 	v.since, v.claimed, v.waits = now, claimed, nil
 	clear(v.reports)
-	clear(v.owed)
+	clear(v.required)
 }
 
-// owe notes that brokers have to report again when they have applied the metadata below next.
-func (v *Inventories) owe(brokers map[int32]bool, next int64) {
+// requireReport notes that brokers have to report again when they have applied the metadata below next.
+func (v *Inventories) requireReport(brokers map[int32]bool, next int64) {
 	for id := range brokers {
-		v.owed[id] = next
+		v.required[id] = next
 	}
 }
 
 // upToDate tells whether a broker has reported, also what became of deleted topics.
 func (v *Inventories) upToDate(img *fsm.Image, broker int32) bool {
 	r := v.of(img, broker)
-	return r != nil && r.offset >= v.owed[broker]
+	return r != nil && r.offset >= v.required[broker]
 }
 
 // Report takes in a whole inventory; it replaces the broker's earlier one, unless that is one of a later incarnation.
@@ -76,7 +76,7 @@ func (v *Inventories) Received() uint64 { return v.received }
 // Forget drops what a broker has reported.
 func (v *Inventories) Forget(broker int32) {
 	delete(v.reports, broker)
-	delete(v.owed, broker)
+	delete(v.required, broker)
 }
 
 // Reported tells whether the present incarnation of a broker has reported. What an earlier one had may be gone.
@@ -91,7 +91,7 @@ func (v *Inventories) of(img *fsm.Image, broker int32) *InventoryReport {
 	if !ok {
 		return nil
 	}
-	if _, held := holder(img, broker, r.epoch); !held {
+	if _, held := currentRegistration(img, broker, r.epoch); !held {
 		return nil
 	}
 	return r
@@ -99,7 +99,7 @@ func (v *Inventories) of(img *fsm.Image, broker int32) *InventoryReport {
 
 // currentLog returns the log that a broker reported in the partition's present leader epoch. An older report is stale:
 // the partition has had a leader since, so the log may have changed.
-func (v *Inventories) currentLog(img *fsm.Image, broker int32, id fsm.PartitionID, leaderEpoch int32) (heldReplica, bool) {
+func (v *Inventories) currentLog(img *fsm.Image, broker int32, id fsm.PartitionID, leaderEpoch int32) (replicaLog, bool) {
 	r := v.of(img, broker)
 	if r == nil {
 		return noReplica, false
@@ -125,12 +125,12 @@ type InventoryReport struct {
 	// offset is the metadata offset next after what the broker had applied when it looked.
 	offset int64
 	// replicas by partition, one for each once the report is sealed.
-	replicas []heldReplica
+	replicas []replicaLog
 	strays   int
 }
 
-// heldReplica is one log of a broker.
-type heldReplica struct {
+// replicaLog is one log of a broker.
+type replicaLog struct {
 	id              fsm.PartitionID
 	lastLeaderEpoch int32
 	// greatestEpoch is the greatest leader epoch that the log has seen. No leader may have it again (I9).
@@ -147,7 +147,7 @@ type heldReplica struct {
 }
 
 // noReplica is the log of a broker that has none.
-var noReplica = heldReplica{lastLeaderEpoch: -1, greatestEpoch: -1}
+var noReplica = replicaLog{lastLeaderEpoch: -1, greatestEpoch: -1}
 
 // NewInventoryReport begins the report of a broker that holds this broker epoch. metadataOffset is next after what it
 // had applied when it looked.
@@ -161,7 +161,7 @@ func (r *InventoryReport) Add(part []*controllerv1.ReplicaInventory) error {
 		return fmt.Errorf("broker %d reports more than %d replicas", r.broker, maxReportReplicas)
 	}
 	for _, p := range part {
-		h, err := heldFrom(p)
+		h, err := replicaLogFromProto(p)
 		if err != nil {
 			return fmt.Errorf("broker %d: %w", r.broker, err)
 		}
@@ -176,14 +176,14 @@ func (r *InventoryReport) Add(part []*controllerv1.ReplicaInventory) error {
 	return nil
 }
 
-func heldFrom(p *controllerv1.ReplicaInventory) (heldReplica, error) {
+func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	topic, err := fsm.UUIDFromBytes(p.GetTopicId())
 	if err != nil || topic.IsZero() || p.GetPartitionId() < 0 {
-		return heldReplica{}, fmt.Errorf("it names no partition: topic id of %d bytes, partition %d", len(p.GetTopicId()), p.GetPartitionId())
+		return replicaLog{}, fmt.Errorf("it names no partition: topic id of %d bytes, partition %d", len(p.GetTopicId()), p.GetPartitionId())
 	}
-	h := heldReplica{id: fsm.PartitionID{Topic: topic, Partition: p.GetPartitionId()}, lastLeaderEpoch: -1, greatestEpoch: -1, stray: p.GetStray(), movedTo: p.GetMovedTo()}
+	h := replicaLog{id: fsm.PartitionID{Topic: topic, Partition: p.GetPartitionId()}, lastLeaderEpoch: -1, greatestEpoch: -1, stray: p.GetStray(), movedTo: p.GetMovedTo()}
 	if slices.ContainsFunc(h.movedTo, func(id int32) bool { return id < 0 }) {
-		return heldReplica{}, fmt.Errorf("%s-%d was moved to %v, and no broker has a negative id", topic, h.id.Partition, h.movedTo)
+		return replicaLog{}, fmt.Errorf("%s-%d was moved to %v, and no broker has a negative id", topic, h.id.Partition, h.movedTo)
 	}
 	if p.GetUnreadable() {
 		h.unreadable = true
@@ -191,7 +191,7 @@ func heldFrom(p *controllerv1.ReplicaInventory) (heldReplica, error) {
 	}
 	h.lastLeaderEpoch, h.start, h.end = p.GetLastLeaderEpoch(), p.GetLogStartOffset(), p.GetLogEndOffset()
 	if h.lastLeaderEpoch < -1 || h.start < 0 || h.end < h.start {
-		return heldReplica{}, fmt.Errorf("the log of %s-%d reaches from %d to %d in leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
+		return replicaLog{}, fmt.Errorf("the log of %s-%d reaches from %d to %d in leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
 	h.greatestEpoch = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch())
 	return h, nil
@@ -200,14 +200,14 @@ func heldFrom(p *controllerv1.ReplicaInventory) (heldReplica, error) {
 // Seal ends the report. Of several logs of one partition the one that the broker's metadata gives it counts, else the
 // youngest stray, which is the one that a role would take back.
 func (r *InventoryReport) Seal() {
-	slices.SortFunc(r.replicas, func(a, b heldReplica) int {
-		return cmp.Or(comparePartitions(a.id, b.id), cmp.Compare(b.youth(), a.youth()))
+	slices.SortFunc(r.replicas, func(a, b replicaLog) int {
+		return cmp.Or(comparePartitions(a.id, b.id), cmp.Compare(b.recency(), a.recency()))
 	})
-	r.replicas = slices.CompactFunc(r.replicas, func(a, b heldReplica) bool { return a.id == b.id })
+	r.replicas = slices.CompactFunc(r.replicas, func(a, b replicaLog) bool { return a.id == b.id })
 }
 
-// youth orders the logs that one broker has of one partition.
-func (h *heldReplica) youth() int64 {
+// recency orders the logs that one broker has of one partition.
+func (h *replicaLog) recency() int64 {
 	if h.stray == nil {
 		return 1<<63 - 1
 	}
@@ -222,8 +222,8 @@ func comparePartitions(a, b fsm.PartitionID) int {
 func (r *InventoryReport) Len() int { return len(r.replicas) }
 
 // replica returns what the report says of a partition, false when the broker holds no log of it.
-func (r *InventoryReport) replica(id fsm.PartitionID) (heldReplica, bool) {
-	i, found := slices.BinarySearchFunc(r.replicas, id, func(h heldReplica, id fsm.PartitionID) int { return comparePartitions(h.id, id) })
+func (r *InventoryReport) replica(id fsm.PartitionID) (replicaLog, bool) {
+	i, found := slices.BinarySearchFunc(r.replicas, id, func(h replicaLog, id fsm.PartitionID) int { return comparePartitions(h.id, id) })
 	if !found {
 		return noReplica, false
 	}
@@ -234,7 +234,7 @@ func (r *InventoryReport) replica(id fsm.PartitionID) (heldReplica, bool) {
 // had applied its own registration: before that it may still have led partitions by older metadata, and written to them
 // after it looked. It must also know of this controller's claim, and so of all that was decided before. A report that comes too late for an election is recorded as what the election may have cost.
 func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*controllerv1.ReportInventoryResponse] {
-	b, ok := holder(img, r.broker, r.epoch)
+	b, ok := currentRegistration(img, r.broker, r.epoch)
 	if !ok {
 		stale := staleBroker(b, r.broker, r.epoch)
 		return refuse[*controllerv1.ReportInventoryResponse](stale.GetCode(), "%s", stale.GetMessage())
@@ -253,12 +253,12 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 			env.batches(img, reason("late_inventory", "broker %d reported after elections that it was missing in", b.ID), late),
 			env.batches(img, reason("replicas_rejoined", "broker %d knows that %d partitions were moved after the snapshot was taken", b.ID, len(moved)), moved)...),
 		Reply:  &controllerv1.ReportInventoryResponse{Replicas: int32(r.Len())}, //nolint:gosec // maxReportReplicas bounds it
-		Update: func(s *SoftState) { s.Inventories.Report(r.kept(img)) },
+		Update: func(s *SoftState) { s.Inventories.Report(r.pruned(img)) },
 	}
 }
 
-// kept is the report without what nobody will ask for: logs of partitions whose leader is known.
-func (r *InventoryReport) kept(img *fsm.Image) *InventoryReport {
+// pruned is the report without what nobody will ask for: logs of partitions whose leader is known.
+func (r *InventoryReport) pruned(img *fsm.Image) *InventoryReport {
 	k := *r
 	k.replicas = nil
 	var topic *fsm.Topic
@@ -299,7 +299,7 @@ func lateReports(img *fsm.Image, r *InventoryReport) []*metadatav1.Record {
 	return records
 }
 
-func (h *heldReplica) late(broker int32) fsm.LateInventory {
+func (h *replicaLog) late(broker int32) fsm.LateInventory {
 	return fsm.LateInventory{Broker: broker, LastLeaderEpoch: h.lastLeaderEpoch, LogStartOffset: h.start, LogEndOffset: h.end}
 }
 

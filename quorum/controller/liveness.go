@@ -125,7 +125,7 @@ func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
 		c = contact{last: l.since, granted: true}
 		fallthrough
 	case c.granted:
-		if now.Sub(c.last) < claimSettles {
+		if now.Sub(c.last) < failoverGrace {
 			return silenceUnclear
 		}
 		return silenceLong

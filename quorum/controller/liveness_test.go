@@ -34,7 +34,7 @@ func TestAClaimGrantsEveryBrokerASession(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	fenced := w.up(2)
-	tell(w, FenceBroker(w.img, w.env, 2, reason("test", "test")), nil)
+	commit(w, FenceBroker(w.img, w.env, 2, reason("test", "test")), nil)
 	later := w.env.Now.Add(time.Hour)
 	w.liveness.Reset(w.img, later)
 	if got := w.liveness.Expired(w.img, later.Add(9*time.Second)); len(got) != 0 {

@@ -69,7 +69,7 @@ type replicaLogs struct {
 func (h *moves) create(t *rapid.T, name string) {
 	replicas := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 3, rapid.ID[int32]).Draw(t, "replicas")
 	topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1, Assignments: []*controllerv1.ReplicaAssignment{{BrokerIds: replicas}}}
-	tell(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	h.logs[name+"-0"] = &replicaLogs{end: map[int32]int{}, target: replicas}
 }
 
@@ -121,7 +121,7 @@ func (h *moves) alterISR(name string, index int32, p fsm.Partition, isr []int32)
 		item.NewIsr = append(item.NewIsr, &controllerv1.ISRMember{BrokerId: id, BrokerEpoch: -1})
 	}
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item}}
-	tell(h.world, AlterPartitions(h.img, h.env, req), nil)
+	commit(h.world, AlterPartitions(h.img, h.env, req), nil)
 }
 
 // catchUp lets a replica that is up copy everything, and join the ISR.
@@ -155,7 +155,7 @@ func (h *moves) reassign(t *rapid.T) {
 		t.Fatalf("every broker is registered: %v, %v", d.Refused, d.Reply)
 	}
 	l.target = target
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 }
 
 func (h *moves) cancel(t *rapid.T) {
@@ -169,7 +169,7 @@ func (h *moves) cancel(t *rapid.T) {
 	if err == nil {
 		l.target = without(p.Replicas, p.Adding...)
 	}
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 }
 
 // die kills brokers at once. Their sessions end together.
@@ -177,7 +177,7 @@ func (h *moves) die(t *rapid.T) {
 	dead := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 3, rapid.ID[int32]).Draw(t, "dead")
 	h.env.Now = h.env.Now.Add(h.liveness.SessionTimeout() * 2)
 	h.beatAll(dead)
-	tell(h.world, ExpireSessions(h.img, h.env), nil)
+	commit(h.world, ExpireSessions(h.img, h.env), nil)
 }
 
 // comeBack starts a broker again, after a clean stop or with part of its logs lost. With ELR off the last member of an
@@ -199,17 +199,17 @@ func (h *moves) comeBack(t *rapid.T) {
 			l.end[id] = max(0, l.end[id]-rapid.IntRange(0, 4).Draw(t, "lost"))
 		}
 	}
-	tell(h.world, RegisterBroker(h.img, h.env, req), nil)
+	commit(h.world, RegisterBroker(h.img, h.env, req), nil)
 	b, _ = h.img.Broker(id)
 	beat := &controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: h.img.AppliedOffset()}
 	h.liveness.Touch(id, b.Epoch, beat.GetMetadataOffset(), h.env.Now)
-	tell(h.world, Heartbeat(h.img, h.env, beat), nil)
+	commit(h.world, Heartbeat(h.img, h.env, beat), nil)
 }
 
 func (h *moves) elect(t *rapid.T) {
 	name, index, _, _ := h.draw(t)
 	req := &controllerv1.ElectLeadersRequest{Type: controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, Partitions: []*controllerv1.TopicPartition{{Topic: name, PartitionId: index}}}
-	tell(h.world, mutate(h.world, ElectLeaders, req), nil)
+	commit(h.world, mutate(h.world, ElectLeaders, req), nil)
 }
 
 func (h *moves) minISR(t *rapid.T) {
@@ -222,7 +222,7 @@ func (h *moves) configure(name, key, value string) {
 	req := &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{Type: 2, Name: name, Changes: []*controllerv1.ConfigChange{{
 		Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value),
 	}}}}}
-	tell(h.world, mutate(h.world, AlterConfigs, req), nil)
+	commit(h.world, mutate(h.world, AlterConfigs, req), nil)
 }
 
 func (h *moves) feature(t *rapid.T) {
@@ -231,7 +231,7 @@ func (h *moves) feature(t *rapid.T) {
 	if up {
 		update.Level, update.Type = 1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE
 	}
-	tell(h.world, mutate(h.world, UpdateFeatures, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{update}}), nil)
+	commit(h.world, mutate(h.world, UpdateFeatures, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{update}}), nil)
 }
 
 func (h *moves) grow(t *rapid.T) {
@@ -242,7 +242,7 @@ func (h *moves) grow(t *rapid.T) {
 	}
 	req := &controllerv1.CreatePartitionsRequest{Topics: []*controllerv1.GrowingTopic{{Name: name, Count: topic.NumPartitions() + 1}}}
 	d := mutate(h.world, CreatePartitions, req)
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 	if d.Reply.GetTopics()[0].GetError() == nil {
 		topic, _ = h.img.TopicByName(name)
 		p, _ := topic.Partition(topic.NumPartitions() - 1)

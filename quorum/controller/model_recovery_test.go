@@ -18,8 +18,8 @@ type recoveryModel struct {
 	*world
 	// logs of each broker by partition, as the broker's disk has them.
 	logs map[int32]map[fsm.PartitionID]modelLog
-	// told is what each broker reported in which broker epoch, since the claim.
-	told map[int32]modelReport
+	// reported is what each broker reported in which broker epoch, since the claim.
+	reported map[int32]modelReport
 	// late is the first report of a broker after an election that it was missing in.
 	late map[fsm.PartitionID]map[int32]modelLog
 	// moved are the replicas that partitions had when their last lineage ended, if the restored metadata has others.
@@ -50,7 +50,7 @@ var emptyLog = modelLog{epoch: -1}
 
 // log is what a broker reported of a partition, false when its present incarnation has not reported.
 func (m *recoveryModel) log(broker int32, id fsm.PartitionID) (modelLog, bool) {
-	r, ok := m.told[broker]
+	r, ok := m.reported[broker]
 	b, known := m.img.Broker(broker)
 	if !ok || !known || b.Epoch != r.epoch {
 		return emptyLog, false
@@ -63,9 +63,9 @@ func (m *recoveryModel) log(broker int32, id fsm.PartitionID) (modelLog, bool) {
 	return emptyLog, true
 }
 
-// verdict is who wins a partition, -1 for nobody, and who would stand against it: the missing, and those that are down
+// expected is who wins a partition, -1 for nobody, and who would stand against it: the missing, and those that are down
 // with more.
-func (m *recoveryModel) verdict(id fsm.PartitionID, p fsm.Partition) (winner int32, against []int32) {
+func (m *recoveryModel) expected(id fsm.PartitionID, p fsm.Partition) (winner int32, against []int32) {
 	winner = -1
 	var best modelLog
 	for _, r := range p.Replicas {
@@ -95,7 +95,7 @@ func (m *recoveryModel) withMore(id fsm.PartitionID, p fsm.Partition, winner int
 		best, _ = m.log(winner, id)
 	}
 	for b := range m.img.Brokers() {
-		r := m.told[b.ID]
+		r := m.reported[b.ID]
 		l, held := r.logs[id]
 		if held && !l.unreadable && r.epoch == b.Epoch && !slices.Contains(p.Replicas, b.ID) && best.less(l) {
 			list = append(list, b.ID)
@@ -144,7 +144,7 @@ func (m *recoveryModel) elect(forced bool) {
 	}
 	wants := map[fsm.PartitionID]want{}
 	for id, p := range before {
-		w, against := m.verdict(id, p)
+		w, against := m.expected(id, p)
 		wants[id] = want{w, against, m.withMore(id, p, w)}
 	}
 	old := m.img
@@ -153,10 +153,10 @@ func (m *recoveryModel) elect(forced bool) {
 		if d.Refused != nil {
 			m.t.Fatalf("%v", d.Refused)
 		}
-		m.take(d.Batches, nil)
+		m.apply(d.Batches, nil)
 	} else {
 		d := ElectFromInventories(m.img, m.env)
-		m.take(d.Batches, d.Update)
+		m.apply(d.Batches, d.Update)
 	}
 	for topic := range m.img.Topics() {
 		for i, p := range topic.Partitions() {
@@ -173,13 +173,13 @@ func (m *recoveryModel) elect(forced bool) {
 				}
 				continue
 			}
-			m.judge(id, was, p, w.winner, w.against)
+			m.checkElection(id, was, p, w.winner, w.against)
 		}
 	}
 }
 
-// judge verifies one election.
-func (m *recoveryModel) judge(id fsm.PartitionID, was, p fsm.Partition, winner int32, against []int32) {
+// checkElection verifies one election.
+func (m *recoveryModel) checkElection(id fsm.PartitionID, was, p fsm.Partition, winner int32, against []int32) {
 	m.elected++
 	if p.Leader != winner || !slices.Equal(p.ISR, []int32{winner}) || p.AwaitingInventory || p.Recovering != (len(against) > 0) {
 		m.t.Fatalf("%v: want leader %d against %v, got %v", id, winner, against, p)
@@ -195,7 +195,7 @@ func (m *recoveryModel) judge(id fsm.PartitionID, was, p fsm.Partition, winner i
 	}
 	delete(m.late, id)
 	if !recorded {
-		m.checkNobodyHasMore(id, winner)
+		m.checkLongest(id, winner)
 		return
 	}
 	m.lossy++
@@ -211,11 +211,11 @@ func (m *recoveryModel) judge(id fsm.PartitionID, was, p fsm.Partition, winner i
 	}
 }
 
-// checkNobodyHasMore looks at every broker that has reported, replica or not.
-func (m *recoveryModel) checkNobodyHasMore(id fsm.PartitionID, winner int32) {
+// checkLongest looks at every broker that has reported, replica or not.
+func (m *recoveryModel) checkLongest(id fsm.PartitionID, winner int32) {
 	best, _ := m.log(winner, id)
 	for b := range m.img.Brokers() {
-		r := m.told[b.ID]
+		r := m.reported[b.ID]
 		if l, held := r.logs[id]; held && !l.unreadable && r.epoch == b.Epoch && best.less(l) {
 			m.t.Fatalf("%v: broker %d leads with %v, and broker %d reported %v", id, winner, best, b.ID, l)
 		}
@@ -247,8 +247,8 @@ func (m *recoveryModel) report(broker int32) {
 	} else if void {
 		return
 	}
-	m.take(d.Batches, d.Update)
-	m.told[broker] = modelReport{epoch: b.Epoch, logs: logs}
+	m.apply(d.Batches, d.Update)
+	m.reported[broker] = modelReport{epoch: b.Epoch, logs: logs}
 	for id := range logs {
 		if was, _ := old.Partition(id); was.AwaitingInventory {
 			m.checkRejoined(id, was, m.moved[id])
@@ -285,7 +285,7 @@ func (m *recoveryModel) checkLate() {
 	}
 }
 
-func (m *recoveryModel) take(batches []*metadatav1.Batch, update func(*SoftState)) {
+func (m *recoveryModel) apply(batches []*metadatav1.Batch, update func(*SoftState)) {
 	for _, b := range batches {
 		m.fold(b)
 	}
@@ -301,7 +301,7 @@ func (m *recoveryModel) register(broker int32, same bool) {
 		m.incarnations[broker]--
 		req.IncarnationId = was.IncarnationID.Bytes()
 	}
-	tell(m.world, RegisterBroker(m.img, m.env, req), nil)
+	commit(m.world, RegisterBroker(m.img, m.env, req), nil)
 }
 
 func (m *recoveryModel) beat(broker int32, wish func(*controllerv1.SessionRequest)) {
@@ -341,7 +341,7 @@ func (m *recoveryModel) reborn(pick func(int) int) {
 func (m *recoveryModel) claimed() {
 	m.liveness.Reset(m.img, m.env.Now)
 	m.env.Inventories.Reset(m.img.AppliedOffset(), m.env.Now)
-	m.told = map[int32]modelReport{}
+	m.reported = map[int32]modelReport{}
 }
 
 // modelBrokers is one more than there are replicas of a partition at most, before others rejoin.
@@ -352,7 +352,7 @@ func TestElectionsFromInventoriesLikeTheModel(t *testing.T) {
 	elected, lossy, rejoined := 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		m := &recoveryModel{
-			world: newWorld(t), logs: map[int32]map[fsm.PartitionID]modelLog{}, told: map[int32]modelReport{},
+			world: newWorld(t), logs: map[int32]map[fsm.PartitionID]modelLog{}, reported: map[int32]modelReport{},
 			late: map[fsm.PartitionID]map[int32]modelLog{},
 		}
 		pick := func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "choice") }
@@ -361,7 +361,7 @@ func TestElectionsFromInventoriesLikeTheModel(t *testing.T) {
 			m.beat(b, func(*controllerv1.SessionRequest) {})
 		}
 		create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 3, ReplicationFactor: int32(1 + pick(modelBrokers-1))}}}
-		tell(m.world, CreateTopics(m.img, m.env, create), nil)
+		commit(m.world, CreateTopics(m.img, m.env, create), nil)
 		m.reborn(pick)
 		for range rapid.IntRange(10, 80).Draw(t, "steps") {
 			m.step(pick, int32(1+pick(modelBrokers)))

@@ -69,8 +69,8 @@ func (m *model) mayLead(id int32) bool {
 	return b != nil && b.up && !b.stopping
 }
 
-// settle finds the leader again after the ISR should become isr.
-func (p *modelPart) settle(m *model, isr []int32, unclean bool) {
+// elect finds the leader again after the ISR should become isr.
+func (p *modelPart) elect(m *model, isr []int32, unclean bool) {
 	before := fmt.Sprint(p.isr, p.leader, p.recovering)
 	beforeLeader := p.leader
 	oldISR := p.isr
@@ -129,7 +129,7 @@ func (m *model) leave(gone ...int32) {
 			}
 		}
 		if touched {
-			p.settle(m, isr, p.unclean)
+			p.elect(m, isr, p.unclean)
 		}
 	}
 }
@@ -162,7 +162,7 @@ func (h *history) register(t *rapid.T) {
 	h.must(RegisterBroker(h.img, h.env, h.registration(id)).Refused)
 	h.incarnations[id]-- // the request above was a rehearsal: it must not have changed anything
 	h.compare(t)
-	tell(h.world, RegisterBroker(h.img, h.env, h.registration(id)), nil)
+	commit(h.world, RegisterBroker(h.img, h.env, h.registration(id)), nil)
 	h.model.brokers[id] = &modelBroker{}
 	h.model.leave(id)
 }
@@ -178,7 +178,7 @@ func (h *history) beat(b *fsm.Broker, change func(*controllerv1.SessionRequest))
 	change(req)
 	h.liveness.Touch(b.ID, b.Epoch, req.GetMetadataOffset(), h.env.Now)
 	d := Heartbeat(h.img, h.env, req)
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 	return d.Reply
 }
 
@@ -204,7 +204,7 @@ func (h *history) ready(t *rapid.T) {
 	m.up = true
 	for _, p := range h.model.parts {
 		if p.leader == -1 {
-			p.settle(&h.model, p.isr, p.unclean)
+			p.elect(&h.model, p.isr, p.unclean)
 		}
 	}
 }
@@ -242,7 +242,7 @@ func (h *history) expire(t *rapid.T) {
 	if !slices.Equal(d.Reply, gone) {
 		t.Fatalf("expired %v, want %v", d.Reply, gone)
 	}
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 	h.model.leave(gone...)
 }
 
@@ -302,7 +302,7 @@ func (h *history) forget(t *rapid.T) {
 	if !ok {
 		return
 	}
-	tell(h.world, UnregisterBroker(h.img, h.env, &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID}), nil)
+	commit(h.world, UnregisterBroker(h.img, h.env, &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID}), nil)
 	delete(h.model.brokers, b.ID)
 	h.model.leave(b.ID)
 }
@@ -339,7 +339,7 @@ func (h *history) createNamed(t *rapid.T, name string) {
 	if got := d.Reply.GetTopics()[0].GetError() == nil; got != good {
 		t.Fatalf("created %t, want %t: %v", got, good, d.Reply)
 	}
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 	if good {
 		h.model.parts[name] = &modelPart{replicas: replicas, isr: isr, leader: isr[0], unclean: unclean}
 	}
@@ -348,7 +348,7 @@ func (h *history) createNamed(t *rapid.T, name string) {
 func (h *history) deleteTopic(t *rapid.T) {
 	name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "topic")
 	req := &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}}
-	tell(h.world, DeleteTopics(h.img, h.env, req), nil)
+	commit(h.world, DeleteTopics(h.img, h.env, req), nil)
 	delete(h.model.parts, name)
 }
 
@@ -373,7 +373,7 @@ func (h *history) alter(t *rapid.T) {
 	if got := d.Reply.GetPartitions()[0].GetError() == nil; got != legal {
 		t.Fatalf("accepted %t, want %t: %v", got, legal, d.Reply)
 	}
-	tell(h.world, d, nil)
+	commit(h.world, d, nil)
 	h.checkAnswers(d.Reply.GetPartitions())
 	if !legal {
 		return
@@ -391,7 +391,7 @@ func (h *history) elect(t *rapid.T) {
 	req := &controllerv1.ElectLeadersRequest{Type: kind, Partitions: []*controllerv1.TopicPartition{{Topic: name}}}
 	h.reportLogs(t, name)
 	defer func() { h.model.logEnds = nil }()
-	tell(h.world, ElectLeaders(h.img, h.env, req), nil)
+	commit(h.world, ElectLeaders(h.img, h.env, req), nil)
 	p := h.model.parts[name]
 	if p == nil {
 		return
@@ -399,7 +399,7 @@ func (h *history) elect(t *rapid.T) {
 	first := p.replicas[0]
 	switch {
 	case kind == controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN && p.leader == -1:
-		p.settle(&h.model, p.isr, true)
+		p.elect(&h.model, p.isr, true)
 	case kind == controllerv1.ElectionType_ELECTION_TYPE_PREFERRED && slices.Contains(p.isr, first) && h.model.mayLead(first):
 		before, leader := fmt.Sprint(p.isr, p.leader, p.recovering), p.leader
 		p.leader = first
@@ -420,7 +420,7 @@ func (h *history) reportLogs(t *rapid.T, name string) {
 		if err := r.Add([]*controllerv1.ReplicaInventory{{TopicId: topic.ID().Bytes(), LogEndOffset: h.model.logEnds[b.ID]}}); err != nil {
 			t.Fatal(err)
 		}
-		tell(h.world, ReportInventory(h.img, h.env, r), nil)
+		commit(h.world, ReportInventory(h.img, h.env, r), nil)
 	}
 }
 

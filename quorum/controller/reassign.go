@@ -111,7 +111,7 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 		if !ok {
 			return badAssignment("the partition is assigned to broker %d, which is not registered", id)
 		}
-		if why := takesNone(b); why != "" && !slices.Contains(was.Replicas, id) {
+		if why := whyNoNewReplicas(b); why != "" && !slices.Contains(was.Replicas, id) {
 			return badAssignment("the partition is assigned to broker %d, which gets no new replicas: %s", id, why)
 		}
 	}

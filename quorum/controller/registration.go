@@ -94,7 +94,7 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 	n, first, others := 0, "", ""
 	for id := range img.PartitionsOf(was.ID) {
 		p, ok := img.Partition(id)
-		if !ok || p.DirectoryOf(was.ID) != fsm.UnassignedDirectory || !e.hasAllAlone(img, id, p, was.ID) {
+		if !ok || p.DirectoryOf(was.ID) != fsm.UnassignedDirectory || !e.hasOnlyCompleteLog(img, id, p, was.ID) {
 			continue
 		}
 		if t, ok := img.Topic(id.Topic); ok && n == 0 {
@@ -114,9 +114,9 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 		was.ID, n, first, was.ID, others)
 }
 
-// hasAllAlone tells whether the partition would be left to the replica of a broker that goes: as the last ISR member or, with
+// hasOnlyCompleteLog tells whether the partition would be left to the replica of a broker that goes: as the last ISR member or, with
 // eligible leader replicas, as the only one of them or the last known leader (KIP-966). Nobody else has all committed records.
-func (e *Env) hasAllAlone(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker int32) bool {
+func (e *Env) hasOnlyCompleteLog(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker int32) bool {
 	left := e.leaveISR(img, id, p, []int32{broker}, nil).after()
 	for _, list := range [][]int32{left.ISR, left.ELR, left.LastKnownELR} {
 		if len(list) > 0 {

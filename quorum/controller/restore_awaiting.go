@@ -65,7 +65,7 @@ func ListAwaiting(img *fsm.Image, env *Env, _ *controllerv1.ListAwaitingRequest)
 	}
 	for id, e := range img.RecoveryElections() {
 		if topic, ok := img.Topic(id.Topic); ok && len(reply.GetElections()) < maxListed {
-			reply.Elections = append(reply.Elections, electionTold(topic, id, e))
+			reply.Elections = append(reply.Elections, electionToProto(topic, id, e))
 		}
 	}
 	slices.SortFunc(reply.Partitions, func(a, b *controllerv1.AwaitingPartition) int {
@@ -88,23 +88,23 @@ func (e *Env) countUnreported(img *fsm.Image, replicas []int32, missing map[int3
 
 // awaiting is the partition as the operator sees it.
 func (b *ballot) awaiting(topic *fsm.Topic) *controllerv1.AwaitingPartition {
-	told := &controllerv1.AwaitingPartition{
+	out := &controllerv1.AwaitingPartition{
 		Topic: topic.Name(), TopicId: b.id.Topic.Bytes(), PartitionId: b.id.Partition,
 		Replicas: b.p.Replicas, Missing: slices.Clone(b.missing), WouldElect: noLeader,
 	}
 	for _, r := range b.reports {
-		told.Reports = append(told.Reports, r.held.told(r.broker, r.present))
+		out.Reports = append(out.Reports, r.held.toProto(r.broker, r.present))
 	}
 	for _, broker := range b.unreadable {
-		told.Reports = append(told.Reports, &controllerv1.ReplicaReport{BrokerId: broker, Present: true, LastLeaderEpoch: -1, Unreadable: true})
+		out.Reports = append(out.Reports, &controllerv1.ReplicaReport{BrokerId: broker, Present: true, LastLeaderEpoch: -1, Unreadable: true})
 	}
 	if b.electable() {
-		told.WouldElect = b.winner.broker
+		out.WouldElect = b.winner.broker
 	}
-	return told
+	return out
 }
 
-func (h *heldReplica) told(broker int32, present bool) *controllerv1.ReplicaReport {
+func (h *replicaLog) toProto(broker int32, present bool) *controllerv1.ReplicaReport {
 	return &controllerv1.ReplicaReport{
 		BrokerId: broker, Present: present, LastLeaderEpoch: h.lastLeaderEpoch, LogStartOffset: h.start, LogEndOffset: h.end,
 		Unreadable: h.unreadable,

@@ -59,7 +59,7 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		t.Errorf("preferred elections: %v", d.Refused)
 	}
 	confirm := &controllerv1.ConfirmLineageRequest{Lineage: w.img.Lineage().ID.Proto()}
-	tell(w, ConfirmLineage(w.img, w.env, confirm), nil)
+	commit(w, ConfirmLineage(w.img, w.env, confirm), nil)
 	for name, request := range requests {
 		if r := request(w.img, w.env); r != nil && r.Code == controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED {
 			t.Errorf("%s is refused of a confirmed lineage", name)

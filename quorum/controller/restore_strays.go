@@ -28,11 +28,11 @@ type strayTopic struct {
 
 type strayReplica struct {
 	broker int32
-	held   heldReplica
+	held   replicaLog
 }
 
 // strays collects what the metadata does not know, by name and id of the topic; nil filters nothing.
-func (e *Env) strays(img *fsm.Image, wanted func(*heldReplica) bool) []*strayTopic {
+func (e *Env) strays(img *fsm.Image, wanted func(*replicaLog) bool) []*strayTopic {
 	byID := map[fsm.UUID]*strayTopic{}
 	for b := range img.Brokers() {
 		r := e.Inventories.of(img, b.ID)
@@ -75,7 +75,7 @@ func partitionsOf(img *fsm.Image, topic fsm.UUID) int32 {
 	return 0
 }
 
-func (t *strayTopic) add(broker int32, h heldReplica) {
+func (t *strayTopic) add(broker int32, h replicaLog) {
 	t.replicas = append(t.replicas, strayReplica{broker: broker, held: h})
 	t.numPartitions = max(t.numPartitions, h.stray.GetNumPartitions(), h.id.Partition+1)
 	t.replicationFactor = max(t.replicationFactor, h.stray.GetReplicationFactor())
@@ -92,7 +92,7 @@ func ListStrays(img *fsm.Image, env *Env, _ *controllerv1.ListStraysRequest) Dec
 		if listed += len(t.replicas); listed > maxListed {
 			break
 		}
-		reply.Topics = append(reply.Topics, t.told())
+		reply.Topics = append(reply.Topics, t.toProto())
 	}
 	for b := range img.Brokers() {
 		if !env.Inventories.Reported(img, b.ID) {
@@ -102,13 +102,13 @@ func ListStrays(img *fsm.Image, env *Env, _ *controllerv1.ListStraysRequest) Dec
 	return Decision[*controllerv1.ListStraysResponse]{Reply: reply}
 }
 
-func (t *strayTopic) told() *controllerv1.StrayTopic {
-	told := &controllerv1.StrayTopic{TopicId: t.id.Bytes(), Name: t.name, NumPartitions: t.numPartitions, KnownPartitions: t.known}
+func (t *strayTopic) toProto() *controllerv1.StrayTopic {
+	out := &controllerv1.StrayTopic{TopicId: t.id.Bytes(), Name: t.name, NumPartitions: t.numPartitions, KnownPartitions: t.known}
 	for _, r := range t.replicas {
-		told.Replicas = append(told.Replicas, &controllerv1.StrayTopicReplica{
-			PartitionId: r.held.id.Partition, Report: r.held.told(r.broker, true),
+		out.Replicas = append(out.Replicas, &controllerv1.StrayTopicReplica{
+			PartitionId: r.held.id.Partition, Report: r.held.toProto(r.broker, true),
 			SizeBytes: r.held.stray.GetSizeBytes(), SinceMs: r.held.stray.GetSinceMs(),
 		})
 	}
-	return told
+	return out
 }

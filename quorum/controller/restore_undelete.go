@@ -30,7 +30,7 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 	}
 	t, refused := env.findStray(img, req)
 	if refused == nil || refused.Code == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION {
-		if away := env.refuseAway(img); away != nil {
+		if away := env.refuseIfBrokerDown(img); away != nil {
 			refused = away
 		}
 	}
@@ -64,9 +64,9 @@ func (e *Env) refuseUnreported(img *fsm.Image) *Refusal {
 	return nil
 }
 
-// refuseAway refuses to bring anything back while a registered broker is away and has not told what it holds. It may have the
+// refuseIfBrokerDown refuses to bring anything back while a registered broker is away and has not told what it holds. It may have the
 // newest log of a partition, or the only one of another, which would begin empty and take its place.
-func (e *Env) refuseAway(img *fsm.Image) *Refusal {
+func (e *Env) refuseIfBrokerDown(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !e.Inventories.upToDate(img, b.ID) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
@@ -89,7 +89,7 @@ func (e *Env) findStray(img *fsm.Image, req *controllerv1.UndeleteTopicRequest) 
 	if alive, ok := img.Topic(id); ok {
 		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s is not gone: its name is %s", id, alive.Name())
 	}
-	found := e.strays(img, func(h *heldReplica) bool { return h.id.Topic == id })
+	found := e.strays(img, func(h *replicaLog) bool { return h.id.Topic == id })
 	if len(found) == 0 {
 		return nil, refusal(unknown, "no broker that has reported holds a stray of topic %s", id)
 	}

@@ -26,7 +26,7 @@ func withACLs(t *testing.T, n int) *world {
 				ResourceType: 2, ResourceName: fmt.Sprint("t", n), PatternType: 3, Principal: "User:a", Host: "*", Operation: 3, Permission: 3,
 			})
 		}
-		tell(w, Rehearsable(CreateAcls)(w.img, w.env, req), nil)
+		commit(w, WithDryRun(CreateAcls)(w.img, w.env, req), nil)
 	}
 	return w
 }
@@ -44,7 +44,7 @@ func TestTooManyACLDeletionsFailWhole(t *testing.T) {
 	}
 	one := proto.CloneOf(everything)
 	one.Filters[1].ResourceName = proto.String("t7")
-	tell(w, DeleteAcls(w.img, w.env, one), nil)
+	commit(w, DeleteAcls(w.img, w.env, one), nil)
 	if w.img.NumACLs() != 10_000 {
 		t.Fatalf("%d entries", w.img.NumACLs())
 	}
@@ -52,7 +52,7 @@ func TestTooManyACLDeletionsFailWhole(t *testing.T) {
 	if d.Refused != nil || len(d.Reply.GetResults()[1].GetEntries()) != 10_000 {
 		t.Fatalf("10,000 entries: %v", d.Refused)
 	}
-	tell(w, d, nil)
+	commit(w, d, nil)
 	if w.img.NumACLs() != 0 {
 		t.Errorf("%d entries are left", w.img.NumACLs())
 	}
@@ -91,16 +91,16 @@ func TestSecurityHasBounds(t *testing.T) {
 	}
 	w := newWorld(t)
 	long := string(make([]byte, fsm.MaxNameBytes+1))
-	tell(w, CreateAcls(w.img, w.env, &controllerv1.CreateAclsRequest{Entries: []*metadatav1.AccessControlEntry{
+	commit(w, CreateAcls(w.img, w.env, &controllerv1.CreateAclsRequest{Entries: []*metadatav1.AccessControlEntry{
 		{ResourceType: 2, ResourceName: long, PatternType: 3, Principal: "User:a", Host: "*", Operation: 3, Permission: 3},
 		{ResourceType: 2, ResourceName: "t", PatternType: 3, Principal: "User:" + long, Host: "*", Operation: 3, Permission: 3},
 	}}), nil)
-	tell(w, AlterScramCredentials(w.img, w.env, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{
+	commit(w, AlterScramCredentials(w.img, w.env, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{
 		{Name: long, Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
 		{Name: "ann", Mechanism: 1, Iterations: 4096, Salt: []byte(long), SaltedPassword: []byte("p")},
 	}}), nil)
 	w.env.Defaults.Tokens.SecretKey = "k"
-	tell(w, CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{Renewers: make([]string, fsm.MaxRenewers+1)}), nil)
+	commit(w, CreateDelegationToken(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{Renewers: make([]string, fsm.MaxRenewers+1)}), nil)
 	if w.img.NumACLs()+w.img.NumScramCredentials()+w.img.NumTokens() != 0 {
 		t.Error("something too long was kept")
 	}
@@ -111,7 +111,7 @@ func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 	w := newWorld(t)
 	w.env.Defaults.Tokens = TokenDefaults{SecretKey: "k", MaxLifetime: time.Hour}
 	for range maxTokensPerRun + 1 {
-		tell(w, Rehearsable(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{}), nil)
+		commit(w, WithDryRun(CreateDelegationToken)(w.img, w.env, &controllerv1.CreateDelegationTokenRequest{}), nil)
 	}
 	w.env.Now = w.env.Now.Add(2 * time.Hour)
 	for _, want := range []struct {
@@ -119,7 +119,7 @@ func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 		left int
 	}{{true, 1}, {false, 0}, {false, 0}} {
 		d := RemoveExpiredTokens(w.img, w.env)
-		tell(w, d, nil)
+		commit(w, d, nil)
 		if d.Reply != want.more || w.img.NumTokens() != want.left {
 			t.Errorf("more %t with %d left, want %+v", d.Reply, w.img.NumTokens(), want)
 		}

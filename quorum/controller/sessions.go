@@ -28,7 +28,7 @@ func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 		}
 	}
 	return Decision[[]int32]{
-		Batches: env.cut(img, env.expiryReason(brokers), env.fence(img, brokers)),
+		Batches: env.splitBatches(img, env.expiryReason(brokers), env.fence(img, brokers)),
 		Reply:   ids,
 		Update:  clearShutdowns(ids),
 	}
@@ -63,16 +63,16 @@ func clearShutdowns(ids []int32) func(*SoftState) {
 }
 
 func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
-	said := make([]string, 0, maxNamedInReason)
+	parts := make([]string, 0, maxNamedInReason)
 	for _, b := range brokers {
-		if len(said) == maxNamedInReason {
-			said = append(said, fmt.Sprintf("and %d more", len(brokers)-maxNamedInReason))
+		if len(parts) == maxNamedInReason {
+			parts = append(parts, fmt.Sprintf("and %d more", len(brokers)-maxNamedInReason))
 			break
 		}
 		late := e.Liveness.Overdue(b, e.Now).Round(100 * time.Millisecond).Seconds()
-		said = append(said, fmt.Sprintf("broker %d missed its session by %.1f s", b.ID, late))
+		parts = append(parts, fmt.Sprintf("broker %d missed its session by %.1f s", b.ID, late))
 	}
-	return reason("session_expired", "%s", strings.Join(said, ", "))
+	return reason("session_expired", "%s", strings.Join(parts, ", "))
 }
 
 // FenceBroker fences one broker for a reason of the caller's, for example that its process was found dead. Fencing a
@@ -86,7 +86,7 @@ func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Dec
 		return Decision[struct{}]{}
 	}
 	return Decision[struct{}]{
-		Batches: env.cut(img, why, env.fence(img, []*fsm.Broker{b})),
+		Batches: env.splitBatches(img, why, env.fence(img, []*fsm.Broker{b})),
 		Update:  clearShutdowns([]int32{id}),
 	}
 }
@@ -96,25 +96,25 @@ func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Dec
 func FenceRefused(img *fsm.Image, env *Env, refused []RefusedProbe) Decision[[]int32] {
 	var brokers []*fsm.Broker
 	var ids []int32
-	var said []string
+	var parts []string
 	for _, r := range slices.SortedFunc(slices.Values(refused), byBroker) {
 		b, ok := img.Broker(r.BrokerID)
 		if !ok || b.Fenced || b.Epoch != r.BrokerEpoch || env.Liveness.clears(&r.Suspicion) {
 			continue
 		}
 		brokers, ids = append(brokers, b), append(ids, b.ID)
-		if len(said) < maxNamedInReason {
-			said = append(said, r.text())
+		if len(parts) < maxNamedInReason {
+			parts = append(parts, r.text())
 		}
 	}
 	if len(brokers) == 0 {
 		return Decision[[]int32]{}
 	}
-	if more := len(brokers) - len(said); more > 0 {
-		said = append(said, fmt.Sprintf("and %d more", more))
+	if more := len(brokers) - len(parts); more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}
 	return Decision[[]int32]{
-		Batches: env.cut(img, reason("probe_refused", "%s", strings.Join(said, ", ")), env.fence(img, brokers)),
+		Batches: env.splitBatches(img, reason("probe_refused", "%s", strings.Join(parts, ", ")), env.fence(img, brokers)),
 		Reply:   ids,
 		Update:  clearShutdowns(ids),
 	}

@@ -14,8 +14,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// rehearsed is a decision that was rehearsed first. Its dice are the story's own, so that a story places as it always did.
-func rehearsed[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) Decision[Resp] {
+// withDryRun is a decision that was rehearsed first. Its dice are the story's own, so that a story places as it always did.
+func withDryRun[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) Decision[Resp] {
 	mutate(w, decide, req)
 	return decide(w.img, w.env, req)
 }
@@ -26,8 +26,8 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 	trial := proto.Clone(req)
 	trial.ProtoReflect().Set(trial.ProtoReflect().Descriptor().Fields().ByName("validate_only"), validateOnly)
 	before := w.img.Digest()
-	rehearsed := Rehearsable(decide)(w.img, w.env, trial.(Req))
-	d := Rehearsable(decide)(w.img, w.env, req)
+	rehearsed := WithDryRun(decide)(w.img, w.env, trial.(Req))
+	d := WithDryRun(decide)(w.img, w.env, req)
 	if proto.Equal(trial, req) {
 		return d // the story itself asks for a rehearsal
 	}
@@ -40,7 +40,7 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 	if d.Refused != nil {
 		return d
 	}
-	shown := rehearsalOf(rehearsed.Reply)
+	shown := dryRunOf(rehearsed.Reply)
 	var written []*metadatav1.Record
 	for _, b := range d.Batches {
 		written = append(written, b.GetRecords()...)
@@ -58,8 +58,8 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 
 var validateOnly = protoreflect.ValueOfBool(true)
 
-// rehearsalOf is the rehearsal in a reply.
-func rehearsalOf(reply proto.Message) *controllerv1.Rehearsal {
+// dryRunOf is the rehearsal in a reply.
+func dryRunOf(reply proto.Message) *controllerv1.Rehearsal {
 	m := reply.ProtoReflect()
 	r, _ := m.Get(m.Descriptor().Fields().ByName("rehearsal")).Message().Interface().(*controllerv1.Rehearsal)
 	return r
@@ -79,7 +79,7 @@ func (w *world) cmdAlterConfig(d *datadriven.TestData) string {
 		}
 		req.Resources = append(req.Resources, w.alteredResource(args))
 	}
-	return tell(w, mutate(w, AlterConfigs, req), func(r *controllerv1.AlterConfigsResponse) string {
+	return commit(w, mutate(w, AlterConfigs, req), func(r *controllerv1.AlterConfigsResponse) string {
 		var b strings.Builder
 		for _, r := range r.GetResources() {
 			fmt.Fprintf(&b, "%d %q: %s\n", r.GetType(), r.GetName(), outcomeText(r.GetError()))
@@ -145,7 +145,7 @@ func (w *world) cmdGrow(d *datadriven.TestData) string {
 		}
 		req.Topics = append(req.Topics, w.growingTopic(args))
 	}
-	return tell(w, mutate(w, CreatePartitions, req), func(r *controllerv1.CreatePartitionsResponse) string {
+	return commit(w, mutate(w, CreatePartitions, req), func(r *controllerv1.CreatePartitionsResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
 			fmt.Fprintf(&b, "%s: %s%s\n", t.GetName(), outcomeText(t.GetError()), when(len(t.GetReturned()) > 0, fmt.Sprintf(", back are %v", t.GetReturned())))
@@ -185,7 +185,7 @@ func (w *world) cmdReassign(d *datadriven.TestData) string {
 		}
 		req.Partitions = append(req.Partitions, item)
 	}
-	return tell(w, mutate(w, AlterReassignments, req), func(r *controllerv1.AlterReassignmentsResponse) string {
+	return commit(w, mutate(w, AlterReassignments, req), func(r *controllerv1.AlterReassignmentsResponse) string {
 		var b strings.Builder
 		for _, p := range r.GetPartitions() {
 			fmt.Fprintf(&b, "%s-%d: %s\n", p.GetTopic(), p.GetPartitionId(), outcomeText(p.GetError()))
@@ -222,7 +222,7 @@ func (w *world) cmdQuota(d *datadriven.TestData) string {
 		}
 		req.Entries = append(req.Entries, entry)
 	}
-	return tell(w, mutate(w, AlterClientQuotas, req), func(r *controllerv1.AlterClientQuotasResponse) string {
+	return commit(w, mutate(w, AlterClientQuotas, req), func(r *controllerv1.AlterClientQuotasResponse) string {
 		var b strings.Builder
 		for i, e := range r.GetEntries() {
 			fmt.Fprintf(&b, "%d: %s\n", i+1, outcomeText(e.GetError()))
@@ -240,7 +240,7 @@ func (w *world) cmdFeature(d *datadriven.TestData) string {
 	for _, arg := range d.CmdArgs[1:] {
 		req.Updates = append(req.Updates, &controllerv1.FeatureUpdate{Name: arg.Key, Level: toID(w.t, arg.Vals[0]), Type: kinds[d.CmdArgs[0].Key]})
 	}
-	return tell(w, mutate(w, UpdateFeatures, req), func(r *controllerv1.UpdateFeaturesResponse) string {
+	return commit(w, mutate(w, UpdateFeatures, req), func(r *controllerv1.UpdateFeaturesResponse) string {
 		var b strings.Builder
 		for _, f := range r.GetFeatures() {
 			fmt.Fprintf(&b, "%s: %s\n", f.GetName(), outcomeText(f.GetError()))

@@ -17,7 +17,7 @@ import (
 func (w *world) cmdBrokers(d *datadriven.TestData) string {
 	for _, arg := range d.CmdArgs {
 		id := toID(w.t, arg.Key)
-		tell(w, RegisterBroker(w.img, w.env, w.registration(id)), nil)
+		commit(w, RegisterBroker(w.img, w.env, w.registration(id)), nil)
 		b, _ := w.img.Broker(id)
 		w.heartbeat(&controllerv1.SessionRequest{BrokerId: id, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()})
 	}
@@ -69,7 +69,7 @@ func (w *world) cmdRegister(d *datadriven.TestData) string {
 	w.spoilDirectories(o, req)
 	req.CordonedDirectories = w.directories(o.list("cordoned"))
 	w.spoilEndpoints(o, req)
-	return tell(w, RegisterBroker(w.img, w.env, req), func(r *controllerv1.RegisterResponse) string {
+	return commit(w, RegisterBroker(w.img, w.env, req), func(r *controllerv1.RegisterResponse) string {
 		return fmt.Sprintf("broker epoch %s, catch up to %s, session %d ms\n", offsetText(r.GetBrokerEpoch()), offsetText(r.GetMetadataOffset()), r.GetSessionTimeoutMs())
 	})
 }
@@ -165,7 +165,7 @@ func (w *world) heartbeat(req *controllerv1.SessionRequest) string {
 	if !needed && (len(decision.Batches) > 0 || decision.Update != nil) {
 		w.t.Errorf("NeedsDecision is false, but the heartbeat %v decides %v", req, decision.Batches)
 	}
-	return tell(w, decision, func(r *controllerv1.SessionResponse) string {
+	return commit(w, decision, func(r *controllerv1.SessionResponse) string {
 		if r.GetError() != nil {
 			return errorText(r.GetError()) + "\n"
 		}
@@ -201,7 +201,7 @@ func (w *world) cmdAssignReplicas(d *datadriven.TestData) string {
 		}
 		req.Replicas = append(req.Replicas, item)
 	}
-	return tell(w, AssignReplicas(w.img, w.env, req), func(r *controllerv1.AssignReplicasResponse) string {
+	return commit(w, AssignReplicas(w.img, w.env, req), func(r *controllerv1.AssignReplicasResponse) string {
 		var b strings.Builder
 		for _, item := range r.GetReplicas() {
 			if item.GetError() != nil {
@@ -227,7 +227,7 @@ func (w *world) cmdTick(d *datadriven.TestData) string {
 		left -= step
 		w.env.Now = w.env.Now.Add(step)
 		w.beatAll(silent)
-		out.WriteString(tell(w, ExpireSessions(w.img, w.env), nil))
+		out.WriteString(commit(w, ExpireSessions(w.img, w.env), nil))
 	}
 	return out.String()
 }
@@ -251,12 +251,12 @@ func contains(ids []int32, id int32) bool {
 
 func (w *world) cmdFence(d *datadriven.TestData) string {
 	why := reason("broker_process_gone", "broker %s refuses connections", d.CmdArgs[0].Key)
-	return tell(w, FenceBroker(w.img, w.env, toID(w.t, d.CmdArgs[0].Key), why), nil)
+	return commit(w, FenceBroker(w.img, w.env, toID(w.t, d.CmdArgs[0].Key), why), nil)
 }
 
 func (w *world) cmdUnregister(d *datadriven.TestData) string {
 	req := &controllerv1.UnregisterBrokerRequest{BrokerId: toID(w.t, d.CmdArgs[0].Key)}
-	return tell(w, rehearsed(w, UnregisterBroker, req), nil)
+	return commit(w, withDryRun(w, UnregisterBroker, req), nil)
 }
 
 // cmdHold holds a broker: "hold 1 drained", "hold 1 fenced", "hold 1 none".
@@ -266,7 +266,7 @@ func (w *world) cmdHold(d *datadriven.TestData) string {
 		"fenced": metadatav1.BrokerHold_BROKER_HOLD_FENCED, "strange": 7,
 	}
 	req := &controllerv1.HoldBrokerRequest{BrokerId: toID(w.t, d.CmdArgs[0].Key), Hold: holds[d.CmdArgs[1].Key]}
-	return tell(w, rehearsed(w, HoldBroker, req), func(r *controllerv1.HoldBrokerResponse) string {
+	return commit(w, withDryRun(w, HoldBroker, req), func(r *controllerv1.HoldBrokerResponse) string {
 		return when(r.GetAlready(), "already\n") + when(r.GetRemainingLeaders() > 0, fmt.Sprintf("still leads %d\n", r.GetRemainingLeaders()))
 	})
 }
@@ -286,7 +286,7 @@ func (w *world) cmdProducerIDs(d *datadriven.TestData) string {
 		req.BrokerEpoch = b.Epoch
 	}
 	req.BrokerEpoch = int64(o.number("epoch", int(req.GetBrokerEpoch())))
-	return tell(w, ReserveProducerIDs(w.img, w.env, req), func(r *controllerv1.ReserveProducerIDsResponse) string {
+	return commit(w, ReserveProducerIDs(w.img, w.env, req), func(r *controllerv1.ReserveProducerIDsResponse) string {
 		return fmt.Sprintf("producer ids %d to %d\n", r.GetFirstProducerId(), r.GetFirstProducerId()+int64(r.GetCount())-1)
 	})
 }
@@ -306,5 +306,5 @@ func (w *world) cmdRegisterController(d *datadriven.TestData) string {
 	if o.has("no-directory") {
 		rec.DirectoryId = nil
 	}
-	return tell(w, RegisterController(w.img, w.env, rec), nil)
+	return commit(w, RegisterController(w.img, w.env, rec), nil)
 }

@@ -12,14 +12,14 @@ import (
 func (w *world) cmdClose(d *datadriven.TestData) string {
 	var out strings.Builder
 	for _, arg := range d.CmdArgs {
-		id, herds := toID(w.t, arg.Key), w.watch.Herds()
+		id, herds := toID(w.t, arg.Key), w.watch.MassDisconnects()
 		b, ok := w.img.Broker(id)
 		if !ok {
 			w.t.Fatalf("broker %d is not registered", id)
 		}
 		w.liveness.Closed(id, b.Epoch, w.env.Now)
 		w.watch.Closed(w.img, w.liveness, id, b.Epoch, w.env.Now)
-		if w.watch.Herds() > herds {
+		if w.watch.MassDisconnects() > herds {
 			fmt.Fprintf(&out, "broker %d closes in a herd\n", id)
 		}
 	}
@@ -43,7 +43,7 @@ func (w *world) cmdWait(d *datadriven.TestData) string {
 
 // probes begins what is due.
 func (w *world) probes() string {
-	w.watch.Look(w.img)
+	w.watch.SyncBrokers(w.img)
 	var out strings.Builder
 	for _, p := range w.watch.Next(w.img, w.liveness, w.env.Now) {
 		if _, twice := w.probing[p.BrokerID]; twice {
@@ -78,7 +78,7 @@ func (w *world) cmdAnswer(d *datadriven.TestData) string {
 			gone = append(gone, r)
 		}
 	}
-	out := tell(w, FenceRefused(w.img, w.env, gone), func(ids []int32) string {
+	out := commit(w, FenceRefused(w.img, w.env, gone), func(ids []int32) string {
 		if len(ids) == 0 {
 			return "nobody is fenced\n"
 		}

@@ -46,7 +46,7 @@ func (w *world) cmdReport(d *datadriven.TestData) string {
 		return "malformed: " + err.Error() + "\n"
 	}
 	r.Seal()
-	return tell(w, ReportInventory(w.img, w.env, r), func(r *controllerv1.ReportInventoryResponse) string {
+	return commit(w, ReportInventory(w.img, w.env, r), func(r *controllerv1.ReportInventoryResponse) string {
 		return fmt.Sprintf("%d replicas\n", r.GetReplicas())
 	})
 }
@@ -104,7 +104,7 @@ func (w *world) idOf(name string) fsm.UUID {
 }
 
 func (w *world) cmdElectInventories(*datadriven.TestData) string {
-	return tell(w, ElectFromInventories(w.img, w.env), func(more bool) string { return when(more, "more to do\n") })
+	return commit(w, ElectFromInventories(w.img, w.env), func(more bool) string { return when(more, "more to do\n") })
 }
 
 func (w *world) cmdElectAwaiting(d *datadriven.TestData) string {
@@ -114,7 +114,7 @@ func (w *world) cmdElectAwaiting(d *datadriven.TestData) string {
 		topic, partition := w.partition(strings.TrimSpace(line))
 		req.Partitions = append(req.Partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
 	}
-	return tell(w, ElectAwaiting(w.img, w.env, req), func(r *controllerv1.ElectAwaitingResponse) string {
+	return commit(w, ElectAwaiting(w.img, w.env, req), func(r *controllerv1.ElectAwaitingResponse) string {
 		var b strings.Builder
 		for _, e := range r.GetElections() {
 			b.WriteString(electionText(e))
@@ -151,7 +151,7 @@ func reportText(r *controllerv1.ReplicaReport) string {
 }
 
 func (w *world) cmdAwaiting(*datadriven.TestData) string {
-	return tell(w, ListAwaiting(w.img, w.env, &controllerv1.ListAwaitingRequest{}), func(r *controllerv1.ListAwaitingResponse) string {
+	return commit(w, ListAwaiting(w.img, w.env, &controllerv1.ListAwaitingRequest{}), func(r *controllerv1.ListAwaitingResponse) string {
 		var b strings.Builder
 		fmt.Fprintf(&b, "lineage %d%s, %d awaiting, %d recovery elections, wait %d ms\n", r.GetLineage().GetNumber(),
 			when(r.GetConfirmed(), " confirmed"), r.GetAwaiting(), r.GetRecoveryElections(), r.GetWaitMs())
@@ -178,14 +178,14 @@ func (w *world) cmdConfirm(d *datadriven.TestData) string {
 	lineage := w.img.Lineage().ID
 	lineage.Number = uint64(o.number("lineage", int(lineage.Number)))
 	req := &controllerv1.ConfirmLineageRequest{Lineage: lineage.Proto(), ValidateOnly: o.has("dry-run")}
-	return tell(w, ConfirmLineage(w.img, w.env, req), func(r *controllerv1.ConfirmLineageResponse) string {
+	return commit(w, ConfirmLineage(w.img, w.env, req), func(r *controllerv1.ConfirmLineageResponse) string {
 		return fmt.Sprintf("%sawaiting %d%s\n", when(r.GetAlready(), "already confirmed, "), r.GetAwaiting(),
 			when(r.GetUndeleted() != nil, fmt.Sprintf(", %s comes back, empty %v", r.GetUndeleted().GetName(), r.GetUndeleted().GetEmptyPartitions())))
 	})
 }
 
 func (w *world) cmdStrays(*datadriven.TestData) string {
-	return tell(w, ListStrays(w.img, w.env, &controllerv1.ListStraysRequest{}), func(r *controllerv1.ListStraysResponse) string {
+	return commit(w, ListStrays(w.img, w.env, &controllerv1.ListStraysRequest{}), func(r *controllerv1.ListStraysResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
 			fmt.Fprintf(&b, "topic %q, %d partitions%s\n", t.GetName(), t.GetNumPartitions(), when(t.GetKnownPartitions() > 0, fmt.Sprintf(", %d of them known", t.GetKnownPartitions())))
@@ -207,7 +207,7 @@ func (w *world) cmdUndelete(d *datadriven.TestData) string {
 	if o.has("id") {
 		req.TopicId = w.idOf(o.text("id", "")).Bytes()
 	}
-	return tell(w, UndeleteTopic(w.img, w.env, req), func(r *controllerv1.UndeleteTopicResponse) string {
+	return commit(w, UndeleteTopic(w.img, w.env, req), func(r *controllerv1.UndeleteTopicResponse) string {
 		return fmt.Sprintf("topic %s, %d partitions%s%s\n", r.GetName(), r.GetNumPartitions(),
 			when(len(r.GetEmptyPartitions()) > 0, fmt.Sprintf(", empty %v", r.GetEmptyPartitions()))+
 				when(len(r.GetThinPartitions()) > 0, fmt.Sprintf(", fewer than %d replicas %v", r.GetReplicationFactor(), r.GetThinPartitions())),
@@ -233,7 +233,7 @@ func offsetText(offset int64) string {
 }
 
 func (w *world) cmdElectLongest(*datadriven.TestData) string {
-	return tell(w, ElectLongestLogs(w.img, w.env), func(more bool) string { return when(more, "more to do\n") })
+	return commit(w, ElectLongestLogs(w.img, w.env), func(more bool) string { return when(more, "more to do\n") })
 }
 
 // cmdDiagnose shows the soft state: "diagnose topic=foo", "diagnose broker=1".
@@ -241,7 +241,7 @@ func (w *world) cmdDiagnose(d *datadriven.TestData) string {
 	o := w.options(d)
 	broker := int32(o.number("broker", -1))
 	req := &controllerv1.DiagnoseRequest{Topic: o.text("topic", ""), BrokerId: &broker}
-	return tell(w, Diagnose(w.img, w.env, req), func(r *controllerv1.DiagnoseResponse) string {
+	return commit(w, Diagnose(w.img, w.env, req), func(r *controllerv1.DiagnoseResponse) string {
 		text := when(r.GetRefusedRegistration() != "", r.GetRefusedRegistration()+"\n")
 		for _, p := range r.GetLeaderless() {
 			text += fmt.Sprint("partition ", p.GetPartitionId())

@@ -66,7 +66,7 @@ func (w *world) cmdCreateACLs(d *datadriven.TestData) string {
 			Permission: w.aclNumber(m, "permission", "permission", 3),
 		})
 	}
-	return tell(w, mutate(w, CreateAcls, req), func(r *controllerv1.CreateAclsResponse) string {
+	return commit(w, mutate(w, CreateAcls, req), func(r *controllerv1.CreateAclsResponse) string {
 		var b strings.Builder
 		for i, e := range r.GetResults() {
 			fmt.Fprintf(&b, "%d: %s\n", i+1, outcomeText(e.GetError()))
@@ -95,7 +95,7 @@ func (w *world) cmdDeleteACLs(d *datadriven.TestData) string {
 	for line := range strings.Lines(strings.TrimSpace(d.Input)) {
 		req.Filters = append(req.Filters, w.filter(line))
 	}
-	return tell(w, mutate(w, DeleteAcls, req), func(r *controllerv1.DeleteAclsResponse) string {
+	return commit(w, mutate(w, DeleteAcls, req), func(r *controllerv1.DeleteAclsResponse) string {
 		var b strings.Builder
 		for i, e := range r.GetResults() {
 			if e.GetError() != nil {
@@ -113,7 +113,7 @@ func (w *world) cmdACLs(d *datadriven.TestData) string {
 	if d.Input != "" {
 		req.Filter = w.filter(d.Input)
 	}
-	return tell(w, ListAcls(w.img, w.env, req), func(r *controllerv1.ListAclsResponse) string {
+	return commit(w, ListAcls(w.img, w.env, req), func(r *controllerv1.ListAclsResponse) string {
 		var b strings.Builder
 		for _, e := range r.GetEntries() {
 			b.WriteString(aclText(e) + "\n")
@@ -145,7 +145,7 @@ func (w *world) cmdScram(d *datadriven.TestData) string {
 			Name: m["user"], Mechanism: mechanism, Iterations: toID(w.t, m["iterations"]), Salt: []byte(m["salt"]), SaltedPassword: []byte(m["password"]),
 		})
 	}
-	return tell(w, mutate(w, AlterScramCredentials, req), func(r *controllerv1.AlterScramCredentialsResponse) string {
+	return commit(w, mutate(w, AlterScramCredentials, req), func(r *controllerv1.AlterScramCredentialsResponse) string {
 		var b strings.Builder
 		for _, u := range r.GetResults() {
 			fmt.Fprintf(&b, "%q: %s\n", u.GetName(), outcomeText(u.GetError()))
@@ -159,7 +159,7 @@ func (w *world) cmdScrams(d *datadriven.TestData) string {
 	for _, arg := range d.CmdArgs {
 		req.Names = append(req.Names, arg.Key)
 	}
-	return tell(w, ListScramCredentials(w.img, w.env, req), func(r *controllerv1.ListScramCredentialsResponse) string {
+	return commit(w, ListScramCredentials(w.img, w.env, req), func(r *controllerv1.ListScramCredentialsResponse) string {
 		var b strings.Builder
 		for _, c := range r.GetCredentials() {
 			fmt.Fprintf(&b, "%s: %s, %d iterations\n", c.GetName(), fsm.ScramMechanism(c.GetMechanism()), c.GetIterations())
@@ -200,7 +200,7 @@ func (w *world) cmdCreateToken(d *datadriven.TestData) string {
 		Owner: o.text("owner", ""), Renewers: o.list("renewers"), MaxLifetimeMs: w.millis(o.text("lifetime", "")),
 	}
 	return w.as(o, func() string {
-		return tell(w, mutate(w, CreateDelegationToken, req), func(r *controllerv1.CreateDelegationTokenResponse) string {
+		return commit(w, mutate(w, CreateDelegationToken, req), func(r *controllerv1.CreateDelegationTokenResponse) string {
 			if len(r.GetHmac()) != 0 {
 				w.t.Errorf("the reply of the decision has the proof, and is written down")
 			}
@@ -233,7 +233,7 @@ func (w *world) cmdRenewToken(d *datadriven.TestData) string {
 	req := &controllerv1.RenewDelegationTokenRequest{RenewPeriodMs: w.millis(o.text("for", "-1ms"))}
 	req.Hmac, req.TokenId = w.proof(o)
 	return w.as(o, func() string {
-		return tell(w, mutate(w, RenewDelegationToken, req), func(r *controllerv1.RenewDelegationTokenResponse) string {
+		return commit(w, mutate(w, RenewDelegationToken, req), func(r *controllerv1.RenewDelegationTokenResponse) string {
 			return "expires " + w.instant(r.GetExpiryTimeMs()) + "\n"
 		})
 	})
@@ -244,18 +244,18 @@ func (w *world) cmdExpireToken(d *datadriven.TestData) string {
 	req := &controllerv1.ExpireDelegationTokenRequest{ExpiryPeriodMs: w.millis(o.text("in", "-1ms"))}
 	req.Hmac, req.TokenId = w.proof(o)
 	return w.as(o, func() string {
-		return tell(w, mutate(w, ExpireDelegationToken, req), func(r *controllerv1.ExpireDelegationTokenResponse) string {
+		return commit(w, mutate(w, ExpireDelegationToken, req), func(r *controllerv1.ExpireDelegationTokenResponse) string {
 			return "expires " + w.instant(r.GetExpiryTimeMs()) + "\n"
 		})
 	})
 }
 
 func (w *world) cmdSweepTokens(*datadriven.TestData) string {
-	return tell(w, RemoveExpiredTokens(w.img, w.env), func(more bool) string { return when(more, "more\n") })
+	return commit(w, RemoveExpiredTokens(w.img, w.env), func(more bool) string { return when(more, "more\n") })
 }
 
 func (w *world) cmdTokens(d *datadriven.TestData) string {
-	return tell(w, ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{Owners: w.options(d).list("of")}),
+	return commit(w, ListDelegationTokens(w.img, w.env, &controllerv1.ListDelegationTokensRequest{Owners: w.options(d).list("of")}),
 		func(r *controllerv1.ListDelegationTokensResponse) string {
 			var b strings.Builder
 			for _, t := range r.GetTokens() {
@@ -358,7 +358,7 @@ func (w *world) cmdSpendCreate(d *datadriven.TestData) string {
 	w.topicCounts(d, func(name string, n int32) {
 		req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: name, NumPartitions: n, ReplicationFactor: 1})
 	})
-	return spent(tell(w, mutate(w, CreateTopics, req), func(r *controllerv1.CreateTopicsResponse) string {
+	return spent(commit(w, mutate(w, CreateTopics, req), func(r *controllerv1.CreateTopicsResponse) string {
 		return createReply(r) + throttled(r.GetThrottleMs())
 	}))
 }
@@ -366,7 +366,7 @@ func (w *world) cmdSpendCreate(d *datadriven.TestData) string {
 func (w *world) cmdSpendDelete(d *datadriven.TestData) string {
 	req := &controllerv1.DeleteTopicsRequest{Context: w.spender(w.options(d))}
 	w.topicCounts(d, func(name string, _ int32) { req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name}) })
-	return spent(tell(w, mutate(w, DeleteTopics, req), func(r *controllerv1.DeleteTopicsResponse) string {
+	return spent(commit(w, mutate(w, DeleteTopics, req), func(r *controllerv1.DeleteTopicsResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
 			fmt.Fprintf(&b, "%s: %s\n", t.GetName(), outcomeText(t.GetError()))
@@ -380,7 +380,7 @@ func (w *world) cmdSpendGrow(d *datadriven.TestData) string {
 	w.topicCounts(d, func(name string, n int32) {
 		req.Topics = append(req.Topics, &controllerv1.GrowingTopic{Name: name, Count: n})
 	})
-	return spent(tell(w, mutate(w, CreatePartitions, req), func(r *controllerv1.CreatePartitionsResponse) string {
+	return spent(commit(w, mutate(w, CreatePartitions, req), func(r *controllerv1.CreatePartitionsResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
 			fmt.Fprintf(&b, "%s: %s\n", t.GetName(), outcomeText(t.GetError()))

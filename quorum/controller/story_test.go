@@ -112,7 +112,7 @@ func (w *world) run(d *datadriven.TestData) string {
 }
 
 // told is a decision without its type: what a story shows of it.
-func tell[R any](w *world, d Decision[R], reply func(R) string) string {
+func commit[R any](w *world, d Decision[R], reply func(R) string) string {
 	if d.Refused != nil {
 		if len(d.Batches) != 0 || d.Update != nil {
 			w.t.Errorf("a refused request has batches")

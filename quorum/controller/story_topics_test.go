@@ -36,7 +36,7 @@ func (w *world) cmdCreate(d *datadriven.TestData) string {
 		}
 		req.Topics = append(req.Topics, w.creatable(parsed))
 	}
-	return tell(w, rehearsed(w, CreateTopics, req), createReply)
+	return commit(w, withDryRun(w, CreateTopics, req), createReply)
 }
 
 func createReply(r *controllerv1.CreateTopicsResponse) string {
@@ -107,7 +107,7 @@ func (w *world) cmdDelete(d *datadriven.TestData) string {
 		}
 		req.Topics = append(req.Topics, item)
 	}
-	return tell(w, rehearsed(w, DeleteTopics, req), func(r *controllerv1.DeleteTopicsResponse) string {
+	return commit(w, withDryRun(w, DeleteTopics, req), func(r *controllerv1.DeleteTopicsResponse) string {
 		var b strings.Builder
 		for _, t := range r.GetTopics() {
 			if t.GetError() != nil {
@@ -178,7 +178,7 @@ func (w *world) cmdAlter(d *datadriven.TestData) string {
 	}
 	req.BrokerEpoch = int64(o.number("broker-epoch", int(req.GetBrokerEpoch())))
 	var answers []*controllerv1.AlterPartitionResult
-	out := tell(w, AlterPartitions(w.img, w.env, req), func(r *controllerv1.AlterPartitionsResponse) string {
+	out := commit(w, AlterPartitions(w.img, w.env, req), func(r *controllerv1.AlterPartitionsResponse) string {
 		answers = r.GetPartitions()
 		return w.alterReply(r)
 	})
@@ -234,7 +234,7 @@ func (w *world) cmdElect(d *datadriven.TestData) string {
 		name, index := w.partition(arg.Key)
 		req.Partitions = append(req.Partitions, &controllerv1.TopicPartition{Topic: name, PartitionId: index})
 	}
-	return tell(w, rehearsed(w, ElectLeaders, req), func(r *controllerv1.ElectLeadersResponse) string {
+	return commit(w, withDryRun(w, ElectLeaders, req), func(r *controllerv1.ElectLeadersResponse) string {
 		var b strings.Builder
 		for _, p := range r.GetPartitions() {
 			said := "elected"
@@ -248,11 +248,11 @@ func (w *world) cmdElect(d *datadriven.TestData) string {
 }
 
 func (w *world) cmdBalance(*datadriven.TestData) string {
-	return tell(w, BalanceLeaders(w.img, w.env), moreText)
+	return commit(w, BalanceLeaders(w.img, w.env), moreText)
 }
 
 func (w *world) cmdElectLeaderless(*datadriven.TestData) string {
-	return tell(w, ElectLeaderless(w.img, w.env), moreText)
+	return commit(w, ElectLeaderless(w.img, w.env), moreText)
 }
 
 func moreText(more bool) string { return when(more, "there is more to do\n") }

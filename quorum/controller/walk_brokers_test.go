@@ -24,8 +24,8 @@ func TestDirectoriesAndHoldsAreObeyed(t *testing.T) {
 	})
 }
 
-// TestTheWalkOfBrokersMeetsEverything, on seeds that do not change.
-func TestTheWalkOfBrokersMeetsEverything(t *testing.T) {
+// TestBrokerWalkCoverage, on seeds that do not change.
+func TestBrokerWalkCoverage(t *testing.T) {
 	met := map[string]int{}
 	for seed := range uint64(60) {
 		newBrokerWalk(t, rand.New(rand.NewPCG(seed, 5)).IntN, met).walk(40)
@@ -37,8 +37,8 @@ func TestTheWalkOfBrokersMeetsEverything(t *testing.T) {
 	}
 }
 
-// TestTheWalkOfBrokersIsReallyJudged spoils the image between two steps, each time in one way, and the judge says so.
-func TestTheWalkOfBrokersIsReallyJudged(t *testing.T) {
+// TestBrokerWalkFindsPlantedFaults spoils the image between two steps, each time in one way, and the judge says so.
+func TestBrokerWalkFindsPlantedFaults(t *testing.T) {
 	for name, spoil := range map[string]func(*fsm.Broker) *metadatav1.BrokerRegistrationChange{
 		"a directory fails and nobody moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
 			return &metadatav1.BrokerRegistrationChange{Directories: &metadatav1.DirectoryIDs{}, CordonedDirectories: &metadatav1.DirectoryIDs{}}
@@ -61,7 +61,7 @@ func TestTheWalkOfBrokersIsReallyJudged(t *testing.T) {
 					w.fold(batch)
 				}
 			}
-			found = w.judge() != ""
+			found = w.violation() != ""
 		}
 		if !found {
 			t.Errorf("%s: the judge does not see it", name)
@@ -93,7 +93,7 @@ func newBrokerWalk(t tester, pick func(n int) int, met map[string]int) *brokerWa
 		w.beat(id, func(*controllerv1.SessionRequest) {})
 	}
 	if pick(3) == 0 {
-		tell(w.world, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{
+		commit(w.world, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{
 			{Name: fsm.FeatureELR, Level: 1, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE},
 		}}), nil)
 	}
@@ -106,7 +106,7 @@ func newBrokerWalk(t tester, pick func(n int) int, met map[string]int) *brokerWa
 func (w *brokerWalk) walk(steps int) {
 	for range steps {
 		w.step()
-		if wrong := w.judge(); wrong != "" {
+		if wrong := w.violation(); wrong != "" {
 			w.t.Fatalf("%s", wrong)
 		}
 	}
@@ -134,11 +134,11 @@ func (w *brokerWalk) step() {
 	case 11:
 		w.hold(id)
 	case 12:
-		tell(w.world, BalanceLeaders(w.img, w.env), nil)
-		tell(w.world, ElectLeaderless(w.img, w.env), nil)
+		commit(w.world, BalanceLeaders(w.img, w.env), nil)
+		commit(w.world, ElectLeaderless(w.img, w.env), nil)
 	case 13:
 		kind := []controllerv1.ElectionType{controllerv1.ElectionType_ELECTION_TYPE_PREFERRED, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN}[w.pick(2)]
-		tell(w.world, ElectLeaders(w.img, w.env, &controllerv1.ElectLeadersRequest{Type: kind}), nil)
+		commit(w.world, ElectLeaders(w.img, w.env, &controllerv1.ElectLeadersRequest{Type: kind}), nil)
 	case 14:
 		w.create()
 	default:
@@ -164,7 +164,7 @@ func (w *brokerWalk) register(id int32, anew bool) {
 	if d.Refused != nil && d.Refused.Code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION {
 		w.met["kept its records"]++
 	}
-	tell(w.world, d, nil)
+	commit(w.world, d, nil)
 }
 
 // beat sends a heartbeat that says of directories what the metadata has.
@@ -182,7 +182,7 @@ func (w *brokerWalk) beat(id int32, say func(*controllerv1.SessionRequest)) {
 		return
 	}
 	// What it said is known now: said again it says nothing of directories.
-	if now, ok := w.img.Broker(id); ok && now.Epoch == b.Epoch && tellsOfDirectories(now, req) {
+	if now, ok := w.img.Broker(id); ok && now.Epoch == b.Epoch && reportsDirectoryChange(now, req) {
 		w.t.Fatalf("broker %d says %v again, and it is news", id, req)
 	}
 }
@@ -229,7 +229,7 @@ func (w *brokerWalk) assign(id int32) {
 			w.met["refused to forsake"]++
 		}
 	}
-	tell(w.world, d, nil)
+	commit(w.world, d, nil)
 }
 
 // alter has leaders take replicas into their ISRs, and out of them.
@@ -247,7 +247,7 @@ func (w *brokerWalk) alter() {
 				}
 			}
 			req := &controllerv1.AlterPartitionsRequest{BrokerId: leader.ID, BrokerEpoch: leader.Epoch, Partitions: []*controllerv1.AlterPartition{item}}
-			tell(w.world, AlterPartitions(w.img, w.env, req), nil)
+			commit(w.world, AlterPartitions(w.img, w.env, req), nil)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func (w *brokerWalk) alter() {
 func (w *brokerWalk) hold(id int32) {
 	req := &controllerv1.HoldBrokerRequest{BrokerId: id, Hold: metadatav1.BrokerHold(w.pick(3))}
 	d := HoldBroker(w.img, w.env, req)
-	tell(w.world, d, nil)
+	commit(w.world, d, nil)
 	if d.Refused != nil {
 		return
 	}
@@ -286,7 +286,7 @@ func (w *brokerWalk) create() {
 		{Key: "unclean.leader.election.enable", Value: proto.String(fmt.Sprint(w.pick(4) == 0))},
 		{Key: "min.insync.replicas", Value: proto.String(fmt.Sprint(1 + w.pick(2)))},
 	}
-	tell(w.world, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(w.world, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	if made, ok := w.img.TopicByName(name); ok {
 		for _, p := range made.Partitions() {
 			w.takes(p.Replicas)
@@ -314,7 +314,7 @@ func (w *brokerWalk) move() {
 		}
 		req.Partitions = append(req.Partitions, item)
 	}
-	tell(w.world, AlterReassignments(w.img, w.env, req), nil)
+	commit(w.world, AlterReassignments(w.img, w.env, req), nil)
 	for topic := range w.img.Topics() {
 		p, _ := topic.Partition(0)
 		was, _ := w.before.Partition(fsm.PartitionID{Topic: topic.ID()})
@@ -322,8 +322,8 @@ func (w *brokerWalk) move() {
 	}
 }
 
-// judge says what is wrong, nothing if all is well.
-func (w *brokerWalk) judge() string {
+// violation says what is wrong, nothing if all is well.
+func (w *brokerWalk) violation() string {
 	for b := range w.img.Brokers() {
 		if b.HeldFenced() {
 			w.met["held fenced"]++

@@ -29,8 +29,8 @@ func doAdmin[Req withContext, Resp any](ctx context.Context, d Deps, decide deci
 	}
 	// A rehearsal that made the controller prove by an entry that it still leads would itself come between what it shows
 	// and the request in earnest.
-	by.allowStale = controller.IsRehearsal(req) || kind == "Diagnose"
-	return do(ctx, d, controller.Answered(controller.InTime(controller.Rehearsable(decide))), req, by)
+	by.allowStale = controller.IsDryRun(req) || kind == "Diagnose"
+	return do(ctx, d, controller.Idempotent(controller.RefuseLate(controller.WithDryRun(decide))), req, by)
 }
 
 // growing are the kinds of request that make the metadata larger, or move data for no other reason than a wish.

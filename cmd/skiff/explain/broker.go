@@ -42,16 +42,16 @@ func Broker(f Facts, id int32) Explanation {
 		e.State += "; a quorum node has the same node.id"
 	}
 	e.sharedAddress(f, b)
-	e.restrained(f, b)
+	e.restrictions(f, b)
 	if b.Fenced {
-		e.aloneWithRecords(f, id)
+		e.soleCopies(f, id)
 	}
 	return e
 }
 
-// aloneWithRecords names the records that only this broker has. The controller refuses its registration without the log directories that
+// soleCopies names the records that only this broker has. The controller refuses its registration without the log directories that
 // have them, and the refusal is not in the history.
-func (e *Explanation) aloneWithRecords(f Facts, id int32) {
+func (e *Explanation) soleCopies(f Facts, id int32) {
 	n, first := 0, ""
 	for at := range f.Image.PartitionsOf(id) {
 		p, ok := f.Image.Partition(at)
@@ -82,11 +82,11 @@ func since(f Facts, id int32) string {
 	if last == nil {
 		return ""
 	}
-	return fmt.Sprintf("; it was fenced at %d (%s): %s", last.GetMetadataOffset(), clock(last.GetTimeMs()), orUnknown(reason(last)))
+	return fmt.Sprintf("; it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
 }
 
-// restrained says what keeps an able broker from leading or from new replicas.
-func (e *Explanation) restrained(f Facts, b *fsm.Broker) {
+// restrictions says what keeps an able broker from leading or from new replicas.
+func (e *Explanation) restrictions(f Facts, b *fsm.Broker) {
 	if b.Drained() {
 		e.because("an operator drained it: it leads only what nobody else can, and gets no new replicas")
 		e.needs("skiff broker resume %d ends the drain", b.ID)
@@ -113,9 +113,9 @@ func stateOf(b *fsm.Broker) string {
 // and asks for it).
 func (e *Explanation) fenced(f Facts, b *fsm.Broker) {
 	if last := lastFencing(f.Fencings, b.ID); last != nil {
-		e.because("it was fenced at %d (%s): %s", last.GetMetadataOffset(), clock(last.GetTimeMs()), orUnknown(reason(last)))
+		e.because("it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
 	} else if registered := lastChange(f.Fencings, b.ID, "registered"); registered != nil {
-		e.because("it registered at %d (%s) and has not been unfenced since", registered.GetMetadataOffset(), clock(registered.GetTimeMs()))
+		e.because("it registered at %d (%s) and has not been unfenced since", registered.GetMetadataOffset(), formatTime(registered.GetTimeMs()))
 	} else {
 		e.because("when and why it was fenced is not in the history any more")
 	}

@@ -49,9 +49,9 @@ type Facts struct {
 	Live *controllerv1.DiagnoseResponse
 }
 
-// tell words an event in one line.
-func tell(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) string {
-	line := fmt.Sprintf("%s at %d, controller epoch %d: %s", clock(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
+// formatEvent words an event in one line.
+func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) string {
+	line := fmt.Sprintf("%s at %d, controller epoch %d: %s", formatTime(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
 	if why := reason(e); why != "" {
 		line += ", because " + why
 	}
@@ -75,7 +75,7 @@ func reason(e *quorumv1.HistoryEvent) string {
 	return "of a request " + c.GetRequestKind()
 }
 
-func clock(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
+func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 
 // story are the changes of one subject.
 func story(events []*quorumv1.HistoryEvent, kind, subject string) []string {
@@ -83,7 +83,7 @@ func story(events []*quorumv1.HistoryEvent, kind, subject string) []string {
 	for _, e := range events {
 		for _, c := range e.GetChanges() {
 			if c.GetKind() == kind && c.GetSubject() == subject {
-				lines = append(lines, tell(e, c))
+				lines = append(lines, formatEvent(e, c))
 			}
 		}
 	}

@@ -213,7 +213,7 @@ func TestAnImbalancedLeader(t *testing.T) {
 	want(t, c.partition(), false, []string{"leader 3 is not the preferred leader 1"}, []string{"replica 1 is in the ISR and can lead"})
 }
 
-func TestABrokerThatIsNone(t *testing.T) {
+func TestAnUnregisteredBroker(t *testing.T) {
 	c := newCluster(t)
 	want(t, Broker(c.f, 9), false, []string{"no broker has registered with this id"}, []string{"node.id=9"})
 }

@@ -5,7 +5,7 @@ import "github.com/skiffmq/skiff/fsm"
 // refusedRegistration reports a process that recently failed to register with the broker's id.
 func (e *Explanation) refusedRegistration(f Facts) {
 	if why := f.Live.GetRefusedRegistration(); why != "" {
-		e.because("a registration with this id was refused at %s: %s", clock(f.Live.GetRefusedAtMs()), why)
+		e.because("a registration with this id was refused at %s: %s", formatTime(f.Live.GetRefusedAtMs()), why)
 	}
 }
 

@@ -16,7 +16,7 @@ const noLeader = -1
 func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explanation {
 	subject := fmt.Sprintf("%s-%d", topic.Name(), number)
 	e := Explanation{Subject: subject, Healthy: true, Because: []string{}, Needs: []string{}, Story: story(f.Events, "partition", subject)}
-	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v", wordLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
+	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v", formatLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
 	switch {
 	case p.AwaitingInventory:
 		e.awaiting(f, p)
@@ -28,7 +28,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 		e.sharedAddress(f, leader)
 	}
 	e.fewOffsetsReplicas(f, topic.Name(), p)
-	e.refusing(f, topic.Name(), p)
+	e.underMinISR(f, topic.Name(), p)
 	e.reassigned(f, p)
 	if p.Leader != noLeader {
 		e.underReplicated(f, p)
@@ -40,7 +40,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	return e
 }
 
-func wordLeader(id int32) string {
+func formatLeader(id int32) string {
 	if id == noLeader {
 		return "none"
 	}
@@ -50,7 +50,7 @@ func wordLeader(id int32) string {
 func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 	e.because("the metadata was restored: no leader is elected before the replicas %v have said what their logs hold", p.Replicas)
 	for _, id := range p.Replicas {
-		if why := absent(f, id); why != "" {
+		if why := whyUnavailable(f, id); why != "" {
 			e.needs("broker %d must report: %s", id, why)
 		}
 	}
@@ -70,7 +70,7 @@ func (e *Explanation) leaderless(f Facts, p fsm.Partition) {
 		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", may)
 	}
 	for _, id := range may {
-		if why := absentReplica(f, p, id); why != "" {
+		if why := whyReplicaUnavailable(f, p, id); why != "" {
 			e.needs("broker %d must come back: %s", id, why)
 		}
 	}
@@ -111,10 +111,10 @@ func (e *Explanation) fewOffsetsReplicas(f Facts, topic string, p fsm.Partition)
 	}
 }
 
-// refusing says when the ISR is too small for acks=all (KIP-966). A replica that a move adds counts as one of the replicas from
+// underMinISR says when the ISR is too small for acks=all (KIP-966). A replica that a move adds counts as one of the replicas from
 // the start of the move on, so that min.insync.replicas may ask for it before it has caught up. What brokers have in their files
 // is not known here.
-func (e *Explanation) refusing(f Facts, topic string, p fsm.Partition) {
+func (e *Explanation) underMinISR(f Facts, topic string, p fsm.Partition) {
 	wanted := int(topicconfig.Of(f.Image, nil, topic).MinInSyncReplicas)
 	needed := min(wanted, len(p.Replicas))
 	if p.Leader == noLeader || len(p.ISR) >= needed {
@@ -133,12 +133,12 @@ func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {
 		if slices.Contains(p.ISR, id) || slices.Contains(told, id) {
 			continue
 		}
-		if why := absent(f, id); why != "" {
+		if why := whyUnavailable(f, id); why != "" {
 			e.because("replica %d is not in the ISR: %s", id, why)
 			continue
 		}
 		e.because("replica %d is not in the ISR: its broker is alive, but it has not fetched up to the leader's log end", id)
-		e.needs("replica %d must catch up with leader %s; the leader then asks for it to be taken in", id, wordLeader(p.Leader))
+		e.needs("replica %d must catch up with leader %s; the leader then asks for it to be taken in", id, formatLeader(p.Leader))
 	}
 }
 
@@ -159,8 +159,8 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 	}
 }
 
-// absent says why a broker cannot hold a place in an ISR; empty if it can.
-func absent(f Facts, id int32) string {
+// whyUnavailable says why a broker cannot hold a place in an ISR; empty if it can.
+func whyUnavailable(f Facts, id int32) string {
 	b, ok := f.Image.Broker(id)
 	switch {
 	case !ok:
@@ -180,9 +180,9 @@ func absent(f Facts, id int32) string {
 	return ""
 }
 
-// absentReplica is absent for the broker of a replica, which must also serve the directory that the replica is in.
-func absentReplica(f Facts, p fsm.Partition, id int32) string {
-	why := absent(f, id)
+// whyReplicaUnavailable is absent for the broker of a replica, which must also serve the directory that the replica is in.
+func whyReplicaUnavailable(f Facts, p fsm.Partition, id int32) string {
+	why := whyUnavailable(f, id)
 	if b, ok := f.Image.Broker(id); ok && why == "" && !b.Online(p.DirectoryOf(id)) {
 		return fmt.Sprintf("its log directory %s on broker %d is offline", p.DirectoryOf(id), id)
 	}

@@ -18,10 +18,10 @@ func Waits(f Facts, p fsm.Partition) []string {
 		waits = append(waits, fmt.Sprintf("a leader to copy from: one of %v must come back", p.ISR))
 	}
 	for _, id := range awaited(p) {
-		if why := absent(f, id); why != "" {
+		if why := whyUnavailable(f, id); why != "" {
 			waits = append(waits, fmt.Sprintf("replica %d: %s", id, why))
 		} else {
-			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive and copies from leader %s", id, wordLeader(p.Leader)))
+			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive and copies from leader %s", id, formatLeader(p.Leader)))
 		}
 	}
 	if p.Recovering {
@@ -52,7 +52,7 @@ func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
 		e.because("the reassignment waits for %s", wait)
 	}
 	for _, id := range awaited(p) {
-		if absent(f, id) == "" {
+		if whyUnavailable(f, id) == "" {
 			e.needs("replica %d must catch up and join the ISR, which it does by itself", id)
 		} else {
 			e.needs("broker %d must come back, then replica %d catches up and joins the ISR by itself: skiff explain broker %d says what the broker lacks", id, id, id)

@@ -119,11 +119,11 @@ var controllerEdits = []Edit{
 		New:  "ids := env.Liveness.Expired(img, env.Now)\n\tif mutated(\"sessions never end\") {\n\t\tids = nil\n\t}\n",
 	},
 	{
-		File: "quorum/controller/watch.go",
+		File: "quorum/controller/probe.go",
 		Old:  "known && result == ProbeRefused",
 		New:  "known && (result == ProbeRefused || result == ProbeTimedOut && mutated(\"a host that says nothing is a dead broker\"))",
 	},
-	either("quorum/controller/watch.go", "if %s {", "len(w.closings) <= w.herdLimit(img)", "a herd is no herd"),
+	either("quorum/controller/probe.go", "if %s {", "len(w.closings) <= w.disconnectLimit(img)", "a herd is no herd"),
 }
 
 var simulatedController = []string{

@@ -2,9 +2,9 @@ package main
 
 const (
 	moveFile     = "quorum/controller/reassign.go"
-	completeFile = "quorum/controller/complete.go"
-	changeFile   = "quorum/controller/change.go"
-	eligibleFile = "quorum/controller/eligible.go"
+	completeFile = "quorum/controller/reassign_complete.go"
+	changeFile   = "quorum/controller/partition_change.go"
+	eligibleFile = "quorum/controller/elr.go"
 	configFile   = "quorum/controller/configs.go"
 )
 
@@ -28,7 +28,7 @@ var moveEdits = []Edit{
 	unless(moveFile, "m.keepFactor && %s {", "len(target) != have", "the replication factor is kept when asked for"),
 	unless(changeFile, "now.Leader != c.was.Leader || %s {", "c.dropsReplicas(now)", "a new leader epoch when replicas leave"),
 	unless(partFile, "if %s {\n\t\tp.leader.commit(r", "newer", "a leader hears of new replicas"),
-	unless("quorum/controller/answered.go", "img.Answer(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
+	unless("quorum/controller/idempotent.go", "img.Answer(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
 }
 
 var simulatedMoves = []string{
@@ -71,7 +71,7 @@ var directoryEdits = []Edit{
 	unless(proposalFile, "case %s:", "!b.Online(was.DirectoryOf(b.ID))", "a replica in a failed directory may not join"),
 	unless(directoryFile, "!ok || %s ||", "!(len(failed) == len(b.Directories) || slices.Contains(failed, p.DirectoryOf(b.ID)))", "a failed directory takes no other along"),
 	either(directoryFile, "if %s {\n\t\treturn nil\n\t}\n\tvar records", "len(failed) == 0", "a failed directory takes its partitions along"),
-	unless("quorum/controller/assignreplicas.go", "if %s {\n\t\tc.isr", "!online || a.forsakes(was, directory)", "a replica that is found in a failed directory leaves"),
+	unless("quorum/controller/directories_assign.go", "if %s {\n\t\tc.isr", "!online || a.isRecreated(was, directory)", "a replica that is found in a failed directory leaves"),
 }
 
 var simulatedDirectories = []string{

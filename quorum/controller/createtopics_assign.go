@@ -106,8 +106,8 @@ func badAssignment(format string, args ...any) *controllerv1.Error {
 	return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT, format, args...)
 }
 
-// takesNone says why a broker gets no new replicas, and what would change that; nothing for one that does.
-func takesNone(b *fsm.Broker) string {
+// whyNoNewReplicas says why a broker gets no new replicas, and what would change that; nothing for one that does.
+func whyNoNewReplicas(b *fsm.Broker) string {
 	switch {
 	case b.AcceptsReplicas():
 		return ""
@@ -131,7 +131,7 @@ func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int
 		if !ok {
 			return badAssignment("partition %d is assigned to broker %d, which is not registered", a.GetPartitionId(), id)
 		}
-		if why := takesNone(b); why != "" {
+		if why := whyNoNewReplicas(b); why != "" {
 			return badAssignment("partition %d is assigned to broker %d, which gets no new replicas: %s", a.GetPartitionId(), id, why)
 		}
 		if seen[id] {

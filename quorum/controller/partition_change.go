@@ -83,24 +83,24 @@ func (c *change) record() *metadatav1.PartitionChange {
 	if now.Recovering != c.was.Recovering {
 		rec.Recovering = proto.Bool(now.Recovering)
 	}
-	if places := c.placed(now.Replicas); !slices.Equal(places, c.was.Directories) {
+	if places := c.targetDirectories(now.Replicas); !slices.Equal(places, c.was.Directories) {
 		rec.Directories = directoryIDs(places)
 	}
-	if !states(rec) {
+	if !hasChanges(rec) {
 		return nil
 	}
 	return rec
 }
 
-// states tells whether a record says anything.
-func states(rec *metadatav1.PartitionChange) bool {
+// hasChanges tells whether a record says anything.
+func hasChanges(rec *metadatav1.PartitionChange) bool {
 	return rec.Leader != nil || rec.Isr != nil || rec.Replicas != nil || rec.AddingReplicas != nil || rec.RemovingReplicas != nil ||
 		rec.EligibleLeaderReplicas != nil || rec.LastKnownElr != nil || rec.Recovering != nil || rec.Directories != nil
 }
 
 // decide finds what the partition will be, but for its epochs.
 func (c *change) decide() fsm.Partition {
-	c.complete()
+	c.maybeCompleteReassignment()
 	now := c.was
 	now.Replicas, now.Adding, now.Removing = c.replicas, c.adding, c.removing
 	now.ELR, now.LastKnownELR = c.eligible()
@@ -114,10 +114,10 @@ func (c *change) decide() fsm.Partition {
 		}
 	case uncleanly:
 		now.ISR, now.Recovering, now.ELR, now.LastKnownELR = []int32{leader}, true, nil, nil
-	case fromISR, nobody:
+	case fromISR, notElected:
 	}
 	if len(now.ISR) == 0 && !c.was.AwaitingInventory && !c.elr {
-		c.keepLast(&now)
+		c.keepLastMember(&now)
 	}
 	if now.Leader != noLeader {
 		now.LastKnownELR = nil // it says who led last, and only while nobody does (PartitionChangeBuilder.maybeUpdateLastKnownLeader)
@@ -131,9 +131,9 @@ func (c *change) dropsReplicas(now fsm.Partition) bool {
 	return slices.ContainsFunc(c.was.Replicas, func(id int32) bool { return !slices.Contains(now.Replicas, id) })
 }
 
-// placed are the directories of the target replicas: each keeps its own, by its id; a new one is in the only directory of
+// targetDirectories are the directories of the target replicas: each keeps its own, by its id; a new one is in the only directory of
 // its broker, or nobody has said where. Where no broker ever had a choice there are none.
-func (c *change) placed(replicas []int32) []fsm.UUID {
+func (c *change) targetDirectories(replicas []int32) []fsm.UUID {
 	was := c.was
 	if c.directories != nil {
 		was.Directories = c.directories
@@ -168,7 +168,7 @@ func (c *change) registered(id int32) (*fsm.Broker, bool) {
 type elected int
 
 const (
-	nobody elected = iota
+	notElected elected = iota
 	fromISR
 	fromELR
 	uncleanly
@@ -184,23 +184,23 @@ func (c *change) elect() (leader int32, unclean bool) {
 // a partition whose ISR is empty, has every committed record.
 func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	if c.was.AwaitingInventory {
-		return c.was.Leader, nobody // nobody knows the ISR yet; the inventories will decide
+		return c.was.Leader, notElected // nobody knows the ISR yet; the inventories will decide
 	}
 	leader, how := c.electCleanly(elr, c.mayLead)
-	if how != nobody && c.isDrained(leader) {
+	if how != notElected && c.isDrained(leader) {
 		willing := func(id int32) bool { return c.mayLead(id) && !c.isDrained(id) }
-		if other, otherHow := c.electCleanly(elr, willing); otherHow != nobody {
+		if other, otherHow := c.electCleanly(elr, willing); otherHow != notElected {
 			return other, otherHow
 		}
 	}
-	if how != nobody {
+	if how != notElected {
 		return leader, how
 	}
 	if id, ok := c.lastKnownLeader(elr, lastKnown); ok {
 		return id, uncleanly
 	}
 	if c.election != electUnclean {
-		return noLeader, nobody
+		return noLeader, notElected
 	}
 	if c.longestLog != noLeader {
 		return c.longestLog, uncleanly
@@ -209,7 +209,7 @@ func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	if live := slices.DeleteFunc(slices.Clone(c.replicas), func(id int32) bool { return !c.mayLead(id) }); len(live) == 1 {
 		return live[0], uncleanly
 	}
-	return noLeader, nobody
+	return noLeader, notElected
 }
 
 // electCleanly finds a leader that has every committed record.
@@ -223,7 +223,7 @@ func (c *change) electCleanly(elr []int32, mayLead func(int32) bool) (int32, ele
 			return id, fromELR
 		}
 	}
-	return noLeader, nobody
+	return noLeader, notElected
 }
 
 // isDrained tells whether a broker leads only if nobody else can.

@@ -33,7 +33,7 @@ type reportedReplica struct {
 	broker  int32
 	present bool
 	active  bool
-	held    heldReplica
+	held    replicaLog
 }
 
 // newBallot collects what is known.
@@ -68,7 +68,7 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 }
 
 // compare orders logs as an election does: by the last leader epoch, then by the length.
-func (h *heldReplica) compare(o *heldReplica) int {
+func (h *replicaLog) compare(o *replicaLog) int {
 	return cmp.Or(cmp.Compare(h.lastLeaderEpoch, o.lastLeaderEpoch), cmp.Compare(h.end, o.end))
 }
 
@@ -166,7 +166,7 @@ func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 		if more = len(records)+len(rejoined) >= env.Limits.MaxRecoveriesPerRun; more {
 			break
 		}
-		if rec := env.rejoin(img, id, p, env.withMore(img, b)); rec != nil {
+		if rec := env.rejoin(img, id, p, env.longerStrays(img, b)); rec != nil {
 			rejoined = append(rejoined, rec)
 			continue
 		}
@@ -195,45 +195,45 @@ func ElectAwaiting(img *fsm.Image, env *Env, req *controllerv1.ElectAwaitingRequ
 		return refuse[*controllerv1.ElectAwaitingResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 			"brokers may report their logs for %d ms more; wait, or elect now and give up what they have beyond the others", left.Milliseconds())
 	}
-	r := &goAhead{img: img, env: env, reply: &controllerv1.ElectAwaitingResponse{}, size: proto.Size(env.emptyBatch(img, goReason()))}
+	r := &forcedElection{img: img, env: env, reply: &controllerv1.ElectAwaitingResponse{}, size: proto.Size(env.emptyBatch(img, forcedElectionReason()))}
 	if len(req.GetPartitions()) == 0 {
 		for id := range img.Awaiting() {
 			if r.reply.GetRemaining() > 0 { // the batch is full
 				r.reply.Remaining++
 				continue
 			}
-			r.judge(id)
+			r.elect(id)
 		}
 	}
 	for _, tp := range req.GetPartitions() {
-		r.judgeNamed(tp)
+		r.electNamed(tp)
 	}
 	if req.GetValidateOnly() {
 		return Decision[*controllerv1.ElectAwaitingResponse]{Reply: r.reply}
 	}
-	batches, refused := env.oneBatch(img, goReason(), r.records)
+	batches, refused := env.oneBatch(img, forcedElectionReason(), r.records)
 	if refused != nil {
 		return Decision[*controllerv1.ElectAwaitingResponse]{Refused: refused}
 	}
 	return Decision[*controllerv1.ElectAwaitingResponse]{Batches: batches, Reply: r.reply}
 }
 
-func goReason() *metadatav1.Reason {
+func forcedElectionReason() *metadatav1.Reason {
 	return reason("recovery_election_requested", "leaders were asked for with the inventories there are")
 }
 
-// goAhead is one ElectAwaiting request on its way to a decision.
-type goAhead struct {
+// forcedElection is one ElectAwaiting request on its way to a decision.
+type forcedElection struct {
 	img     *fsm.Image
 	env     *Env
 	reply   *controllerv1.ElectAwaitingResponse
 	records []*metadatav1.Record
 	size    int
-	// judged are the partitions that were named already.
-	judged map[fsm.PartitionID]bool
+	// seen are the partitions that were named already.
+	seen map[fsm.PartitionID]bool
 }
 
-func (g *goAhead) judgeNamed(tp *controllerv1.TopicPartition) {
+func (g *forcedElection) electNamed(tp *controllerv1.TopicPartition) {
 	topic, ok := g.img.TopicByName(tp.GetTopic())
 	if !ok {
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", tp.GetTopic())
@@ -246,23 +246,23 @@ func (g *goAhead) judgeNamed(tp *controllerv1.TopicPartition) {
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d", topic.Name(), tp.GetPartitionId())
 	case !p.AwaitingInventory:
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition awaits no inventory")
-	case g.judged[id]:
+	case g.seen[id]:
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the partition is named twice")
 	default:
-		if g.judged == nil {
-			g.judged = map[fsm.PartitionID]bool{}
+		if g.seen == nil {
+			g.seen = map[fsm.PartitionID]bool{}
 		}
-		g.judged[id] = true
-		g.judge(id)
+		g.seen[id] = true
+		g.elect(id)
 	}
 }
 
-// judge elects a leader of a partition that awaits inventories, if anybody can lead.
-func (g *goAhead) judge(id fsm.PartitionID) {
+// elect elects a leader of a partition that awaits inventories, if anybody can lead.
+func (g *forcedElection) elect(id fsm.PartitionID) {
 	topic, _ := g.img.Topic(id.Topic)
 	p, _ := topic.Partition(id.Partition)
 	b, named := g.env.newBallot(g.img, id, p), &controllerv1.TopicPartition{Topic: topic.Name(), PartitionId: id.Partition}
-	more := g.env.withMore(g.img, b)
+	more := g.env.longerStrays(g.img, b)
 	if rec := g.env.rejoin(g.img, id, p, more); rec != nil {
 		if g.add(rec) {
 			g.refuse(named, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE,
@@ -275,12 +275,12 @@ func (g *goAhead) judge(id fsm.PartitionID) {
 		return
 	}
 	if g.add(b.elect(g.img)...) {
-		g.reply.Elections = append(g.reply.Elections, b.told(topic))
+		g.reply.Elections = append(g.reply.Elections, b.toProto(topic))
 	}
 }
 
 // add takes in the records of one partition, or counts it as one that remains if the batch has no room for them.
-func (g *goAhead) add(records ...*metadatav1.Record) bool {
+func (g *forcedElection) add(records ...*metadatav1.Record) bool {
 	size := 0
 	for _, r := range records {
 		size += proto.Size(r) + 6
@@ -293,7 +293,7 @@ func (g *goAhead) add(records ...*metadatav1.Record) bool {
 	return true
 }
 
-func (g *goAhead) refuse(tp *controllerv1.TopicPartition, code controllerv1.ErrorCode, format string, args ...any) {
+func (g *forcedElection) refuse(tp *controllerv1.TopicPartition, code controllerv1.ErrorCode, format string, args ...any) {
 	if len(g.reply.GetRefused()) == maxListed {
 		g.reply.Remaining++
 		return
@@ -303,10 +303,10 @@ func (g *goAhead) refuse(tp *controllerv1.TopicPartition, code controllerv1.Erro
 	})
 }
 
-// told is the election as the operator sees it.
-func (b *ballot) told(topic *fsm.Topic) *controllerv1.RecoveryElection {
+// toProto is the election as the operator sees it.
+func (b *ballot) toProto(topic *fsm.Topic) *controllerv1.RecoveryElection {
 	if e := b.recovery(); e != nil {
-		return electionTold(topic, b.id, e)
+		return electionToProto(topic, b.id, e)
 	}
 	return &controllerv1.RecoveryElection{
 		Topic: topic.Name(), TopicId: b.id.Topic.Bytes(), PartitionId: b.id.Partition,
@@ -314,16 +314,16 @@ func (b *ballot) told(topic *fsm.Topic) *controllerv1.RecoveryElection {
 	}
 }
 
-func electionTold(topic *fsm.Topic, id fsm.PartitionID, e *fsm.RecoveryElection) *controllerv1.RecoveryElection {
-	told := &controllerv1.RecoveryElection{
+func electionToProto(topic *fsm.Topic, id fsm.PartitionID, e *fsm.RecoveryElection) *controllerv1.RecoveryElection {
+	out := &controllerv1.RecoveryElection{
 		Topic: topic.Name(), TopicId: id.Topic.Bytes(), PartitionId: id.Partition,
 		Leader: e.Leader, LeaderEpoch: e.LeaderEpoch, LogEndOffset: e.LogEndOffset, Missing: slices.Clone(e.Missing),
 	}
 	for _, l := range e.Late {
-		told.Late = append(told.Late, &controllerv1.ReplicaReport{
+		out.Late = append(out.Late, &controllerv1.ReplicaReport{
 			BrokerId: l.Broker, Present: l.LogEndOffset > 0 || l.LastLeaderEpoch >= 0, LastLeaderEpoch: l.LastLeaderEpoch,
 			LogStartOffset: l.LogStartOffset, LogEndOffset: l.LogEndOffset,
 		})
 	}
-	return told
+	return out
 }

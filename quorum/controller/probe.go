@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// herdWindow is the time in which closed sessions count as one event. More than max(1, a third) of the brokers in it
+	// massDisconnectWindow is the time in which closed sessions count as one event. More than max(1, a third) of the brokers in it
 	// have a common cause, and then sessions decide. A broker that was heard since, or came back as another process, is
 	// not counted: it is not gone, and says nothing of one that goes now.
-	herdWindow = time.Second
-	// closingSettles is how long the probe of a closed session waits for the other members of a herd, and for the broker
+	massDisconnectWindow = time.Second
+	// probeDelay is how long the probe of a closed session waits for the other members of a herd, and for the broker
 	// to open another session. It is what a kill costs besides the commit.
-	closingSettles = 50 * time.Millisecond
-	// claimSettles is how long brokers have to find a new active controller before the silent ones are probed.
-	claimSettles = time.Second
+	probeDelay = 50 * time.Millisecond
+	// failoverGrace is how long brokers have to find a new active controller before the silent ones are probed.
+	failoverGrace = time.Second
 	// maxProbes bounds the connections that are attempted at a time (I20).
 	maxProbes = 16
 )
@@ -112,7 +112,7 @@ type Watch struct {
 	closings []closing
 	// claimedAt is when the claim was opened; silentAt is when silent brokers become suspects, zero when they have.
 	claimedAt, silentAt time.Time
-	herds               uint64
+	massDisconnects     uint64
 }
 
 // reach is what trying to connect to a broker showed.
@@ -133,11 +133,11 @@ func NewWatch() *Watch {
 	return &Watch{reached: map[int32]reach{}, inFlight: map[int32]Probe{}, suspects: map[int32]*Suspicion{}}
 }
 
-// Herds counts the closings that came in a herd.
-func (w *Watch) Herds() uint64 { return w.herds }
+// MassDisconnects counts the closings that came in a herd.
+func (w *Watch) MassDisconnects() uint64 { return w.massDisconnects }
 
-// Look takes the brokers of an image: it forgets those that are not unfenced, and plans to try those that are new.
-func (w *Watch) Look(img *fsm.Image) {
+// SyncBrokers takes the brokers of an image: it forgets those that are not unfenced, and plans to try those that are new.
+func (w *Watch) SyncBrokers(img *fsm.Image) {
 	before := w.reached
 	w.reached, w.untried = make(map[int32]reach, len(before)), nil
 	for b := range img.Brokers() {
@@ -163,14 +163,14 @@ func probedAddress(b *fsm.Broker) (string, bool) {
 
 // Claimed begins the watch of an active controller. Brokers that could not be reached are tried again.
 func (w *Watch) Claimed(img *fsm.Image, now time.Time) {
-	w.Rest()
-	w.claimedAt, w.silentAt = now, now.Add(claimSettles)
+	w.Deactivate()
+	w.claimedAt, w.silentAt = now, now.Add(failoverGrace)
 	maps.DeleteFunc(w.reached, func(_ int32, r reach) bool { return r.remote == "" })
-	w.Look(img)
+	w.SyncBrokers(img)
 }
 
-// Rest ends the watch of an active controller: it suspects nobody.
-func (w *Watch) Rest() {
+// Deactivate ends the watch of an active controller: it suspects nobody.
+func (w *Watch) Deactivate() {
 	clear(w.suspects)
 	w.closings, w.silentAt = nil, time.Time{}
 }
@@ -180,28 +180,28 @@ func (w *Watch) Closed(img *fsm.Image, live *Liveness, broker int32, brokerEpoch
 	if b, ok := img.Broker(broker); !ok || b.Fenced || b.Epoch != brokerEpoch {
 		return
 	}
-	s := &Suspicion{BrokerID: broker, BrokerEpoch: brokerEpoch, Since: at, due: at.Add(closingSettles)}
+	s := &Suspicion{BrokerID: broker, BrokerEpoch: brokerEpoch, Since: at, due: at.Add(probeDelay)}
 	w.suspect(img, live, closing{Suspicion: s, at: at})
 }
 
 // suspect applies the herd rule.
 func (w *Watch) suspect(img *fsm.Image, live *Liveness, news closing) {
 	w.closings = slices.DeleteFunc(w.closings, func(c closing) bool {
-		return c.BrokerID == news.BrokerID || news.at.Sub(c.at) > herdWindow || live.clears(c.Suspicion)
+		return c.BrokerID == news.BrokerID || news.at.Sub(c.at) > massDisconnectWindow || live.clears(c.Suspicion)
 	})
 	w.closings = append(w.closings, news)
-	if len(w.closings) <= w.herdLimit(img) {
+	if len(w.closings) <= w.disconnectLimit(img) {
 		w.suspects[news.BrokerID] = news.Suspicion
 		return
 	}
-	w.herds++
+	w.massDisconnects++
 	for _, c := range w.closings {
 		delete(w.suspects, c.BrokerID) // an answer that is on its way means nothing any more
 	}
 }
 
-// herdLimit is how many brokers may close within the window. Those that were fenced meanwhile count as brokers, too.
-func (w *Watch) herdLimit(img *fsm.Image) int {
+// disconnectLimit is how many brokers may close within the window. Those that were fenced meanwhile count as brokers, too.
+func (w *Watch) disconnectLimit(img *fsm.Image) int {
 	brokers := 0
 	for b := range img.Brokers() {
 		if !b.Fenced || slices.ContainsFunc(w.closings, func(c closing) bool { return c.BrokerID == b.ID }) {

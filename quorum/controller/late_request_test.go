@@ -14,7 +14,7 @@ func TestALateRequestIsRefused(t *testing.T) {
 	for id := range int32(2) {
 		w.up(id + 1)
 	}
-	create := InTime(CreateTopics)
+	create := RefuseLate(CreateTopics)
 	code := func(heard int64) controllerv1.ErrorCode {
 		t.Helper()
 		d := create(w.img, w.env, &controllerv1.CreateTopicsRequest{
@@ -30,13 +30,13 @@ func TestALateRequestIsRefused(t *testing.T) {
 		t.Fatalf("a request in time is refused: %s", c)
 	}
 	b, _ := w.img.Broker(2)
-	tell(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}), nil)
+	commit(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2, Hold: metadatav1.BrokerHold_BROKER_HOLD_FENCED}), nil)
 	for _, next := range []func(){
 		func() {},
 		func() { w.liveness.Reset(w.img, w.env.Now) }, // another controller
 		func() {
-			tell(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2}), nil)
-			tell(w, Heartbeat(w.img, w.env, &controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()}), nil)
+			commit(w, HoldBroker(w.img, w.env, &controllerv1.HoldBrokerRequest{BrokerId: 2}), nil)
+			commit(w, Heartbeat(w.img, w.env, &controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: b.Epoch, MetadataOffset: w.img.AppliedOffset()}), nil)
 		},
 	} {
 		next()
@@ -57,21 +57,21 @@ func TestARequestMeansTheTopicThatItsBrokerKnew(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	topics := []*controllerv1.CreatableTopic{{Name: "foo", NumPartitions: 1, ReplicationFactor: 1}}
-	tell(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
+	commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
 	first, _ := w.img.TopicByName("foo")
 	req := &controllerv1.DeleteTopicsRequest{
 		Topics:  []*controllerv1.DeletableTopic{{Name: "foo"}},
 		Context: &controllerv1.RequestContext{KnownTopics: []*controllerv1.KnownTopic{{Name: "foo", TopicId: first.ID().Bytes()}}},
 	}
-	remove := InTime(DeleteTopics)
-	tell(w, remove(w.img, w.env, req), nil)
+	remove := RefuseLate(DeleteTopics)
+	commit(w, remove(w.img, w.env, req), nil)
 	if _, ok := w.img.TopicByName("foo"); ok {
 		t.Fatal("the topic is still there")
 	}
 	if d := remove(w.img, w.env, req); d.Refused != nil {
 		t.Fatalf("a topic that does not exist is for the request itself to judge: %v", d.Refused)
 	}
-	tell(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
+	commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
 	if d := remove(w.img, w.env, req); d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION {
 		t.Fatalf("the new topic is deleted by a request that means the old one: %v", d.Reply)
 	}

@@ -27,7 +27,7 @@ func planWorld(t *testing.T, brokers, racks int, assignments [][]int32) *world {
 	for i, ids := range assignments {
 		topic.Assignments = append(topic.Assignments, &controllerv1.ReplicaAssignment{PartitionId: int32(i), BrokerIds: ids})
 	}
-	tell(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 	return w
 }
 

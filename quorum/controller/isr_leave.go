@@ -42,7 +42,7 @@ func (d *departure) records(yield func(*metadatav1.Record) bool) bool {
 
 // leaves tells whether a broker that goes means anything to a partition.
 func leaves(p *fsm.Partition, broker int32, lost *logLoss) bool {
-	return slices.Contains(p.ISR, broker) || p.Leader == broker || (lost.affects(broker) && counts(*p, broker))
+	return slices.Contains(p.ISR, broker) || p.Leader == broker || (lost.affects(broker) && mayHaveAllRecords(*p, broker))
 }
 
 // leaveISR takes the brokers in gone out of one ISR, and those in lost out of the list of eligible replicas.
@@ -95,18 +95,18 @@ func (d *departure) enter(topic fsm.UUID) {
 
 // record returns the change of a partition of the topic, nil if nothing changes.
 func (d *departure) record(partition int32) *metadatav1.Record {
-	standing, common := d.topic.PartitionState(partition)
-	like, known := d.alike[standing]
+	state, common := d.topic.PartitionState(partition)
+	like, known := d.alike[state]
 	if !common || !known {
 		like = d.decide(partition)
 	}
 	if common && !known {
-		d.alike[standing] = like
+		d.alike[state] = like
 	}
 	if like == nil {
 		return nil
 	}
-	return d.restate(like, partition)
+	return d.copyChange(like, partition)
 }
 
 // decide finds the change of one partition for itself.
@@ -119,8 +119,8 @@ func (d *departure) decide(partition int32) *metadatav1.PartitionChange {
 	return d.env.leaveISR(d.img, fsm.PartitionID{Topic: d.topic.ID(), Partition: partition}, p, d.gone, d.lost).record()
 }
 
-// restate says the same of a partition as was said of another; the two share the lists.
-func (d *departure) restate(like *metadatav1.PartitionChange, partition int32) *metadatav1.Record {
+// copyChange says the same of a partition as was said of another; the two share the lists.
+func (d *departure) copyChange(like *metadatav1.PartitionChange, partition int32) *metadatav1.Record {
 	r := &struct { // one allocation instead of three
 		record metadatav1.Record
 		kind   metadatav1.Record_PartitionChange

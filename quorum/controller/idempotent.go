@@ -9,21 +9,21 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Answered makes a decision that answers a retry as it answered the first attempt. What a request with an id was
+// Idempotent makes a decision that answers a retry as it answered the first attempt. What a request with an id was
 // answered is written down as the last record of what it changed, so that it is known exactly where the change is known:
 // also to another controller, and after a restart. A request that changed nothing is decided again.
-func Answered[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
+func Idempotent[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		kind := kindOf(req)
-		if env.RequestID.IsZero() || kind == "" || IsRehearsal(req) {
+		if env.RequestID.IsZero() || kind == "" || IsDryRun(req) {
 			return decide(img, env, req)
 		}
 		if a, ok := img.StoredResponse(env.RequestID, kind); ok {
-			return repeated[Resp](a)
+			return storedResponse[Resp](a)
 		}
 		d := decide(img, env, req)
 		if d.Refused == nil && len(d.Batches) > 0 {
-			env.writeAnswer(d.Batches[len(d.Batches)-1], kind, d.Reply)
+			env.storeResponse(d.Batches[len(d.Batches)-1], kind, d.Reply)
 		}
 		return d
 	}
@@ -38,8 +38,8 @@ func kindOf(req any) string {
 	return string(m.ProtoReflect().Descriptor().FullName())
 }
 
-// repeated is the first answer. It is true at the metadata offset of its record.
-func repeated[Resp any](a *fsm.StoredResponse) Decision[Resp] {
+// storedResponse is the first answer. It is true at the metadata offset of its record.
+func storedResponse[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	var reply Resp
 	m, ok := any(reply).(proto.Message)
 	if ok {
@@ -57,9 +57,9 @@ func repeated[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	return Decision[Resp]{Reply: typed}
 }
 
-// writeAnswer adds the answer to the batch. One that has no room is not kept: then a retry is decided again, as for a
+// storeResponse adds the answer to the batch. One that has no room is not kept: then a retry is decided again, as for a
 // request without an id.
-func (e *Env) writeAnswer(batch *metadatav1.Batch, kind string, reply any) {
+func (e *Env) storeResponse(batch *metadatav1.Batch, kind string, reply any) {
 	m, ok := reply.(proto.Message)
 	if !ok {
 		return

@@ -17,48 +17,48 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxRehearsedPartitions bounds the partitions that a rehearsal shows (I20). Their number is told besides.
-const maxRehearsedPartitions = 1_000
+// maxDryRunPartitions bounds the partitions that a rehearsal shows (I20). Their number is told besides.
+const maxDryRunPartitions = 1_000
 
-// Rehearsable makes a decision that can be rehearsed of one that changes something: a request with validate_only is
+// WithDryRun makes a decision that can be rehearsed of one that changes something: a request with validate_only is
 // decided like any other, on a fork of the image, and answered with what it would have written. It changes nothing.
 //
 // Topic ids and places are drawn from dice that fall the same for the same image, so that a request writes the records
 // that its rehearsal showed, unless something else was decided in between.
-func Rehearsable[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
+func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
-		fair := *env
-		fair.Rand = diceOf(img)
-		asked, rehearsed := inEarnest(req)
-		d := decide(img, &fair, asked)
-		if !rehearsed || d.Refused != nil {
+		seeded := *env
+		seeded.Rand = randFor(img)
+		asked, isDryRun := withoutValidateOnly(req)
+		d := decide(img, &seeded, asked)
+		if !isDryRun || d.Refused != nil {
 			return d
 		}
-		r, err := fair.rehearse(img, d.Batches)
+		r, err := seeded.dryRun(img, d.Batches)
 		if err != nil {
 			return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "the decision does not fold: %v", err)
 		}
-		setRehearsal(d.Reply, r)
+		setDryRun(d.Reply, r)
 		return Decision[Resp]{Reply: d.Reply}
 	}
 }
 
-// diceOf are seeded with everything that tells one image from another.
-func diceOf(img *fsm.Image) *rand.Rand {
+// randFor are seeded with everything that tells one image from another.
+func randFor(img *fsm.Image) *rand.Rand {
 	lineage, digest := img.Lineage().ID, img.Digest()
 	seed := append([]byte("skiff.dice.1"), lineage.UUID[:]...)
 	seed = binary.BigEndian.AppendUint64(seed, uint64(img.NextOffset())) //nolint:gosec // the bits, not the number
 	return rand.New(rand.NewChaCha8(sha256.Sum256(append(seed, digest[:]...))))
 }
 
-// IsRehearsal tells whether a request only asks what it would do.
-func IsRehearsal(req any) bool {
-	_, rehearsed := inEarnest(req)
-	return rehearsed
+// IsDryRun tells whether a request only asks what it would do.
+func IsDryRun(req any) bool {
+	_, isDryRun := withoutValidateOnly(req)
+	return isDryRun
 }
 
-// inEarnest is the request without validate_only, and whether that was set.
-func inEarnest[Req any](req Req) (Req, bool) {
+// withoutValidateOnly is the request without validate_only, and whether that was set.
+func withoutValidateOnly[Req any](req Req) (Req, bool) {
 	m, ok := any(req).(proto.Message)
 	if !ok {
 		return req, false
@@ -67,14 +67,14 @@ func inEarnest[Req any](req Req) (Req, bool) {
 	if field == nil || field.Kind() != protoreflect.BoolKind || !m.ProtoReflect().Get(field).Bool() {
 		return req, false
 	}
-	earnest := proto.Clone(m)
-	earnest.ProtoReflect().Clear(field)
-	typed, ok := any(earnest).(Req)
+	clone := proto.Clone(m)
+	clone.ProtoReflect().Clear(field)
+	typed, ok := any(clone).(Req)
 	return typed, ok
 }
 
-// setRehearsal fills in the reply's field of that name.
-func setRehearsal(reply any, r *controllerv1.Rehearsal) {
+// setDryRun fills in the reply's field of that name.
+func setDryRun(reply any, r *controllerv1.Rehearsal) {
 	m, ok := reply.(proto.Message)
 	if !ok {
 		return
@@ -84,8 +84,8 @@ func setRehearsal(reply any, r *controllerv1.Rehearsal) {
 	}
 }
 
-// rehearse folds the batches into a fork of the image and compares.
-func (e *Env) rehearse(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1.Rehearsal, error) {
+// dryRun folds the batches into a fork of the image and compares.
+func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1.Rehearsal, error) {
 	r := &controllerv1.Rehearsal{MetadataOffset: img.AppliedOffset(), Before: clusterState(img), After: clusterState(img)}
 	if len(batches) == 0 {
 		return r, nil
@@ -128,7 +128,7 @@ func (e *Env) comparePartitions(r *controllerv1.Rehearsal, before, after *fsm.Im
 			change := &controllerv1.RehearsedPartition{
 				Topic: t.Name, PartitionId: p.Partition, Before: e.partitionState(before, t.Name, p.Old), After: e.partitionState(after, t.Name, p.New),
 			}
-			if len(r.GetPartitions()) < maxRehearsedPartitions {
+			if len(r.GetPartitions()) < maxDryRunPartitions {
 				r.Partitions = append(r.Partitions, change)
 			}
 			countMargin(r.GetBefore(), change.GetBefore())
@@ -191,18 +191,18 @@ func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
 
 // irreversible says what no later request brings back.
 func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadatav1.Record) []string {
-	var said []string
+	var lines []string
 	for _, t := range delta.Topics {
 		switch {
 		case t.New == nil:
-			said = append(said, fmt.Sprintf("topic %s is deleted with its %d partitions; `skiff topic undelete` brings it back for 24 hours, or until a broker's space gets low, and nothing does later",
+			lines = append(lines, fmt.Sprintf("topic %s is deleted with its %d partitions; `skiff topic undelete` brings it back for 24 hours, or until a broker's space gets low, and nothing does later",
 				t.Name, t.Old.NumPartitions()))
 			if t.Name == consumerOffsetsTopic {
-				said = append(said, "every consumer group loses its committed offsets, and begins where its consumers' auto.offset.reset says")
+				lines = append(lines, "every consumer group loses its committed offsets, and begins where its consumers' auto.offset.reset says")
 			}
 			continue
 		case t.Old != nil && t.New.NumPartitions() > t.Old.NumPartitions():
-			said = append(said, fmt.Sprintf("topic %s has %d partitions from then on: partitions cannot be taken away, and keys map to other ones",
+			lines = append(lines, fmt.Sprintf("topic %s has %d partitions from then on: partitions cannot be taken away, and keys map to other ones",
 				t.Name, t.New.NumPartitions()))
 		}
 		for _, p := range t.Partitions {
@@ -211,25 +211,25 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 				if l := e.liveLogs(before, fsm.PartitionID{Topic: t.New.ID(), Partition: p.Partition}, *p.Old); l != nil {
 					text += "; " + l.String()
 				}
-				said = append(said, text)
+				lines = append(lines, text)
 			}
 		}
 	}
 	for _, b := range delta.Brokers {
 		if b.New == nil {
-			said = append(said, fmt.Sprintf("broker %d is forgotten; it still stands in %d replica lists, and registers again if its process lives",
+			lines = append(lines, fmt.Sprintf("broker %d is forgotten; it still stands in %d replica lists, and registers again if its process lives",
 				b.ID, after.NumReplicasOf(b.ID)))
-			said = append(said, givenUp(before, b.ID)...)
+			lines = append(lines, soleCopies(before, b.ID)...)
 		}
 	}
-	said = append(said, e.pendingUncleanElections(before, after)...)
-	said = append(said, lostELRs(before, records)...)
-	return append(said, raisedELR(before, after, records)...)
+	lines = append(lines, e.pendingUncleanElections(before, after)...)
+	lines = append(lines, lostELRs(before, records)...)
+	return append(lines, raisedELR(before, after, records)...)
 }
 
 // pendingUncleanElections warns of the elections that follow when a request turns unclean.leader.election.enable on.
 func (e *Env) pendingUncleanElections(before, after *fsm.Image) []string {
-	var said []string
+	var lines []string
 	for id := range after.Leaderless() {
 		if e.automatic(after, id.Topic) != electUnclean || e.automatic(before, id.Topic) == electUnclean {
 			continue
@@ -237,50 +237,50 @@ func (e *Env) pendingUncleanElections(before, after *fsm.Image) []string {
 		topic, _ := after.Topic(id.Topic)
 		p, _ := topic.Partition(id.Partition)
 		if l := e.liveLogs(after, id, p); l != nil {
-			said = append(said, fmt.Sprintf("%s-%d: an unclean election follows immediately and may lose acknowledged records; %s", topic.Name(), id.Partition, l))
+			lines = append(lines, fmt.Sprintf("%s-%d: an unclean election follows immediately and may lose acknowledged records; %s", topic.Name(), id.Partition, l))
 		}
 	}
-	return said
+	return lines
 }
 
-// givenUp says which partitions lose records if a broker that is forgotten comes back with an empty disk.
-func givenUp(before *fsm.Image, broker int32) []string {
-	var said []string
+// soleCopies says which partitions lose records if a broker that is forgotten comes back with an empty disk.
+func soleCopies(before *fsm.Image, broker int32) []string {
+	var lines []string
 	for id := range before.PartitionsOf(broker) {
 		p, ok := before.Partition(id)
 		if !ok || !p.OnlyOn(broker) {
 			continue
 		}
 		if t, ok := before.Topic(id.Topic); ok {
-			said = append(said, fmt.Sprintf("%s-%d: only broker %d has all records; they are lost if it starts again with an empty disk", t.Name(), id.Partition, broker))
+			lines = append(lines, fmt.Sprintf("%s-%d: only broker %d has all records; they are lost if it starts again with an empty disk", t.Name(), id.Partition, broker))
 		}
 	}
-	return said
+	return lines
 }
 
 // newlyCompacted says what compaction takes from the topics that it begins for.
 func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Record) []string {
-	var said []string
-	judge := func(static topicconfig.Static, topic string) {
+	var lines []string
+	check := func(static topicconfig.Static, topic string) {
 		if _, ok := before.TopicByName(topic); ok && !topicconfig.Of(before, static, topic).Compact && topicconfig.Of(after, static, topic).Compact {
-			said = append(said, fmt.Sprintf("topic %s is compacted from then on: records without a key are removed, and of each key all but the newest", topic))
+			lines = append(lines, fmt.Sprintf("topic %s is compacted from then on: records without a key are removed, and of each key all but the newest", topic))
 		}
 	}
 	for _, r := range records {
 		c, static := r.GetConfig(), e.Defaults.Topics
 		switch c.GetKey() {
 		case topicconfig.CleanupPolicy:
-			judge(static, c.GetResourceName())
+			check(static, c.GetResourceName())
 		case "log." + topicconfig.CleanupPolicy:
 			if id, err := strconv.ParseInt(c.GetResourceName(), 10, 32); err == nil {
 				static = static.On(int32(id)) // what the others have does not count
 			}
 			for t := range after.Topics() {
-				judge(static, t.Name())
+				check(static, t.Name())
 			}
 		}
 	}
-	return said
+	return lines
 }
 
 // lostELRs says which eligible replicas are forgotten.
@@ -298,21 +298,21 @@ func raisedELR(before, after *fsm.Image, records []*metadatav1.Record) []string 
 	if before.FeatureLevel(fsm.FeatureELR) > 0 || after.FeatureLevel(fsm.FeatureELR) == 0 {
 		return nil
 	}
-	said := []string{fmt.Sprintf("%s can be lowered again only while every partition has somebody in its ISR", fsm.FeatureELR)}
+	lines := []string{fmt.Sprintf("%s can be lowered again only while every partition has somebody in its ISR", fsm.FeatureELR)}
 	for _, r := range records {
 		if c := r.GetConfig(); c != nil && c.Value == nil {
-			return append(said, fmt.Sprintf("%s of single brokers is taken away, and does not come back when the level is lowered", topicconfig.MinInSyncReplicas))
+			return append(lines, fmt.Sprintf("%s of single brokers is taken away, and does not come back when the level is lowered", topicconfig.MinInSyncReplicas))
 		}
 	}
-	return said
+	return lines
 }
 
-// maxSentences bounds the sentences of a rehearsal (I20).
-const maxSentences = 100
+// maxWarnings bounds the sentences of a rehearsal (I20).
+const maxWarnings = 100
 
-func bounded(said []string) []string {
-	if len(said) <= maxSentences {
-		return said
+func bounded(lines []string) []string {
+	if len(lines) <= maxWarnings {
+		return lines
 	}
-	return append(said[:maxSentences], fmt.Sprintf("and %d more of this kind", len(said)-maxSentences))
+	return append(lines[:maxWarnings], fmt.Sprintf("and %d more of this kind", len(lines)-maxWarnings))
 }

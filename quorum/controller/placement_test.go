@@ -94,8 +94,8 @@ func TestPlacementOfOneBroker(t *testing.T) {
 	}
 }
 
-// TestPlacementRefusesWhatCannotBe, with the numbers.
-func TestPlacementRefusesWhatCannotBe(t *testing.T) {
+// TestPlacementErrors, with the numbers.
+func TestPlacementErrors(t *testing.T) {
 	for _, row := range []struct {
 		racks  map[int32]string
 		fenced []int32
@@ -151,8 +151,8 @@ func TestPlacementKeepsItsPromises(t *testing.T) {
 	})
 }
 
-// TestPlacementIsDecidedByTheDice: equal dice, equal placement.
-func TestPlacementIsDecidedByTheDice(t *testing.T) {
+// TestPlacementIsDeterministic: equal dice, equal placement.
+func TestPlacementIsDeterministic(t *testing.T) {
 	img := cluster(t, map[int32]string{1: "a", 2: "a", 3: "b", 4: "", 5: ""}, 5)
 	a, b := newPlacer(img, dice(3)), newPlacer(img, dice(3))
 	for range 100 {

@@ -7,15 +7,15 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// InTime makes a decision that refuses requests of clients that may be gone. A broker that was paused forwards what clients sent before,
+// RefuseLate makes a decision that refuses requests of clients that may be gone. A broker that was paused forwards what clients sent before,
 // and those have given up and repeated it elsewhere. Example: a late DeleteTopics would delete the topic that the client has created
 // again.
-func InTime[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
+func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		if r, ok := any(req).(interface {
 			GetContext() *controllerv1.RequestContext
 		}); ok {
-			if refused := env.checkInTime(img, r.GetContext()); refused != nil {
+			if refused := env.checkNotLate(img, r.GetContext()); refused != nil {
 				return Decision[Resp]{Refused: refused}
 			}
 		}
@@ -23,8 +23,8 @@ func InTime[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) fu
 	}
 }
 
-// checkInTime compares what the forwarding broker knew when the request arrived there with what has changed since.
-func (e *Env) checkInTime(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
+// checkNotLate compares what the forwarding broker knew when the request arrived there with what has changed since.
+func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
 	if by := rc.GetForwardedBy(); by != nil {
 		b, ok := img.Broker(by.GetBrokerId())
 		if !ok || by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)) {

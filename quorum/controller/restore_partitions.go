@@ -6,23 +6,23 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// comeBack are those of a topic's new partitions of which brokers still hold replicas, by number. The topic had them before: they
+// recoverPartitions are those of a topic's new partitions of which brokers still hold replicas, by number. The topic had them before: they
 // were added after the snapshot of a restore was taken. They come back as those of a topic that is undeleted: where their
 // replicas are, and the greatest log leads.
-func (g *growth) comeBack(topic *fsm.Topic, t *controllerv1.GrowingTopic, factor int) (map[int32]*metadatav1.Record, *controllerv1.Error) {
+func (g *growth) recoverPartitions(topic *fsm.Topic, t *controllerv1.GrowingTopic, factor int) (map[int32]*metadatav1.Record, *controllerv1.Error) {
 	if len(g.img.Lineage().Ancestors) > 0 {
 		if refused := g.env.refuseUnreported(g.img); refused != nil {
 			return nil, itemError(refused.Code, "%s", refused.Message)
 		}
 	}
-	found := g.env.strays(g.img, func(h *heldReplica) bool { return h.id.Topic == topic.ID() && h.id.Partition < t.GetCount() })
+	found := g.env.strays(g.img, func(h *replicaLog) bool { return h.id.Topic == topic.ID() && h.id.Partition < t.GetCount() })
 	if len(found) == 0 {
 		return nil, nil
 	}
 	if t.GetAssigned() {
 		return nil, badAssignment("brokers still hold partitions that topic %s had before; ask without assignments, and they come back where they are", topic.Name())
 	}
-	if refused := g.env.refuseAway(g.img); refused != nil {
+	if refused := g.env.refuseIfBrokerDown(g.img); refused != nil {
 		return nil, itemError(refused.Code, "topic %s had more partitions before: %s", topic.Name(), refused.Message)
 	}
 	stray := found[0]

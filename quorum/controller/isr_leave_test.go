@@ -52,7 +52,7 @@ func (h *moves) createAlike(t *rapid.T, name string) {
 		topic.Assignments = append(topic.Assignments, &controllerv1.ReplicaAssignment{PartitionId: i, BrokerIds: replicas})
 		h.logs[fmt.Sprintf("%s-%d", name, i)] = &replicaLogs{end: map[int32]int{}, target: replicas}
 	}
-	tell(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
+	commit(h.world, CreateTopics(h.img, h.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{topic}}), nil)
 }
 
 func (h *moves) unclean(t *rapid.T) {
@@ -91,8 +91,8 @@ func leaveAlone(img *fsm.Image, env *Env, gone []int32, lost *logLoss) []*metada
 	return records
 }
 
-// TestRestatedChangeSaysAllThatTheFirstSaid has every field of a change in it, those included that nobody has thought of yet.
-func TestRestatedChangeSaysAllThatTheFirstSaid(t *testing.T) {
+// TestCopyChangeCopiesEveryField has every field of a change in it, those included that nobody has thought of yet.
+func TestCopyChangeCopiesEveryField(t *testing.T) {
 	like := &metadatav1.PartitionChange{}
 	m := like.ProtoReflect()
 	for i := range m.Descriptor().Fields().Len() {
@@ -107,7 +107,7 @@ func TestRestatedChangeSaysAllThatTheFirstSaid(t *testing.T) {
 			m.Set(f, protoreflect.ValueOfInt32(7))
 		}
 	}
-	got := (&departure{topicID: []byte{2}}).restate(like, 8).GetPartitionChange()
+	got := (&departure{topicID: []byte{2}}).copyChange(like, 8).GetPartitionChange()
 	want := proto.Clone(like).(*metadatav1.PartitionChange)
 	want.TopicId, want.PartitionId = []byte{2}, 8
 	if !proto.Equal(got, want) {

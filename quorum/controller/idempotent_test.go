@@ -16,10 +16,10 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	for id := range int32(3) {
 		w.up(id + 1)
 	}
-	create := Answered(Rehearsable(CreateTopics))
+	create := Idempotent(WithDryRun(CreateTopics))
 	req := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "foo", NumPartitions: 2, ReplicationFactor: 2}}}
 	first := create(w.img, w.env, req)
-	tell(w, first, nil)
+	commit(w, first, nil)
 	topic, ok := w.img.TopicByName("foo")
 	if !ok || first.Reply.GetTopics()[0].GetError() != nil {
 		t.Fatalf("%v", first.Reply)
@@ -45,19 +45,19 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	}
 }
 
-// TestAnAnswerWithoutRoomIsNotKept: the request takes effect all the same, and its retry is decided again (I20).
-func TestAnAnswerWithoutRoomIsNotKept(t *testing.T) {
+// TestAnOversizedResponseIsNotStored: the request takes effect all the same, and its retry is decided again (I20).
+func TestAnOversizedResponseIsNotStored(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	req := &controllerv1.CreateTopicsRequest{}
 	for i := range 200 {
 		req.Topics = append(req.Topics, &controllerv1.CreatableTopic{Name: fmt.Sprint("topic-", i), NumPartitions: 1, ReplicationFactor: 1})
 	}
-	create := Answered(CreateTopics)
-	tell(w, create(w.img, w.env, req), nil)
+	create := Idempotent(CreateTopics)
+	commit(w, create(w.img, w.env, req), nil)
 	w.env.Limits.MaxRecordsPerBatch = 2
 	w.env.RequestID = fsm.UUID{0xbb, 3}
-	tell(w, create(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "full", NumPartitions: 1, ReplicationFactor: 1}}}), nil)
+	commit(w, create(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "full", NumPartitions: 1, ReplicationFactor: 1}}}), nil)
 	if w.img.NumTopics() != 201 {
 		t.Errorf("%d topics", w.img.NumTopics())
 	}

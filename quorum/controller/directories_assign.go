@@ -15,7 +15,7 @@ const maxAssignedReplicas = 2_250
 // judged alone. A replica in a directory that is not online leaves the ISR and leads no more, as if the directory had
 // failed just now. What is known already is no record.
 func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRequest) Decision[*controllerv1.AssignReplicasResponse] {
-	b, ok := holder(img, req.GetBrokerId(), req.GetBrokerEpoch())
+	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
 		stale := staleBroker(b, req.GetBrokerId(), req.GetBrokerEpoch())
 		return refuse[*controllerv1.AssignReplicasResponse](stale.GetCode(), "%s", stale.GetMessage())
@@ -81,13 +81,13 @@ func (a *assigning) assign(item *controllerv1.ReplicaAssignmentToDirectory) (*me
 func (a *assigning) checkKept(id fsm.PartitionID, was fsm.Partition, directory fsm.UUID, topic string) *controllerv1.Error {
 	old := was.DirectoryOf(a.broker.ID)
 	switch {
-	case !a.forsakes(was, directory):
+	case !a.isRecreated(was, directory):
 		return nil
 	case was.AwaitingInventory:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 			"%s-%d awaits what directory %s of broker %d has, which is offline; bring it back, or have a leader elected without it: `skiff quorum awaiting`",
 			topic, id.Partition, old, a.broker.ID)
-	case !a.env.hasAllAlone(a.img, id, was, a.broker.ID):
+	case !a.env.hasOnlyCompleteLog(a.img, id, was, a.broker.ID):
 		return nil
 	}
 	return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
@@ -95,10 +95,10 @@ func (a *assigning) checkKept(id fsm.PartitionID, was fsm.Partition, directory f
 		topic, id.Partition, old, a.broker.ID)
 }
 
-// forsakes tells whether the replica is said to be elsewhere than in the directory where it was and which is offline: then
+// isRecreated tells whether the replica is said to be elsewhere than in the directory where it was and which is offline: then
 // it is a new one. A replica that was lost, because its log could not be opened, is the old one wherever it is found: a broker
 // begins no log in the place of one that is lost and counts.
-func (a *assigning) forsakes(was fsm.Partition, directory fsm.UUID) bool {
+func (a *assigning) isRecreated(was fsm.Partition, directory fsm.UUID) bool {
 	old := was.DirectoryOf(a.broker.ID)
 	return old != directory && old != fsm.LostDirectory && !a.broker.Online(old)
 }
@@ -115,11 +115,11 @@ func (a *assigning) move(id fsm.PartitionID, was fsm.Partition, at int, director
 		}
 		return up(broker) && hasOnline(a.img, &was, broker)
 	}
-	if !online || a.forsakes(was, directory) {
+	if !online || a.isRecreated(was, directory) {
 		c.isr = without(was.ISR, mine)
 		c.election = a.env.automatic(a.img, id.Topic)
 	}
-	if a.forsakes(was, directory) {
+	if a.isRecreated(was, directory) {
 		c.lost = &logLoss{broker: mine, kind: lostEverything}
 	}
 	if directory == a.broker.OnlyDirectory() && len(was.Directories) == 0 {

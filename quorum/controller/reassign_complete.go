@@ -2,10 +2,10 @@ package controller
 
 import "slices"
 
-// complete ends a running reassignment if the target ISR allows it (PartitionReassignmentReplicas): every replica that
+// maybeCompleteReassignment ends a running reassignment if the target ISR allows it (PartitionReassignmentReplicas): every replica that
 // is added is in the ISR and somebody stays in it. If more leave than come, all that stay must be in the ISR: fewer
 // replicas must not mean fewer copies of what is acknowledged.
-func (c *change) complete() {
+func (c *change) maybeCompleteReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return
 	}

@@ -47,9 +47,9 @@ func (e *Env) movedSince(img *fsm.Image, r *InventoryReport) []*metadatav1.Recor
 	return records
 }
 
-// withMore are the brokers that are no replicas and have reported a stray that is greater than the winner's log. A broker that
+// longerStrays are the brokers that are no replicas and have reported a stray that is greater than the winner's log. A broker that
 // was started again since the restore does not know any more to whom a partition was moved, but still has its log.
-func (e *Env) withMore(img *fsm.Image, b *ballot) []int32 {
+func (e *Env) longerStrays(img *fsm.Image, b *ballot) []int32 {
 	var list []int32
 	for broker := range img.Brokers() {
 		r := e.Inventories.of(img, broker.ID)

@@ -90,7 +90,7 @@ func (c *change) lastKnownELR(elr []int32) []int32 {
 	if len(c.was.ISR) > 0 {
 		list = c.lastMember()
 	}
-	if c.lost == nil || !counts(c.was, c.lost.broker) {
+	if c.lost == nil || !mayHaveAllRecords(c.was, c.lost.broker) {
 		return list
 	}
 	// An empty log must not count as a recent copy. It stays only if no other replica is left (I8).
@@ -124,9 +124,9 @@ func (c *change) lastKnownLeader(elr, lastKnown []int32) (int32, bool) {
 	return id, slices.Contains(c.replicas, id) && c.mayLead(id)
 }
 
-// keepLast writes down what is known of a partition that loses its last ISR member: with ELR off that member itself,
+// keepLastMember writes down what is known of a partition that loses its last ISR member: with ELR off that member itself,
 // else who led last.
-func (c *change) keepLast(now *fsm.Partition) {
+func (c *change) keepLastMember(now *fsm.Partition) {
 	now.ISR, now.ELR, now.LastKnownELR = c.lastMember(), nil, nil
 	if len(now.ISR) == 0 { // it was empty when ELR was on, and what is known stays known
 		now.ELR, now.LastKnownELR = c.was.ELR, c.was.LastKnownELR

@@ -54,8 +54,8 @@ func (r *ring) next(epoch int) (int32, bool) {
 	return id, true
 }
 
-func (r *ring) shuffle(dice *rand.Rand) {
-	dice.Shuffle(len(r.ids), func(i, j int) { r.ids[i], r.ids[j] = r.ids[j], r.ids[i] })
+func (r *ring) shuffle(rnd *rand.Rand) {
+	rnd.Shuffle(len(r.ids), func(i, j int) { r.ids[i], r.ids[j] = r.ids[j], r.ids[i] })
 }
 
 // next gives the rack's next broker, those that are up first.
@@ -67,8 +67,8 @@ func (k *rack) next(epoch int) (int32, bool) {
 }
 
 // newPlacer takes every registered broker that takes new replicas and is not shutting down. Fenced ones are used last.
-func newPlacer(img *fsm.Image, dice *rand.Rand) *placer {
-	p := &placer{rand: dice}
+func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
+	p := &placer{rand: rnd}
 	for b := range img.Brokers() { // by id, so each ring is sorted
 		if b.InControlledShutdown || !b.AcceptsReplicas() {
 			continue
@@ -89,11 +89,11 @@ func newPlacer(img *fsm.Image, dice *rand.Rand) *placer {
 		return cmp.Compare(a.name, b.name)
 	})
 	for _, k := range p.racks {
-		k.fenced.start(dice)
-		k.unfenced.start(dice)
+		k.fenced.start(rnd)
+		k.unfenced.start(rnd)
 	}
 	if len(p.racks) > 0 {
-		p.offset = dice.IntN(len(p.racks))
+		p.offset = rnd.IntN(len(p.racks))
 	}
 	return p
 }
@@ -105,9 +105,9 @@ func index(b bool) int {
 	return 0
 }
 
-func (r *ring) start(dice *rand.Rand) {
+func (r *ring) start(rnd *rand.Rand) {
 	if len(r.ids) > 0 {
-		r.offset = dice.IntN(len(r.ids))
+		r.offset = rnd.IntN(len(r.ids))
 	}
 }
 

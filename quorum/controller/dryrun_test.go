@@ -40,17 +40,17 @@ func valuesOf[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, R
 	trial := proto.Clone(req)
 	trial.ProtoReflect().Set(trial.ProtoReflect().Descriptor().Fields().ByName("validate_only"), validateOnly)
 	var said []string
-	shown := rehearsalOf(Rehearsable(decide)(w.img, w.env, trial.(Req)).Reply)
+	shown := dryRunOf(WithDryRun(decide)(w.img, w.env, trial.(Req)).Reply)
 	for _, v := range shown.GetValues() {
 		said = append(said, fmt.Sprintf("%s: %s -> %s", v.GetName(), v.GetBefore(), v.GetAfter()))
 	}
 	said = append(said, shown.GetIrreversible()...)
-	tell(w, decide(w.img, w.env, req), nil)
+	commit(w, decide(w.img, w.env, req), nil)
 	return said
 }
 
-// TestRehearsalsShowValuesBeforeAndAfter of configs, quotas, features and holds.
-func TestRehearsalsShowValuesBeforeAndAfter(t *testing.T) {
+// TestDryRunsShowValuesBeforeAndAfter of configs, quotas, features and holds.
+func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	w.create("orders", []int32{1})
@@ -98,8 +98,8 @@ func TestRehearsalsShowValuesBeforeAndAfter(t *testing.T) {
 	}
 }
 
-// TestRehearsalsSayWhatIsLostForGood: by compaction, and with the topic of committed offsets.
-func TestRehearsalsSayWhatIsLostForGood(t *testing.T) {
+// TestDryRunsWarnOfPermanentLoss: by compaction, and with the topic of committed offsets.
+func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	for _, name := range []string{"orders", "events", "__consumer_offsets"} {
@@ -132,8 +132,8 @@ func TestRehearsalsSayWhatIsLostForGood(t *testing.T) {
 	}
 }
 
-// TestRehearsalOfUnregisterNamesTheRecords that only the broker has.
-func TestRehearsalOfUnregisterNamesTheRecords(t *testing.T) {
+// TestDryRunOfUnregisterNamesTheRecords that only the broker has.
+func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	w.up(2)

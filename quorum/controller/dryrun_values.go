@@ -11,8 +11,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxRehearsedValues bounds the values that a rehearsal shows (I20).
-const maxRehearsedValues = 1_000
+// maxDryRunValues bounds the values that a rehearsal shows (I20).
+const maxDryRunValues = 1_000
 
 // notSet is how a value is told that the metadata does not have.
 const notSet = "not set"
@@ -22,7 +22,7 @@ func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image)
 	seen := map[string]bool{}
 	for _, record := range r.GetRecords() {
 		name, value := e.valueOf(record)
-		if name == "" || seen[name] || len(r.GetValues()) == maxRehearsedValues {
+		if name == "" || seen[name] || len(r.GetValues()) == maxDryRunValues {
 			continue
 		}
 		seen[name] = true
