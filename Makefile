@@ -115,6 +115,10 @@ matrix: ## kill processes at every write, sync, rename and removal of a file, an
 moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=report.md)
 	go test -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
+.PHONY: streams
+streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
+	cmd/test/conformance/streams/run.sh bin/skiff
+
 .PHONY: fuzz
 fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)
 	@.ci/fuzz '$(FUZZTIME)' '$(RUN)' '$(PKG)'
