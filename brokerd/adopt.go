@@ -133,9 +133,9 @@ func (a *Adoption) plan() error {
 // asideMark stands between the name of a metadata log that was moved aside and the time at which it was.
 const asideMark = ".aside-"
 
-// leftMetadata is the metadata of the lineage that an adopted broker left last, nil if there is none that can be read. It is a
+// previousMetadata is the metadata of the lineage that an adopted broker left last, nil if there is none that can be read. It is a
 // hint: where partitions were, and what topics were called.
-func leftMetadata(metadataDir string) *fsm.Image {
+func previousMetadata(metadataDir string) *fsm.Image {
 	left, err := filepath.Glob(metadataDir + asideMark + "*")
 	if err != nil || len(left) == 0 {
 		return nil
@@ -159,7 +159,7 @@ func (a *Adoption) planDirectory(d *directory) error {
 		return err
 	}
 	for _, id := range ids {
-		why := whyPut(theirs, id, a.NodeID)
+		why := strayReason(theirs, id, a.NodeID)
 		if why == "" {
 			a.Kept = append(a.Kept, id)
 			continue
@@ -243,10 +243,10 @@ func (a *Adoption) notNeeded(found bool) string {
 	return ""
 }
 
-// whyPut is why a replica cannot stay; empty if it can. Two lineages that part give out the same leader epochs for other
+// strayReason is why a replica cannot stay; empty if it can. Two lineages that part give out the same leader epochs for other
 // records, so that a log of one cannot be compared with the leader of the other. In a partition that awaits inventories
 // there is no leader yet: there the log is as good as any.
-func whyPut(theirs *fsm.Image, id fsm.PartitionID, nodeID int32) string {
+func strayReason(theirs *fsm.Image, id fsm.PartitionID, nodeID int32) string {
 	p, ok := theirs.Partition(id)
 	switch {
 	case !ok:
@@ -265,15 +265,15 @@ func (a *Adoption) Run() error {
 		return nil
 	}
 	for _, p := range a.Put {
-		if err := a.put(p); err != nil {
+		if err := a.moveToStray(p); err != nil {
 			return err
 		}
 	}
 	// Both name broker epochs of the lineage that is left.
-	if _, err := a.dirs.takeBootMarks(""); err != nil {
+	if _, err := a.dirs.checkBootMarks(""); err != nil {
 		return err
 	}
-	if _, err := a.dirs.takeCleanStops(); err != nil {
+	if _, err := a.dirs.consumeCleanStops(); err != nil {
 		return err
 	}
 	if a.Aside != "" {
@@ -296,8 +296,8 @@ func (a *Adoption) Run() error {
 	return nil
 }
 
-// put leaves the log as a clean stop leaves it, and moves it to the strays.
-func (a *Adoption) put(p PutReplica) error {
+// moveToStray leaves the log as a clean stop leaves it, and moves it to the strays.
+func (a *Adoption) moveToStray(p PutReplica) error {
 	log, err := partlog.Open(p.strays.PartitionDir(p.ID), partlog.Options{TopicID: p.ID.Topic, Partition: p.ID.Partition})
 	if err == nil {
 		err = log.Close()

@@ -100,7 +100,7 @@ func TestAKilledAdoptionIsFinishedByTheNext(t *testing.T) {
 			t.Fatalf("plan %+v", killed)
 		}
 		for i := range min(steps, 2) {
-			if err := killed.put(killed.Put[i]); err != nil {
+			if err := killed.moveToStray(killed.Put[i]); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -198,24 +198,24 @@ func TestWhatNeedsNoAdoption(t *testing.T) {
 	}
 }
 
-// TestALogThatPartsFromItsLeaderIsNotKept: the quorum's lineage has elected a leader already, under leader epochs that
+// TestADivergedLogBecomesAStray: the quorum's lineage has elected a leader already, under leader epochs that
 // the foreign log may have for other records.
-func TestALogThatPartsFromItsLeaderIsNotKept(t *testing.T) {
+func TestADivergedLogBecomesAStray(t *testing.T) {
 	theirs := withTopic(t, unfencedImage(t), 1)
 	id := fsm.PartitionID{Topic: fsm.UUID{15: 1}}
-	if why := whyPut(theirs, id, 1); !strings.Contains(why, "has a leader") {
+	if why := strayReason(theirs, id, 1); !strings.Contains(why, "has a leader") {
 		t.Errorf("%q", why)
 	}
-	if why := whyPut(theirs, id, 2); !strings.Contains(why, "does not give it to this broker") {
+	if why := strayReason(theirs, id, 2); !strings.Contains(why, "does not give it to this broker") {
 		t.Errorf("%q", why)
 	}
-	if why := whyPut(rebirth(t, theirs, theirs.ClusterID(), 0x41), id, 1); why != "" {
+	if why := strayReason(rebirth(t, theirs, theirs.ClusterID(), 0x41), id, 1); why != "" {
 		t.Errorf("%q", why)
 	}
 }
 
-// TestAnAdoptionIsOfEveryDirectory: one that is left out is refused, and what is in each is sorted.
-func TestAnAdoptionIsOfEveryDirectory(t *testing.T) {
+// TestAnAdoptionCoversEveryDirectory: one that is left out is refused, and what is in each is sorted.
+func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
 	ours := withTopic(t, rebirth(t, base, base.ClusterID(), 0x21), 2)
 	theirs := rebirth(t, base, fsm.UUID{7}.String(), 0x22)

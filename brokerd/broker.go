@@ -42,8 +42,8 @@ type Broker struct {
 	bound       []boundListener
 
 	metadata *metadata.Follower
-	// metadataPlace is the directory of the metadata log.
-	metadataPlace disk.PathWatch
+	// metadataWatch is the directory of the metadata log.
+	metadataWatch disk.PathWatch
 	client        *client.Client
 	replicas      *replica.Manager
 	groups        *group.Coordinator
@@ -110,13 +110,13 @@ func Open(cfg Config) (_ *Broker, err error) {
 	if err := b.rememberDirectories(); err != nil {
 		return nil, err
 	}
-	if b.intactSince, err = b.directories.takeBootMarks(cfg.BootID); err != nil {
+	if b.intactSince, err = b.directories.checkBootMarks(cfg.BootID); err != nil {
 		return nil, err
 	}
-	if b.previousEpoch, err = b.directories.takeCleanStops(); err != nil {
+	if b.previousEpoch, err = b.directories.consumeCleanStops(); err != nil {
 		return nil, err
 	}
-	b.directories.complain(b.logger)
+	b.directories.logOffline(b.logger)
 	if err := b.assemble(); err != nil {
 		return nil, err
 	}
@@ -177,12 +177,12 @@ func (b *Broker) openMetadata() error {
 	if err != nil {
 		return b.refuseMetadata(err)
 	}
-	if b.metadataPlace, err = disk.WatchPath(b.cfg.MetadataDir); err != nil {
+	if b.metadataWatch, err = disk.WatchPath(b.cfg.MetadataDir); err != nil {
 		return fmt.Errorf("look at the directory of the metadata log: %w", err)
 	}
 	b.metadata, b.past = follower, follower.Image()
 	if b.past == nil {
-		b.past = leftMetadata(b.cfg.MetadataDir)
+		b.past = previousMetadata(b.cfg.MetadataDir)
 	}
 	b.metadata.Subscribe(b.metadataChanged)
 	return nil
@@ -225,7 +225,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		CheckpointInterval: b.cfg.CheckpointInterval, RetentionInterval: b.cfg.RetentionInterval, Static: b.cfg.Topics,
 		FetchMemory:   BudgetsFor(b.cfg.MemoryLimit).Replication,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
-		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.takePast, InventoryChanged: b.reports.nudge,
+		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Misplaced: b.assigner.nudge,
 		Log:       partlog.Options{Timestamps: timestamps, Files: b.cfg.Files, FS: b.cfg.LogFS},
 		Logger:    b.logger.Named("replica"),
@@ -236,13 +236,13 @@ func (b *Broker) replicaConfig() replica.Config {
 func (b *Broker) refuseReplicas(err error) error {
 	var double *replica.DoubleReplicaError
 	if errors.As(err, &double) {
-		return &RefusedError{Cause: double.Error(), Fix: "move one of the two away; " + b.knownPlace(double.ID), Err: err}
+		return &RefusedError{Cause: double.Error(), Fix: "move one of the two away; " + b.directoryHint(double.ID), Err: err}
 	}
 	return fmt.Errorf("open replicas: %w", err)
 }
 
-// knownPlace says where the metadata that the last process left has a replica. It may be old: it is a hint for an operator.
-func (b *Broker) knownPlace(id fsm.PartitionID) string {
+// directoryHint says where the metadata that the last process left has a replica. It may be old: it is a hint for an operator.
+func (b *Broker) directoryHint(id fsm.PartitionID) string {
 	if b.past != nil {
 		p, _ := b.past.Partition(id)
 		for _, d := range b.directories.online() {
@@ -254,8 +254,8 @@ func (b *Broker) knownPlace(id fsm.PartitionID) string {
 	return "skiff broker describe tells in which of them the metadata has the replica, if it knows"
 }
 
-// takePast gives away what the last process left of the metadata.
-func (b *Broker) takePast() *fsm.Image {
+// releasePast gives away what the last process left of the metadata.
+func (b *Broker) releasePast() *fsm.Image {
 	past := b.past
 	b.past = nil
 	return past
@@ -273,12 +273,12 @@ func (b *Broker) newSession() *session {
 	return &session{
 		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("session"), registration: b.registration,
 		applied: b.metadata.Applied, controllerEpoch: b.metadata.ControllerEpoch, fixedInterval: b.cfg.HeartbeatInterval,
-		patience: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
+		registrationTimeout: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, outages: b.outages,
 		registered: func(brokerEpoch int64) {
-			b.complain("after a kill this broker will count as one that lost power", b.directories.markBoots(b.cfg.BootID, brokerEpoch))
+			b.warnOnError("after a kill this broker will count as one that lost power", b.directories.markBoots(b.cfg.BootID, brokerEpoch))
 		},
-		news: func() {
+		epochChanged: func() {
 			b.reports.nudge()
 			b.assigner.nudge()
 		},
@@ -294,7 +294,7 @@ func (b *Broker) Run(ctx context.Context) error {
 	var failed error
 	select {
 	case <-ctx.Done():
-		failed = b.handOver(r)
+		failed = b.controlledShutdown(r)
 	case failed = <-r.failed:
 	case <-b.killed:
 		return b.die(r, end)

@@ -92,9 +92,9 @@ type Config struct {
 }
 
 const (
-	// duplicatePatience is twice Kafka's session timeout and a little: a holder of our id that is gone is fenced by
+	// registrationTimeoutMax is twice Kafka's session timeout and a little: a holder of our id that is gone is fenced by
 	// then, and one that is still there will not go by itself.
-	duplicatePatience = 20 * time.Second
+	registrationTimeoutMax = 20 * time.Second
 	// defaultControlledShutdownTimeout is the longest wait for leaderships to be handed over.
 	defaultControlledShutdownTimeout = 30 * time.Second
 	// defaultDirectoryFailureTimeout is log.dir.failure.timeout.ms.
@@ -102,8 +102,8 @@ const (
 )
 
 func (c Config) withDefaults() Config {
-	if c.RegistrationTimeout <= 0 || c.RegistrationTimeout > duplicatePatience {
-		c.RegistrationTimeout = duplicatePatience
+	if c.RegistrationTimeout <= 0 || c.RegistrationTimeout > registrationTimeoutMax {
+		c.RegistrationTimeout = registrationTimeoutMax
 	}
 	if c.ControlledShutdownTimeout <= 0 {
 		c.ControlledShutdownTimeout = defaultControlledShutdownTimeout

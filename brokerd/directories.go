@@ -68,8 +68,8 @@ func openDirectories(paths []string, metadataDir string, nodeID int32) (*directo
 	return ds, nil
 }
 
-// complain names the directories that the broker starts without.
-func (ds *directories) complain(logger hclog.Logger) {
+// logOffline names the directories that the broker starts without.
+func (ds *directories) logOffline(logger hclog.Logger) {
 	for _, d := range ds.list {
 		if d.failed != nil {
 			logger.Error("a log directory cannot be used; the broker starts without it", "directory", d.path, "error", d.failed)
@@ -165,13 +165,13 @@ func (ds *directories) pin(clusterID string) error {
 	return nil
 }
 
-// takeCleanStops reads the markers and removes them. The broker epoch that they agree on is that of a clean stop; -1 if they
+// consumeCleanStops reads the markers and removes them. The broker epoch that they agree on is that of a clean stop; -1 if they
 // do not, or if a directory is offline: then nobody knows how the last process left it. A fresh one has nothing to leave. A
 // directory whose marker cannot be removed is offline.
-func (ds *directories) takeCleanStops() (int64, error) {
+func (ds *directories) consumeCleanStops() (int64, error) {
 	epoch, agreed := int64(-1), true
 	for i, d := range slices.DeleteFunc(ds.online(), func(d *directory) bool { return d.fresh }) {
-		e, err := takeCleanStop(d.path)
+		e, err := consumeCleanStop(d.path)
 		if err != nil {
 			d.failed = err
 		}
@@ -246,26 +246,26 @@ func (b *Broker) registeredWith(id fsm.UUID) bool {
 	return ok && me.IncarnationID == b.incarnation && slices.Contains(me.Directories, id)
 }
 
-// metadataPlaceInterval is the pause between two looks at whether the directory of the metadata log is still there.
-const metadataPlaceInterval = time.Second
+// metadataWatchInterval is the pause between two looks at whether the directory of the metadata log is still there.
+const metadataWatchInterval = time.Second
 
 // watchDirectories has the controller hear of each directory that fails, until ctx ends. It returns why the broker cannot go
 // on: nothing is left, the metadata log is lost, or nobody could be told in time (log.dir.failure.timeout.ms). Until the
 // metadata knows, partitions have a leader that does not serve.
 func (b *Broker) watchDirectories(ctx context.Context) error {
 	late := make(chan replica.DirectoryFailure, len(b.directories.list))
-	look := time.NewTicker(metadataPlaceInterval)
+	look := time.NewTicker(metadataWatchInterval)
 	defer look.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-look.C:
-			if err := b.metadataPlace.Check(); errors.Is(err, disk.ErrGone) {
+			if err := b.metadataWatch.Check(); errors.Is(err, disk.ErrGone) {
 				return fmt.Errorf("the directory of the metadata log is gone: %w: %w", replica.ErrStorage, err)
 			}
 		case f := <-b.replicas.Failures():
-			b.complain("the boot mark stays in a log directory that failed", unmarkBoot(f))
+			b.warnOnError("the boot mark stays in a log directory that failed", unmarkBoot(f))
 			if err := b.fatal(f); err != nil {
 				return err
 			}
@@ -293,13 +293,13 @@ func (b *Broker) fatal(f replica.DirectoryFailure) error {
 	return nil
 }
 
-// leaveCleanStops leaves the marker in every directory that is online.
-func (b *Broker) leaveCleanStops(epoch int64) error {
+// writeCleanStops leaves the marker in every directory that is online.
+func (b *Broker) writeCleanStops(epoch int64) error {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil {
 			continue
 		}
-		if err := leaveCleanStop(d.Path, epoch); err != nil {
+		if err := writeCleanStop(d.Path, epoch); err != nil {
 			return err
 		}
 	}

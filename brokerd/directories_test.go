@@ -84,7 +84,7 @@ func TestEachDirectoryHasAnIdentityOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestADirectoryOfSomebodyElseIsRefused(t *testing.T) {
+func TestAForeignDirectoryIsRefused(t *testing.T) {
 	dirs := paths(t, "a", "b")
 	mine, err := reopened(t, dirs[:1])
 	if err == nil {
@@ -148,10 +148,10 @@ func TestABrokerStartsWithoutADirectory(t *testing.T) {
 	if err != nil || len(ds.online()) != 1 || ds.list[1].failed == nil {
 		t.Fatalf("%v, %d directories online", err, len(ds.online()))
 	}
-	if err := leaveCleanStop(dirs[0], 7); err != nil {
+	if err := writeCleanStop(dirs[0], 7); err != nil {
 		t.Fatal(err)
 	}
-	if epoch, err := ds.takeCleanStops(); err != nil || epoch != -1 {
+	if epoch, err := ds.consumeCleanStops(); err != nil || epoch != -1 {
 		t.Fatalf("a clean stop of a broker of which a directory is not seen: epoch %d, %v", epoch, err)
 	}
 	broken(dirs[0])
@@ -163,7 +163,7 @@ func TestABrokerStartsWithoutADirectory(t *testing.T) {
 	}
 }
 
-func TestACleanStopIsOneOfEveryDirectory(t *testing.T) {
+func TestACleanStopNeedsAMarkerInEveryDirectory(t *testing.T) {
 	dirs := paths(t, "a", "b")
 	if _, err := reopened(t, dirs); err != nil {
 		t.Fatal(err)
@@ -173,7 +173,7 @@ func TestACleanStopIsOneOfEveryDirectory(t *testing.T) {
 		want  int64
 	}{{[]int64{7, 7}, 7}, {[]int64{7}, -1}, {[]int64{7, 8}, -1}, {nil, -1}} {
 		for i, epoch := range c.marks {
-			if err := leaveCleanStop(dirs[i], epoch); err != nil {
+			if err := writeCleanStop(dirs[i], epoch); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -181,10 +181,10 @@ func TestACleanStopIsOneOfEveryDirectory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := ds.takeCleanStops(); got != c.want || err != nil {
+		if got, err := ds.consumeCleanStops(); got != c.want || err != nil {
 			t.Errorf("markers %v: epoch %d, %v, want %d", c.marks, got, err, c.want)
 		}
-		if got, err := ds.takeCleanStops(); got != -1 || err != nil {
+		if got, err := ds.consumeCleanStops(); got != -1 || err != nil {
 			t.Errorf("markers %v speak twice: %d, %v", c.marks, got, err)
 		}
 	}
@@ -240,8 +240,8 @@ func TestADirectoryThatDisappearsIsNamedOnce(t *testing.T) {
 	}
 }
 
-// TestWhatABrokerCannotGoOnWithout: the last directory, and the one with the metadata log.
-func TestWhatABrokerCannotGoOnWithout(t *testing.T) {
+// TestFatalDirectoryFailures: the last directory, and the one with the metadata log.
+func TestFatalDirectoryFailures(t *testing.T) {
 	dirs := paths(t, "a", "b", "c")
 	ds, err := reopened(t, dirs)
 	if err != nil {

@@ -22,8 +22,8 @@ const (
 	reportTimeout = 30 * time.Second
 )
 
-// inventoryDesk is what the reporter needs of quorum/client.
-type inventoryDesk interface {
+// inventoryClient is what the reporter needs of quorum/client.
+type inventoryClient interface {
 	ReportInventory(ctx context.Context, brokerID int32, brokerEpoch, metadataOffset int64, replicas []*controllerv1.ReplicaInventory) error
 }
 
@@ -31,11 +31,11 @@ type inventoryDesk interface {
 // partitions newly await inventories or the strays change. It has its own goroutine, so that neither heartbeats nor the
 // metadata wait for it, however much there is to tell.
 type reporter struct {
-	desk   inventoryDesk
-	nodeID int32
-	logger hclog.Logger
-	// occasion tells what a report would be about now; false while there is nobody to report to.
-	occasion func() (occasion, bool)
+	controller inventoryClient
+	nodeID     int32
+	logger     hclog.Logger
+	// key tells what a report would be about now; false while there is nobody to report to.
+	key func() (reportKey, bool)
 	// gather lists the logs.
 	gather func(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error)
 
@@ -43,11 +43,11 @@ type reporter struct {
 	poke chan struct{}
 
 	// run: owned by its goroutine. What the last report that was taken was about.
-	said occasion
+	last reportKey
 }
 
-// occasion is what makes a report due: whenever it differs from the one of the last report.
-type occasion struct {
+// reportKey is what makes a report due: whenever it differs from the one of the last report.
+type reportKey struct {
 	// brokerEpoch is the registration that reports.
 	brokerEpoch int64
 	// controllerEpoch is the claim that is reported to; it forgets with its end what it was told.
@@ -58,15 +58,15 @@ type occasion struct {
 	img *fsm.Image
 }
 
-func (o occasion) same(p occasion) bool {
+func (o reportKey) same(p reportKey) bool {
 	return o.brokerEpoch == p.brokerEpoch && o.controllerEpoch == p.controllerEpoch && o.generation == p.generation
 }
 
 func (b *Broker) newReporter() *reporter {
 	return &reporter{
-		desk: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("inventory"), poke: make(chan struct{}, 1),
-		occasion: func() (occasion, bool) {
-			return reportOccasion(b.cfg.NodeID, b.session.epoch(), b.session.lastHeardBy(), b.replicas.InventoryState())
+		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("inventory"), poke: make(chan struct{}, 1),
+		key: func() (reportKey, bool) {
+			return newReportKey(b.cfg.NodeID, b.session.epoch(), b.session.lastHeardBy(), b.replicas.InventoryState())
 		},
 		gather: func(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
 			return b.replicas.Inventory(also)
@@ -74,18 +74,18 @@ func (b *Broker) newReporter() *reporter {
 	}
 }
 
-// reportOccasion tells whether a report would count: the controller that hears our heartbeats is of the lineage that the
+// newReportKey tells whether a report would count: the controller that hears our heartbeats is of the lineage that the
 // roles stand by, and so is our registration. Before that a log may still have grown after it was looked at. Its claim is in
 // that metadata, and so is all that the last controller decided: what it deleted is reported as a stray.
-func reportOccasion(nodeID int32, epoch, heardBy int64, state replica.InventoryState) (occasion, bool) {
+func newReportKey(nodeID int32, epoch, heardBy int64, state replica.InventoryState) (reportKey, bool) {
 	if epoch < 0 || state.Image == nil || heardBy <= state.Image.EpochBase() || heardBy > state.Image.ControllerEpoch() {
-		return occasion{}, false
+		return reportKey{}, false
 	}
 	me, ok := state.Image.Broker(nodeID)
 	if !ok || me.Epoch != epoch {
-		return occasion{}, false
+		return reportKey{}, false
 	}
-	return occasion{brokerEpoch: epoch, controllerEpoch: heardBy, generation: state.Generation, img: state.Image}, true
+	return reportKey{brokerEpoch: epoch, controllerEpoch: heardBy, generation: state.Generation, img: state.Image}, true
 }
 
 // nudge has the reporter look whether a report is due. It does not wait.
@@ -120,15 +120,15 @@ func (r *reporter) run(ctx context.Context) {
 // report sends a report if one is due. It tells whether it has to be sent again, and how long to wait before anything
 // else is sent.
 func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration) {
-	now, ok := r.occasion()
-	if !ok || now.same(r.said) {
+	now, ok := r.key()
+	if !ok || now.same(r.last) {
 		return false, 0
 	}
 	list, err := r.gather(lateIn(now.img, r.nodeID))
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 		defer cancel()
-		err = r.desk.ReportInventory(ctx, r.nodeID, now.brokerEpoch, now.img.NextOffset(), list)
+		err = r.controller.ReportInventory(ctx, r.nodeID, now.brokerEpoch, now.img.NextOffset(), list)
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -136,7 +136,7 @@ func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration
 		}
 		return true, reportRetry
 	}
-	r.said = now
+	r.last = now
 	r.logger.Debug("inventory reported", "replicas", len(list), "broker_epoch", now.brokerEpoch, "controller_epoch", now.controllerEpoch, "metadata_offset", now.img.AppliedOffset())
 	return false, reportPause
 }

@@ -49,14 +49,14 @@ func (c *reportDesk) count() int {
 }
 
 // reported runs a reporter of what the test says is the case, which change changes.
-func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change func(func(*occasion)))) {
+func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change func(func(*reportKey)))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		now := occasion{img: registeredImage(t)}
+		now := reportKey{img: registeredImage(t)}
 		r := &reporter{
-			desk: desk, nodeID: 1, logger: hclog.NewNullLogger(), poke: make(chan struct{}, 1),
-			occasion: func() (occasion, bool) {
+			controller: desk, nodeID: 1, logger: hclog.NewNullLogger(), poke: make(chan struct{}, 1),
+			key: func() (reportKey, bool) {
 				mu.Lock()
 				defer mu.Unlock()
 				return now, now.brokerEpoch > 0
@@ -68,7 +68,7 @@ func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change fu
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { r.run(ctx) })
-		during(r, func(f func(*occasion)) {
+		during(r, func(f func(*reportKey)) {
 			mu.Lock()
 			defer mu.Unlock()
 			f(&now)
@@ -79,7 +79,7 @@ func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change fu
 }
 
 // registered is broker epoch 7, heard by the controller of epoch 3.
-func registered(o *occasion) { o.brokerEpoch, o.controllerEpoch = 7, 3 }
+func registered(o *reportKey) { o.brokerEpoch, o.controllerEpoch = 7, 3 }
 
 func registeredImage(t *testing.T) *fsm.Image {
 	t.Helper()
@@ -116,10 +116,10 @@ func claimedImage(t *testing.T, epoch int64) *fsm.Image {
 	return res.Image
 }
 
-// TestAnInventoryIsReportedOncePerOccasion: a registration, a claim, a change; however often somebody nudges.
-func TestAnInventoryIsReportedOncePerOccasion(t *testing.T) {
+// TestAnInventoryIsReportedOncePerChange: a registration, a claim, a change; however often somebody nudges.
+func TestAnInventoryIsReportedOncePerChange(t *testing.T) {
 	desk := &reportDesk{}
-	reported(t, desk, func(r *reporter, change func(func(*occasion))) {
+	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		nudge := func(want int) {
 			t.Helper()
 			for range 5 {
@@ -133,23 +133,23 @@ func TestAnInventoryIsReportedOncePerOccasion(t *testing.T) {
 		nudge(0) // not registered
 		change(registered)
 		nudge(1)
-		change(func(o *occasion) { o.controllerEpoch = 4 })
+		change(func(o *reportKey) { o.controllerEpoch = 4 })
 		nudge(2)
-		change(func(o *occasion) { o.generation = 9 })
+		change(func(o *reportKey) { o.generation = 9 })
 		nudge(3)
-		change(func(o *occasion) { o.brokerEpoch = 8 })
+		change(func(o *reportKey) { o.brokerEpoch = 8 })
 		nudge(4)
 		nudge(4)
 	})
 }
 
-// TestABurstOfChangesIsToldAFewTimes: a hundred topics deleted within a second are not a hundred reports.
-func TestABurstOfChangesIsToldAFewTimes(t *testing.T) {
+// TestABurstOfChangesIsCoalesced: a hundred topics deleted within a second are not a hundred reports.
+func TestABurstOfChangesIsCoalesced(t *testing.T) {
 	desk := &reportDesk{}
-	reported(t, desk, func(r *reporter, change func(func(*occasion))) {
+	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		change(registered)
 		for range 100 {
-			change(func(o *occasion) { o.generation++ })
+			change(func(o *reportKey) { o.generation++ })
 			r.nudge()
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -160,10 +160,10 @@ func TestABurstOfChangesIsToldAFewTimes(t *testing.T) {
 	})
 }
 
-// TestAReportThatIsNotTakenIsRepeated until it is.
-func TestAReportThatIsNotTakenIsRepeated(t *testing.T) {
+// TestAFailedReportIsRetried until it is.
+func TestAFailedReportIsRetried(t *testing.T) {
 	desk := &reportDesk{refuse: 3}
-	reported(t, desk, func(r *reporter, change func(func(*occasion))) {
+	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		change(registered)
 		r.nudge()
 		time.Sleep(10 * time.Second)
@@ -173,10 +173,10 @@ func TestAReportThatIsNotTakenIsRepeated(t *testing.T) {
 	})
 }
 
-// TestAReportThatHangsHoldsNobodyUp: nudges return at once, and the attempt ends.
-func TestAReportThatHangsHoldsNobodyUp(t *testing.T) {
+// TestAHangingReportDoesNotBlockCallers: nudges return at once, and the attempt ends.
+func TestAHangingReportDoesNotBlockCallers(t *testing.T) {
 	desk := &reportDesk{}
-	reported(t, desk, func(r *reporter, change func(func(*occasion))) {
+	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		desk.hang = make(chan struct{})
 		change(registered)
 		start := time.Now()
@@ -195,9 +195,9 @@ func TestAReportThatHangsHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-// TestAReportIsOfTheLineageThatHearsIt: nobody reports before the roles stand by the registration, or to a controller of the
+// TestAReportWaitsForTheControllersLineage: nobody reports before the roles stand by the registration, or to a controller of the
 // last lineage.
-func TestAReportIsOfTheLineageThatHearsIt(t *testing.T) {
+func TestAReportWaitsForTheControllersLineage(t *testing.T) {
 	img := claimedImage(t, 5)
 	reborn, err := fsm.StartLineage(img, fsm.LineageParams{ClusterID: img.ClusterID(), UUID: fsm.UUID{9}})
 	if err != nil {
@@ -217,7 +217,7 @@ func TestAReportIsOfTheLineageThatHearsIt(t *testing.T) {
 		"heard by the last lineage":        {fsm.VoidEpoch, 5, reborn, false},
 		"registration of the last lineage": {1, reborn.EpochBase() + 1, reborn, false},
 	} {
-		o, ok := reportOccasion(1, c.epoch, c.heardBy, replica.InventoryState{Image: c.img, Generation: 4})
+		o, ok := newReportKey(1, c.epoch, c.heardBy, replica.InventoryState{Image: c.img, Generation: 4})
 		if ok != c.want || ok && (o.generation != 4 || o.img != c.img || o.brokerEpoch != 1 || o.controllerEpoch != 5) {
 			t.Errorf("%s: %+v, %t", name, o, ok)
 		}

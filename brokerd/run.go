@@ -60,8 +60,8 @@ func (b *Broker) start(ctx context.Context) *running {
 	return r
 }
 
-// handOver asks the controller for a controlled shutdown and waits until it lets us go, or for long enough.
-func (b *Broker) handOver(r *running) error {
+// controlledShutdown asks the controller for a controlled shutdown and waits until it lets us go, or for long enough.
+func (b *Broker) controlledShutdown(r *running) error {
 	if !b.cfg.ControlledShutdown {
 		b.session.update(lifecycle.Life.WaitedEnough)
 		return nil
@@ -91,15 +91,15 @@ func (b *Broker) stop(r *running, end context.CancelFunc, failed error) error {
 	b.groups.Close()
 	err := b.replicas.Close()
 	if failed != nil {
-		b.complain("the logs were not closed cleanly", err)
+		b.warnOnError("the logs were not closed cleanly", err)
 		err = failed // one reason is enough
 	}
 	r.stopMetadata()
 	r.metadata.Wait()
 	if epoch := b.session.epoch(); err == nil && epoch >= 0 {
-		err = b.leaveCleanStops(epoch)
+		err = b.writeCleanStops(epoch)
 	}
-	b.leave(r, failed)
+	b.closeSession(r, failed)
 	end()
 	if err = errors.Join(err, b.release()); err == nil {
 		b.logger.Info("broker stopped")
@@ -107,7 +107,7 @@ func (b *Broker) stop(r *running, end context.CancelFunc, failed error) error {
 	return err
 }
 
-func (b *Broker) complain(what string, err error) {
+func (b *Broker) warnOnError(what string, err error) {
 	if err != nil {
 		b.logger.Warn(what, "error", err)
 	}
@@ -128,8 +128,8 @@ func (b *Broker) die(r *running, end context.CancelFunc) error {
 	return errors.Join(ErrKilled, b.release())
 }
 
-// leave ends the session, with a goodbye if the broker had the time to hand over.
-func (b *Broker) leave(r *running, failed error) {
+// closeSession ends the session, with a goodbye if the broker had the time to hand over.
+func (b *Broker) closeSession(r *running, failed error) {
 	if failed != nil || b.session.epoch() < 0 {
 		r.stopSession()
 	}
@@ -178,8 +178,8 @@ func (b *Broker) followQuorum(ctx context.Context, f *metadata.Follower) error {
 	return b.client.Follow(ctx, client.FollowConfig{
 		Name:     fmt.Sprintf("broker %d", b.cfg.NodeID),
 		Position: f.Position,
-		Snapshot: func(img *fsm.Image) error { return b.heard(f.Snapshot(img)) },
-		Entry:    func(e *controllerv1.EntryApplied) error { return b.heard(f.Entry(e)) },
+		Snapshot: func(img *fsm.Image) error { return b.reportProgress(f.Snapshot(img)) },
+		Entry:    func(e *controllerv1.EntryApplied) error { return b.reportProgress(f.Entry(e)) },
 		Beat: func(beat *controllerv1.Beat) {
 			before := f.ControllerEpoch()
 			if f.Beat(beat); f.ControllerEpoch() > before {
@@ -192,9 +192,9 @@ func (b *Broker) followQuorum(ctx context.Context, f *metadata.Follower) error {
 	})
 }
 
-// heard lets the controller know at once how far we are, while it waits for that to unfence us or to let us go.
-func (b *Broker) heard(err error) error {
-	if b.session.now().Eager() {
+// reportProgress lets the controller know at once how far we are, while it waits for that to unfence us or to let us go.
+func (b *Broker) reportProgress(err error) error {
+	if b.session.state().Eager() {
 		b.session.nudge()
 	}
 	return err
@@ -209,7 +209,7 @@ func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 
 func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {
 	if d.Claimed {
-		b.hearClaim(d, img)
+		b.handleClaim(d, img)
 	}
 	if b.applying && img.Lineage().ID == b.lineage {
 		b.replicas.Apply(d, img)
@@ -268,10 +268,10 @@ func (b *Broker) applyWhole(img *fsm.Image) {
 	b.groups.Apply(img)
 }
 
-// hearClaim has the session go on at the controller that has just claimed, with a full heartbeat. A claim that is
+// handleClaim has the session go on at the controller that has just claimed, with a full heartbeat. A claim that is
 // repeated within its epoch is the same controller's barrier and means nothing here. Claims that may be older than this
 // process say nothing of who is active.
-func (b *Broker) hearClaim(d *fsm.Delta, img *fsm.Image) {
+func (b *Broker) handleClaim(d *fsm.Delta, img *fsm.Image) {
 	if img.ControllerEpoch() == b.claimEpoch {
 		return
 	}

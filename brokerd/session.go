@@ -51,12 +51,12 @@ type session struct {
 	outages func() (offline, cordoned [][]byte)
 	// registered is called after each registration, before the broker can be unfenced by it.
 	registered func(brokerEpoch int64)
-	// news is called, without waiting, when the broker has another broker epoch or another controller heard it.
-	news func()
+	// epochChanged is called, without waiting, when the broker has another broker epoch or another controller heard it.
+	epochChanged func()
 	// fixedInterval between heartbeats; 0 is a sixth of what the controller grants.
 	fixedInterval time.Duration
-	// patience for a registration that is refused because another process has the id.
-	patience time.Duration
+	// registrationTimeout for a registration that is refused because another process has the id.
+	registrationTimeout time.Duration
 
 	// poke has room for one: something changed that the controller should hear at once.
 	poke chan struct{}
@@ -85,7 +85,7 @@ func (s *session) update(event func(lifecycle.Life) lifecycle.Life) {
 		return
 	}
 	if before.Epoch != after.Epoch {
-		s.news()
+		s.epochChanged()
 	}
 	if before.State != after.State {
 		s.logger.Info("broker state", "from", before.State.String(), "to", after.State.String(), "broker_epoch", after.Epoch, "metadata_offset", s.applied())
@@ -104,7 +104,7 @@ func (s *session) nudge() {
 	}
 }
 
-func (s *session) now() lifecycle.Life {
+func (s *session) state() lifecycle.Life {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.life
@@ -117,7 +117,7 @@ func (s *session) heard(controllerEpoch int64) {
 	s.heardBy = controllerEpoch
 	s.mu.Unlock()
 	if before != controllerEpoch {
-		s.news()
+		s.epochChanged()
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *session) lastHeardBy() int64 {
 }
 
 // epoch of the registration, -1 if there is none.
-func (s *session) epoch() int64 { return s.now().Epoch }
+func (s *session) epoch() int64 { return s.state().Epoch }
 
 func (s *session) interval() time.Duration {
 	s.mu.Lock()
@@ -148,13 +148,13 @@ func (s *session) interval() time.Duration {
 // us for good.
 func (s *session) run(ctx context.Context) error {
 	for ctx.Err() == nil && !s.left() {
-		if s.now().MustRegister() {
+		if s.state().MustRegister() {
 			if err := s.register(ctx); err != nil {
 				return err
 			}
 			continue
 		}
-		worked, err := s.talk(ctx)
+		worked, err := s.runStream(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.logger.Warn("the session with the controller ended; opening another", "error", err)
 			if worked {
@@ -179,18 +179,18 @@ func (s *session) left() bool {
 // register asks until the controller answers. A refusal that asking again cannot change is returned. A repeated
 // reason is logged once.
 func (s *session) register(ctx context.Context) error {
-	deadline := time.Now().Add(s.patience)
+	deadline := time.Now().Add(s.registrationTimeout)
 	said := ""
 	for {
 		resp, err := s.tryRegister(ctx)
 		switch {
 		case err == nil:
-			s.took(resp)
+			s.applyRegistration(resp)
 			return nil
 		case ctx.Err() != nil:
 			return nil
 		}
-		final, retry := s.judge(err, deadline)
+		final, retry := s.classifyError(err, deadline)
 		if !retry {
 			return final
 		}
@@ -212,9 +212,9 @@ func (s *session) tryRegister(ctx context.Context) (*controllerv1.RegisterRespon
 	return s.controller.Register(ctx, req)
 }
 
-// judge tells whether asking again can help. A broker id that is alive elsewhere is waited for: its holder may just
+// classifyError tells whether asking again can help. A broker id that is alive elsewhere is waited for: its holder may just
 // have died on another machine, and its session ends. After the deadline somebody has to decide.
-func (s *session) judge(err error, deadline time.Time) (final error, retry bool) {
+func (s *session) classifyError(err error, deadline time.Time) (final error, retry bool) {
 	var refused *RefusedError
 	switch code := client.CodeOf(err); {
 	case errors.As(err, &refused):
@@ -236,7 +236,7 @@ func (s *session) judge(err error, deadline time.Time) (final error, retry bool)
 	}
 }
 
-func (s *session) took(resp *controllerv1.RegisterResponse) {
+func (s *session) applyRegistration(resp *controllerv1.RegisterResponse) {
 	s.mu.Lock()
 	if granted := time.Duration(resp.GetSessionTimeoutMs()) * time.Millisecond; granted > 0 {
 		s.granted = granted
@@ -247,9 +247,9 @@ func (s *session) took(resp *controllerv1.RegisterResponse) {
 	s.update(func(l lifecycle.Life) lifecycle.Life { return l.Registered(resp.GetBrokerEpoch()) })
 }
 
-// talk keeps one stream to the active controller until it breaks, the registration is stale, or a newer controller
+// runStream keeps one stream to the active controller until it breaks, the registration is stale, or a newer controller
 // was heard of. Only a break is an error. It worked if a heartbeat was answered.
-func (s *session) talk(ctx context.Context) (worked bool, err error) {
+func (s *session) runStream(ctx context.Context) (worked bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := s.controller.OpenSession(ctx)
@@ -260,7 +260,7 @@ func (s *session) talk(ctx context.Context) (worked bool, err error) {
 	answers := make(chan *controllerv1.SessionResponse)
 	broken := make(chan error, 1)
 	go func() { broken <- receive(ctx, stream, answers) }()
-	d := dialog{s: s, stream: stream}
+	d := heartbeatStream{s: s, stream: stream}
 	err = d.run(ctx, answers, broken)
 	return d.answered > 0, err
 }
@@ -280,8 +280,8 @@ func receive(ctx context.Context, stream client.Session, answers chan<- *control
 	}
 }
 
-// dialog is the state of one stream.
-type dialog struct {
+// heartbeatStream is the state of one stream.
+type heartbeatStream struct {
 	s      *session
 	stream client.Session
 	// sequence of the last heartbeat; answered is the last that was answered, when it was sent is in asked.
@@ -291,8 +291,8 @@ type dialog struct {
 	controllerEpoch int64
 }
 
-func (d *dialog) run(ctx context.Context, answers <-chan *controllerv1.SessionResponse, broken <-chan error) error {
-	if d.overtaken() {
+func (d *heartbeatStream) run(ctx context.Context, answers <-chan *controllerv1.SessionResponse, broken <-chan error) error {
+	if d.obsolete() {
 		return nil // while the stream was being opened
 	}
 	if err := d.send(); err != nil {
@@ -310,7 +310,7 @@ func (d *dialog) run(ctx context.Context, answers <-chan *controllerv1.SessionRe
 		case err := <-broken:
 			return fmt.Errorf("session: %w", err)
 		case resp := <-answers:
-			if over, err := d.take(resp); over || err != nil {
+			if over, err := d.handleResponse(resp); over || err != nil {
 				return err
 			}
 			timer.Reset(d.s.interval())
@@ -318,7 +318,7 @@ func (d *dialog) run(ctx context.Context, answers <-chan *controllerv1.SessionRe
 		case <-d.s.poke:
 		case <-timer.C:
 		}
-		if d.overtaken() {
+		if d.obsolete() {
 			return nil
 		}
 		if err := d.send(); err != nil {
@@ -328,10 +328,10 @@ func (d *dialog) run(ctx context.Context, answers <-chan *controllerv1.SessionRe
 	}
 }
 
-// overtaken tells whether this stream is of no use any more: another lineage has ended the registration that it is about,
+// obsolete tells whether this stream is of no use any more: another lineage has ended the registration that it is about,
 // or the metadata knows of a newer claim than the one this stream's controller answered with.
-func (d *dialog) overtaken() bool {
-	if d.s.now().MustRegister() {
+func (d *heartbeatStream) obsolete() bool {
+	if d.s.state().MustRegister() {
 		return true
 	}
 	return d.controllerEpoch > 0 && d.s.controllerEpoch() > d.controllerEpoch
@@ -339,13 +339,13 @@ func (d *dialog) overtaken() bool {
 
 // send sends a heartbeat. A controller that has not answered for half a session may be gone without the stream
 // having noticed: another stream finds out.
-func (d *dialog) send() error {
-	l := d.s.now()
+func (d *heartbeatStream) send() error {
+	l := d.s.state()
 	if l.Epoch < 0 {
 		return nil
 	}
 	now := time.Now()
-	if d.sequence > d.answered && now.Sub(d.waitingSince) > d.s.silence() {
+	if d.sequence > d.answered && now.Sub(d.waitingSince) > d.s.responseTimeout() {
 		return fmt.Errorf("no answer for %s", now.Sub(d.waitingSince).Round(time.Millisecond))
 	}
 	if d.sequence == d.answered {
@@ -365,15 +365,15 @@ func (d *dialog) send() error {
 	return nil
 }
 
-// silence is how long an answer may take.
-func (s *session) silence() time.Duration {
+// responseTimeout is how long an answer may take.
+func (s *session) responseTimeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.granted / 2
 }
 
-// take handles an answer and tells whether the stream is over.
-func (d *dialog) take(resp *controllerv1.SessionResponse) (over bool, err error) {
+// handleResponse handles an answer and tells whether the stream is over.
+func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (over bool, err error) {
 	d.answered = max(d.answered, resp.GetSequence())
 	d.waitingSince = time.Now()
 	d.controllerEpoch = max(d.controllerEpoch, resp.GetControllerEpoch())
@@ -393,7 +393,7 @@ func (d *dialog) take(resp *controllerv1.SessionResponse) (over bool, err error)
 
 // goodbye ends the session at the controller, so that the next process need not wait for it. It may fail: the
 // session then ends by itself.
-func (d *dialog) goodbye(answers <-chan *controllerv1.SessionResponse, broken <-chan error) {
+func (d *heartbeatStream) goodbye(answers <-chan *controllerv1.SessionResponse, broken <-chan error) {
 	d.sequence++
 	err := d.stream.Send(&controllerv1.SessionRequest{
 		BrokerId: d.s.nodeID, BrokerEpoch: d.s.epoch(), MetadataOffset: d.s.applied(),

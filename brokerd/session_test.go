@@ -94,8 +94,8 @@ func converse(t *testing.T, d *desk, during func(*session)) error {
 		registration: func(context.Context) (*controllerv1.RegisterRequest, error) {
 			return &controllerv1.RegisterRequest{}, nil
 		},
-		patience: 10 * time.Second, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
-		life: lifecycle.New(), granted: defaultSessionTimeout, news: func() {}, registered: func(int64) {}, outages: d.outages,
+		registrationTimeout: 10 * time.Second, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
+		life: lifecycle.New(), granted: defaultSessionTimeout, epochChanged: func() {}, registered: func(int64) {}, outages: d.outages,
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -181,7 +181,7 @@ func TestASilentControllerIsLeft(t *testing.T) {
 	})
 }
 
-func TestANewClaimIsHeardAtOnce(t *testing.T) {
+func TestANewClaimReopensTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &desk{answer: func(stream int64, _ *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 			return &controllerv1.SessionResponse{ControllerEpoch: stream}
@@ -198,7 +198,7 @@ func TestANewClaimIsHeardAtOnce(t *testing.T) {
 	})
 }
 
-func TestGoodbyeIsTheLastWord(t *testing.T) {
+func TestGoodbyeIsTheLastMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &desk{}
 		err := converse(t, d, func(s *session) {
@@ -251,7 +251,7 @@ func TestRefusedRegistrations(t *testing.T) {
 	}
 }
 
-func TestAHolderThatDiesGivesTheIDUp(t *testing.T) {
+func TestRegistrationSucceedsOnceTheIDIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &desk{register: func(n int64) (*controllerv1.RegisterResponse, error) {
 			if n < 10 {

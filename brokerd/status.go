@@ -42,7 +42,7 @@ type Status struct {
 
 // Status may be called from any goroutine and does not wait.
 func (b *Broker) Status() Status {
-	life := b.session.now()
+	life := b.session.state()
 	s := Status{
 		NodeID: b.cfg.NodeID, ClusterID: b.client.ClusterID(), BrokerEpoch: life.Epoch, State: life.State, Fenced: true,
 		Image: b.metadata.AppliedImage(), Applied: b.metadata.Applied(), Replicas: b.replicas.Stats(), Kafka: b.server.Stats(), Groups: b.groups.Stats(), Address: b.bound[0].Addr().String(),

@@ -62,8 +62,8 @@ type produced struct {
 // produce appends, and with acks=-1 waits for the ISR.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.ProduceResponse](req)
-	partitions := produceAnswer(req, resp)
+	resp := newResponse[*kmsg.ProduceResponse](req)
+	partitions := prepareProduceResponse(req, resp)
 	if code, message := checkProduce(req); code != 0 {
 		for _, p := range partitions {
 			p.fail(code, message)
@@ -78,7 +78,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 		return nil, firstFailure(partitions)
 	}
 	if req.Acks == replica.AcksAll {
-		c.frame.giveBack() // the records are in the log, and waiting for followers must not keep them in memory
+		c.frame.release() // the records are in the log, and waiting for followers must not keep them in memory
 		s.awaitReplicated(ctx, partitions, req.TimeoutMillis)
 	}
 	if resp.Version >= produceHintsVersion {
@@ -100,8 +100,8 @@ func (s *Server) hintProducers(listener string, partitions []*produced, resp *km
 	}
 }
 
-// produceAnswer fills resp with an entry for each partition of req, and returns them side by side.
-func produceAnswer(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) []*produced {
+// prepareProduceResponse fills resp with an entry for each partition of req, and returns them side by side.
+func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) []*produced {
 	var all []*produced
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	for i, t := range req.Topics {

@@ -133,7 +133,7 @@ func TestRefusedRecordsAreNamed(t *testing.T) {
 	})
 }
 
-func TestProduceJudgesEachPartitionAlone(t *testing.T) {
+func TestProduceFailsPerPartition(t *testing.T) {
 	ts := newTestServer(t, nil)
 	req := produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, "a"))
 	bad := kmsg.NewProduceRequestTopicPartition()

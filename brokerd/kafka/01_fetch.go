@@ -38,7 +38,7 @@ var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
 	served:     versions(4, wire.ReplicaFetchVersion),
-	opens:      true, // a follower of many partitions does not negotiate first
+	largeFirst: true, // a follower of many partitions does not negotiate first
 	early:      true,
 	detached:   true,
 	handle:     handled((*Server).fetch),
@@ -62,8 +62,8 @@ const (
 // fetch reads records, and waits for them.
 func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.FetchResponse](req)
-	slots := fetchAnswer(req, resp)
+	resp := newResponse[*kmsg.FetchResponse](req)
+	slots := prepareFetchResponse(req, resp)
 	ask, asked := s.fetchRequest(find, req, slots)
 	if refusal := s.checkFollower(c, req); refusal != nil {
 		resp.ErrorCode = refusal.Code
@@ -126,8 +126,8 @@ type fetchSlot struct {
 	out   *kmsg.FetchResponseTopicPartition
 }
 
-// fetchAnswer fills resp with an entry for each partition of req, and returns them side by side.
-func fetchAnswer(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
+// prepareFetchResponse fills resp with an entry for each partition of req, and returns them side by side.
+func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
 	var slots []fetchSlot
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i := range req.Topics {

@@ -53,7 +53,7 @@ type topicPartition struct {
 // listOffsets looks up one offset for each partition.
 func (s *Server) listOffsets(_ context.Context, _ *call, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.ListOffsetsResponse](req)
+	resp := newResponse[*kmsg.ListOffsetsResponse](req)
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, 0, len(req.Topics))
 	twice := repeatedPartitions(req)
 	for _, t := range req.Topics {

@@ -61,7 +61,7 @@ const metadataCreateWait = 250 * time.Millisecond
 // describeMetadata builds the response from the current image. It also returns the unknown topics that could be created.
 func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kmsg.MetadataResponse, unknown []*controllerv1.CreatableTopic) {
 	img := s.config.Image()
-	resp = answer[*kmsg.MetadataResponse](req)
+	resp = newResponse[*kmsg.MetadataResponse](req)
 	resp.ClusterID = kmsg.StringPtr(img.ClusterID())
 	resp.ControllerID = s.adminBroker(img, c.listener)
 	resp.Brokers = metadataBrokers(img, c.listener)
@@ -140,7 +140,7 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 		m, creatable := d.byName(k.name)
 		topics = append(topics, m)
 		if creatable {
-			unknown = append(unknown, byDefaults(k.name))
+			unknown = append(unknown, defaultTopic(k.name))
 		}
 	}
 	return topics, unknown

@@ -49,8 +49,8 @@ func TestMetadataNamesBrokersAndLeaders(t *testing.T) {
 	})
 }
 
-// TestMetadataSpeaksOfTheListener: each listener is answered in its own addresses.
-func TestMetadataSpeaksOfTheListener(t *testing.T) {
+// TestMetadataUsesTheRequestsListener: each listener is answered in its own addresses.
+func TestMetadataUsesTheRequestsListener(t *testing.T) {
 	ts := newTestServer(t, nil)
 	c := wire.NewConn(ts.pipe("INSIDE"), wire.Options{})
 	defer c.Close()
@@ -254,19 +254,19 @@ func TestAutoCreateIsBounded(t *testing.T) {
 	ts := newTestServer(t, nil)
 	topics := make([]*controllerv1.CreatableTopic, autoCreateNamesMax+10)
 	for i := range topics {
-		topics[i] = byDefaults(string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)))
+		topics[i] = defaultTopic(string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)))
 	}
-	oneMore := []*controllerv1.CreatableTopic{byDefaults("one-more")}
-	taken := ts.autoCreate.take(topics)
+	oneMore := []*controllerv1.CreatableTopic{defaultTopic("one-more")}
+	taken := ts.autoCreate.acquire(topics)
 	if len(taken) != autoCreateNamesMax {
 		t.Fatalf("%d names taken", len(taken))
 	}
-	if got := ts.autoCreate.take(oneMore); len(got) != 0 {
+	if got := ts.autoCreate.acquire(oneMore); len(got) != 0 {
 		t.Fatalf("took %v beyond the limit", got)
 	}
-	ts.autoCreate.give(taken)
+	ts.autoCreate.release(taken)
 	ts.autoCreate.running.Done()
-	if got := ts.autoCreate.take(oneMore); len(got) != 1 {
+	if got := ts.autoCreate.acquire(oneMore); len(got) != 1 {
 		t.Fatalf("took %v with room", got)
 	}
 	ts.autoCreate.running.Done()

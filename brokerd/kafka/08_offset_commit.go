@@ -38,9 +38,9 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 			unknown.Topics = append(unknown.Topics, gone)
 		}
 	}
-	resp := answer[*kmsg.OffsetCommitResponse](req)
+	resp := newResponse[*kmsg.OffsetCommitResponse](req)
 	if len(known.Topics) > 0 || len(unknown.Topics) == 0 {
-		resp = s.askGroup(ctx, c, req.Group, &known).(*kmsg.OffsetCommitResponse)
+		resp = s.groupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetCommitResponse)
 	}
 	for _, t := range state.Refuse(&unknown, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse).Topics {
 		i := slices.IndexFunc(resp.Topics, func(r kmsg.OffsetCommitResponseTopic) bool { return r.Topic == t.Topic })

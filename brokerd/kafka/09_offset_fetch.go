@@ -25,7 +25,7 @@ const severalGroupsVersion = 8
 
 // offsetFetch asks the coordinator about one group after the other, always in the form of the newer versions.
 func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.OffsetFetchResponse](req)
+	resp := newResponse[*kmsg.OffsetFetchResponse](req)
 	if req.Version >= severalGroupsVersion {
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{}
 		var seen repeats[string]
@@ -74,7 +74,7 @@ func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFet
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{asked}
-	found := s.askGroup(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
+	found := s.groupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
 	if asked.Topics == nil { // of all that there is, what is of topics that there are
 		found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			id := topicID(img, t.Topic)

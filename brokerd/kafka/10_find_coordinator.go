@@ -36,7 +36,7 @@ const severalCoordinatorsVersion = 4
 
 // findCoordinator looks each key up.
 func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.FindCoordinatorResponse](req)
+	resp := newResponse[*kmsg.FindCoordinatorResponse](req)
 	img := s.config.Image()
 	if _, made := img.TopicByName(group.OffsetsTopic); !made && req.CoordinatorType == coordinatorGroup {
 		s.autoCreate.start([]*controllerv1.CreatableTopic{s.config.OffsetsTopic.creatable(img)}, c)

@@ -17,5 +17,5 @@ var joinGroupAPI = api{
 
 // joinGroup asks the coordinator.
 func (s *Server) joinGroup(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) (kmsg.Response, error) {
-	return s.askGroup(ctx, c, req.Group, req), nil
+	return s.groupRequest(ctx, c, req.Group, req), nil
 }

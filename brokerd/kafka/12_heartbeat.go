@@ -16,5 +16,5 @@ var heartbeatAPI = api{
 
 // heartbeat asks the coordinator.
 func (s *Server) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) (kmsg.Response, error) {
-	return s.askGroup(ctx, c, req.Group, req), nil
+	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -16,5 +16,5 @@ var leaveGroupAPI = api{
 
 // leaveGroup asks the coordinator.
 func (s *Server) leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) (kmsg.Response, error) {
-	return s.askGroup(ctx, c, req.Group, req), nil
+	return s.groupRequest(ctx, c, req.Group, req), nil
 }

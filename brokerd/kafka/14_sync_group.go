@@ -16,5 +16,5 @@ var syncGroupAPI = api{
 
 // syncGroup asks the coordinator.
 func (s *Server) syncGroup(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) (kmsg.Response, error) {
-	return s.askGroup(ctx, c, req.Group, req), nil
+	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -21,7 +21,7 @@ const groupOperations int32 = opRead | opDelete | opDescribe | opDescribeConfigs
 
 // describeGroups asks about one group after the other.
 func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DescribeGroupsResponse](req)
+	resp := newResponse[*kmsg.DescribeGroupsResponse](req)
 	resp.Groups = []kmsg.DescribeGroupsResponseGroup{}
 	var seen repeats[string]
 	for _, id := range req.Groups {
@@ -30,7 +30,7 @@ func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.Describe
 		}
 		one := *req
 		one.Groups = []string{id}
-		resp.Groups = append(resp.Groups, s.askGroup(ctx, c, id, &one).(*kmsg.DescribeGroupsResponse).Groups...)
+		resp.Groups = append(resp.Groups, s.groupRequest(ctx, c, id, &one).(*kmsg.DescribeGroupsResponse).Groups...)
 	}
 	if req.IncludeAuthorizedOperations {
 		for i := range resp.Groups {

@@ -30,7 +30,7 @@ var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])
 
 // apiVersions answers with the table.
 func (s *Server) apiVersions(_ context.Context, _ *call, req *kmsg.ApiVersionsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.ApiVersionsResponse](req)
+	resp := newResponse[*kmsg.ApiVersionsResponse](req)
 	if req.Version >= 3 && !(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)) {
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return resp, nil

@@ -27,7 +27,7 @@ var createTopicsAPI = api{
 
 // createTopics has topics created and waits until they are visible here.
 func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.CreateTopicsResponse](req)
+	resp := newResponse[*kmsg.CreateTopicsResponse](req)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
 	timeout := adminTimeout(req.TimeoutMillis)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -40,7 +40,7 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 	if len(once) == 0 {
 		return resp, nil
 	}
-	ask := &controllerv1.CreateTopicsRequest{Context: c.spending("CreateTopics", timeout, strictCreateTopics), ValidateOnly: req.ValidateOnly}
+	ask := &controllerv1.CreateTopicsRequest{Context: c.quotaContext("CreateTopics", timeout, strictCreateTopics), ValidateOnly: req.ValidateOnly}
 	for _, t := range once {
 		ask.Topics = append(ask.Topics, creatable(t))
 	}

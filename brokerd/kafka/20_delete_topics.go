@@ -28,7 +28,7 @@ type deletable struct {
 
 // deleteTopics has topics deleted and waits until they are gone here.
 func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DeleteTopicsResponse](req)
+	resp := newResponse[*kmsg.DeleteTopicsResponse](req)
 	resp.Topics = []kmsg.DeleteTopicsResponseTopic{}
 	timeout := adminTimeout(req.TimeoutMillis)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -51,7 +51,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 		}
 		ask.Topics = append(ask.Topics, topic)
 	}
-	ask.Context = c.spending("DeleteTopics", timeout, strictDeleteTopics, names...)
+	ask.Context = c.quotaContext("DeleteTopics", timeout, strictDeleteTopics, names...)
 	deleted, err := s.config.Controller.DeleteTopics(ctx, ask)
 	if err != nil {
 		code := s.code(err)

@@ -27,7 +27,7 @@ var deleteRecordsAPI = api{
 // deleteRecords moves the starts of the partitions that exist, and answers for all.
 func (s *Server) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.DeleteRecordsResponse](req)
+	resp := newResponse[*kmsg.DeleteRecordsResponse](req)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	var deletions []replica.RecordDeletion
 	var outs []*kmsg.DeleteRecordsResponseTopicPartition // side by side with deletions

@@ -25,7 +25,7 @@ const producerIDTimeout = 10 * time.Second
 
 // initProducerID gives out one id.
 func (s *Server) initProducerID(ctx context.Context, _ *call, req *kmsg.InitProducerIDRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.InitProducerIDResponse](req)
+	resp := newResponse[*kmsg.InitProducerIDResponse](req)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	switch {
 	case req.TransactionalID != nil:

@@ -23,7 +23,7 @@ var offsetForLeaderEpochAPI = api{
 // offsetForLeaderEpoch looks up one leader epoch for each partition.
 func (s *Server) offsetForLeaderEpoch(_ context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.OffsetForLeaderEpochResponse](req)
+	resp := newResponse[*kmsg.OffsetForLeaderEpochResponse](req)
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, 0, len(req.Topics))
 	for _, t := range req.Topics {
 		out := kmsg.NewOffsetForLeaderEpochResponseTopic()

@@ -18,7 +18,7 @@ var describeACLsAPI = api{
 
 // describeACLs refuses.
 func (s *Server) describeACLs(_ context.Context, _ *call, req *kmsg.DescribeACLsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DescribeACLsResponse](req)
+	resp := newResponse[*kmsg.DescribeACLsResponse](req)
 	resp.ErrorCode, resp.ErrorMessage = kerr.SecurityDisabled.Code, kmsg.StringPtr(noAuthorizer)
 	return resp, nil
 }

@@ -17,7 +17,7 @@ var createACLsAPI = api{
 
 // createACLs refuses each entry.
 func (s *Server) createACLs(_ context.Context, _ *call, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.CreateACLsResponse](req)
+	resp := newResponse[*kmsg.CreateACLsResponse](req)
 	for range req.Creations {
 		m := kmsg.NewCreateACLsResponseResult()
 		m.ErrorCode, m.ErrorMessage = kerr.SecurityDisabled.Code, kmsg.StringPtr(noAuthorizer)

@@ -17,7 +17,7 @@ var deleteACLsAPI = api{
 
 // deleteACLs refuses each filter.
 func (s *Server) deleteACLs(_ context.Context, _ *call, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DeleteACLsResponse](req)
+	resp := newResponse[*kmsg.DeleteACLsResponse](req)
 	for range req.Filters {
 		m := kmsg.NewDeleteACLsResponseResult()
 		m.ErrorCode, m.ErrorMessage = kerr.SecurityDisabled.Code, kmsg.StringPtr(noAuthorizer)

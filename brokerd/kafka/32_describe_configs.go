@@ -29,7 +29,7 @@ var describeConfigsAPI = api{
 // describeConfigs answers from the image.
 func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeConfigsResponse](req)
+	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
 	d := &configDescriber{
 		img: img, static: s.config.Static, self: s.config.NodeID,
 		documented: req.IncludeDocumentation && req.Version >= 3, synonyms: req.IncludeSynonyms && req.Version >= 1,

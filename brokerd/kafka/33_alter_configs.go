@@ -29,7 +29,7 @@ func (s *Server) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfi
 		}
 		ask.Resources = append(ask.Resources, resource)
 	}
-	resp := answer[*kmsg.AlterConfigsResponse](req)
+	resp := newResponse[*kmsg.AlterConfigsResponse](req)
 	resp.Resources = []kmsg.AlterConfigsResponseResource{}
 	for _, r := range s.configsAltered(ctx, c, "AlterConfigs", ask) {
 		m := kmsg.NewAlterConfigsResponseResource()

@@ -21,7 +21,7 @@ var describeLogDirsAPI = api{
 
 // describeLogDirs answers from the replicas.
 func (s *Server) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DescribeLogDirsResponse](req)
+	resp := newResponse[*kmsg.DescribeLogDirsResponse](req)
 	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{}
 	for _, dir := range s.config.Replicas.LogDirs() {
 		resp.Dirs = append(resp.Dirs, s.describeLogDir(dir, req))

@@ -20,7 +20,7 @@ var createPartitionsAPI = api{
 
 // createPartitions has partitions added and waits until they are visible here.
 func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.CreatePartitionsResponse](req)
+	resp := newResponse[*kmsg.CreatePartitionsResponse](req)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
 	add := func(name string, code int16, message string) {
 		m := kmsg.NewCreatePartitionsResponseTopic()
@@ -37,9 +37,9 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 	var names []string
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
-		ask.Topics = append(ask.Topics, growing(t))
+		ask.Topics = append(ask.Topics, toPartitionsTopic(t))
 	}
-	ask.Context = c.spending("CreatePartitions", timeout, strictCreatePartitions, names...)
+	ask.Context = c.quotaContext("CreatePartitions", timeout, strictCreatePartitions, names...)
 	created, err := s.config.Controller.CreatePartitions(ctx, ask)
 	if err != nil {
 		code := s.code(err)
@@ -59,8 +59,8 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 	return resp, nil
 }
 
-// growing translates one topic of the request.
-func growing(t kmsg.CreatePartitionsRequestTopic) *controllerv1.GrowingTopic {
+// toPartitionsTopic translates one topic of the request.
+func toPartitionsTopic(t kmsg.CreatePartitionsRequestTopic) *controllerv1.GrowingTopic {
 	g := &controllerv1.GrowingTopic{Name: t.Topic, Count: t.Count, Assigned: t.Assignment != nil}
 	for _, a := range t.Assignment {
 		g.Assignments = append(g.Assignments, &metadatav1.BrokerIDs{Ids: a.Replicas})

@@ -18,7 +18,7 @@ var createTokenAPI = api{
 
 // createToken refuses.
 func (s *Server) createToken(_ context.Context, _ *call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.CreateDelegationTokenResponse](req)
+	resp := newResponse[*kmsg.CreateDelegationTokenResponse](req)
 	resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
 	resp.PrincipalType, resp.PrincipalName = anonymousType, anonymousName
 	if req.OwnerPrincipalName != nil && *req.OwnerPrincipalName != "" && req.OwnerPrincipalType != nil {

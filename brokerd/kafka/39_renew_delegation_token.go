@@ -17,7 +17,7 @@ var renewTokenAPI = api{
 
 // renewToken refuses.
 func (s *Server) renewToken(_ context.Context, _ *call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.RenewDelegationTokenResponse](req)
+	resp := newResponse[*kmsg.RenewDelegationTokenResponse](req)
 	resp.ErrorCode, resp.ExpiryTimestamp = kerr.DelegationTokenRequestNotAllowed.Code, -1
 	return resp, nil
 }

@@ -17,7 +17,7 @@ var expireTokenAPI = api{
 
 // expireToken refuses.
 func (s *Server) expireToken(_ context.Context, _ *call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.ExpireDelegationTokenResponse](req)
+	resp := newResponse[*kmsg.ExpireDelegationTokenResponse](req)
 	resp.ErrorCode, resp.ExpiryTimestamp = kerr.DelegationTokenRequestNotAllowed.Code, -1
 	return resp, nil
 }

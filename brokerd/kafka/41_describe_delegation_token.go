@@ -17,7 +17,7 @@ var describeTokensAPI = api{
 
 // describeTokens refuses.
 func (s *Server) describeTokens(_ context.Context, _ *call, req *kmsg.DescribeDelegationTokenRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DescribeDelegationTokenResponse](req)
+	resp := newResponse[*kmsg.DescribeDelegationTokenResponse](req)
 	resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
 	resp.TokenDetails = []kmsg.DescribeDelegationTokenResponseTokenDetail{}
 	return resp, nil

@@ -16,12 +16,12 @@ var deleteGroupsAPI = api{
 
 // deleteGroups deletes one group after the other.
 func (s *Server) deleteGroups(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DeleteGroupsResponse](req)
+	resp := newResponse[*kmsg.DeleteGroupsResponse](req)
 	resp.Groups = []kmsg.DeleteGroupsResponseGroup{}
 	for _, id := range req.Groups {
 		one := *req
 		one.Groups = []string{id}
-		resp.Groups = append(resp.Groups, s.askGroup(ctx, c, id, &one).(*kmsg.DeleteGroupsResponse).Groups...)
+		resp.Groups = append(resp.Groups, s.groupRequest(ctx, c, id, &one).(*kmsg.DeleteGroupsResponse).Groups...)
 	}
 	return resp, nil
 }

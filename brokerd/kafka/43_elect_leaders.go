@@ -28,7 +28,7 @@ const (
 
 // electLeaders has elections held and waits until the leaders are visible here.
 func (s *Server) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.ElectLeadersResponse](req)
+	resp := newResponse[*kmsg.ElectLeadersResponse](req)
 	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
 	kinds := map[int8]controllerv1.ElectionType{
 		electionPreferred: controllerv1.ElectionType_ELECTION_TYPE_PREFERRED,

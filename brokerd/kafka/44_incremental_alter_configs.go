@@ -29,7 +29,7 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, c *call, req *kmsg
 		}
 		ask.Resources = append(ask.Resources, resource)
 	}
-	resp := answer[*kmsg.IncrementalAlterConfigsResponse](req)
+	resp := newResponse[*kmsg.IncrementalAlterConfigsResponse](req)
 	resp.Resources = []kmsg.IncrementalAlterConfigsResponseResource{}
 	for _, r := range s.configsAltered(ctx, c, "IncrementalAlterConfigs", ask) {
 		m := kmsg.NewIncrementalAlterConfigsResponseResource()

@@ -21,7 +21,7 @@ var alterReassignmentsAPI = api{
 
 // alterReassignments has replicas moved.
 func (s *Server) alterReassignments(ctx context.Context, c *call, req *kmsg.AlterPartitionAssignmentsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.AlterPartitionAssignmentsResponse](req)
+	resp := newResponse[*kmsg.AlterPartitionAssignmentsResponse](req)
 	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	ask := &controllerv1.AlterReassignmentsRequest{KeepReplicationFactor: req.Version >= 1 && !req.AllowReplicationFactorChange}

@@ -20,7 +20,7 @@ var listReassignmentsAPI = api{
 // listReassignments answers from the image.
 func (s *Server) listReassignments(_ context.Context, _ *call, req *kmsg.ListPartitionReassignmentsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.ListPartitionReassignmentsResponse](req)
+	resp := newResponse[*kmsg.ListPartitionReassignmentsResponse](req)
 	resp.Topics = []kmsg.ListPartitionReassignmentsResponseTopic{}
 	if req.Topics == nil {
 		for t := range img.Topics() {

@@ -24,7 +24,7 @@ func (s *Server) offsetDelete(ctx context.Context, c *call, req *kmsg.OffsetDele
 	unknown := func(t kmsg.OffsetDeleteRequestTopic) bool { return topicID(img, t.Topic) == fsm.UUID{} }
 	known := *req
 	known.Topics = slices.DeleteFunc(slices.Clone(req.Topics), unknown)
-	resp := s.askGroup(ctx, c, req.Group, &known).(*kmsg.OffsetDeleteResponse)
+	resp := s.groupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetDeleteResponse)
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}

@@ -29,7 +29,7 @@ const (
 // describeClientQuotas answers from the image.
 func (s *Server) describeClientQuotas(_ context.Context, _ *call, req *kmsg.DescribeClientQuotasRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeClientQuotasResponse](req)
+	resp := newResponse[*kmsg.DescribeClientQuotasResponse](req)
 	filter, refused, message := quotaFilterOf(req)
 	if refused != nil {
 		resp.ErrorCode, resp.ErrorMessage = refused.Code, messageOf(message)

@@ -21,7 +21,7 @@ var alterClientQuotasAPI = api{
 
 // alterClientQuotas has quotas changed and waits until that is visible here.
 func (s *Server) alterClientQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.AlterClientQuotasResponse](req)
+	resp := newResponse[*kmsg.AlterClientQuotasResponse](req)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
 	if len(req.Entries) == 0 {
 		return resp, nil

@@ -22,7 +22,7 @@ var describeScramsAPI = api{
 // describeScrams answers from the image: all users, or those that are asked for.
 func (s *Server) describeScrams(_ context.Context, _ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeUserSCRAMCredentialsResponse](req)
+	resp := newResponse[*kmsg.DescribeUserSCRAMCredentialsResponse](req)
 	resp.ErrorMessage = kmsg.StringPtr("") // as Kafka's, also of each user
 	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	if len(req.Users) == 0 {

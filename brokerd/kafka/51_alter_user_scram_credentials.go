@@ -20,7 +20,7 @@ var alterScramsAPI = api{
 
 // alterScrams has credentials altered and waits until that is visible here.
 func (s *Server) alterScrams(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.AlterUserSCRAMCredentialsResponse](req)
+	resp := newResponse[*kmsg.AlterUserSCRAMCredentialsResponse](req)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
 	add := func(user string, code int16, message string) {
 		m := kmsg.NewAlterUserSCRAMCredentialsResponseResult()

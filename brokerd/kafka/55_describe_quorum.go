@@ -31,7 +31,7 @@ const quorumAskTimeout = 2 * time.Second
 // describeQuorum asks the quorum nodes that the image knows.
 func (s *Server) describeQuorum(ctx context.Context, _ *call, req *kmsg.DescribeQuorumRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeQuorumResponse](req)
+	resp := newResponse[*kmsg.DescribeQuorumResponse](req)
 	resp.ErrorMessage = kmsg.StringPtr("") // as Kafka's
 	resp.Topics, resp.Nodes = []kmsg.DescribeQuorumResponseTopic{}, []kmsg.DescribeQuorumResponseNode{}
 	if len(req.Topics) != 1 || req.Topics[0].Topic != clusterMetadataTopic || len(req.Topics[0].Partitions) != 1 || req.Topics[0].Partitions[0].Partition != 0 {
@@ -40,7 +40,7 @@ func (s *Server) describeQuorum(ctx context.Context, _ *call, req *kmsg.Describe
 		}
 		return resp, nil
 	}
-	members := s.askQuorum(ctx, img)
+	members := s.queryQuorum(ctx, img)
 	partition := describedQuorum(members, time.Now())
 	topic := kmsg.NewDescribeQuorumResponseTopic()
 	topic.Topic, topic.Partitions = clusterMetadataTopic, []kmsg.DescribeQuorumResponseTopicPartition{partition}
@@ -80,8 +80,8 @@ func (m quorumMember) node() kmsg.DescribeQuorumResponseNode {
 	return n
 }
 
-// askQuorum asks all nodes side by side.
-func (s *Server) askQuorum(ctx context.Context, img *fsm.Image) []quorumMember {
+// queryQuorum asks all nodes side by side.
+func (s *Server) queryQuorum(ctx context.Context, img *fsm.Image) []quorumMember {
 	ctx, cancel := context.WithTimeout(ctx, quorumAskTimeout)
 	defer cancel()
 	var members []quorumMember

@@ -22,7 +22,7 @@ var updateFeaturesAPI = api{
 
 // updateFeatures has levels changed and waits until they are visible here.
 func (s *Server) updateFeatures(ctx context.Context, c *call, req *kmsg.UpdateFeaturesRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.UpdateFeaturesResponse](req)
+	resp := newResponse[*kmsg.UpdateFeaturesResponse](req)
 	resp.Results = []kmsg.UpdateFeaturesResponseResult{}
 	if len(req.FeatureUpdates) == 0 {
 		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr("the request updates no feature")

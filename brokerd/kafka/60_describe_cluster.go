@@ -28,7 +28,7 @@ const (
 // describeCluster answers from the image.
 func (s *Server) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeClusterResponse](req)
+	resp := newResponse[*kmsg.DescribeClusterResponse](req)
 	if req.Version >= 1 && req.EndpointType != endpointBrokers {
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
 		if req.EndpointType == endpointControllers {

@@ -21,7 +21,7 @@ var describeProducersAPI = api{
 
 func (s *Server) describeProducers(_ context.Context, _ *call, req *kmsg.DescribeProducersRequest) (kmsg.Response, error) {
 	find := s.finder()
-	resp := answer[*kmsg.DescribeProducersResponse](req)
+	resp := newResponse[*kmsg.DescribeProducersResponse](req)
 	var seen repeats[fsm.PartitionID]
 	for _, t := range req.Topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}

@@ -18,7 +18,7 @@ var unregisterBrokerAPI = api{
 
 // unregisterBroker has a broker forgotten and waits until that is visible here.
 func (s *Server) unregisterBroker(ctx context.Context, c *call, req *kmsg.UnregisterBrokerRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.UnregisterBrokerResponse](req)
+	resp := newResponse[*kmsg.UnregisterBrokerResponse](req)
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutDefault)
 	defer cancel()
 	forgotten, err := s.config.Controller.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{

@@ -18,7 +18,7 @@ var describeTransactionsAPI = api{
 
 // describeTransactions answers that there are none.
 func (s *Server) describeTransactions(_ context.Context, _ *call, req *kmsg.DescribeTransactionsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.DescribeTransactionsResponse](req)
+	resp := newResponse[*kmsg.DescribeTransactionsResponse](req)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, 0, len(req.TransactionalIDs))
 	for _, id := range req.TransactionalIDs {
 		state := kmsg.NewDescribeTransactionsResponseTransactionState()

@@ -25,7 +25,7 @@ var transactionStates = []string{
 
 // listTransactions answers with an empty list.
 func (s *Server) listTransactions(_ context.Context, _ *call, req *kmsg.ListTransactionsRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.ListTransactionsResponse](req)
+	resp := newResponse[*kmsg.ListTransactionsResponse](req)
 	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}
 	if req.TransactionalIDPattern != nil {
 		// Only parse the pattern: compiling expands repetitions such as x{1000}.

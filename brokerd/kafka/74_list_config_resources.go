@@ -22,7 +22,7 @@ var listConfigResourcesAPI = api{
 
 // listConfigResources answers from the image.
 func (s *Server) listConfigResources(_ context.Context, c *call, req *kmsg.ListConfigResourcesRequest) (kmsg.Response, error) {
-	resp := answer[*kmsg.ListConfigResourcesResponse](req)
+	resp := newResponse[*kmsg.ListConfigResourcesResponse](req)
 	resp.ConfigResources = []kmsg.ListConfigResourcesResponseConfigResource{}
 	if req.Version == 0 {
 		return resp, nil

@@ -28,7 +28,7 @@ const describedPartitionsMax = 2_000
 // describeTopicPartitions answers from the image.
 func (s *Server) describeTopicPartitions(_ context.Context, c *call, req *kmsg.DescribeTopicPartitionsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
-	resp := answer[*kmsg.DescribeTopicPartitionsResponse](req)
+	resp := newResponse[*kmsg.DescribeTopicPartitionsResponse](req)
 	resp.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
 	if !validCursor(req) {
 		for _, t := range req.Topics {

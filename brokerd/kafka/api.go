@@ -20,8 +20,8 @@ type api struct {
 	served wire.VersionRange
 	// carriesRecords allows frames as large as records need; others are small.
 	carriesRecords bool
-	// opens says that connections begin with this API, so that its first request may be as large as any later one.
-	opens bool
+	// largeFirst says that connections begin with this API, so that its first request may be as large as any later one.
+	largeFirst bool
 	// early says that requests are answered before the server is open; see [Server.Open].
 	early bool
 	// detached says that a decoded request refers to nothing of its frame. The frame is given back before the request is handled.
@@ -50,8 +50,8 @@ type call struct {
 	peer string
 	// server that handles the request.
 	server *Server
-	// heard is the metadata offset that this broker had applied before the request arrived.
-	heard int64
+	// appliedOffset is the metadata offset that this broker had applied before the request arrived.
+	appliedOffset int64
 	// frame has the bytes of the request. A handler that is going to wait gives them back before, if it does not need them any more.
 	frame *frame
 	// conn is the connection on which the request arrived.
@@ -129,7 +129,7 @@ func versions(low, high int16) wire.VersionRange {
 	return wire.VersionRange{Min: low, Max: high}
 }
 
-// answer returns the response to req at its version, with Kafka's defaults in its fields.
-func answer[P kmsg.Response](req kmsg.Request) P {
+// newResponse returns the response to req at its version, with Kafka's defaults in its fields.
+func newResponse[P kmsg.Response](req kmsg.Request) P {
 	return req.ResponseKind().(P)
 }

@@ -40,21 +40,21 @@ func newAutoCreator(s *Server) *autoCreator {
 	return &autoCreator{server: s, creating: map[string]chan struct{}{}}
 }
 
-// byDefaults is a topic of which only the name is given.
-func byDefaults(name string) *controllerv1.CreatableTopic {
+// defaultTopic is a topic of which only the name is given.
+func defaultTopic(name string) *controllerv1.CreatableTopic {
 	return &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1}
 }
 
 // start begins to create those topics that are not being created already, as far as there is room. It does not wait.
 func (a *autoCreator) start(topics []*controllerv1.CreatableTopic, c *call) []*controllerv1.CreatableTopic {
-	taken := a.take(topics)
+	taken := a.acquire(topics)
 	if len(taken) == 0 {
 		return nil
 	}
-	req := &controllerv1.CreateTopicsRequest{Context: c.spending("AutoCreateTopics", autoCreateTimeout, math.MaxInt16), Topics: taken}
+	req := &controllerv1.CreateTopicsRequest{Context: c.quotaContext("AutoCreateTopics", autoCreateTimeout, math.MaxInt16), Topics: taken}
 	go func() {
 		defer a.running.Done()
-		defer a.give(taken)
+		defer a.release(taken)
 		defer a.server.panics.Recover("AutoCreateTopics")
 		a.create(req)
 	}()
@@ -96,8 +96,8 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	}
 }
 
-// take marks the names of the topics that are going to be created now, and counts their goroutine in.
-func (a *autoCreator) take(topics []*controllerv1.CreatableTopic) []*controllerv1.CreatableTopic {
+// acquire marks the names of the topics that are going to be created now, and counts their goroutine in.
+func (a *autoCreator) acquire(topics []*controllerv1.CreatableTopic) []*controllerv1.CreatableTopic {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stopped {
@@ -117,8 +117,8 @@ func (a *autoCreator) take(topics []*controllerv1.CreatableTopic) []*controllerv
 	return taken
 }
 
-// give unmarks them.
-func (a *autoCreator) give(topics []*controllerv1.CreatableTopic) {
+// release unmarks them.
+func (a *autoCreator) release(topics []*controllerv1.CreatableTopic) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, t := range topics {

@@ -50,8 +50,8 @@ type conn struct {
 	br *bufio.Reader
 	// trusted is set by the first good request; until then limits are tight.
 	trusted bool
-	// heard is the metadata offset that this broker had applied before the next request arrived; -1 before the server was open.
-	heard int64
+	// appliedOffset is the metadata offset that this broker had applied before the next request arrived; -1 before the server was open.
+	appliedOffset int64
 	// records holds the records of the current Fetch response.
 	records fetchMemory
 	// session is nil unless the peer is a follower that has opened a fetch session.
@@ -77,7 +77,7 @@ func (c *conn) serve(ctx context.Context) error {
 	defer c.closeSession()
 	for {
 		if c.br.Buffered() == 0 {
-			c.heard = c.server.applied()
+			c.appliedOffset = c.server.applied()
 		}
 		req, err := c.read(ctx)
 		if err != nil {
@@ -87,13 +87,13 @@ func (c *conn) serve(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.rest(ctx, answered)
+		c.throttle(ctx, answered)
 	}
 }
 
 // serveOne handles one request, and returns the answer that was sent; nil for none.
 func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error) {
-	defer req.frame.giveBack()
+	defer req.frame.release()
 	defer c.records.Release()
 	resp, err := c.handle(ctx, req)
 	if err != nil {
@@ -120,7 +120,7 @@ func (c *conn) read(ctx context.Context) (request, error) {
 		return request{}, err
 	}
 	if req.header, req.frame.body, err = wire.ParseRequestHeader(req.frame.bytes); err != nil {
-		req.frame.giveBack()
+		req.frame.release()
 	}
 	return req, err
 }
@@ -178,7 +178,7 @@ func (c *conn) admit(req request, size int) error {
 	switch {
 	case req.api.carriesRecords:
 		return nil // the frame is within RequestBytesMax
-	case c.trusted || req.api.opens:
+	case c.trusted || req.api.largeFirst:
 		return wire.CheckSize(size, limits.SmallRequestBytesMax)
 	default:
 		return wire.CheckSize(size, limits.FirstRequestBytesMax)
@@ -208,7 +208,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		return nil, err
 	}
 	if req.api.detached {
-		req.frame.giveBack()
+		req.frame.release()
 	}
 	ctx, done := c.watch(ctx)
 	defer done()
@@ -217,13 +217,13 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 			return nil, err
 		}
 	}
-	if c.heard < 0 { // the broker was starting, and the request waited for that
-		c.heard = c.server.applied()
+	if c.appliedOffset < 0 { // the broker was starting, and the request waited for that
+		c.appliedOffset = c.server.applied()
 	}
 	begun := time.Now()
 	defer func() { req.api.counters.observe(time.Since(begun)) }()
 	return req.api.handle(ctx, c.server, &call{
-		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, heard: c.heard, frame: req.frame, conn: c,
+		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, conn: c,
 	}, body)
 }
 

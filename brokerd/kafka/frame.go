@@ -44,8 +44,8 @@ func (e *slowFrameError) Error() string {
 	return fmt.Sprintf("%d of %d bytes of a request arrived, and then less than %d bytes a second", e.arrived, e.size, slowestBytesPerSecond)
 }
 
-// giveBack frees the bytes and what they take from the budget. Nothing may use them afterwards. A second call does nothing.
-func (f *frame) giveBack() {
+// release frees the bytes and what they take from the budget. Nothing may use them afterwards. A second call does nothing.
+func (f *frame) release() {
 	if f.buffers != nil && f.bytes != nil {
 		f.buffers.put(f.bytes)
 	}
@@ -65,20 +65,20 @@ func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame
 	}
 	defer func() {
 		if err != nil {
-			f.giveBack()
+			f.release()
 		}
 	}()
-	var patience time.Time // of others, while this frame exceeds the budget
+	var deadline time.Time // of others, while this frame exceeds the budget
 	for len(f.bytes) < size {
 		if len(f.bytes) == cap(f.bytes) {
 			if err := c.extend(ctx, f, api, size); err != nil {
 				return nil, err
 			}
-			if f.lease != nil && patience.IsZero() && f.lease.isExempt() {
-				patience = time.Now().Add(c.server.limits.TransferTimeout)
+			if f.lease != nil && deadline.IsZero() && f.lease.isExempt() {
+				deadline = time.Now().Add(c.server.limits.TransferTimeout)
 			}
 		}
-		if err := c.readPiece(f, size, patience); err != nil {
+		if err := c.readPiece(f, size, deadline); err != nil {
 			return nil, err
 		}
 	}
@@ -102,7 +102,7 @@ func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) er
 		} else {
 			held = cap(f.bytes)
 		}
-		if err := c.awaitRoom(ctx, f, int64(n-held), size); err != nil {
+		if err := c.acquireBudget(ctx, f, int64(n-held), size); err != nil {
 			return err
 		}
 	}
@@ -116,9 +116,9 @@ func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) er
 	return nil
 }
 
-// awaitRoom takes n bytes more for a frame. Only a client that has sent more can wait for room, and it waits no longer than clients
+// acquireBudget takes n bytes more for a frame. Only a client that has sent more can wait for room, and it waits no longer than clients
 // wait for an answer: what silent clients have begun is free again within seconds, all of it at once.
-func (c *conn) awaitRoom(ctx context.Context, f *frame, n int64, size int) error {
+func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) error {
 	if err := c.expectBytes(paceWindow); err != nil {
 		return err
 	}
@@ -148,13 +148,13 @@ func (c *conn) slowOr(err error, f *frame, size int) error {
 }
 
 // readPiece reads the next part of a frame. Each part has its own deadline, so that a client has to keep a least speed all the time;
-// the frame as a whole has to be here by the time of patience, if that is set.
-func (c *conn) readPiece(f *frame, size int, patience time.Time) error {
+// the frame as a whole has to be here by the time of deadline, if that is set.
+func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
 	begin := len(f.bytes)
 	end := min(size, cap(f.bytes), begin+paceBytes)
 	within := paceWindow
-	if !patience.IsZero() {
-		within = min(within, max(time.Until(patience), 0)) // a negative duration would mean no deadline
+	if !deadline.IsZero() {
+		within = min(within, max(time.Until(deadline), 0)) // a negative duration would mean no deadline
 	}
 	if err := c.expectBytes(within); err != nil {
 		return err

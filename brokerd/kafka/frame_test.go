@@ -56,8 +56,8 @@ func (ts *testServer) servesLargeRequests(t *testing.T) {
 	}
 }
 
-// TestPromisedBytesTakeNoRoom: clients that announce large requests and do not send them delay no one.
-func TestPromisedBytesTakeNoRoom(t *testing.T) {
+// TestAnnouncedBytesUseNoBudget: clients that announce large requests and do not send them delay no one.
+func TestAnnouncedBytesUseNoBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		for range 50 {
@@ -68,9 +68,9 @@ func TestPromisedBytesTakeNoRoom(t *testing.T) {
 	})
 }
 
-// TestSilentAndSlowConnectionsDelayNobodyElse: a thousand connections of one client that send nothing, or begin a request and do not
+// TestSilentAndSlowConnectionsDoNotDelayOthers: a thousand connections of one client that send nothing, or begin a request and do not
 // go on, hold a bounded part of the memory. Other clients are answered at once, and what was held is free minutes later.
-func TestSilentAndSlowConnectionsDelayNobodyElse(t *testing.T) {
+func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 	const perKind, mostHeld = 200, 160 << 20
 	joining := rawRequest(11, 5, 1, "x", make([]byte, 60<<10)) // small enough for a request that keeps its frame
 	begun := map[string][]byte{

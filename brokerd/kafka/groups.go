@@ -15,9 +15,9 @@ import (
 // groupIDBytesMax is the longest group id: Kafka's records have 15 bits for its length.
 const groupIDBytesMax = 1<<15 - 1
 
-// askGroup has a request answered by the coordinator of a group. A group id may be empty only in requests that need no member, as in
+// groupRequest has a request answered by the coordinator of a group. A group id may be empty only in requests that need no member, as in
 // Kafka.
-func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.Request) kmsg.Response {
+func (s *Server) groupRequest(ctx context.Context, c *call, group string, req kmsg.Request) kmsg.Response {
 	if len(group) > groupIDBytesMax || group == "" && needsMember(req) {
 		return state.Refuse(req, kerr.InvalidGroupID)
 	}
@@ -35,7 +35,7 @@ func (s *Server) askGroup(ctx context.Context, c *call, group string, req kmsg.R
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		// These can wait for minutes. The coordinator copies what it needs and counts it against its own budget.
-		groupCall.Accepted = c.frame.giveBack
+		groupCall.Accepted = c.frame.release
 	}
 	return s.config.Groups.Handle(ctx, group, groupCall)
 }

@@ -172,8 +172,8 @@ func TestFindCoordinator(t *testing.T) {
 	})
 }
 
-// TestTheFirstQuestionForACoordinatorIsAnswered when the topic of committed offsets has been made for it.
-func TestTheFirstQuestionForACoordinatorIsAnswered(t *testing.T) {
+// TestTheFirstFindCoordinatorSucceeds when the topic of committed offsets has been made for it.
+func TestTheFirstFindCoordinatorSucceeds(t *testing.T) {
 	ts, _ := singleBroker(t, nil)
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKey = "g"
@@ -182,9 +182,9 @@ func TestTheFirstQuestionForACoordinatorIsAnswered(t *testing.T) {
 	}
 }
 
-// TestOffsetsAreOfTheTopicAndNotOfItsName in every version of both requests: a topic that was made anew has none, and one that there is not
+// TestOffsetsBelongToATopicID in every version of both requests: a topic that was made anew has none, and one that there is not
 // takes none.
-func TestOffsetsAreOfTheTopicAndNotOfItsName(t *testing.T) {
+func TestOffsetsBelongToATopicID(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.setImage(withTopic(t, ts.image(), group.OffsetsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
 	offset := int64(0)

@@ -165,8 +165,8 @@ func TestKadmAdministers(t *testing.T) {
 	}
 }
 
-// TestKgoIsToldClearlyWhatIsNotThere: transactions fail at once with a reason, instead of being tried for ever.
-func TestKgoIsToldClearlyWhatIsNotThere(t *testing.T) {
+// TestKgoGetsClearErrorsForUnsupportedFeatures: transactions fail at once with a reason, instead of being tried for ever.
+func TestKgoGetsClearErrorsForUnsupportedFeatures(t *testing.T) {
 	_, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

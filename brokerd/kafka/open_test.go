@@ -11,9 +11,9 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// TestBeforeItIsOpenTheImageIsNotBelieved asks a broker that has not been unfenced yet. Its image says that it leads foo and that
+// TestTheImageIsNotUsedBeforeOpen asks a broker that has not been unfenced yet. Its image says that it leads foo and that
 // there is no bar; neither need be so.
-func TestBeforeItIsOpenTheImageIsNotBelieved(t *testing.T) {
+func TestTheImageIsNotUsedBeforeOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newUnopenedServer(t, nil)
 		if versions := ask[*kmsg.ApiVersionsResponse](t, ts, kmsg.NewPtrApiVersionsRequest(), 0); versions.ErrorCode != 0 || len(versions.ApiKeys) == 0 {
@@ -73,8 +73,8 @@ func partitionCodes(t *testing.T, ts *testServer, topic string) map[string]int16
 	}
 }
 
-// TestAHeldRequestHoldsNobodyUp lets the client of a held request go away, and then stops the server while it holds another.
-func TestAHeldRequestHoldsNobodyUp(t *testing.T) {
+// TestARequestWaitingForOpenBlocksNothing lets the client of a held request go away, and then stops the server while it holds another.
+func TestARequestWaitingForOpenBlocksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newUnopenedServer(t, nil)
 		hold := func() (client *wire.Conn, ended chan error) {

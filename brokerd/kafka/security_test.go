@@ -22,9 +22,9 @@ func (f *fakeAdmin) AlterScramCredentials(_ context.Context, req *controllerv1.A
 	return told[*controllerv1.AlterScramCredentialsResponse](f, req)
 }
 
-// TestNobodyIsToldOfAProtectionThatIsNot: requests about access control entries are refused, one by one, and those about
+// TestUnenforcedSecurityAPIsReturnErrors: requests about access control entries are refused, one by one, and those about
 // tokens as on a connection that has not authenticated.
-func TestNobodyIsToldOfAProtectionThatIsNot(t *testing.T) {
+func TestUnenforcedSecurityAPIsReturnErrors(t *testing.T) {
 	ts := newTestServer(t, nil)
 	eachVersion(t, describeACLsAPI.served, func(t *testing.T, version int16) {
 		describe := kmsg.NewPtrDescribeACLsRequest()
@@ -185,8 +185,8 @@ func TestQuotasAreStrictFromKafkasVersionsOn(t *testing.T) {
 	})
 }
 
-// TestAThrottledConnectionRests: it is answered at once, and its next request waits. Closing it ends the wait.
-func TestAThrottledConnectionRests(t *testing.T) {
+// TestAThrottledConnectionIsMuted: it is answered at once, and its next request waits. Closing it ends the wait.
+func TestAThrottledConnectionIsMuted(t *testing.T) {
 	const throttle = 150 * time.Millisecond
 	ts := newTestServer(t, nil)
 	ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
@@ -220,8 +220,8 @@ func TestAThrottledConnectionRests(t *testing.T) {
 	}
 }
 
-// TestAThrottledConnectionHoldsNoRoom: while it rests, the room of its large request is free for others.
-func TestAThrottledConnectionHoldsNoRoom(t *testing.T) {
+// TestAThrottledConnectionHoldsNoBudget: while it rests, the room of its large request is free for others.
+func TestAThrottledConnectionHoldsNoBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {

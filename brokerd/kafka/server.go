@@ -37,8 +37,8 @@ type Server struct {
 	byKey   map[int16]servedAPI
 	// counters of what happened.
 	counters counters
-	// passing and lasting bound the bytes of requests that arrive or are handled; see budgetOf.
-	passing, lasting *budget
+	// dataBudget and lasting bound the bytes of requests that arrive or are handled; see budgetOf.
+	dataBudget, adminBudget *budget
 	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
 	consumerRecords, followerRecords *budget
 	buffers                          buffers
@@ -89,8 +89,8 @@ func New(config Config) (*Server, error) {
 	for i := range s.apis {
 		s.byKey[s.apis[i].key] = servedAPI{&s.apis[i], &s.counters.apis[i]}
 	}
-	s.lasting = newBudget(s.limits.InFlightBytesMax / lastingPart)
-	s.passing = newBudget(s.limits.InFlightBytesMax - s.limits.InFlightBytesMax/lastingPart)
+	s.adminBudget = newBudget(s.limits.InFlightBytesMax / adminBudgetDivisor)
+	s.dataBudget = newBudget(s.limits.InFlightBytesMax - s.limits.InFlightBytesMax/adminBudgetDivisor)
 	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
 	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
 	s.autoCreate = newAutoCreator(s)
@@ -162,16 +162,16 @@ func (s *Server) stopAccepting() {
 	s.eachConn(func(c *conn) { _ = c.nc.SetReadDeadline(time.Unix(1, 0)) })
 }
 
-// lastingPart is the part of InFlightBytesMax for requests that keep their frame while they wait.
-const lastingPart = 4
+// adminBudgetDivisor is the part of InFlightBytesMax for requests that keep their frame while they wait.
+const adminBudgetDivisor = 4
 
 // budgetOf returns the budget that large requests of an API share. Produce and Fetch give their frame back before they wait for
 // anything. Other requests may keep theirs for minutes, for example while there is no controller, and must not hold up the former.
 func (s *Server) budgetOf(api servedAPI) *budget {
 	if api.api != nil && (api.carriesRecords || api.detached) {
-		return s.passing
+		return s.dataBudget
 	}
-	return s.lasting
+	return s.adminBudget
 }
 
 // eachConn calls f with each connection, without the lock.

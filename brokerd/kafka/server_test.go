@@ -504,8 +504,8 @@ func (l *failingListener) Close() error {
 
 func (l *failingListener) Addr() net.Addr { return &net.UnixAddr{Name: "test"} }
 
-// TestAcceptErrorsAreOutlived: running out of file descriptors is not the end of the listener.
-func TestAcceptErrorsAreOutlived(t *testing.T) {
+// TestAcceptErrorsAreRetried: running out of file descriptors is not the end of the listener.
+func TestAcceptErrorsAreRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		client, server := net.Pipe()

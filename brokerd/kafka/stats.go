@@ -84,7 +84,7 @@ func (s *Server) Stats() Stats {
 		ConnectionsBroken:  s.counters.broken.Load(),
 		Traffic:            s.counters.traffic.sum(),
 		Panics:             s.panics.Count(),
-		InFlightBytes:      s.passing.inUse() + s.lasting.inUse(),
+		InFlightBytes:      s.dataBudget.inUse() + s.adminBudget.inUse(),
 	}
 	for i := range s.apis {
 		stats.APIs = append(stats.APIs, s.counters.apis[i].stats(kmsg.NameForKey(s.apis[i].key)))

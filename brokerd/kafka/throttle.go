@@ -17,17 +17,17 @@ const (
 	strictCreatePartitions = 3
 )
 
-// spending says to the controller whose quota of controller_mutation_rate a request takes from, and whether it is of a
+// quotaContext says to the controller whose quota of controller_mutation_rate a request takes from, and whether it is of a
 // version that may be refused for it.
-func (c *call) spending(kind string, timeout time.Duration, strictSince int16, topics ...string) *controllerv1.RequestContext {
+func (c *call) quotaContext(kind string, timeout time.Duration, strictSince int16, topics ...string) *controllerv1.RequestContext {
 	rc := c.requestContext(kind, timeout, topics...)
 	rc.ClientId, rc.Lenient = c.header.ClientID, c.header.Version < strictSince
 	return rc
 }
 
-// rest leaves a client alone for as long as its answer asked it to wait (KIP-219): what it sends meanwhile is not read. It
+// throttle leaves a client alone for as long as its answer asked it to wait (KIP-219): what it sends meanwhile is not read. It
 // ends with the connection, with the server, and at the latest when an idle connection would.
-func (c *conn) rest(ctx context.Context, resp kmsg.Response) {
+func (c *conn) throttle(ctx context.Context, resp kmsg.Response) {
 	throttled, ok := resp.(kmsg.ThrottleResponse)
 	if !ok {
 		return

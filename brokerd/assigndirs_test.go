@@ -96,7 +96,7 @@ func assigned(t *testing.T, desk *placeDesk, epoch func() int64, during func(a *
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		s := &shelf{}
-		a := &assigner{desk: desk, nodeID: 1, logger: hclog.NewNullLogger(), epoch: epoch, misplaced: s.misplaced, placed: s.placed, poke: make(chan struct{}, 1)}
+		a := &assigner{controller: desk, nodeID: 1, logger: hclog.NewNullLogger(), epoch: epoch, misplaced: s.misplaced, placed: s.placed, poke: make(chan struct{}, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { a.run(ctx) })
@@ -108,7 +108,7 @@ func assigned(t *testing.T, desk *placeDesk, epoch func() int64, during func(a *
 
 func epoch7() int64 { return 7 }
 
-func TestPlacesAreToldTogetherAndInBatches(t *testing.T) {
+func TestAssignmentsAreBatched(t *testing.T) {
 	desk := &placeDesk{}
 	assigned(t, desk, epoch7, func(a *assigner, s *shelf) {
 		for range 10 {
@@ -127,7 +127,7 @@ func TestPlacesAreToldTogetherAndInBatches(t *testing.T) {
 	})
 }
 
-func TestPlacesAreToldAgainEverMoreSlowly(t *testing.T) {
+func TestAssignmentsAreRetriedWithBackoff(t *testing.T) {
 	desk := &placeDesk{refuse: 9}
 	assigned(t, desk, epoch7, func(a *assigner, s *shelf) {
 		s.add(1)
@@ -145,8 +145,8 @@ func TestPlacesAreToldAgainEverMoreSlowly(t *testing.T) {
 	})
 }
 
-// TestAPlaceThatIsRefusedIsToldAgain, unless the replica is none of ours any more.
-func TestAPlaceThatIsRefusedIsToldAgain(t *testing.T) {
+// TestARejectedAssignmentIsRetried, unless the replica is none of ours any more.
+func TestARejectedAssignmentIsRetried(t *testing.T) {
 	codes := []controllerv1.ErrorCode{
 		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER, controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
@@ -164,7 +164,7 @@ func TestAPlaceThatIsRefusedIsToldAgain(t *testing.T) {
 	})
 }
 
-func TestABrokerWithoutRegistrationTellsNoPlaces(t *testing.T) {
+func TestAnUnregisteredBrokerSendsNoAssignments(t *testing.T) {
 	var registered atomic.Bool
 	desk := &placeDesk{}
 	epoch := func() int64 {

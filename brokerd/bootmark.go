@@ -38,13 +38,13 @@ type bootMark struct {
 	MetaChangedNs int64 `json:"meta_changed_ns"`
 }
 
-// takeBootMarks returns the broker epoch from which on the directories have every byte, unknownEpoch if one of them cannot prove
+// checkBootMarks returns the broker epoch from which on the directories have every byte, unknownEpoch if one of them cannot prove
 // it. It must run before the markers of a clean stop are removed, and before anything is written to a log: a mark that does not
 // hold for this boot is removed, because the directory may come back to the machine that it names.
-func (ds *directories) takeBootMarks(bootID string) (int64, error) {
+func (ds *directories) checkBootMarks(bootID string) (int64, error) {
 	since := int64(0)
 	for _, d := range ds.online() {
-		if err := d.takeBootMark(bootID); err != nil {
+		if err := d.checkBootMark(bootID); err != nil {
 			d.failed = err
 			continue
 		}
@@ -63,7 +63,7 @@ func (ds *directories) takeBootMarks(bootID string) (int64, error) {
 	return since, nil
 }
 
-func (d *directory) takeBootMark(bootID string) error {
+func (d *directory) checkBootMark(bootID string) error {
 	d.intactSince = unknownEpoch
 	path := filepath.Join(d.path, bootFile)
 	if bootID != "" {

@@ -173,8 +173,8 @@ func readCleanStop(dir string) int64 {
 	return c.BrokerEpoch
 }
 
-// takeCleanStop reads the marker and removes it: it speaks for one stop only. -1 means the last process died.
-func takeCleanStop(dir string) (int64, error) {
+// consumeCleanStop reads the marker and removes it: it speaks for one stop only. -1 means the last process died.
+func consumeCleanStop(dir string) (int64, error) {
 	epoch := readCleanStop(dir)
 	if err := os.Remove(filepath.Join(dir, cleanFile)); errors.Is(err, fs.ErrNotExist) {
 		return -1, nil
@@ -187,8 +187,8 @@ func takeCleanStop(dir string) (int64, error) {
 	return epoch, nil
 }
 
-// leaveCleanStop writes the marker; everything else must be on disk.
-func leaveCleanStop(dir string, epoch int64) error {
+// writeCleanStop writes the marker; everything else must be on disk.
+func writeCleanStop(dir string, epoch int64) error {
 	payload, err := json.Marshal(cleanStop{BrokerEpoch: epoch})
 	if err != nil {
 		return fmt.Errorf("encode the clean stop marker: %w", err)

@@ -24,8 +24,8 @@ const (
 	assignTimeout = 30 * time.Second
 )
 
-// assignmentDesk is what the assigner needs of quorum/client.
-type assignmentDesk interface {
+// assignmentClient is what the assigner needs of quorum/client.
+type assignmentClient interface {
 	AssignReplicas(ctx context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error)
 }
 
@@ -33,9 +33,9 @@ type assignmentDesk interface {
 // that already: Kafka's AssignmentsManager. Its pace is its own, and a place that is still misplaced when it comes round is
 // told again.
 type assigner struct {
-	desk   assignmentDesk
-	nodeID int32
-	logger hclog.Logger
+	controller assignmentClient
+	nodeID     int32
+	logger     hclog.Logger
 	// epoch of the registration, -1 for none.
 	epoch func() int64
 	// misplaced lists what there is to tell; placed takes off what was taken.
@@ -46,12 +46,12 @@ type assigner struct {
 	poke chan struct{}
 
 	// run: owned by its goroutine. Why a place was refused, as it was logged last.
-	said string
+	lastError string
 }
 
 func (b *Broker) newAssigner() *assigner {
 	return &assigner{
-		desk: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("assignments"), epoch: b.session.epoch, poke: make(chan struct{}, 1),
+		controller: b.client, nodeID: b.cfg.NodeID, logger: b.logger.Named("assignments"), epoch: b.session.epoch, poke: make(chan struct{}, 1),
 		misplaced: func() []replica.Place { return b.replicas.Misplaced() },
 		placed:    func(list ...replica.Place) { b.replicas.Placed(list...) },
 	}
@@ -74,22 +74,22 @@ func (a *assigner) run(ctx context.Context) {
 			return
 		}
 		retry := assignRetryMin
-		for wait := assignDelay; pause(ctx, wait) && !a.tellAll(ctx); retry = min(2*retry, assignRetryMax) {
+		for wait := assignDelay; pause(ctx, wait) && !a.sendAll(ctx); retry = min(2*retry, assignRetryMax) {
 			wait = retry
 		}
 	}
 }
 
-// tellAll tells of every place that is wrong, and returns whether nothing has to be told again. A broker without registration
+// sendAll tells of every place that is wrong, and returns whether nothing has to be told again. A broker without registration
 // has nobody to tell; its registration comes with a nudge.
-func (a *assigner) tellAll(ctx context.Context) (done bool) {
+func (a *assigner) sendAll(ctx context.Context) (done bool) {
 	done = true
 	for batch := range slices.Chunk(a.misplaced(), assignBatchMax) {
 		epoch := a.epoch()
 		if epoch < 0 {
 			return true
 		}
-		told, err := a.tell(ctx, epoch, batch)
+		told, err := a.send(ctx, epoch, batch)
 		if err != nil {
 			if ctx.Err() == nil {
 				a.logger.Warn("the controller has not taken where replicas are; it is told again", "replicas", len(batch), "error", err)
@@ -101,8 +101,8 @@ func (a *assigner) tellAll(ctx context.Context) (done bool) {
 	return done
 }
 
-// tell tells of one batch and returns whether each of its places was taken, or is of no use.
-func (a *assigner) tell(ctx context.Context, epoch int64, batch []replica.Place) (all bool, err error) {
+// send tells of one batch and returns whether each of its places was taken, or is of no use.
+func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place) (all bool, err error) {
 	req := &controllerv1.AssignReplicasRequest{BrokerId: a.nodeID, BrokerEpoch: epoch}
 	for _, p := range batch {
 		req.Replicas = append(req.Replicas, &controllerv1.ReplicaAssignmentToDirectory{
@@ -111,7 +111,7 @@ func (a *assigner) tell(ctx context.Context, epoch int64, batch []replica.Place)
 	}
 	ctx, cancel := context.WithTimeout(ctx, assignTimeout)
 	defer cancel()
-	resp, err := a.desk.AssignReplicas(ctx, req)
+	resp, err := a.controller.AssignReplicas(ctx, req)
 	if err != nil {
 		return false, err
 	}
@@ -120,10 +120,10 @@ func (a *assigner) tell(ctx context.Context, epoch int64, batch []replica.Place)
 	}
 	all = true
 	for i, r := range resp.GetReplicas() {
-		if !decided(r.GetError().GetCode()) {
+		if !isFinal(r.GetError().GetCode()) {
 			all = false
-			if why := r.GetError().GetMessage(); why != a.said {
-				a.said = why
+			if why := r.GetError().GetMessage(); why != a.lastError {
+				a.lastError = why
 				a.logger.Warn("the controller does not take where a replica is; it is told again", "error", why)
 			}
 			continue
@@ -133,9 +133,9 @@ func (a *assigner) tell(ctx context.Context, epoch int64, batch []replica.Place)
 	return all, nil
 }
 
-// decided tells whether a place need not be told again: it was taken, or the replica is none of ours any more, as the
+// isFinal tells whether a place need not be told again: it was taken, or the replica is none of ours any more, as the
 // metadata will say.
-func decided(code controllerv1.ErrorCode) bool {
+func isFinal(code controllerv1.ErrorCode) bool {
 	switch code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,
 		controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER:

@@ -31,8 +31,8 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 		Cause:     &metadatav1.Cause{Principal: anonymous, ClientAddress: c.peer, RequestKind: kind},
 		TimeoutMs: timeout.Milliseconds(),
 	}
-	if c.heard >= 0 {
-		rc.ForwardedBy = &controllerv1.ForwardingBroker{BrokerId: c.server.config.NodeID, MetadataOffset: c.heard}
+	if c.appliedOffset >= 0 {
+		rc.ForwardedBy = &controllerv1.ForwardingBroker{BrokerId: c.server.config.NodeID, MetadataOffset: c.appliedOffset}
 	}
 	if len(topics) > 0 {
 		rc.KnownTopics = knownTopics(c.server.config.Image(), topics)
