@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
@@ -60,14 +62,14 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 		return // what is compacted does not come back (I22)
 	}
 	tired := map[*Partition]bool{}
-	pace := pacer{ctx: ctx, perSecond: m.cfg.CleanBytesPerSecond}
+	pace := limitRate(ctx, m.cfg.CleanBytesPerSecond)
 	for ctx.Err() == nil {
 		p, policy := m.dirtiest(tired)
 		if p == nil {
 			return
 		}
 		before := p.log.CleanedOffset()
-		policy.Pace = pace.wait
+		policy.Pace = pace
 		policy.MaxKeys = int(max(m.cfg.CleanMemory/partlog.LatestOffsetBytes, 1))
 		done, err := p.log.Clean(policy)
 		tired[p] = err != nil || done.UpTo <= before
@@ -142,22 +144,18 @@ func (p *Partition) cleanFailed(err error) error {
 	return fmt.Errorf("compact %s: %w", p.name(), err)
 }
 
-// pacer bounds how much is read and written a second.
-type pacer struct {
-	ctx       context.Context //nolint:containedctx // it lives for one call of cleanDirty
-	perSecond int64
-	// due is when all that was told so far may be done.
-	due time.Time
-}
+// cleanBurstBytes is how much the cleaner may read or write without a pause.
+const cleanBurstBytes = 256 << 10
 
-// paceMin is the shortest pause: shorter ones are saved up.
-const paceMin = 10 * time.Millisecond
-
-func (c *pacer) wait(bytes int64) error {
-	now := time.Now()
-	c.due = later(c.due, now).Add(time.Duration(float64(bytes) / float64(c.perSecond) * float64(time.Second)))
-	if ahead := c.due.Sub(now); ahead >= paceMin {
-		pause(c.ctx, ahead)
+// limitRate returns a function that waits until the given number of bytes may be read or written.
+func limitRate(ctx context.Context, bytesPerSecond int64) func(bytes int64) error {
+	limiter := rate.NewLimiter(rate.Limit(bytesPerSecond), cleanBurstBytes)
+	return func(bytes int64) error {
+		for ; bytes > 0; bytes -= cleanBurstBytes { // WaitN rejects more than one burst
+			if err := limiter.WaitN(ctx, int(min(bytes, cleanBurstBytes))); err != nil {
+				return err
+			}
+		}
+		return ctx.Err()
 	}
-	return c.ctx.Err()
 }

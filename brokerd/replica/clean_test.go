@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -108,21 +109,21 @@ func TestACutBelowWhatWasCompactedBeginsAnew(t *testing.T) {
 	}
 }
 
-// TestThePaceIsKept in sum, whatever the pieces.
-func TestThePaceIsKept(t *testing.T) {
-	ctx, cancel := context.WithCancel(context.Background())
-	c := pacer{ctx: ctx, perSecond: 1 << 40}
-	for range 100 {
-		if err := c.wait(1 << 20); err != nil {
-			t.Fatal(err)
+func TestTheCleanerKeepsItsRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		wait, start := limitRate(ctx, 1<<20), time.Now()
+		for _, bytes := range []int64{cleanBurstBytes, 1, 10<<20 - 1} {
+			if err := wait(bytes); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if ahead := time.Until(c.due); ahead > paceMin {
-		t.Errorf("%s ahead", ahead)
-	}
-	cancel()
-	c.perSecond = 1
-	if err := c.wait(1 << 30); !errors.Is(err, context.Canceled) {
-		t.Errorf("a pause is not ended: %v", err)
-	}
+		if took := time.Since(start).Round(time.Millisecond); took != 10*time.Second {
+			t.Errorf("10 MiB at 1 MiB/s took %s", took)
+		}
+		time.AfterFunc(time.Second, cancel)
+		if err := wait(1 << 30); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v, want %v", err, context.Canceled)
+		}
+	})
 }
