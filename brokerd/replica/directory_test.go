@@ -487,6 +487,18 @@ func TestTooManyOpenFilesAreNoFailureOfADisk(t *testing.T) {
 	s.append(fresh)
 }
 
+func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
+	s := newStory(t)
+	s.disk.err = syscall.EMFILE
+	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
+	s.change(s.replicated(1), &metadatav1.PartitionChange{Leader: new(int32(2))})
+	s.disk.breakBelow("")
+	s.Reopen()
+	if f := s.fetchers.byLeader[2]; f == nil || f.generation == 0 {
+		t.Fatal("the fetcher was not notified of the partition")
+	}
+}
+
 // TestTheNewestStrayIsTakenBack, whichever directory it is in.
 func TestTheNewestStrayIsTakenBack(t *testing.T) {
 	s := newStoryWith(t, 2)

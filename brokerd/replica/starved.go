@@ -65,6 +65,7 @@ func (m *Manager) Reopen() {
 		}
 		m.reopen(id, img)
 	}
+	m.fetchers.changed()
 	m.tellPlaces()
 	m.cfg.InventoryChanged()
 }
