@@ -12,17 +12,30 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// append appends one record batch as leader. The records are stamped in place.
-func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
-	may, err := p.mayAppend(o)
+// Append appends one record batch to a partition that this broker leads. The bytes are stamped in place and must
+// not be used by the caller until Append returns. Errors: those of this package, partlog and recordbatch.
+func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (Appended, error) {
+	p, err := m.partition(id)
 	if err != nil {
 		return Appended{}, err
 	}
-	if err := p.validate(records, may); err != nil {
+	size := len(records)
+	a, err := p.append(records, o)
+	m.counters.appended(size, err)
+	return a, err
+}
+
+// append appends one record batch as leader. The records are stamped in place.
+func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
+	ac, err := p.prepareAppend(o)
+	if err != nil {
 		return Appended{}, err
 	}
-	if may.alone {
-		if err := p.dir.take(len(records), o.Urgent, may.now); err != nil {
+	if err := p.validate(records, ac); err != nil {
+		return Appended{}, err
+	}
+	if ac.alone {
+		if err := p.dir.reserveSpace(len(records), o.Urgent, ac.now); err != nil {
 			return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
 		}
 	}
@@ -30,26 +43,26 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	if err != nil {
 		return a, err
 	}
-	return a, p.settle(a)
+	return a, p.syncIfOnlyReplica(a)
 }
 
-// permit is what an append goes by.
-type permit struct {
+// appendContext is what an append goes by.
+type appendContext struct {
 	settings topicconfig.Settings
 	now      time.Time
 	// alone: no other replica is in the ISR, or about to be.
 	alone bool
 }
 
-// mayAppend refuses early what would be refused later, before any work is done for it.
-func (p *Partition) mayAppend(o AppendOptions) (permit, error) {
+// prepareAppend refuses early what would be refused later, before any work is done for it.
+func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.view()
 	if err := p.checkAppend(o, v); err != nil {
-		return permit{}, err
+		return appendContext{}, err
 	}
-	return permit{settings: p.settings, now: v.now, alone: len(p.leader.isr.maximal()) == 1}, nil
+	return appendContext{settings: p.settings, now: v.now, alone: len(p.leader.isr.maximal()) == 1}, nil
 }
 
 // checkAppend is called with mu held.
@@ -64,15 +77,15 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 }
 
 // validate checks the batch and corrects the newest timestamp in its header. It holds no lock, because reading a batch takes time.
-func (p *Partition) validate(records []byte, may permit) error {
-	s := may.settings
+func (p *Partition) validate(records []byte, ac appendContext) error {
+	s := ac.settings
 	h, err := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: int(s.MaxMessageBytes)})
 	if err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	newest, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
 		KeysRequired: s.Compact, LogAppendTime: s.LogAppendTime,
-		NowMs: may.now.UnixMilli(), MaxAfterMs: boundMs(s.TimestampAfterMax), MaxBeforeMs: boundMs(s.TimestampBeforeMax),
+		NowMs: ac.now.UnixMilli(), MaxAfterMs: boundMs(s.TimestampAfterMax), MaxBeforeMs: boundMs(s.TimestampBeforeMax),
 		MaxPlainBytes: plainBytesMax,
 	})
 	if err != nil {
@@ -112,23 +125,23 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 		}
 		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
 	}
-	p.ended()
+	p.logEndAdvanced()
 	return Appended{
 		ID: p.id, LeaderEpoch: p.leaderEpoch, BaseOffset: info.BaseOffset, LastOffset: info.LastOffset,
 		LogAppendTimeMs: stamp, LogStartOffset: info.LogStartOffset,
 	}, nil
 }
 
-// ended tells the role that our own log counts further, and everybody who waits for it. Called with mu held and
+// logEndAdvanced tells the role that our own log counts further, and everybody who waits for it. Called with mu held and
 // as leader.
-func (p *Partition) ended() {
-	p.leader.localEnd(p.countedEnd())
-	p.waiters.wake(forEnd)
+func (p *Partition) logEndAdvanced() {
+	p.leader.setLocalEnd(p.countedEnd())
+	p.waiters.wake(logChanged)
 	p.advance()
 }
 
-// settle makes an append durable where this broker has the only replica.
-func (p *Partition) settle(a Appended) error {
+// syncIfOnlyReplica makes an append durable where this broker has the only replica.
+func (p *Partition) syncIfOnlyReplica(a Appended) error {
 	if _, only := p.flusher.durable(); !only {
 		return nil
 	}
@@ -140,19 +153,19 @@ func (p *Partition) settle(a Appended) error {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	if p.leader != nil {
-		p.ended()
+		p.logEndAdvanced()
 	}
 	return nil
 }
 
 func (a Appended) partition() fsm.PartitionID { return a.ID }
 
-func (Appended) news() waitFor { return forHigh }
+func (Appended) event() event { return highWatermarkMoved }
 
-func (a Appended) decide(p *Partition) (decided bool, err error) { return p.replicated(a) }
+func (a Appended) done(p *Partition) (done bool, err error) { return p.replicated(a) }
 
 // replicated tells whether the append a is decided, and how: nil when the ISR has it.
-func (p *Partition) replicated(a Appended) (decided bool, err error) {
+func (p *Partition) replicated(a Appended) (done bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {

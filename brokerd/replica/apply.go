@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
@@ -17,17 +18,17 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	past := m.image.Swap(img)
 	local := d.Local(m.cfg.NodeID)
 	begins := past == nil || past.Lineage().ID != img.Lineage().ID
-	m.beginning = begins
+	m.firstDelta = begins
 	if begins || len(d.Configs) > 0 {
 		m.readThrottles(img)
 	}
 	if begins {
-		past = m.begin(past, img)
+		past = m.startLineage(past, img)
 		m.openAll(local.Led, local.Followed)
 	}
-	m.awaiting.note(local)
+	m.inventory.note(local)
 	for _, c := range local.Deleted {
-		m.putAway(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}, past, img)
+		m.removeReplica(fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}, past, img)
 	}
 	for _, c := range local.Led {
 		m.lead(c, img)
@@ -39,16 +40,16 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 		m.logger.Info("following", "partitions", n, "metadata_offset", img.AppliedOffset())
 	}
 	if begins {
-		m.putAwayUngiven(past, img)
+		m.removeUnassigned(past, img)
 		m.checkpointed = nil
 	}
-	m.tellPlaces()
+	m.notifyMisplaced()
 	m.watchConfirmation(past, img)
-	m.fetchers.changed()
-	m.reconsider(d, img)
+	m.fetchers.notify()
+	m.applyBrokersAndConfigs(d, img)
 	m.applied.Store(img)
-	m.awaiting.noteLeaderless(local.Followed)
-	m.tellInventory(d)
+	m.inventory.noteLeaderless(local.Followed)
+	m.notifyInventory(d)
 }
 
 // newEpochs counts the partitions that have a new leader epoch.
@@ -68,18 +69,18 @@ func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registratio
 }
 
 func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
-	p, err := m.hold(c)
+	p, err := m.getOrOpen(c)
 	if err != nil {
-		m.noteUnopened(c, err)
-		m.report("a partition that we lead cannot be opened", err)
+		m.recordOpenFailure(c, err)
+		m.logError("a partition that we lead cannot be opened", err)
 		return
 	}
-	m.notePlace(p, m.assigned(c))
+	m.checkAssignment(p, m.assigned(c))
 	if c.NewLeaderEpoch {
 		m.fetchers.release(p.id)
 	}
 	if err := p.becomeLeader(m.registration(c, img)); err != nil {
-		m.refused(p, "a leadership was refused", err)
+		m.logRoleError(p, "a leadership was refused", err)
 		return
 	}
 	if c.NewLeaderEpoch {
@@ -88,25 +89,25 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 }
 
 func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
-	p, err := m.hold(c)
+	p, err := m.getOrOpen(c)
 	if err != nil {
-		m.noteUnopened(c, err)
-		m.report("a partition that we follow cannot be opened", err)
+		m.recordOpenFailure(c, err)
+		m.logError("a partition that we follow cannot be opened", err)
 		return
 	}
-	m.notePlace(p, m.assigned(c))
-	m.keepLate(p, img)
+	m.checkAssignment(p, m.assigned(c))
+	m.maybeSaveLate(p, img)
 	newEpoch, err := p.becomeFollower(m.registration(c, img))
 	if err != nil {
 		m.fetchers.release(p.id)
-		m.refused(p, "a role was refused", err)
+		m.logRoleError(p, "a role was refused", err)
 		return
 	}
 	if !newEpoch {
 		return
 	}
 	m.fetchers.release(p.id)
-	if m.spare(p, img) {
+	if m.maybePause(p, img) {
 		return
 	}
 	if c.New.Leader != noLeader {
@@ -115,30 +116,30 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	m.logger.Debug("following", "partition", p.name(), "leader", c.New.Leader, "leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
 }
 
-// refused reports a role that was refused. That of a replica in a directory that is offline is no news.
-func (m *Manager) refused(p *Partition, what string, err error) {
+// logRoleError reports a role that was refused. That of a replica in a directory that is offline is no news.
+func (m *Manager) logRoleError(p *Partition, what string, err error) {
 	if !p.offline() {
-		m.report(what, err)
+		m.logError(what, err)
 	}
 }
 
-// reconsider judges all that we lead anew when brokers changed, and reads configs that changed.
-func (m *Manager) reconsider(d *fsm.Delta, img *fsm.Image) {
-	changed := configured(d, m.cfg.NodeID)
+// applyBrokersAndConfigs judges all that we lead anew when brokers changed, and reads configs that changed.
+func (m *Manager) applyBrokersAndConfigs(d *fsm.Delta, img *fsm.Image) {
+	changed := reconfiguredTopics(d, m.cfg.NodeID)
 	if changed == nil && len(d.Brokers) == 0 {
 		return
 	}
-	for _, p := range m.held() {
+	for _, p := range m.openPartitions() {
 		if changed != nil && changed(p.topic) {
 			p.configure(topicconfig.Of(img, m.cfg.Static, p.topic))
 		} else if len(d.Brokers) > 0 {
-			p.reconsider()
+			p.recheckHighWatermark()
 		}
 	}
 }
 
-// configured tells which topics have to read their configs again; nil means none.
-func configured(d *fsm.Delta, self int32) func(topic string) bool {
+// reconfiguredTopics tells which topics have to read their configs again; nil means none.
+func reconfiguredTopics(d *fsm.Delta, self int32) func(topic string) bool {
 	if len(d.Configs) == 0 {
 		return nil
 	}
@@ -146,8 +147,8 @@ func configured(d *fsm.Delta, self int32) func(topic string) bool {
 	return func(topic string) bool { return all || slices.Contains(d.Configs, fsm.TopicResource(topic)) }
 }
 
-// hold returns the partition, opening its log if it is not held yet. A log that was put away is taken back.
-func (m *Manager) hold(c fsm.LocalPartition) (*Partition, error) {
+// getOrOpen returns the partition, opening its log if it is not held yet. A log that was put away is taken back.
+func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	m.mu.RLock()
 	p, ok := m.partitions[id]
@@ -155,7 +156,7 @@ func (m *Manager) hold(c fsm.LocalPartition) (*Partition, error) {
 	if ok {
 		return p, nil
 	}
-	p, err := m.openPartition(m.need(c), c.Name)
+	p, err := m.openPartition(m.placementOf(c), c.Name)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err != nil {
@@ -168,14 +169,14 @@ func (m *Manager) hold(c fsm.LocalPartition) (*Partition, error) {
 	return p, nil
 }
 
-// need is what a partition that is not held needs of its directory. The first delta of a lineage is compared with an empty
+// placementOf is what a partition that is not held needs of its directory. The first delta of a lineage is compared with an empty
 // image: what is new in it may have been ours for years. And who becomes a replica only to leave gets back what it had.
-func (m *Manager) need(c fsm.LocalPartition) need {
+func (m *Manager) placementOf(c fsm.LocalPartition) placement {
 	was := c.Old != nil && slices.Contains(c.Old.Replicas, m.cfg.NodeID) || slices.Contains(c.New.Removing, m.cfg.NodeID)
-	return need{
+	return placement{
 		id:       fsm.PartitionID{Topic: c.Topic, Partition: c.Partition},
-		assigned: m.assigned(c), fresh: !m.beginning && !was, counts: countsOn(c.New, m.cfg.NodeID),
-		awaits: c.New.AwaitingInventory,
+		assigned: m.assigned(c), fresh: !m.firstDelta && !was, dataExpected: expectsData(c.New, m.cfg.NodeID),
+		awaitingInventory: c.New.AwaitingInventory,
 	}
 }
 
@@ -183,14 +184,14 @@ func (m *Manager) need(c fsm.LocalPartition) need {
 func (m *Manager) assigned(c fsm.LocalPartition) fsm.UUID { return c.New.DirectoryOf(m.cfg.NodeID) }
 
 // openPartition opens the log of a replica in the directory where it is, or shall be.
-func (m *Manager) openPartition(n need, topic string) (*Partition, error) {
-	d, err := m.place(n)
+func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
+	d, err := m.acquireDirectory(n)
 	if err != nil {
 		return nil, err
 	}
 	p, err := m.openIn(d, n.id, topic)
 	if err != nil {
-		m.unplace(d)
+		m.releaseDirectory(d)
 		return nil, notOpened(d, n.id, err)
 	}
 	return p, nil
@@ -206,7 +207,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
 	p := newPartition(id, topic, log, m.checkpointed[id])
-	p.world, p.serves, p.dir = m.world, m.serves, d
+	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("a log was cut at its opening", "partition", p.name(), "what", r.String())
 	}
@@ -217,4 +218,30 @@ func (m *Manager) logOptions(id fsm.PartitionID) partlog.Options {
 	opts := m.cfg.Log
 	opts.TopicID, opts.Partition = id.Topic, id.Partition
 	return opts
+}
+
+// openersMax is how many logs are opened at the same time.
+const openersMax = 8
+
+// openAll opens the logs of new partitions side by side: after a kill each of them is read to its end.
+func (m *Manager) openAll(lists ...[]fsm.LocalPartition) {
+	forEachParallel(openersMax, lists, func(c fsm.LocalPartition) {
+		_, _ = m.getOrOpen(c) // whoever takes the role asks again, and reports
+	})
+}
+
+// forEachParallel calls do for each item, so many at a time, and waits for all.
+func forEachParallel[T any](atOnce int, lists [][]T, do func(T)) {
+	var doing sync.WaitGroup
+	turns := make(chan struct{}, atOnce)
+	for _, list := range lists {
+		for _, item := range list {
+			turns <- struct{}{}
+			doing.Go(func() {
+				defer func() { <-turns }()
+				do(item)
+			})
+		}
+	}
+	doing.Wait()
 }

@@ -31,7 +31,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // written has failed, as with Kafka.
 func (m *Manager) checkpoint() error {
 	highs := map[*directory]map[string]int64{}
-	for _, p := range m.held() {
+	for _, p := range m.openPartitions() {
 		if highs[p.dir] == nil {
 			highs[p.dir] = map[string]int64{}
 		}

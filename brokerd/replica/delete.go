@@ -83,9 +83,9 @@ type startMoved struct {
 
 func (s startMoved) partition() fsm.PartitionID { return s.id }
 
-func (startMoved) news() waitFor { return forStart }
+func (startMoved) event() event { return followersChanged }
 
-func (s startMoved) decide(p *Partition) (decided bool, err error) {
+func (s startMoved) done(p *Partition) (done bool, err error) {
 	low, err := p.lowWatermark(s.leaderEpoch)
 	return err != nil || low >= s.to, err
 }
@@ -93,9 +93,9 @@ func (s startMoved) decide(p *Partition) (decided bool, err error) {
 // deleteRecords moves the start of the log to offset as leader. It holds the turn, because it waits for the disk and the role
 // must not change meanwhile: a follower may have to truncate below offset.
 func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
-	moved, err := p.mayDelete(offset)
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
+	moved, err := p.checkDelete(offset)
 	if err != nil {
 		return startMoved{}, err
 	}
@@ -104,12 +104,12 @@ func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiters.wake(forEnd) // followers learn the new start from the answer to their fetch
+	p.waiters.wake(logChanged) // followers learn the new start from the answer to their fetch
 	return moved, nil
 }
 
-// mayDelete checks a deletion and returns what it has to do.
-func (p *Partition) mayDelete(offset int64) (startMoved, error) {
+// checkDelete checks a deletion and returns what it has to do.
+func (p *Partition) checkDelete(offset int64) (startMoved, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.checkLeader(noEpoch); err != nil {

@@ -13,9 +13,9 @@ import (
 )
 
 // replicated creates a topic with replicas on brokers 1 and 2, which are in the ISR, and on broker 3, which is not registered.
-func (s *story) replicated(topic byte) fsm.PartitionID {
+func (s *testManager) replicated(topic byte) fsm.PartitionID {
 	s.t.Helper()
-	s.another()
+	s.registerBroker2()
 	id := fsm.UUID{15: topic}
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: string([]byte{'a' + topic}), TopicId: id.Bytes()}}},
@@ -25,7 +25,7 @@ func (s *story) replicated(topic byte) fsm.PartitionID {
 }
 
 // fetchAs2 is a fetch of broker 2, whose log has the offsets from start to end.
-func (s *story) fetchAs2(id fsm.PartitionID, start, end int64, wait time.Duration) FetchResult {
+func (s *testManager) fetchAs2(id fsm.PartitionID, start, end int64, wait time.Duration) FetchResult {
 	b, _ := s.img.Broker(2)
 	return s.Fetch(context.Background(), FetchRequest{
 		ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxWait: wait, MinBytes: 1, MaxBytes: 1 << 20,
@@ -36,7 +36,7 @@ func (s *story) fetchAs2(id fsm.PartitionID, start, end int64, wait time.Duratio
 // TestDeletedRecordsAreGoneOnEveryLiveReplica: otherwise they would be back after a failover. A follower whose fetch is parked
 // learns the new start at once.
 func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.replicated(1)
 	s.append(id)
 	s.fetchAs2(id, 0, 3, 0)
@@ -67,7 +67,7 @@ func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 
 // TestADeletionThatFollowersDoNotConfirmTimesOut, unless they are dead.
 func TestADeletionThatFollowersDoNotConfirmTimesOut(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.replicated(1)
 	s.append(id)
 	s.fetchAs2(id, 0, 3, 0)
@@ -86,9 +86,9 @@ func TestADeletionThatFollowersDoNotConfirmTimesOut(t *testing.T) {
 	}
 }
 
-// TestWhatMayNotBeDeletedStays: each refusal leaves the start where it is.
-func TestWhatMayNotBeDeletedStays(t *testing.T) {
-	s := newStory(t)
+// TestInvalidDeletionsAreRejected: each refusal leaves the start where it is.
+func TestInvalidDeletionsAreRejected(t *testing.T) {
+	s := newTestManager(t)
 	id, compacted := s.create(1), s.compacted(2).id
 	s.append(id)
 	s.versions(compacted, 1)
@@ -109,7 +109,7 @@ func TestWhatMayNotBeDeletedStays(t *testing.T) {
 	s.trusted = false
 	refused("metadata that failed its checks", id, 1, ErrUnconfirmed)
 	s.trusted = true
-	saved := s.reborn()
+	saved := s.restoredImage()
 	s.follow(saved)
 	refused("a restored cluster that is not confirmed", id, 1, ErrUnconfirmed)
 }

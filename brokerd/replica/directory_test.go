@@ -92,7 +92,7 @@ func (f badFile) Sync() error {
 }
 
 // where is the directory of a replica, -1 for none.
-func (s *story) where(id fsm.PartitionID) int {
+func (s *testManager) where(id fsm.PartitionID) int {
 	s.t.Helper()
 	at := -1
 	for i, d := range s.dirs {
@@ -107,7 +107,7 @@ func (s *story) where(id fsm.PartitionID) int {
 }
 
 // awaitOffline waits until the manager says that one more directory failed.
-func (s *story) awaitOffline() DirectoryFailure {
+func (s *testManager) awaitOffline() DirectoryFailure {
 	s.t.Helper()
 	select {
 	case f := <-s.Failures():
@@ -119,27 +119,27 @@ func (s *story) awaitOffline() DirectoryFailure {
 }
 
 // change folds a change of a partition and applies it.
-func (s *story) change(id fsm.PartitionID, c *metadatav1.PartitionChange) {
+func (s *testManager) change(id fsm.PartitionID, c *metadatav1.PartitionChange) {
 	s.t.Helper()
 	c.TopicId, c.PartitionId = id.Topic.Bytes(), id.Partition
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: c}})
 }
 
 // assign has the metadata know where a replica is.
-func (s *story) assign(id fsm.PartitionID, directory fsm.UUID) {
+func (s *testManager) assign(id fsm.PartitionID, directory fsm.UUID) {
 	s.change(id, &metadatav1.PartitionChange{Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{directory.Bytes()}}})
 }
 
 // lead gives this broker a new leader epoch, as the first after a restart, and appends in it.
-func (s *story) lead(id fsm.PartitionID) {
+func (s *testManager) lead(id fsm.PartitionID) {
 	s.t.Helper()
 	me := int32(1)
 	s.change(id, &metadatav1.PartitionChange{Leader: &me})
 	s.append(id)
 }
 
-// another registers broker 2.
-func (s *story) another() {
+// registerBroker2 registers broker 2.
+func (s *testManager) registerBroker2() {
 	s.t.Helper()
 	epoch, unfenced := s.img.NextOffset(), false
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: &metadatav1.RegisterBroker{
@@ -150,121 +150,10 @@ func (s *story) another() {
 	}}})
 }
 
-func TestANewReplicaGoesWhereTheFewestAre(t *testing.T) {
-	s := newStoryWith(t, 3)
-	ids := []fsm.PartitionID{s.create(1), s.create(2), s.create(3), s.create(4)}
-	for i, want := range []int{0, 1, 2, 0} {
-		if got := s.where(ids[i]); got != want {
-			t.Errorf("replica %d is in directory %d, want %d", i, got, want)
-		}
-	}
-	s.remove(ids[1])
-	if got := s.where(s.create(5)); got != 1 {
-		t.Errorf("the replica after a removal is in directory %d, want 1", got)
-	}
-	s.restart()
-	if got := s.where(s.create(6)); got != 1 {
-		t.Errorf("the replica after a restart is in directory %d, want 1, which has as few as 2", got)
-	}
-	if got := s.where(s.create(7)); got != 2 {
-		t.Errorf("the next is in directory %d, want 2", got)
-	}
-}
-
-func TestNoReplicaBeginsInACordonedDirectory(t *testing.T) {
-	s := newStoryWith(t, 2)
-	old := s.create(1)
-	s.dirs[0].Cordoned = true
-	s.restart()
-	s.lead(old) // what is there stays
-	for topic := range byte(3) {
-		if got := s.where(s.create(2 + topic)); got != 1 {
-			t.Fatalf("a new replica is in directory %d, want 1", got)
-		}
-	}
-	s.dirs[1].Cordoned = true
-	s.restart()
-	if got := s.where(s.create(5)); got != 0 {
-		t.Fatalf("the replica of a broker without an open directory is in %d; it has to be somewhere, with the fewest", got)
-	}
-}
-
-// TestTheMetadataIsToldWhereReplicasAre: only of what it does not know, and of a broker that has a choice.
-func TestTheMetadataIsToldWhereReplicasAre(t *testing.T) {
-	s := newStoryWith(t, 2)
-	a, b := s.create(1), s.create(2)
-	if got := s.Misplaced(); len(got) != 2 || got[0] != (Place{a, s.dirs[0].ID}) || got[1] != (Place{b, s.dirs[1].ID}) {
-		t.Fatalf("misplaced %v", got)
-	}
-	s.Placed(Place{a, s.dirs[1].ID}) // an answer to an older question
-	s.assign(b, s.dirs[1].ID)
-	if got := s.Misplaced(); len(got) != 1 || got[0].ID != a {
-		t.Fatalf("misplaced %v", got)
-	}
-	s.Placed(Place{a, s.dirs[0].ID})
-	if got := s.Misplaced(); len(got) != 0 {
-		t.Fatalf("misplaced %v", got)
-	}
-	s.restart()
-	if got := s.Misplaced(); len(got) != 1 || got[0].ID != a {
-		t.Fatalf("after a restart misplaced %v; the metadata still does not have it", got)
-	}
-	s.remove(a)
-	if got := s.Misplaced(); len(got) != 0 {
-		t.Fatalf("misplaced %v, which is nobody's", got)
-	}
-	one := newStory(t)
-	one.create(1)
-	if got := one.Misplaced(); len(got) != 0 {
-		t.Fatalf("a broker with one directory tells of %v", got)
-	}
-}
-
-// TestALogThatIsFoundWins: over the directory that the metadata has, which is then corrected.
-func TestALogThatIsFoundWins(t *testing.T) {
-	s := newStoryWith(t, 2)
-	id := s.create(1)
-	s.assign(id, s.dirs[0].ID)
-	s.append(id)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	name := filepath.Join(stray.PartitionsDir, stray.PartitionName(id))
-	if err := os.Rename(filepath.Join(s.dirs[0].Path, name), filepath.Join(s.dirs[1].Path, name)); err != nil {
-		t.Fatal(err)
-	}
-	s.start()
-	s.lead(id)
-	if got := s.Misplaced(); s.where(id) != 1 || len(got) != 1 || got[0].Directory != s.dirs[1].ID {
-		t.Fatalf("it is in %d, told %v", s.where(id), got)
-	}
-	if got, _ := s.LogDirs(), 0; len(got) != 2 || len(got[0].Replicas) != 0 || len(got[1].Replicas) != 1 {
-		t.Fatalf("described as %+v", got)
-	}
-}
-
-func TestAReplicaInTwoDirectoriesIsRefused(t *testing.T) {
-	s := newStoryWith(t, 2)
-	id := s.create(1)
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	name := filepath.Join(stray.PartitionsDir, stray.PartitionName(id))
-	first, second := filepath.Join(s.dirs[0].Path, name), filepath.Join(s.dirs[1].Path, name)
-	if err := os.Mkdir(second, 0o750); err != nil {
-		t.Fatal(err)
-	}
-	_, err := Open(Config{NodeID: 1, Directories: s.dirs, BrokerEpoch: func() int64 { return 1 }})
-	var double *DoubleReplicaError
-	if !errors.As(err, &double) || double.ID != id || double.First != first || double.Second != second {
-		t.Fatalf("opened with one replica twice: %v", err)
-	}
-}
-
-// TestADirectoryThatFailsTakesOnlyItsOwn: the append that meets the failure, and what waits, are refused as a storage error;
+// TestAFailedDirectoryAffectsOnlyItsReplicas: the append that meets the failure, and what waits, are refused as a storage error;
 // the other directory's replica leads on.
-func TestADirectoryThatFailsTakesOnlyItsOwn(t *testing.T) {
-	s := newStoryWith(t, 2)
+func TestAFailedDirectoryAffectsOnlyItsReplicas(t *testing.T) {
+	s := newTestManagerWith(t, 2)
 	lost, well := s.create(1), s.create(2)
 	twin := s.create(3)
 	for _, id := range []fsm.PartitionID{lost, well, twin} {
@@ -309,9 +198,9 @@ func TestADirectoryThatFailsTakesOnlyItsOwn(t *testing.T) {
 	s.lead(twin)
 }
 
-// TestNoLogIsBegunWhileTheRealOneMayBeOffline: a start without one of the directories.
-func TestNoLogIsBegunWhileTheRealOneMayBeOffline(t *testing.T) {
-	s := newStoryWith(t, 3)
+// TestNoLogIsCreatedWhileTheRealOneMayBeOffline: a start without one of the directories.
+func TestNoLogIsCreatedWhileTheRealOneMayBeOffline(t *testing.T) {
+	s := newTestManagerWith(t, 3)
 	known, unknown, well := s.create(1), s.create(2), s.create(3)
 	s.assign(known, s.dirs[0].ID)
 	s.dirs[0].Failed, s.dirs[1].Failed = errDisk, errDisk
@@ -339,9 +228,9 @@ func TestNoLogIsBegunWhileTheRealOneMayBeOffline(t *testing.T) {
 	}
 }
 
-// TestALogIsNotBegunWhereItWasGuessed: it was in one of two directories that failed, and only the other one comes back.
-func TestALogIsNotBegunWhereItWasGuessed(t *testing.T) {
-	s := newStoryWith(t, 3)
+// TestNoLogIsCreatedInAGuessedDirectory: it was in one of two directories that failed, and only the other one comes back.
+func TestNoLogIsCreatedInAGuessedDirectory(t *testing.T) {
+	s := newTestManagerWith(t, 3)
 	s.create(1)
 	id := s.create(2) // in the second
 	s.append(id)
@@ -382,9 +271,9 @@ func unreadableOf(list []*controllerv1.ReplicaInventory) int {
 	return n
 }
 
-// TestAnEmptyLogDoesNotStandForOneThatIsGone: the metadata counts on what was in a directory that is none of ours any more.
-func TestAnEmptyLogDoesNotStandForOneThatIsGone(t *testing.T) {
-	s := newStoryWith(t, 2)
+// TestAnEmptyLogDoesNotReplaceALostOne: the metadata counts on what was in a directory that is none of ours any more.
+func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
+	s := newTestManagerWith(t, 2)
 	id := s.create(1)
 	s.assign(id, s.dirs[0].ID)
 	old := s.dirs[0]
@@ -393,7 +282,7 @@ func TestAnEmptyLogDoesNotStandForOneThatIsGone(t *testing.T) {
 	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), old.ID.String()) {
 		t.Fatalf("append to a log that begins anew: %v", err)
 	}
-	s.another()
+	s.registerBroker2()
 	// Out of the ISR it begins anew, copies, and comes back.
 	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{1, 2}}, Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{old.ID.Bytes(), make([]byte, 16)}}})
 	two := int32(2)
@@ -403,9 +292,9 @@ func TestAnEmptyLogDoesNotStandForOneThatIsGone(t *testing.T) {
 	}
 }
 
-// TestALogThatCannotBeOpenedConcernsItAlone: it is reported as unreadable, and as lost, so that another replica leads.
-func TestALogThatCannotBeOpenedConcernsItAlone(t *testing.T) {
-	s := newStory(t)
+// TestAnUnreadableLogDoesNotFailItsDirectory: it is reported as unreadable, and as lost, so that another replica leads.
+func TestAnUnreadableLogDoesNotFailItsDirectory(t *testing.T) {
+	s := newTestManager(t)
 	bad, well := s.create(1), s.create(2)
 	s.append(bad)
 	if err := s.Close(); err != nil {
@@ -442,9 +331,9 @@ func TestALogThatCannotBeOpenedConcernsItAlone(t *testing.T) {
 	}
 }
 
-// TestTooManyOpenFilesAreNoFailureOfADisk: the replica alone is told as lost, so that others lead, and is tried again.
-func TestTooManyOpenFilesAreNoFailureOfADisk(t *testing.T) {
-	s := newStory(t)
+// TestTooManyOpenFilesIsNotADiskFailure: the replica alone is told as lost, so that others lead, and is tried again.
+func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
+	s := newTestManager(t)
 	starved, well := s.create(1), s.create(2)
 	s.append(starved)
 	if err := s.Close(); err != nil {
@@ -466,7 +355,7 @@ func TestTooManyOpenFilesAreNoFailureOfADisk(t *testing.T) {
 		t.Fatalf("told %v", got)
 	}
 	s.disk.breakBelow("")
-	s.starved.tried = time.Time{} // the interval is over
+	s.openRetries.tried = time.Time{} // the interval is over
 	s.Reopen()
 	if _, err := s.partition(starved); err != nil {
 		t.Fatalf("there are files again: %v", err)
@@ -482,13 +371,13 @@ func TestTooManyOpenFilesAreNoFailureOfADisk(t *testing.T) {
 		t.Fatalf("told %v", got)
 	}
 	s.disk.breakBelow("")
-	s.starved.tried = time.Time{}
+	s.openRetries.tried = time.Time{}
 	s.Reopen()
 	s.append(fresh)
 }
 
 func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	s.disk.err = syscall.EMFILE
 	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
 	s.change(s.replicated(1), &metadatav1.PartitionChange{Leader: new(int32(2))})
@@ -499,12 +388,12 @@ func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	}
 }
 
-// TestTheNewestStrayIsTakenBack, whichever directory it is in.
-func TestTheNewestStrayIsTakenBack(t *testing.T) {
-	s := newStoryWith(t, 2)
+// TestTheNewestStrayIsRestored, whichever directory it is in.
+func TestTheNewestStrayIsRestored(t *testing.T) {
+	s := newTestManagerWith(t, 2)
 	id := s.create(1)
 	s.append(id)
-	s.another()
+	s.registerBroker2()
 	give := func(replicas ...int32) {
 		leader := replicas[0]
 		s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: replicas}, Leader: &leader})
@@ -526,12 +415,12 @@ func TestTheNewestStrayIsTakenBack(t *testing.T) {
 	}
 }
 
-// TestAnOldStrayDoesNotStandForALogThatIsOffline: a replica was here before, and its present log is in a directory that failed.
-func TestAnOldStrayDoesNotStandForALogThatIsOffline(t *testing.T) {
-	s := newStoryWith(t, 2)
+// TestAnOldStrayDoesNotReplaceAnOfflineLog: a replica was here before, and its present log is in a directory that failed.
+func TestAnOldStrayDoesNotReplaceAnOfflineLog(t *testing.T) {
+	s := newTestManagerWith(t, 2)
 	id := s.create(1)
 	s.append(id)
-	s.another()
+	s.registerBroker2()
 	give := func(replicas ...int32) {
 		leader := replicas[0]
 		s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: replicas}, Leader: &leader})
@@ -559,7 +448,7 @@ func TestAnOldStrayDoesNotStandForALogThatIsOffline(t *testing.T) {
 
 // TestAHighWatermarkThatCannotBeWrittenIsAFailure of its directory, and the last one ends with everything.
 func TestAHighWatermarkThatCannotBeWrittenIsAFailure(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	if err := os.Mkdir(filepath.Join(s.dir, highWatermarksFile+".tmp"), 0o750); err != nil {

@@ -36,8 +36,8 @@ func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 		return pass.results
 	}
 	w := newWaiter()
-	defer m.withdraw(w, req)
-	if req.MaxWait > 0 && !m.enlist(w, req) {
+	defer m.removeWaiter(w, req)
+	if req.MaxWait > 0 && !m.addWaiter(w, req) {
 		req.MaxWait = 0
 	}
 	w.signal() // records may have arrived before the waiter was registered
@@ -86,10 +86,10 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 
 // readAll reads every partition once. first is true for the first pass of a request.
 func (m *Manager) readAll(req FetchRequest, first bool) readPass {
-	who := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, note: first}
+	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
 	total, refused, short := 0, 0, false
-	limit := room{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
+	limit := readLimit{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
 		buf := req.Buffers.Get(least, most)
 		if short = len(buf) < most; buf == nil {
 			refused = least
@@ -97,14 +97,14 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 		return buf
 	}}
 	for _, f := range req.Partitions {
-		res := m.readOne(f, who, limit)
+		res := m.readOne(f, caller, limit)
 		total += len(res.Records)
 		limit.bytes, limit.atLeastOne = req.MaxBytes-total, total == 0
 		if short {
 			// Later partitions get nothing. Their small batches might fit every time and starve this partition.
-			limit = room{}
+			limit = readLimit{}
 		}
-		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || who.follows() && f.LogStartOffset < res.LogStartOffset
+		pass.complete = pass.complete || res.Err != nil || res.Diverging != nil || caller.isFollower() && f.LogStartOffset < res.LogStartOffset
 		pass.results = append(pass.results, res)
 	}
 	if total == 0 {
@@ -114,42 +114,42 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	return pass
 }
 
-func (m *Manager) readOne(f FetchPartition, who reader, limit room) FetchResult {
+func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
 	p, err := m.partition(f.ID)
 	if err != nil {
 		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	}
-	throttled := who.follows() && p.throttledFor(who.replicaID)
-	if throttled && m.sending.wait(time.Now()) > 0 {
-		limit = room{}
+	throttled := caller.isFollower() && p.throttledFor(caller.replicaID)
+	if throttled && m.sending.delay(time.Now()) > 0 {
+		limit = readLimit{}
 	}
-	res, w := p.read(f, who, limit)
+	res, proposal := p.read(f, caller, limit)
 	if throttled {
-		m.sending.took(len(res.Records), time.Now())
+		m.sending.record(len(res.Records), time.Now())
 	}
-	if w != nil {
-		m.proposer.propose(p, *w)
+	if proposal != nil {
+		m.proposer.propose(p, *proposal)
 	}
 	return res
 }
 
-func (m *Manager) enlist(w *waiter, req FetchRequest) bool {
-	news := forHigh
+func (m *Manager) addWaiter(w *waiter, req FetchRequest) bool {
+	ev := highWatermarkMoved
 	if req.ReplicaID != ConsumerReplicaID {
-		news = forEnd
+		ev = logChanged
 	}
 	for _, f := range req.Partitions {
-		if p, err := m.partition(f.ID); err == nil && !p.enlist(w, news) {
+		if p, err := m.partition(f.ID); err == nil && !p.addWaiter(w, ev) {
 			return false
 		}
 	}
 	return true
 }
 
-func (m *Manager) withdraw(w *waiter, req FetchRequest) {
+func (m *Manager) removeWaiter(w *waiter, req FetchRequest) {
 	for _, f := range req.Partitions {
 		if p, err := m.partition(f.ID); err == nil {
-			p.withdraw(w)
+			p.removeWaiter(w)
 		}
 	}
 }

@@ -25,8 +25,8 @@ const (
 	// registrationPoll is how often a broker that waits to be registered again looks whether it is. No leader takes a
 	// fetch that does not say which registration it is of.
 	registrationPoll = 20 * time.Millisecond
-	// complainInterval is how often the log says that a leader cannot be reached.
-	complainInterval = 30 * time.Second
+	// warnInterval is how often the log says that a leader cannot be reached.
+	warnInterval = 30 * time.Second
 	// partitionBackoff is the pause of one partition after the leader refused it (replica.fetch.backoff.ms is 1 s;
 	// most refusals are a leader that has not read the metadata yet, which takes milliseconds).
 	partitionBackoff = 50 * time.Millisecond
@@ -60,8 +60,8 @@ type fetcher struct {
 	conn    *wire.Conn
 	session followerSession
 	backoff time.Duration
-	// complained is when a failure was last logged.
-	complained time.Time
+	// lastWarning is when a failure was last logged.
+	lastWarning time.Time
 }
 
 // assignment is a partition that is copied in a leader epoch.
@@ -109,7 +109,7 @@ func (f *fetcher) update() int {
 }
 
 func (f *fetcher) run(ctx context.Context) {
-	defer f.hangUp()
+	defer f.disconnect()
 	for ctx.Err() == nil {
 		if f.m.cfg.BrokerEpoch() < 0 {
 			pause(ctx, registrationPoll)
@@ -118,34 +118,34 @@ func (f *fetcher) run(ctx context.Context) {
 		round := f.nextRound(time.Now())
 		if len(f.session.partitions) == 0 {
 			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
-			f.rest(ctx, round.next)
+			f.sleep(ctx, round.next)
 			continue
 		}
-		switch err := f.copyRound(ctx, round); {
+		switch err := f.fetchOnce(ctx, round); {
 		case err == nil:
 			f.backoff = 0
 		case errors.Is(err, errInterrupted):
-			f.hangUp()
+			f.disconnect()
 		case ctx.Err() == nil:
-			f.hangUp()
-			f.failed(ctx, err)
+			f.disconnect()
+			f.backOff(ctx, err)
 		}
 	}
 }
 
-// failed waits after a failure of the connection, longer each time.
-func (f *fetcher) failed(ctx context.Context, err error) {
+// backOff waits after a failure of the connection, longer each time.
+func (f *fetcher) backOff(ctx context.Context, err error) {
 	f.m.counters.fetchFail.Add(1)
-	if now := time.Now(); now.Sub(f.complained) >= complainInterval {
-		f.complained = now
+	if now := time.Now(); now.Sub(f.lastWarning) >= warnInterval {
+		f.lastWarning = now
 		f.m.logger.Warn("cannot fetch from the leader", "leader", f.leader, "error", err)
 	}
 	f.backoff = min(max(2*f.backoff, fetchBackoffMin), fetchBackoffMax)
 	pause(ctx, f.backoff)
 }
 
-// rest waits until partitions come or the next one is due; zero means none will be.
-func (f *fetcher) rest(ctx context.Context, next time.Time) {
+// sleep waits until partitions come or the next one is due; zero means none will be.
+func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 	var timer <-chan time.Time
 	if !next.IsZero() {
 		t := time.NewTimer(time.Until(next))
@@ -159,8 +159,8 @@ func (f *fetcher) rest(ctx context.Context, next time.Time) {
 	}
 }
 
-// copyRound sends one request and brings its answer into the logs.
-func (f *fetcher) copyRound(ctx context.Context, r round) error {
+// fetchOnce sends one request and brings its answer into the logs.
+func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	ctx, done := f.interruptible(ctx, r.generation)
 	defer done()
 	if err := f.connect(ctx); err != nil {
@@ -171,7 +171,7 @@ func (f *fetcher) copyRound(ctx context.Context, r round) error {
 		wait = min(wait, max(0, time.Until(r.next)))
 	}
 	err := f.conn.Do(ctx, f.request(r, wait), func(resp kmsg.Response) error {
-		return f.bring(resp.(*kmsg.FetchResponse))
+		return f.handleResponse(resp.(*kmsg.FetchResponse))
 	})
 	if err != nil {
 		return f.cause(ctx, err)
@@ -228,10 +228,10 @@ func (f *fetcher) connect(ctx context.Context) error {
 	return nil
 }
 
-func (f *fetcher) hangUp() {
+func (f *fetcher) disconnect() {
 	f.session = followerSession{}
 	if f.conn != nil {
-		f.m.complain("a connection did not close", f.conn.Close())
+		f.m.logIfError("a connection did not close", f.conn.Close())
 		f.conn = nil
 	}
 }

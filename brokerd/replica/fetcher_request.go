@@ -89,7 +89,7 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	if a == nil {
 		return fetchItem{}, false
 	}
-	if wait := f.m.receiving.wait(now); wait > 0 && f.m.throttledHere(a.p) {
+	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
 		a.notBefore = now.Add(wait)
 	}
 	if a.notBefore.After(now) {

@@ -15,12 +15,12 @@ type fetchers struct {
 
 	mu sync.Mutex
 	// mu guards the following.
-	byLeader map[int32]*fetcher
-	of       map[fsm.PartitionID]*fetcher
+	byLeader    map[int32]*fetcher
+	byPartition map[fsm.PartitionID]*fetcher
 }
 
 func newFetchers(ctx context.Context, m *Manager) *fetchers {
-	return &fetchers{m: m, ctx: ctx, byLeader: map[int32]*fetcher{}, of: map[fsm.PartitionID]*fetcher{}}
+	return &fetchers{m: m, ctx: ctx, byLeader: map[int32]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
 }
 
 // assign lets the partition be copied from a leader in a leader epoch. The fetcher learns of it in changed.
@@ -36,21 +36,21 @@ func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
 		fs.running.Go(func() { f.run(ctx) })
 	}
 	f.add(p, leaderEpoch)
-	fs.of[p.id] = f
+	fs.byPartition[p.id] = f
 }
 
 // release ends the copying of a partition. What is on its way is dropped when it arrives: the role has changed.
 func (fs *fetchers) release(id fsm.PartitionID) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	if f, ok := fs.of[id]; ok {
+	if f, ok := fs.byPartition[id]; ok {
 		f.remove(id)
-		delete(fs.of, id)
+		delete(fs.byPartition, id)
 	}
 }
 
-// changed tells the fetchers that their partitions changed, and ends those that have none left.
-func (fs *fetchers) changed() {
+// notify tells the fetchers that their partitions changed, and ends those that have none left.
+func (fs *fetchers) notify() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for leader, f := range fs.byLeader {

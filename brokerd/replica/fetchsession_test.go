@@ -14,7 +14,7 @@ import (
 
 // sessionTest is a leader with one partition, and an open session of its follower, broker 2.
 type sessionTest struct {
-	*story
+	*testManager
 	session *FetchSession
 	p       *Partition
 }
@@ -23,9 +23,9 @@ func runSessionTest(t *testing.T, test func(t *testing.T, s sessionTest)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the timestamp of the test's records
-		s := sessionTest{story: newStory(t)}
+		s := sessionTest{testManager: newTestManager(t)}
 		s.replicated(1)
-		s.p, s.session = s.held()[0], s.OpenFetchSession(2)
+		s.p, s.session = s.openPartitions()[0], s.OpenFetchSession(2)
 		s.fetch(0)
 		test(t, s)
 		if s.session.Close(); len(s.p.waiters.sessions) != 0 {
@@ -116,7 +116,7 @@ func TestAFollowerSendsOnlyChangedPositions(t *testing.T) {
 				t.Fatalf("%s: got %+v, want %d positions and %d forgotten partitions", name, r, items, forgotten)
 			}
 			topics := []kmsg.FetchResponseTopic{{TopicID: s.p.id.Topic, Partitions: partitions}}
-			if err := f.bring(&kmsg.FetchResponse{SessionID: session, Topics: topics}); err != nil {
+			if err := f.handleResponse(&kmsg.FetchResponse{SessionID: session, Topics: topics}); err != nil {
 				t.Fatal(err)
 			}
 		}

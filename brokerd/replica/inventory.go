@@ -12,14 +12,14 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// awaiting are the partitions of this broker whose leader waits for inventories.
-type awaiting struct {
+// inventoryTracker are the partitions of this broker whose leader waits for inventories.
+type inventoryTracker struct {
 	mu sync.Mutex
 	// mu guards the following.
 	set map[fsm.PartitionID]struct{}
-	// came counts partitions that began to wait, and times that replicas were taken away: whoever brings a topic back waits for
+	// changes counts partitions that began to wait, and times that replicas were taken away: whoever brings a topic back waits for
 	// a report that is younger than its deletion, and a replica that was offline leaves no stray that would cause one.
-	came uint64
+	changes uint64
 	// late are logs as they were when this broker learned that their partition got a leader without its report. It then
 	// cuts them to the leader's, and what it had is still wanted: it says what the election cost.
 	late map[fsm.PartitionID]*controllerv1.ReplicaInventory
@@ -28,25 +28,25 @@ type awaiting struct {
 }
 
 // begin begins anew with a lineage.
-func (a *awaiting) begin(moved map[fsm.PartitionID][]int32) {
+func (a *inventoryTracker) begin(moved map[fsm.PartitionID][]int32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.set, a.moved = nil, moved
 }
 
 // movedTo returns the replicas that a partition had when the last lineage ended, nil if they are known.
-func (a *awaiting) movedTo(id fsm.PartitionID) []int32 {
+func (a *inventoryTracker) movedTo(id fsm.PartitionID) []int32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.moved[id]
 }
 
 // note takes in what changed.
-func (a *awaiting) note(local fsm.LocalChanges) {
+func (a *inventoryTracker) note(local fsm.LocalChanges) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(local.Deleted) > 0 {
-		a.came++
+		a.changes++
 	}
 	for _, c := range local.Deleted {
 		delete(a.set, fsm.PartitionID{Topic: c.Topic, Partition: c.Partition})
@@ -60,18 +60,18 @@ func (a *awaiting) note(local fsm.LocalChanges) {
 
 // noteLeaderless makes a report due if a partition has lost its leader, because unclean elections compare the logs
 // (ADR 0047). It runs after the roles have changed, so that the report includes the partition.
-func (a *awaiting) noteLeaderless(followed []fsm.LocalPartition) {
+func (a *inventoryTracker) noteLeaderless(followed []fsm.LocalPartition) {
 	lostLeader := func(c fsm.LocalPartition) bool {
 		return c.NewLeaderEpoch && c.New.Leader == noLeader && !c.New.AwaitingInventory
 	}
 	if slices.ContainsFunc(followed, lostLeader) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.came++
+		a.changes++
 	}
 }
 
-func (a *awaiting) noteOne(id fsm.PartitionID, waits bool) {
+func (a *inventoryTracker) noteOne(id fsm.PartitionID, waits bool) {
 	_, waited := a.set[id]
 	switch {
 	case waits && !waited:
@@ -79,15 +79,15 @@ func (a *awaiting) noteOne(id fsm.PartitionID, waits bool) {
 			a.set = map[fsm.PartitionID]struct{}{}
 		}
 		a.set[id] = struct{}{}
-		a.came++
+		a.changes++
 	case !waits:
 		delete(a.set, id)
 		delete(a.moved, id)
 	}
 }
 
-// keep remembers a log as it is, unless it is remembered already.
-func (a *awaiting) keep(p *Partition) {
+// saveLate remembers a log as it is, unless it is remembered already.
+func (a *inventoryTracker) saveLate(p *Partition) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if _, ok := a.late[p.id]; ok {
@@ -99,8 +99,8 @@ func (a *awaiting) keep(p *Partition) {
 	a.late[p.id] = p.inventory()
 }
 
-// kept returns what was remembered of a log, nil if nothing was. What is not wanted any longer is forgotten.
-func (a *awaiting) kept(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaInventory {
+// savedLate returns what was remembered of a log, nil if nothing was. What is not wanted any longer is forgotten.
+func (a *inventoryTracker) savedLate(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaInventory {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !wanted {
@@ -109,10 +109,10 @@ func (a *awaiting) kept(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaIn
 	return a.late[id]
 }
 
-func (a *awaiting) get() (waiting int, came uint64) {
+func (a *inventoryTracker) get() (waiting int, changes uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.set), a.came
+	return len(a.set), a.changes
 }
 
 // InventoryState tells what a report of the inventory would be about.
@@ -130,36 +130,36 @@ type InventoryState struct {
 // InventoryState may be called from any goroutine and does not wait.
 func (m *Manager) InventoryState() InventoryState {
 	img := m.applied.Load() // first: what is asked after it is at least as new
-	waiting, came := m.awaiting.get()
-	return InventoryState{Image: img, Generation: m.generation(came), Awaiting: waiting, Strays: m.anyStrays()}
+	waiting, changes := m.inventory.get()
+	return InventoryState{Image: img, Generation: m.generation(changes), Awaiting: waiting, Strays: m.anyStrays()}
 }
 
 // generation of the inventory, with came partitions that began to wait. That of a directory that fails stands still, and its
 // failure counts.
-func (m *Manager) generation(came uint64) uint64 {
+func (m *Manager) generation(changes uint64) uint64 {
 	for _, d := range m.dirs {
 		if d.strays != nil {
-			came += d.strays.Changes()
+			changes += d.strays.Changes()
 		}
 		if d.err() != nil {
-			came++
+			changes++
 		}
 	}
-	return came
+	return changes
 }
 
 func (m *Manager) anyStrays() bool {
 	return slices.ContainsFunc(m.online(), func(d *directory) bool { return d.strays.Any() })
 }
 
-// tellInventory tells whoever reports the inventory that there may be news: the broker's own registration, partitions
+// notifyInventory tells whoever reports the inventory that there may be news: the broker's own registration, partitions
 // that wait, strays, a controller that has not been told anything yet.
-func (m *Manager) tellInventory(d *fsm.Delta) {
-	_, came := m.awaiting.get()
-	generation := m.generation(came)
+func (m *Manager) notifyInventory(d *fsm.Delta) {
+	_, changes := m.inventory.get()
+	generation := m.generation(changes)
 	mine := func(b fsm.BrokerDelta) bool { return b.ID == m.cfg.NodeID }
-	if generation != m.told || d.Claimed || slices.ContainsFunc(d.Brokers, mine) {
-		m.told = generation
+	if generation != m.notifiedGeneration || d.Claimed || slices.ContainsFunc(d.Brokers, mine) {
+		m.notifiedGeneration = generation
 		m.cfg.InventoryChanged()
 	}
 }
@@ -169,22 +169,22 @@ func (m *Manager) tellInventory(d *fsm.Delta) {
 // without this broker's report, and they are told as they were then. The log of a partition that
 // awaits inventories stands still: the role that let it grow ended before the partition began to wait.
 func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
-	waiting, _ := m.awaiting.get()
-	held := m.held()
+	waiting, _ := m.inventory.get()
+	held := m.openPartitions()
 	list := []*controllerv1.ReplicaInventory{}
 	add := func(id fsm.PartitionID, r *controllerv1.ReplicaInventory) {
-		r.MovedTo = m.awaiting.movedTo(id)
+		r.MovedTo = m.inventory.movedTo(id)
 		list = append(list, r)
 	}
 	for _, p := range held {
 		late := also(p.id)
-		if r := m.awaiting.kept(p.id, late); r != nil {
+		if r := m.inventory.savedLate(p.id, late); r != nil {
 			list = append(list, r)
 		} else if waiting > 0 || late || p.leaderless() {
 			add(p.id, p.inventory())
 		}
 	}
-	for _, id := range m.unserved() {
+	for _, id := range m.unopenedIDs() {
 		if waiting > 0 || also(id) || m.withoutLeader(id) {
 			add(id, unreadableInventory(id))
 		}
@@ -216,11 +216,11 @@ func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
 	return ok && p.Leader == noLeader
 }
 
-// keepLate remembers the log of a partition that is about to be followed, if its leader was elected without our report.
-func (m *Manager) keepLate(p *Partition, img *fsm.Image) {
+// maybeSaveLate remembers the log of a partition that is about to be followed, if its leader was elected without our report.
+func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
 	e, ok := img.RecoveryElection(p.id)
 	if ok && LateIn(e, m.cfg.NodeID) {
-		m.awaiting.keep(p)
+		m.inventory.saveLate(p)
 	}
 }
 

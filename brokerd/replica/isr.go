@@ -16,7 +16,7 @@ const (
 type isrState struct {
 	phase     isrPhase
 	committed []int32 // Invariant (I8): no duplicates; the leader is a member.
-	wished    []int32 // the set asked for; nil in isrCommitted
+	proposed  []int32 // the set asked for; nil in isrCommitted
 	// partitionEpoch of the committed set; a wish is based on it and dies with it.
 	partitionEpoch int32
 }
@@ -32,7 +32,7 @@ func (s isrState) pending() bool { return s.phase != isrCommitted }
 // because the controller may already have committed it; a leaver counts until its leaving is committed.
 func (s isrState) maximal() []int32 {
 	if s.phase == isrPendingExpand {
-		return s.wished
+		return s.proposed
 	}
 	return s.committed
 }
@@ -43,14 +43,14 @@ func (s isrState) has(id int32) bool { return slices.Contains(s.committed, id) }
 // expand wishes for id to join. The order of the committed set is kept, the joiner comes last.
 func (s isrState) expand(id int32) isrState {
 	s.phase = isrPendingExpand
-	s.wished = append(slices.Clone(s.committed), id)
+	s.proposed = append(slices.Clone(s.committed), id)
 	return s
 }
 
 // shrink wishes for the members in out to leave.
 func (s isrState) shrink(out []int32) isrState {
 	s.phase = isrPendingShrink
-	s.wished = slices.DeleteFunc(slices.Clone(s.committed), func(id int32) bool { return slices.Contains(out, id) })
+	s.proposed = slices.DeleteFunc(slices.Clone(s.committed), func(id int32) bool { return slices.Contains(out, id) })
 	return s
 }
 

@@ -36,7 +36,7 @@ type Held struct {
 // LogDirs describes what this broker holds, directory by directory in the order of the configuration.
 func (m *Manager) LogDirs() []LogDir {
 	held := map[*directory][]*Partition{}
-	for _, p := range m.held() {
+	for _, p := range m.openPartitions() {
 		held[p.dir] = append(held[p.dir], p)
 	}
 	list := make([]LogDir, 0, len(m.dirs))

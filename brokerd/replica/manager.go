@@ -137,19 +137,19 @@ type Manager struct {
 	// applied is the image that every role stands by; image is one step ahead of it during Apply.
 	applied atomic.Pointer[fsm.Image]
 	// dirs are the log directories; which they are does not change.
-	dirs     []*directory
-	awaiting awaiting
-	places   places
-	fetchers *fetchers
-	proposer *proposer
-	counters counters
+	dirs      []*directory
+	inventory inventoryTracker
+	misplaced misplacedSet
+	fetchers  *fetchers
+	proposer  *proposer
+	counters  counters
 	// sending and receiving bound the replication of partitions that are being moved.
 	sending, receiving throttle
 	// broken has the directories that failed and are not yet taken offline, failures those that are. Both have room for all.
 	broken   <-chan *directory
 	failures chan DirectoryFailure
-	// strayed has room for one: strays may have to be purged.
-	strayed chan struct{}
+	// purgeWake has room for one: strays may have to be purged.
+	purgeWake chan struct{}
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -158,12 +158,12 @@ type Manager struct {
 	// not yet held. beginning tells that the first delta of a lineage is being applied. standsStill tells that the metadata is
 	// not confirmed: no stray may be purged, and spared are the followers that would be cut. told is the generation of the
 	// inventory that was last told of. starved waits for files.
-	checkpointed map[fsm.PartitionID]int64
-	beginning    bool
-	standsStill  bool
-	spared       []*Partition
-	told         uint64
-	starved      starved
+	checkpointed       map[fsm.PartitionID]int64
+	firstDelta         bool
+	unconfirmed        bool
+	paused             []*Partition
+	notifiedGeneration uint64
+	openRetries        openRetries
 
 	mu sync.RWMutex
 	// mu guards the following.
@@ -180,7 +180,7 @@ type Manager struct {
 func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
-		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), strayed: make(chan struct{}, 1),
+		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
 	}
 	if err := m.openDirectories(); err != nil {
@@ -192,7 +192,7 @@ func Open(cfg Config) (*Manager, error) {
 	m.fetchers = newFetchers(ctx, m)
 	m.proposer = newProposer(m)
 	m.running.Go(func() { m.proposer.run(ctx) })
-	m.running.Go(func() { m.keepHouse(ctx) })
+	m.running.Go(func() { m.runMaintenance(ctx) })
 	m.running.Go(func() { m.cleanLogs(ctx) })
 	m.running.Go(func() { m.watchDirectories(ctx) })
 	return m, nil
@@ -211,7 +211,7 @@ func (m *Manager) Close() error {
 	m.stop()
 	m.fetchers.wait()
 	m.running.Wait()
-	held := m.held()
+	held := m.openPartitions()
 	err := m.checkpoint()
 	return errors.Join(err, closeAll(held))
 }
@@ -233,7 +233,7 @@ func closeAll(held []*Partition) error {
 	}
 	partlog.PrepareClose(logs, bulkCloseMin)
 	errs := make(chan error, len(held))
-	sideBySide(closersMax, [][]*Partition{held}, func(p *Partition) { errs <- p.close() })
+	forEachParallel(closersMax, [][]*Partition{held}, func(p *Partition) { errs <- p.close() })
 	close(errs)
 	var all []error
 	for err := range errs {
@@ -253,8 +253,8 @@ func (m *Manager) Abandon() {
 	m.running.Wait()
 }
 
-// held lists the partitions of this moment.
-func (m *Manager) held() []*Partition {
+// openPartitions lists the partitions of this moment.
+func (m *Manager) openPartitions() []*Partition {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	list := make([]*Partition, 0, len(m.partitions))
@@ -280,8 +280,8 @@ func (m *Manager) partition(id fsm.PartitionID) (*Partition, error) {
 	}
 }
 
-// world gives partitions the view of this moment.
-func (m *Manager) world(s topicconfig.Settings) view {
+// newView gives partitions the view of this moment.
+func (m *Manager) newView(s topicconfig.Settings) view {
 	img := m.image.Load()
 	return view{now: time.Now(), lag: m.cfg.LagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) {
 		b, ok := img.Broker(id)
@@ -292,5 +292,5 @@ func (m *Manager) world(s topicconfig.Settings) view {
 	}}
 }
 
-// report logs a failure. That of a log has taken its directory offline by itself.
-func (m *Manager) report(what string, err error) { m.logger.Error(what, "error", err) }
+// logError logs a failure. That of a log has taken its directory offline by itself.
+func (m *Manager) logError(what string, err error) { m.logger.Error(what, "error", err) }

@@ -20,8 +20,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// story is metadata that a test writes record by record, and the manager of broker 1 that is told of it.
-type story struct {
+// testManager is metadata that a test writes record by record, and the manager of broker 1 that is told of it.
+type testManager struct {
 	t   *testing.T
 	img *fsm.Image
 	*Manager
@@ -32,23 +32,23 @@ type story struct {
 	disk *badDisk
 	// past is what the manager is told that the last process left.
 	past *fsm.Image
-	// told counts how often the inventory was said to have changed.
-	told atomic.Int64
+	// notifications counts how often the inventory was said to have changed.
+	notifications atomic.Int64
 	// strayFree is the free space below which strays are purged; 0 for never.
 	strayFree int64
 	// space is asked for the free space and the size of the disk; nil is the real disk.
 	space func(string) (free, total int64, err error)
 }
 
-func newStory(t *testing.T) *story {
+func newTestManager(t *testing.T) *testManager {
 	t.Helper()
-	return newStoryWith(t, 1)
+	return newTestManagerWith(t, 1)
 }
 
-// newStoryWith is a story on several log directories.
-func newStoryWith(t *testing.T, directories int) *story {
+// newTestManagerWith is a story on several log directories.
+func newTestManagerWith(t *testing.T, directories int) *testManager {
 	t.Helper()
-	s := &story{t: t, trusted: true, disk: &badDisk{}}
+	s := &testManager{t: t, trusted: true, disk: &badDisk{}}
 	var ids [][]byte
 	for i := range directories {
 		d := Directory{ID: fsm.UUID{15: byte(109 + i)}, Path: t.TempDir()}
@@ -75,11 +75,11 @@ func newStoryWith(t *testing.T, directories int) *story {
 }
 
 // start opens a manager on the directory and gives it the image as a first delta.
-func (s *story) start() {
+func (s *testManager) start() {
 	s.t.Helper()
 	m, err := Open(Config{
 		NodeID: 1, Directories: slices.Clone(s.dirs), Log: partlog.Options{FS: s.disk}, BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return s.trusted },
-		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() { s.told.Add(1) }, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
+		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() { s.notifications.Add(1) }, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
 		Alter: func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return nil, errors.New("no controller")
 		},
@@ -100,7 +100,7 @@ func (s *story) start() {
 	s.Apply(fsm.Diff(empty, s.img), s.img)
 }
 
-func (s *story) restart() {
+func (s *testManager) restart() {
 	s.t.Helper()
 	if err := s.Close(); err != nil {
 		s.t.Fatal(err)
@@ -108,7 +108,7 @@ func (s *story) restart() {
 	s.start()
 }
 
-func (s *story) write(records ...*metadatav1.Record) {
+func (s *testManager) write(records ...*metadatav1.Record) {
 	s.t.Helper()
 	img, delta, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: records}}, 1)
 	if err != nil {
@@ -118,7 +118,7 @@ func (s *story) write(records ...*metadatav1.Record) {
 	s.Apply(delta, img)
 }
 
-func (s *story) create(topic byte) fsm.PartitionID {
+func (s *testManager) create(topic byte) fsm.PartitionID {
 	id := fsm.UUID{15: topic}
 	s.write(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: string([]byte{'a' + topic}), TopicId: id.Bytes()}}},
@@ -127,18 +127,18 @@ func (s *story) create(topic byte) fsm.PartitionID {
 	return fsm.PartitionID{Topic: id}
 }
 
-func (s *story) remove(id fsm.PartitionID) {
+func (s *testManager) remove(id fsm.PartitionID) {
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: id.Topic.Bytes()}}})
 }
 
-func (s *story) append(id fsm.PartitionID) {
+func (s *testManager) append(id fsm.PartitionID) {
 	s.t.Helper()
 	if _, err := s.Append(id, records(s.t, 0, -1, 3), AppendOptions{Acks: AcksAll, LeaderEpoch: -1}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *story) files(dir string) []string {
+func (s *testManager) files(dir string) []string {
 	s.t.Helper()
 	return list(s.t, filepath.Join(s.dir, dir))
 }
@@ -157,8 +157,8 @@ func list(t *testing.T, dir string) []string {
 	return names
 }
 
-func TestADeletedReplicaIsPutAwayForADay(t *testing.T) {
-	s := newStory(t)
+func TestADeletedReplicaIsKeptForADay(t *testing.T) {
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	s.remove(id)
@@ -176,14 +176,14 @@ func TestADeletedReplicaIsPutAwayForADay(t *testing.T) {
 	}
 }
 
-// TestDoubtedMetadataDeletesNothing doubts the metadata while a topic goes: nothing moves until a start with metadata
+// TestUntrustedMetadataDeletesNothing doubts the metadata while a topic goes: nothing moves until a start with metadata
 // that is trusted.
 // TestADeletedTopicGivesItsSpaceBack at once if space is low, and at the next start if the broker ended before: a broker with a full
 // disk may never run for as long as the housekeeper waits.
 func TestADeletedTopicGivesItsSpaceBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the time of the records
-		s := newStory(t)
+		s := newTestManager(t)
 		left := func() int {
 			synctest.Wait()
 			return len(s.files("stray"))
@@ -205,8 +205,8 @@ func TestADeletedTopicGivesItsSpaceBack(t *testing.T) {
 	})
 }
 
-func TestDoubtedMetadataDeletesNothing(t *testing.T) {
-	s := newStory(t)
+func TestUntrustedMetadataDeletesNothing(t *testing.T) {
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	s.trusted = false
@@ -224,8 +224,8 @@ func TestDoubtedMetadataDeletesNothing(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatIsOursAgainIsTakenBack(t *testing.T) {
-	s := newStory(t)
+func TestAReassignedReplicaIsRestoredFromItsStray(t *testing.T) {
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	img := s.img
@@ -242,7 +242,7 @@ func TestAReplicaThatIsOursAgainIsTakenBack(t *testing.T) {
 }
 
 func TestForeignFilesAreLeftAlone(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	for _, name := range []string{"partitions/notes.txt", "stray/keep"} {
 		if err := os.WriteFile(filepath.Join(s.dir, name), []byte("mine"), 0o600); err != nil {
 			t.Fatal(err)
@@ -258,7 +258,7 @@ func TestForeignFilesAreLeftAlone(t *testing.T) {
 }
 
 func TestHighWatermarksSurviveAStop(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	if err := s.Close(); err != nil {
@@ -283,7 +283,7 @@ func TestHighWatermarksSurviveAStop(t *testing.T) {
 }
 
 func TestAClosedManagerServesNothing(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.create(1)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)

@@ -9,9 +9,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// world is a dumb model of one partition: every replica's true end, the controller's committed ISR and every
+// model is a dumb model of one partition: every replica's true end, the controller's committed ISR and every
 // ISR that the controller might yet commit. It knows nothing of how the leader computes.
-type world struct {
+type model struct {
 	t        *rapid.T
 	now      time.Time
 	l        *leader
@@ -21,15 +21,15 @@ type world struct {
 	isr      []int32 // as the controller committed
 	epoch    int32   // partition epoch at the controller
 	minISR   int
-	wish     *wish
+	wish     *isrProposal
 	lastHigh int64
 }
 
 const modelLag = 30 * time.Second
 
-func newWorld(t *rapid.T) *world {
+func newModel(t *rapid.T) *model {
 	n := rapid.IntRange(1, 5).Draw(t, "replicas")
-	w := &world{t: t, now: time.Unix(1_700_000_000, 0), ends: map[int32]int64{}, epochs: map[int32]int64{}, active: map[int32]bool{}}
+	w := &model{t: t, now: time.Unix(1_700_000_000, 0), ends: map[int32]int64{}, epochs: map[int32]int64{}, active: map[int32]bool{}}
 	var replicas []int32
 	for id := int32(1); id <= int32(n); id++ {
 		replicas = append(replicas, id)
@@ -44,11 +44,11 @@ func newWorld(t *rapid.T) *world {
 	return w
 }
 
-func (w *world) view() view {
+func (w *model) view() view {
 	return view{now: w.now, lag: modelLag, minISR: w.minISR, member: func(id int32) (int64, bool) { return w.epochs[id], w.active[id] }}
 }
 
-func (w *world) follower(label string) (int32, bool) {
+func (w *model) follower(label string) (int32, bool) {
 	ids := slices.Sorted(maps.Keys(w.ends))
 	if len(ids) == 0 {
 		return 0, false
@@ -56,59 +56,59 @@ func (w *world) follower(label string) (int32, bool) {
 	return rapid.SampledFrom(ids).Draw(w.t, label), true
 }
 
-func (w *world) take(x wish, ok bool) {
+func (w *model) submit(x isrProposal, ok bool) {
 	if ok {
 		w.wish = &x
 	}
 }
 
-func (w *world) append() {
-	w.l.localEnd(w.l.end + int64(rapid.IntRange(1, 5).Draw(w.t, "records")))
+func (w *model) append() {
+	w.l.setLocalEnd(w.l.end + int64(rapid.IntRange(1, 5).Draw(w.t, "records")))
 	w.l.advance(w.view())
 }
 
 // fetch lets a follower copy some records first; its fetch then tells where its log ends.
-func (w *world) fetch() {
+func (w *model) fetch() {
 	id, ok := w.follower("fetcher")
 	if !ok {
 		return
 	}
 	w.ends[id] = rapid.Int64Range(w.ends[id], w.l.end).Draw(w.t, "end")
 	v := w.view()
-	if err := w.l.fetched(followerFetch{broker: id, brokerEpoch: w.epochs[id], offset: w.ends[id]}, v); err != nil {
+	if err := w.l.recordFetch(followerFetch{broker: id, brokerEpoch: w.epochs[id], offset: w.ends[id]}, v); err != nil {
 		w.t.Fatalf("fetch of %d: %v", id, err)
 	}
-	w.take(w.l.maybeExpand(id, v))
+	w.submit(w.l.maybeExpand(id, v))
 	w.l.advance(v)
 }
 
-func (w *world) pass() {
+func (w *model) advanceClock() {
 	w.now = w.now.Add(time.Duration(rapid.IntRange(1, 20).Draw(w.t, "seconds")) * time.Second)
-	w.take(w.l.maybeShrink(w.view()))
+	w.submit(w.l.maybeShrink(w.view()))
 }
 
 // restart gives a follower a new broker epoch; it loses nothing.
-func (w *world) restart() {
+func (w *model) restart() {
 	if id, ok := w.follower("restarts"); ok {
 		w.epochs[id] += 1000
 	}
 }
 
-func (w *world) toggle() {
+func (w *model) toggle() {
 	if id, ok := w.follower("toggles"); ok {
 		w.active[id] = !w.active[id]
 	}
 }
 
-// answer is the controller's answer to the wish that is out. It may also commit and not say so.
-func (w *world) answer() {
+// respond is the controller's answer to the wish that is out. It may also commit and not say so.
+func (w *model) respond() {
 	if w.wish == nil {
 		return
 	}
 	x := *w.wish
 	w.wish = nil
 	if !rapid.Bool().Draw(w.t, "granted") || x.partitionEpoch != w.epoch {
-		w.l.refused(x)
+		w.l.dropProposal(x)
 		return
 	}
 	w.isr = nil
@@ -121,7 +121,7 @@ func (w *world) answer() {
 }
 
 // fence lets the controller take a follower out of the ISR by itself.
-func (w *world) fence() {
+func (w *model) fence() {
 	id, ok := w.follower("fenced")
 	if !ok || !slices.Contains(w.isr, id) {
 		return
@@ -133,11 +133,11 @@ func (w *world) fence() {
 	w.l.advance(w.view())
 }
 
-func (w *world) replicas() []int32 { return append([]int32{1}, slices.Sorted(maps.Keys(w.ends))...) }
+func (w *model) replicas() []int32 { return append([]int32{1}, slices.Sorted(maps.Keys(w.ends))...) }
 
 // check holds the leader against the model: everything below the high watermark is on every member of each ISR
 // that the controller has or may yet commit.
-func (w *world) check(*rapid.T) {
+func (w *model) check(*rapid.T) {
 	if w.l.high < w.lastHigh {
 		w.t.Fatalf("I12: high watermark fell from %d to %d", w.lastHigh, w.l.high)
 	}
@@ -153,7 +153,7 @@ func (w *world) check(*rapid.T) {
 	}
 }
 
-func (w *world) checkAdvance() {
+func (w *model) checkAdvance() {
 	if len(w.isr) < min(w.minISR, len(w.ends)+1) {
 		w.t.Fatalf("high watermark moved to %d with ISR %v under min ISR %d", w.l.high, w.isr, w.minISR)
 	}
@@ -177,11 +177,11 @@ func (w *world) checkAdvance() {
 // TestHighWatermarkAgainstModel drives the leader by random appends, fetches, answers, fencings and time.
 func TestHighWatermarkAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
+		w := newModel(t)
 		step := func(f func()) func(*rapid.T) { return func(*rapid.T) { f() } }
 		t.Repeat(map[string]func(*rapid.T){
-			"": w.check, "append": step(w.append), "fetch": step(w.fetch), "pass": step(w.pass),
-			"restart": step(w.restart), "toggle": step(w.toggle), "answer": step(w.answer), "fence": step(w.fence),
+			"": w.check, "append": step(w.append), "fetch": step(w.fetch), "pass": step(w.advanceClock),
+			"restart": step(w.restart), "toggle": step(w.toggle), "answer": step(w.respond), "fence": step(w.fence),
 		})
 	})
 }

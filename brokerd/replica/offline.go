@@ -20,17 +20,17 @@ type DirectoryFailure struct {
 // for all of them.
 func (m *Manager) Failures() <-chan DirectoryFailure { return m.failures }
 
-// placeInterval is the pause between two looks at whether the log directories are still there.
-const placeInterval = time.Second
+// pathCheckInterval is the pause between two looks at whether the log directories are still there.
+const pathCheckInterval = time.Second
 
 // watchDirectories takes directories offline that fail.
 func (m *Manager) watchDirectories(ctx context.Context) {
-	look := time.NewTicker(placeInterval)
-	defer look.Stop()
+	tick := time.NewTicker(pathCheckInterval)
+	defer tick.Stop()
 	for {
 		select {
-		case <-look.C:
-			m.findGone()
+		case <-tick.C:
+			m.checkPaths()
 		case d := <-m.broken:
 			m.takeOffline(d)
 			m.failures <- DirectoryFailure{Directory: d.Directory, Err: d.err()}
@@ -40,11 +40,11 @@ func (m *Manager) watchDirectories(ctx context.Context) {
 	}
 }
 
-// findGone fails the directories that were deleted, moved or unmounted. The files that are open can still be written, so that no write
+// checkPaths fails the directories that were deleted, moved or unmounted. The files that are open can still be written, so that no write
 // would fail, and records would be acknowledged that are gone with this process.
-func (m *Manager) findGone() {
+func (m *Manager) checkPaths() {
 	for _, d := range m.online() {
-		if err := d.place.Check(); errors.Is(err, disk.ErrGone) {
+		if err := d.pathWatch.Check(); errors.Is(err, disk.ErrGone) {
 			d.fail(err)
 		}
 	}
@@ -55,7 +55,7 @@ func (m *Manager) findGone() {
 func (m *Manager) takeOffline(d *directory) {
 	m.logger.Error("a log directory failed: its replicas are offline, the others go on", "directory", d.Path, "directory_id", d.ID, "error", d.err())
 	var lost []*Partition
-	for _, p := range m.held() {
+	for _, p := range m.openPartitions() {
 		if p.dir == d {
 			lost = append(lost, p)
 			m.fetchers.release(p.id)
@@ -73,8 +73,8 @@ func (m *Manager) takeOffline(d *directory) {
 
 // abandon lets go of the files of a log whose directory failed.
 func (p *Partition) abandon() {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
 	_ = p.log.Abandon() // the disk has failed, and nothing can be lost by it any more
 }
 
@@ -90,8 +90,8 @@ func (m *Manager) Directories() []DirectoryFailure {
 	return list
 }
 
-// unserved lists the replicas that the metadata gives to this broker and that it could not open.
-func (m *Manager) unserved() []fsm.PartitionID {
+// unopenedIDs lists the replicas that the metadata gives to this broker and that it could not open.
+func (m *Manager) unopenedIDs() []fsm.PartitionID {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	list := make([]fsm.PartitionID, 0, len(m.unopened))

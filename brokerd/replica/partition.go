@@ -20,16 +20,16 @@ type Partition struct {
 	log   *partlog.Log
 	// dir is the log directory that the log is in, nil for a partition that is driven by hand.
 	dir *directory
-	// world gives the view that the pure core judges by.
-	world func(topicconfig.Settings) view
-	// serves tells of the log directories of other brokers; nil means that all are online.
-	serves func(broker int32, directory fsm.UUID) bool
+	// newView gives the view that the pure core judges by.
+	newView func(topicconfig.Settings) view
+	// directoryOnline tells of the log directories of other brokers; nil means that all are online.
+	directoryOnline func(broker int32, directory fsm.UUID) bool
 	// flusher makes the log durable, batch by batch, where there is no other replica.
 	flusher flusher
 
-	// turn holds one token. Whoever changes the role, or the log as a follower, holds it meanwhile; it may be held
+	// roleLock holds one token. Whoever changes the role, or the log as a follower, holds it meanwhile; it may be held
 	// across disk work, which mu may not. The leader's append does not take it: it appends under mu, as leader.
-	turn chan struct{}
+	roleLock chan struct{}
 
 	mu sync.Mutex
 	// mu guards the following. At most one of leader and follower is set; none while the role changes, after a
@@ -53,10 +53,10 @@ type Partition struct {
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	high = min(max(high, log.StartOffset()), log.EndOffset())
 	p := &Partition{
-		id: id, topic: topic, log: log, high: high, turn: make(chan struct{}, 1),
+		id: id, topic: topic, log: log, high: high, roleLock: make(chan struct{}, 1),
 		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch,
 	}
-	p.turn <- struct{}{}
+	p.roleLock <- struct{}{}
 	return p
 }
 
@@ -80,24 +80,24 @@ func (p *Partition) stale(r registration) bool {
 // becomeLeader takes the role of the leader, or news of it. It returns ErrLeaderEpochNotAbove when the log has
 // seen the leader epoch before (I14); the partition then serves nothing until a later one.
 func (p *Partition) becomeLeader(r registration) error {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
-	if !p.vacate(r) {
-		p.recommit(r)
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
+	if !p.maybeStartEpoch(r) {
+		p.updateRegistration(r)
 		return nil
 	}
 	if err := p.dir.err(); err != nil {
-		return p.refuse(err)
+		return p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch <= latest {
-		return p.refuse(fmt.Errorf("lead %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return p.rejectRole(fmt.Errorf("lead %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	end := p.log.EndOffset()
 	if err := p.log.AssignEpoch(r.LeaderEpoch, end); err != nil {
-		return p.refuse(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
+		return p.rejectRole(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
 	}
 	if err := p.flusher.reset(p.log, flushesBatches(r)); err != nil {
-		return p.refuse(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
+		return p.rejectRole(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,17 +115,17 @@ func (p *Partition) becomeLeader(r registration) error {
 // becomeFollower takes the role of a follower of r.Leader, which may be -1, or news of it. It tells whether the
 // leader epoch is new, so that fetching starts anew.
 func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
-	if !p.vacate(r) {
-		p.recommit(r)
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
+	if !p.maybeStartEpoch(r) {
+		p.updateRegistration(r)
 		return false, nil
 	}
 	if err := p.dir.err(); err != nil {
-		return false, p.refuse(err)
+		return false, p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch < latest {
-		return false, p.refuse(fmt.Errorf("follow %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return false, p.rejectRole(fmt.Errorf("follow %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -139,40 +139,40 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	return true, nil
 }
 
-// vacate leaves the present role if the metadata gives a new leader epoch, and tells whether it did. Nobody
+// maybeStartEpoch leaves the present role if the metadata gives a new leader epoch, and tells whether it did. Nobody
 // appends from then on until the next role stands. Within a leader epoch the role never changes.
-func (p *Partition) vacate(r registration) bool {
+func (p *Partition) maybeStartEpoch(r registration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stale(r) || r.LeaderEpoch == p.leaderEpoch {
 		return false
 	}
-	p.rest()
+	p.stopRole()
 	p.leaderID, p.leaderEpoch, p.partitionEpoch, p.settings = r.Leader, r.LeaderEpoch, r.PartitionEpoch, r.settings
 	p.waiters.wakeAll()
 	return true
 }
 
-// forget leaves the role, and with it all that was known of leader epochs: another lineage begins, and what the one
+// resetEpochs leaves the role, and with it all that was known of leader epochs: another lineage begins, and what the one
 // before it said is no longer so. What the log holds stays.
-func (p *Partition) forget() {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
+func (p *Partition) resetEpochs() {
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rest()
+	p.stopRole()
 	p.leaderID, p.leaderEpoch, p.partitionEpoch = noLeader, noEpoch, noEpoch
 	p.waiters.wakeAll()
 }
 
-// rest leaves the role and keeps its high watermark. Called with mu held.
-func (p *Partition) rest() {
+// stopRole leaves the role and keeps its high watermark. Called with mu held.
+func (p *Partition) stopRole() {
 	p.high = p.highWatermark()
 	p.leader, p.follower = nil, nil
 }
 
-// recommit takes a newer partition epoch in the same leader epoch.
-func (p *Partition) recommit(r registration) {
+// updateRegistration takes a newer partition epoch in the same leader epoch.
+func (p *Partition) updateRegistration(r registration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.stale(r) {
@@ -185,17 +185,17 @@ func (p *Partition) recommit(r registration) {
 	}
 	if newer {
 		p.leader.commit(r.committed(), p.view().now)
-		p.waiters.wake(forStart)
+		p.waiters.wake(followersChanged)
 	}
 	if !flushesBatches(r) {
 		p.flusher.stop()
 	}
-	p.leader.localEnd(p.countedEnd())
+	p.leader.setLocalEnd(p.countedEnd())
 	p.advance()
 }
 
-// refuse leaves the partition without a role; requests are answered with err.
-func (p *Partition) refuse(err error) error {
+// rejectRole leaves the partition without a role; requests are answered with err.
+func (p *Partition) rejectRole(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.fail(err)
@@ -207,7 +207,7 @@ func (p *Partition) fail(err error) {
 	if errors.Is(err, ErrStorage) {
 		p.dir.fail(err)
 	}
-	p.rest()
+	p.stopRole()
 	p.failed = err
 	p.waiters.wakeAll()
 }
@@ -215,8 +215,8 @@ func (p *Partition) fail(err error) {
 // close ends the role and closes the log, as a kill does if its directory failed; requests are answered with
 // ErrUnknownPartition.
 func (p *Partition) close() error {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
 	p.mu.Lock()
 	p.fail(fmt.Errorf("%s was closed: %w", p.name(), ErrUnknownPartition))
 	p.mu.Unlock()
@@ -233,7 +233,7 @@ func (p *Partition) close() error {
 // held and as leader.
 func (p *Partition) advance() {
 	if p.leader.advance(p.view()) {
-		p.waiters.wake(forHigh)
+		p.waiters.wake(highWatermarkMoved)
 	}
 }
 
@@ -265,13 +265,13 @@ func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
 	return nil
 }
 
-// reconsider looks again at the high watermark and at the waiting DeleteRecords requests: which brokers are active, or
+// recheckHighWatermark looks again at the high watermark and at the waiting DeleteRecords requests: which brokers are active, or
 // min.insync.replicas, changed.
-func (p *Partition) reconsider() {
+func (p *Partition) recheckHighWatermark() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader != nil {
-		p.waiters.wake(forStart)
+		p.waiters.wake(followersChanged)
 		p.advance()
 	}
 }
@@ -283,17 +283,17 @@ func (p *Partition) configure(s topicconfig.Settings) {
 	p.mu.Lock()
 	p.settings = s
 	p.mu.Unlock()
-	p.reconsider()
+	p.recheckHighWatermark()
 }
 
 // shrink wishes members out of the ISR that are late.
-func (p *Partition) shrink() (wish, bool) {
+func (p *Partition) shrink() (isrProposal, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader == nil {
-		return wish{}, false
+		return isrProposal{}, false
 	}
-	p.leader.localEnd(p.countedEnd())
+	p.leader.setLocalEnd(p.countedEnd())
 	return p.leader.maybeShrink(p.view())
 }
 
@@ -305,44 +305,44 @@ func (p *Partition) countedEnd() int64 {
 	return p.log.EndOffset()
 }
 
-// wished tells whether w is still what this partition waits for.
-func (p *Partition) wished(w wish) bool {
+// proposalPending tells whether w is still what this partition waits for.
+func (p *Partition) proposalPending(proposal isrProposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.leader != nil && p.leader.waitsFor(w)
+	return p.leader != nil && p.leader.isPending(proposal)
 }
 
-// granted takes the controller's answer to a wish: the partition as committed. Older news than ours is ignored.
-func (p *Partition) granted(w wish, isr []int32, leaderEpoch, partitionEpoch int32) {
+// proposalAccepted takes the controller's answer to a wish: the partition as committed. Older news than ours is ignored.
+func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEpoch, partitionEpoch int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader == nil || leaderEpoch != p.leaderEpoch || partitionEpoch < p.partitionEpoch {
 		return
 	}
 	if partitionEpoch == p.partitionEpoch {
-		p.leader.refused(w) // nothing changed: the ISR was already so
+		p.leader.dropProposal(proposal) // nothing changed: the ISR was already so
 		return
 	}
 	p.partitionEpoch = partitionEpoch
 	p.leader.commit(committed{replicas: p.leader.replicas, directories: p.leader.directories, isr: isr, partitionEpoch: partitionEpoch}, p.view().now)
-	p.waiters.wake(forStart)
+	p.waiters.wake(followersChanged)
 	p.advance()
 }
 
-// denied drops a wish that the controller refused for good.
-func (p *Partition) denied(w wish) {
+// proposalRejected drops a wish that the controller refused for good.
+func (p *Partition) proposalRejected(proposal isrProposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leader != nil {
-		p.leader.refused(w)
+		p.leader.dropProposal(proposal)
 		p.advance()
 	}
 }
 
 // view of the world at this moment. Called with mu held.
 func (p *Partition) view() view {
-	v := p.world(p.settings)
-	v.serves = p.serves
+	v := p.newView(p.settings)
+	v.directoryOnline = p.directoryOnline
 	return v
 }
 

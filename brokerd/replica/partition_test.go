@@ -14,8 +14,8 @@ import (
 
 var testPartition = fsm.PartitionID{Topic: fsm.UUID{15: 1}, Partition: 0}
 
-// bench is one partition with a world that the test sets.
-type bench struct {
+// testReplica is one partition with a world that the test sets.
+type testReplica struct {
 	*Partition
 	t      *testing.T
 	now    time.Time
@@ -23,14 +23,14 @@ type bench struct {
 	epoch  int32 // partition epoch of the last registration
 }
 
-func newBench(t *testing.T) *bench {
+func newTestReplica(t *testing.T) *testReplica {
 	t.Helper()
 	log, err := partlog.Open(t.TempDir(), partlog.Options{TopicID: testPartition.Topic})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{Partition: newPartition(testPartition, "t", log, 0), t: t, now: epochZero, active: map[int32]bool{1: true, 2: true, 3: true}}
-	b.world = func(s topicconfig.Settings) view {
+	b := &testReplica{Partition: newPartition(testPartition, "t", log, 0), t: t, now: epochZero, active: map[int32]bool{1: true, 2: true, 3: true}}
+	b.newView = func(s topicconfig.Settings) view {
 		return view{now: b.now, lag: DefaultLagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) { return 10 + int64(id), b.active[id] }}
 	}
 	t.Cleanup(func() {
@@ -42,7 +42,7 @@ func newBench(t *testing.T) *bench {
 }
 
 // lead makes broker 1 the leader in an epoch; replicas are 1, 2, 3 unless only ISR members are.
-func (b *bench) registration(leader, leaderEpoch int32, isr ...int32) registration {
+func (b *testReplica) registration(leader, leaderEpoch int32, isr ...int32) registration {
 	b.epoch++
 	replicas := []int32{1, 2, 3}
 	if len(isr) == 0 {
@@ -54,14 +54,14 @@ func (b *bench) registration(leader, leaderEpoch int32, isr ...int32) registrati
 	}
 }
 
-func (b *bench) lead(leaderEpoch int32, isr ...int32) {
+func (b *testReplica) lead(leaderEpoch int32, isr ...int32) {
 	b.t.Helper()
 	if err := b.becomeLeader(b.registration(1, leaderEpoch, isr...)); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *bench) follow(leader, leaderEpoch int32) {
+func (b *testReplica) follow(leader, leaderEpoch int32) {
 	b.t.Helper()
 	if _, err := b.becomeFollower(b.registration(leader, leaderEpoch, 1, 2, 3)); err != nil {
 		b.t.Fatal(err)
@@ -81,7 +81,7 @@ func records(t *testing.T, base int64, epoch int32, n int) []byte {
 	return b
 }
 
-func (b *bench) mustAppend(n int) Appended {
+func (b *testReplica) mustAppend(n int) Appended {
 	b.t.Helper()
 	a, err := b.append(records(b.t, 0, -1, n), AppendOptions{Acks: AcksAll, LeaderEpoch: -1})
 	if err != nil {
@@ -90,14 +90,14 @@ func (b *bench) mustAppend(n int) Appended {
 	return a
 }
 
-func (b *bench) fetchAs(follower int32, offset int64) FetchResult {
+func (b *testReplica) fetchAs(follower int32, offset int64) FetchResult {
 	f := FetchPartition{ID: testPartition, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
-	res, _ := b.read(f, reader{replicaID: follower, replicaEpoch: 10 + int64(follower), note: true}, room{bytes: 1 << 20, atLeastOne: true})
+	res, _ := b.read(f, reader{replicaID: follower, replicaEpoch: 10 + int64(follower), firstPass: true}, readLimit{bytes: 1 << 20, atLeastOne: true})
 	return res
 }
 
 func TestOnlyTheLeaderOfTheEpochAppends(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	if _, err := b.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNotLeaderOrFollower) {
 		t.Fatalf("before any role: %v", err)
 	}
@@ -117,7 +117,7 @@ func TestOnlyTheLeaderOfTheEpochAppends(t *testing.T) {
 
 // TestTheLogHasTheTimesOfTheRecords, also if the header of a batch has none (sarama before 1.44).
 func TestTheLogHasTheTimesOfTheRecords(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(1)
 	batch := records(t, 0, -1, 2)
 	recordbatch.SetMaxTimestamp(batch, -1)
@@ -135,10 +135,10 @@ func TestTheLogHasTheTimesOfTheRecords(t *testing.T) {
 }
 
 func TestALeaderEpochThatTheLogHasSeenIsRefused(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(5, 1, 2, 3)
 	b.mustAppend(1)
-	again := newBench(t)
+	again := newTestReplica(t)
 	if err := again.log.AssignEpoch(5, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestALeaderEpochThatTheLogHasSeenIsRefused(t *testing.T) {
 }
 
 func TestOldMetadataIsIgnored(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	old := b.registration(2, 4, 1, 2, 3)
 	b.lead(5, 1, 2, 3)
 	if _, err := b.becomeFollower(old); err != nil {
@@ -165,7 +165,7 @@ func TestOldMetadataIsIgnored(t *testing.T) {
 }
 
 func TestAcksAllWaitsForTheISR(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(5, 1, 2)
 	a := b.mustAppend(3)
 	if decided, _ := b.replicated(a); decided {
@@ -178,7 +178,7 @@ func TestAcksAllWaitsForTheISR(t *testing.T) {
 }
 
 func TestTheISRMayShrinkAfterTheAppend(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	r := b.registration(1, 5, 1, 2)
 	r.settings.MinInSyncReplicas = 2
 	if err := b.becomeLeader(r); err != nil {
@@ -202,12 +202,12 @@ func TestTheISRMayShrinkAfterTheAppend(t *testing.T) {
 	}
 }
 
-func TestANewRoleAnswersThoseWhoWait(t *testing.T) {
-	b := newBench(t)
+func TestARoleChangeWakesWaiters(t *testing.T) {
+	b := newTestReplica(t)
 	b.lead(5, 1, 2)
 	a := b.mustAppend(1)
 	w := newWaiter()
-	b.enlist(w, forHigh)
+	b.addWaiter(w, highWatermarkMoved)
 	b.follow(2, 6)
 	select {
 	case <-w.wake:
@@ -222,17 +222,17 @@ func TestANewRoleAnswersThoseWhoWait(t *testing.T) {
 func TestWaitersAreBounded(t *testing.T) {
 	var l waitList
 	for range waitersMax {
-		if !l.add(newWaiter(), forHigh) {
+		if !l.add(newWaiter(), highWatermarkMoved) {
 			t.Fatal("I20: refused below the bound")
 		}
 	}
-	if l.add(newWaiter(), forEnd) {
+	if l.add(newWaiter(), logChanged) {
 		t.Fatal("I20: no bound")
 	}
 }
 
 func TestConsumersReadToTheHighWatermarkFollowersToTheEnd(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(5, 1, 2)
 	b.mustAppend(2)
 	if res := b.fetchAs(ConsumerReplicaID, 0); len(res.Records) != 0 || res.HighWatermark != 0 {
@@ -254,7 +254,7 @@ func TestConsumersReadToTheHighWatermarkFollowersToTheEnd(t *testing.T) {
 }
 
 func TestTheOnlyReplicaCountsWhatIsFlushed(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(5)
 	if _, only := b.flusher.durable(); !only {
 		t.Fatal("the only replica does not flush its batches")
@@ -273,20 +273,20 @@ func TestTheOnlyReplicaCountsWhatIsFlushed(t *testing.T) {
 	}
 	moving := b.registration(1, 5, 1)
 	moving.Replicas, moving.ISR, moving.Adding = []int32{2, 1}, []int32{1}, []int32{2}
-	b.recommit(moving)
+	b.updateRegistration(moving)
 	if _, only := b.flusher.durable(); !only {
 		t.Fatal("nobody else has the records yet, and batches are not flushed any more")
 	}
-	b.recommit(b.registration(1, 5, 1))
+	b.updateRegistration(b.registration(1, 5, 1))
 	if _, only := b.flusher.durable(); only {
 		t.Fatal("other replicas came and each batch is still flushed")
 	}
 }
 
 func TestANewLeaderDoesNotKnowTheLatestOffset(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.follow(2, 4)
-	if _, err := b.copy(copied{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 1, logStart: 0}); err != nil {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 1, logStart: 0}); err != nil {
 		t.Fatal(err)
 	}
 	b.lead(5, 1, 2)
@@ -302,15 +302,15 @@ func TestANewLeaderDoesNotKnowTheLatestOffset(t *testing.T) {
 	}
 }
 
-func TestAFollowerTakesNothingOfAnotherEpoch(t *testing.T) {
-	b := newBench(t)
+func TestAFollowerIgnoresResponsesOfOtherEpochs(t *testing.T) {
+	b := newTestReplica(t)
 	b.follow(2, 4)
 	b.follow(3, 5)
-	if _, err := b.copy(copied{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); !errors.Is(err, errNotFollowing) {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); !errors.Is(err, errNotFollowing) {
 		t.Fatalf("I14: an answer of the last leader: %v", err)
 	}
 	b.lead(6, 1, 2)
-	if _, err := b.copy(copied{leaderEpoch: 5, records: records(t, 0, 5, 3), high: 3}); !errors.Is(err, errNotFollowing) {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 5, records: records(t, 0, 5, 3), high: 3}); !errors.Is(err, errNotFollowing) {
 		t.Fatalf("I14: an answer after the election: %v", err)
 	}
 	if b.log.EndOffset() != 0 {
@@ -319,9 +319,9 @@ func TestAFollowerTakesNothingOfAnotherEpoch(t *testing.T) {
 }
 
 func TestAFollowerOfAnEmptyLeadershipDoesNotDiverge(t *testing.T) {
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.follow(2, 4)
-	if _, err := b.copy(copied{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); err != nil {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); err != nil {
 		t.Fatal(err)
 	}
 	b.lead(5, 1, 2, 3) // and appends nothing
@@ -332,14 +332,14 @@ func TestAFollowerOfAnEmptyLeadershipDoesNotDiverge(t *testing.T) {
 	}
 }
 
-func TestAFollowerStartsAnewBehindTheLeadersStart(t *testing.T) {
-	b := newBench(t)
+func TestAFollowerRestartsAtTheLeadersStartOffset(t *testing.T) {
+	b := newTestReplica(t)
 	b.follow(2, 4)
-	cut, err := b.copy(copied{leaderEpoch: 4, outOfRange: true, logStart: 100, high: 150})
+	cut, err := b.applyFetch(fetchedData{leaderEpoch: 4, outOfRange: true, logStart: 100, high: 150})
 	if err != nil || cut.to != 100 || b.log.StartOffset() != 100 || b.log.EndOffset() != 100 || b.highWatermark() != 100 {
 		t.Fatalf("%+v, %v: log %d to %d, high watermark %d", cut, err, b.log.StartOffset(), b.log.EndOffset(), b.highWatermark())
 	}
-	if _, err := b.copy(copied{leaderEpoch: 4, records: records(t, 100, 4, 5), high: 150, logStart: 103}); err != nil {
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 100, 4, 5), high: 150, logStart: 103}); err != nil {
 		t.Fatal(err)
 	}
 	if b.log.StartOffset() != 103 || b.highWatermark() != 105 {

@@ -11,14 +11,14 @@ import (
 type reader struct {
 	replicaID    int32
 	replicaEpoch int64
-	// note is set on the first look at a request: only then does a follower's fetch count as a sign of life.
-	note bool
+	// firstPass is set on the first look at a request: only then does a follower's fetch count as a sign of life.
+	firstPass bool
 }
 
-func (r reader) follows() bool { return r.replicaID != ConsumerReplicaID }
+func (r reader) isFollower() bool { return r.replicaID != ConsumerReplicaID }
 
-// room is what a partition may still add to a response.
-type room struct {
+// readLimit is what a partition may still add to a response.
+type readLimit struct {
 	bytes int
 	// atLeastOne lets the first batch in even if it is larger.
 	atLeastOne bool
@@ -28,16 +28,16 @@ type room struct {
 
 // read reads one partition as its leader. A wish is returned when a follower's fetch makes it a candidate for
 // the ISR.
-func (p *Partition) read(f FetchPartition, who reader, space room) (FetchResult, *wish) {
+func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
 	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
-	w, upTo, err := p.beginRead(f, who, &res)
-	if err != nil || res.Diverging != nil || space.bytes <= 0 && !space.atLeastOne || f.Offset >= upTo {
+	proposal, upTo, err := p.beginRead(f, caller, &res)
+	if err != nil || res.Diverging != nil || limit.bytes <= 0 && !limit.atLeastOne || f.Offset >= upTo {
 		res.Err = err
-		return res, w
+		return res, proposal
 	}
 	info, err := p.log.ReadWith(partlog.ReadRequest{
-		Offset: f.Offset, MaxBytes: min(f.MaxBytes, space.bytes), UpTo: upTo, MinOneBatch: space.atLeastOne, Buffer: space.buffer,
-		SkipEmpty: !who.follows(), // a follower's log must not have gaps
+		Offset: f.Offset, MaxBytes: min(f.MaxBytes, limit.bytes), UpTo: upTo, MinOneBatch: limit.atLeastOne, Buffer: limit.buffer,
+		SkipEmpty: !caller.isFollower(), // a follower's log must not have gaps
 	})
 	if err == nil && info.Records != nil {
 		res.Records = info.Records
@@ -45,12 +45,12 @@ func (p *Partition) read(f FetchPartition, who reader, space room) (FetchResult,
 	if err := p.endRead(err, res.LeaderEpoch); err != nil {
 		res.Err, res.Records = err, []byte{}
 	}
-	return res, w
+	return res, proposal
 }
 
 // beginRead judges the request, takes note of a follower's progress, and fills in what the response tells of the
 // partition. It returns the offset up to which the caller may read.
-func (p *Partition) beginRead(f FetchPartition, who reader, res *FetchResult) (w *wish, upTo int64, err error) {
+func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult) (proposal *isrProposal, upTo int64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	res.LeaderID, res.LeaderEpoch = p.leaderID, p.leaderEpoch
@@ -67,17 +67,17 @@ func (p *Partition) beginRead(f FetchPartition, who reader, res *FetchResult) (w
 	if start := p.log.StartOffset(); f.Offset < start || f.Offset > end {
 		return nil, 0, fmt.Errorf("%s: offset %d, log has %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
 	}
-	if !who.follows() {
+	if !caller.isFollower() {
 		return nil, p.leader.high, nil
 	}
-	if who.note {
-		if w, err = p.follow(f, who); err != nil {
+	if caller.firstPass {
+		if proposal, err = p.recordFollowerFetch(f, caller); err != nil {
 			return nil, 0, err
 		}
 		p.describe(res)
 	}
-	res.inSync = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(who.replicaID, end)
-	return w, end, nil
+	res.inSync = f.Offset == end && f.LogStartOffset >= res.LogStartOffset && p.leader.inISRAt(caller.replicaID, end)
+	return proposal, end, nil
 }
 
 // describe fills in the offsets of the partition. There are no transactions yet, so that everything below the high
@@ -99,24 +99,24 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	return nil, nil
 }
 
-// follow takes note of a follower's fetch: its log ends at f.Offset. Called with mu held, as leader.
-func (p *Partition) follow(f FetchPartition, who reader) (*wish, error) {
+// recordFollowerFetch takes note of a follower's fetch: its log ends at f.Offset. Called with mu held, as leader.
+func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
-	p.leader.localEnd(p.countedEnd())
-	fetch := followerFetch{broker: who.replicaID, brokerEpoch: who.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
-	started := p.leader.startOf(who.replicaID)
-	if err := p.leader.fetched(fetch, v); err != nil {
+	p.leader.setLocalEnd(p.countedEnd())
+	fetch := followerFetch{broker: caller.replicaID, brokerEpoch: caller.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
+	started := p.leader.startOf(caller.replicaID)
+	if err := p.leader.recordFetch(fetch, v); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name(), err)
 	}
 	if f.LogStartOffset != started {
-		p.waiters.wake(forStart)
+		p.waiters.wake(followersChanged)
 	}
-	w, ok := p.leader.maybeExpand(who.replicaID, v)
+	proposal, ok := p.leader.maybeExpand(caller.replicaID, v)
 	p.advance()
 	if !ok {
 		return nil, nil
 	}
-	return &w, nil
+	return &proposal, nil
 }
 
 // endRead makes sure that what was read was the leader's log: after a change of role it may have been cut.
@@ -129,81 +129,16 @@ func (p *Partition) endRead(err error, leaderEpoch int32) error {
 	case errors.Is(err, partlog.ErrOffsetOutOfRange):
 		return fmt.Errorf("%s: %w: %w", p.name(), ErrOffsetOutOfRange, err)
 	case err != nil:
-		return p.cannotRead(fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
+		return p.readFailed(fmt.Errorf("read %s: %w: %w", p.name(), ErrStorage, err))
 	}
 	return nil
 }
 
-// cannotRead takes note of a read that failed. One of a log that was closed meanwhile, or of bytes that are not what they
+// readFailed takes note of a read that failed. One of a log that was closed meanwhile, or of bytes that are not what they
 // were, says nothing of the disk.
-func (p *Partition) cannotRead(err error) error {
+func (p *Partition) readFailed(err error) error {
 	if !errors.Is(err, partlog.ErrClosed) && !errors.Is(err, partlog.ErrCorruptBatch) {
 		p.dir.fail(err)
 	}
 	return err
-}
-
-// listOffset answers a ListOffsets query as leader.
-func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
-	high, err := p.listable(q)
-	if err != nil {
-		return ListOffsetResult{}, err
-	}
-	switch q.Timestamp {
-	case TimestampEarliest:
-		return p.positioned(p.log.StartOffset()), nil
-	case TimestampLatest:
-		return p.positioned(high), nil
-	case TimestampMax:
-		return p.found(high)(p.log.MaxTimestampOffset())
-	default:
-		return p.found(high)(p.log.OffsetForTimestamp(q.Timestamp))
-	}
-}
-
-// listable checks the leadership and returns the high watermark. A new leader whose high watermark has not reached
-// its leader epoch could answer with an offset that its predecessor's consumers are past (KIP-207).
-func (p *Partition) listable(q ListOffsetQuery) (int64, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.checkLeader(q.CurrentLeaderEpoch); err != nil {
-		return 0, err
-	}
-	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.epochStart {
-		return 0, fmt.Errorf("%s: high watermark %d, leader epoch began at %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
-	}
-	return p.leader.high, nil
-}
-
-// positioned is the answer for an offset that was not found by time.
-func (p *Partition) positioned(offset int64) ListOffsetResult {
-	res := ListOffsetResult{Offset: offset, Timestamp: -1, LeaderEpoch: noEpoch}
-	if latest, ok := p.log.LatestEpoch(); ok {
-		res.LeaderEpoch = latest
-	}
-	return res
-}
-
-// found is the answer for a look-up by time; what is not below the high watermark is not there yet.
-func (p *Partition) found(high int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
-	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
-		if err != nil {
-			return ListOffsetResult{}, p.cannotRead(fmt.Errorf("look up in %s: %w: %w", p.name(), ErrStorage, err))
-		}
-		if !found || offset >= high {
-			return ListOffsetResult{Offset: -1, Timestamp: -1, LeaderEpoch: noEpoch}, nil
-		}
-		return ListOffsetResult{Offset: offset, Timestamp: timestamp, LeaderEpoch: epoch}, nil
-	}
-}
-
-// epochEnd answers OffsetForLeaderEpoch as leader.
-func (p *Partition) epochEnd(currentLeaderEpoch, epoch int32) (EpochEnd, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.checkLeader(currentLeaderEpoch); err != nil {
-		return EpochEnd{Epoch: noEpoch, EndOffset: -1}, err
-	}
-	e, end := p.log.EndOffsetForEpoch(epoch)
-	return EpochEnd{Epoch: e, EndOffset: end}, nil
 }

@@ -20,8 +20,8 @@ type view struct {
 	minISR int
 	// member tells the registered broker epoch of a broker and whether it is unfenced and not shutting down.
 	member func(broker int32) (brokerEpoch int64, active bool)
-	// serves tells whether a broker serves a log directory of its own. Nil means that all do.
-	serves func(broker int32, directory fsm.UUID) bool
+	// directoryOnline tells whether a broker serves a log directory of its own. Nil means that all do.
+	directoryOnline func(broker int32, directory fsm.UUID) bool
 }
 
 // progress is what a leader knows of one follower in its leader epoch, from the follower's fetches alone.
@@ -34,9 +34,9 @@ type progress struct {
 	leaderEnd   int64     // our log end offset at its last fetch
 }
 
-// note records a fetch at offset. A follower that reaches what was our end at its previous fetch was caught up
+// recordFetch records a fetch at offset. A follower that reaches what was our end at its previous fetch was caught up
 // at that previous fetch: under steady writes it would otherwise never be seen caught up (Kafka's Replica).
-func (p *progress) note(f followerFetch, leaderEnd int64, now time.Time) {
+func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) {
 	switch {
 	case f.offset >= leaderEnd:
 		p.caughtUp = later(p.caughtUp, now)
@@ -47,8 +47,8 @@ func (p *progress) note(f followerFetch, leaderEnd int64, now time.Time) {
 	p.fetched, p.leaderEnd = now, leaderEnd
 }
 
-// inTime tells whether the follower is or lately was caught up.
-func (p *progress) inTime(leaderEnd int64, v view) bool {
+// withinLag tells whether the follower is or lately was caught up.
+func (p *progress) withinLag(leaderEnd int64, v view) bool {
 	return p.end == leaderEnd || (!p.caughtUp.IsZero() && v.now.Sub(p.caughtUp) <= v.lag)
 }
 
@@ -129,10 +129,10 @@ type followerFetch struct {
 	logStart    int64
 }
 
-// fetched takes note of a follower's fetch. It refuses a broker that is no replica, and a fetch of an earlier
+// recordFetch takes note of a follower's fetch. It refuses a broker that is no replica, and a fetch of an earlier
 // incarnation than one already seen (I19): an old process's request must not count for the new one. Unlike Kafka
 // (KIP-903) it also refuses a fetch without a broker epoch, which could be of any incarnation: every follower sends one.
-func (l *leader) fetched(f followerFetch, v view) error {
+func (l *leader) recordFetch(f followerFetch, v view) error {
 	p, ok := l.followers[f.broker]
 	if !ok {
 		return fmt.Errorf("broker %d is not a replica: %w", f.broker, ErrNotLeaderOrFollower)
@@ -143,7 +143,7 @@ func (l *leader) fetched(f followerFetch, v view) error {
 	if p.brokerEpoch > f.brokerEpoch {
 		return fmt.Errorf("broker %d fetches with broker epoch %d after %d: %w", f.broker, f.brokerEpoch, p.brokerEpoch, ErrNotLeaderOrFollower)
 	}
-	p.note(f, l.end, v.now)
+	p.recordFetch(f, l.end, v.now)
 	return nil
 }
 
@@ -177,16 +177,16 @@ func (l *leader) lowWatermark(start int64, v view) int64 {
 	return start
 }
 
-// wish is an ISR that the leader asks the controller for (Kafka's AlterPartition).
-type wish struct {
+// isrProposal is an ISR that the leader asks the controller for (Kafka's AlterPartition).
+type isrProposal struct {
 	leaderEpoch, partitionEpoch int32
-	isr                         []wishMember
+	isr                         []isrMember
 	// grows tells whether a follower joins; otherwise members leave.
 	grows bool
 }
 
-// wishMember is a broker with the broker epoch under which it fetched, noEpoch if it did not yet.
-type wishMember struct {
+// isrMember is a broker with the broker epoch under which it fetched, noEpoch if it did not yet.
+type isrMember struct {
 	broker      int32
 	brokerEpoch int64
 }
@@ -197,72 +197,72 @@ type wishMember struct {
 func (l *leader) eligible(id int32, v view) bool {
 	registered, active := v.member(id)
 	seen := l.followers[id].brokerEpoch
-	return active && (seen == noEpoch || seen == registered) && l.served(id, v)
+	return active && (seen == noEpoch || seen == registered) && l.directoryOnline(id, v)
 }
 
-// served tells whether the directory that a replica is in is online, as far as the metadata knows. The high watermark would
+// directoryOnline tells whether the directory that a replica is in is online, as far as the metadata knows. The high watermark would
 // else wait, for as long as a follower may be late, for one whose disk has just failed.
-func (l *leader) served(id int32, v view) bool {
+func (l *leader) directoryOnline(id int32, v view) bool {
 	i := slices.Index(l.replicas, id)
-	if v.serves == nil || i < 0 || i >= len(l.directories) {
+	if v.directoryOnline == nil || i < 0 || i >= len(l.directories) {
 		return true
 	}
-	return v.serves(id, l.directories[i])
+	return v.directoryOnline(id, l.directories[i])
 }
 
 // maybeExpand wishes a follower into the ISR if it is not in it, may be, and has every record below the high
 // watermark and the start of this leader epoch.
-func (l *leader) maybeExpand(id int32, v view) (wish, bool) {
+func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 	p, ok := l.followers[id]
 	if !ok || l.isr.pending() || l.isr.has(id) {
-		return wish{}, false
+		return isrProposal{}, false
 	}
 	if p.end < l.high || p.end < l.epochStart || !l.eligible(id, v) {
-		return wish{}, false
+		return isrProposal{}, false
 	}
 	l.isr = l.isr.expand(id)
-	return l.wishNow(), true
+	return l.pendingProposal(), true
 }
 
 // maybeShrink wishes out every member that has not been caught up for the lag time.
-func (l *leader) maybeShrink(v view) (wish, bool) {
+func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	if l.isr.pending() {
-		return wish{}, false
+		return isrProposal{}, false
 	}
 	var out []int32
 	for _, id := range l.isr.committed {
-		if p, ok := l.followers[id]; ok && !p.inTime(l.end, v) {
+		if p, ok := l.followers[id]; ok && !p.withinLag(l.end, v) {
 			out = append(out, id)
 		}
 	}
 	if len(out) == 0 {
-		return wish{}, false
+		return isrProposal{}, false
 	}
 	l.isr = l.isr.shrink(out)
-	return l.wishNow(), true
+	return l.pendingProposal(), true
 }
 
-// wishNow writes the wish that is out.
-func (l *leader) wishNow() wish {
-	w := wish{leaderEpoch: l.leaderEpoch, partitionEpoch: l.isr.partitionEpoch, grows: l.isr.phase == isrPendingExpand}
-	for _, id := range l.isr.wished {
-		m := wishMember{broker: id, brokerEpoch: noEpoch}
+// pendingProposal writes the wish that is out.
+func (l *leader) pendingProposal() isrProposal {
+	proposal := isrProposal{leaderEpoch: l.leaderEpoch, partitionEpoch: l.isr.partitionEpoch, grows: l.isr.phase == isrPendingExpand}
+	for _, id := range l.isr.proposed {
+		m := isrMember{broker: id, brokerEpoch: noEpoch}
 		if p, ok := l.followers[id]; ok {
 			m.brokerEpoch = p.brokerEpoch
 		}
-		w.isr = append(w.isr, m)
+		proposal.isr = append(proposal.isr, m)
 	}
-	return w
+	return proposal
 }
 
-// waitsFor tells whether w is the wish that is out.
-func (l *leader) waitsFor(w wish) bool {
-	return l.isr.pending() && l.isr.partitionEpoch == w.partitionEpoch && l.leaderEpoch == w.leaderEpoch
+// isPending tells whether w is the wish that is out.
+func (l *leader) isPending(proposal isrProposal) bool {
+	return l.isr.pending() && l.isr.partitionEpoch == proposal.partitionEpoch && l.leaderEpoch == proposal.leaderEpoch
 }
 
-// refused drops the wish w if it is still the one that is out.
-func (l *leader) refused(w wish) {
-	if l.waitsFor(w) {
+// dropProposal drops the wish w if it is still the one that is out.
+func (l *leader) dropProposal(proposal isrProposal) {
+	if l.isPending(proposal) {
 		l.isr = l.isr.revert()
 	}
 }
@@ -277,8 +277,8 @@ type follower struct {
 	high int64
 }
 
-// heard takes the leader's high watermark from a fetch after which our log ends at end.
-func (f *follower) heard(leaderHigh, end int64) bool {
+// updateHigh takes the leader's high watermark from a fetch after which our log ends at end.
+func (f *follower) updateHigh(leaderHigh, end int64) bool {
 	high := min(leaderHigh, end)
 	if high <= f.high {
 		return false

@@ -24,7 +24,7 @@ func fetchAt(broker int32, offset int64) followerFetch {
 
 func mustFetch(t *testing.T, l *leader, f followerFetch, v view) {
 	t.Helper()
-	if err := l.fetched(f, v); err != nil {
+	if err := l.recordFetch(f, v); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -45,7 +45,7 @@ func TestHighWatermarkWaitsForTheSlowestMember(t *testing.T) {
 	}
 }
 
-func TestHighWatermarkStandsUnderMinISR(t *testing.T) {
+func TestHighWatermarkStopsUnderMinISR(t *testing.T) {
 	l := ledBy1(1)
 	v := at(100)
 	v.minISR = 2
@@ -58,10 +58,10 @@ func TestHighWatermarkStandsUnderMinISR(t *testing.T) {
 	}
 }
 
-func TestHighWatermarkWaitsForAFollowerThatIsInTime(t *testing.T) {
+func TestHighWatermarkWaitsForAFollowerWithinTheLagTime(t *testing.T) {
 	l := ledBy1(1)
 	mustFetch(t, l, fetchAt(2, 100), at(1))
-	l.localEnd(110)
+	l.setLocalEnd(110)
 	if !l.advance(at(2)) || l.high != 100 {
 		t.Fatalf("high watermark %d, want 100: broker 2 is caught up and may join", l.high)
 	}
@@ -78,7 +78,7 @@ func TestExpandNeedsTheEpochStart(t *testing.T) {
 	}
 	mustFetch(t, l, fetchAt(2, 100), at(1))
 	w, ok := l.maybeExpand(2, at(1))
-	if !ok || w.partitionEpoch != 9 || len(w.isr) != 2 || w.isr[1] != (wishMember{broker: 2, brokerEpoch: 12}) {
+	if !ok || w.partitionEpoch != 9 || len(w.isr) != 2 || w.isr[1] != (isrMember{broker: 2, brokerEpoch: 12}) {
 		t.Fatalf("wish %+v, %v", w, ok)
 	}
 	if !slices.Equal(l.isr.maximal(), []int32{1, 2}) {
@@ -101,7 +101,7 @@ func TestFetchOfAnEarlierIncarnationIsRefused(t *testing.T) {
 	mustFetch(t, l, fetchAt(2, 90), at(1))
 	f := fetchAt(2, 100)
 	f.brokerEpoch = 11
-	if err := l.fetched(f, at(1)); !errors.Is(err, ErrNotLeaderOrFollower) {
+	if err := l.recordFetch(f, at(1)); !errors.Is(err, ErrNotLeaderOrFollower) {
 		t.Fatalf("I19: %v", err)
 	}
 }
@@ -113,7 +113,7 @@ func TestFetchWithoutABrokerEpochCountsForNothing(t *testing.T) {
 	for _, id := range []int32{2, 3} {
 		f := fetchAt(id, 100)
 		f.brokerEpoch = noEpoch
-		if err := l.fetched(f, at(1)); !errors.Is(err, ErrNotLeaderOrFollower) {
+		if err := l.recordFetch(f, at(1)); !errors.Is(err, ErrNotLeaderOrFollower) {
 			t.Fatalf("I19: %v", err)
 		}
 	}
@@ -144,14 +144,14 @@ func TestFollowerUnderSteadyWritesStaysInSync(t *testing.T) {
 	l := ledBy1(1, 2)
 	for s := 1; s < 120; s++ { // each fetch reaches what was the end at the fetch before
 		mustFetch(t, l, fetchAt(2, l.end), at(s))
-		l.localEnd(l.end + 10)
+		l.setLocalEnd(l.end + 10)
 		if _, ok := l.maybeShrink(at(s)); ok {
 			t.Fatalf("wished out at second %d", s)
 		}
 	}
 }
 
-func TestOneWishAtATime(t *testing.T) {
+func TestOneISRProposalAtATime(t *testing.T) {
 	l := ledBy1(1)
 	mustFetch(t, l, fetchAt(2, 100), at(1))
 	mustFetch(t, l, fetchAt(3, 100), at(1))
@@ -159,11 +159,11 @@ func TestOneWishAtATime(t *testing.T) {
 	if _, ok := l.maybeExpand(3, at(1)); ok {
 		t.Fatal("two wishes are out")
 	}
-	l.refused(wish{leaderEpoch: 5, partitionEpoch: 8})
+	l.dropProposal(isrProposal{leaderEpoch: 5, partitionEpoch: 8})
 	if !l.isr.pending() {
 		t.Fatal("the refusal of another wish dropped this one")
 	}
-	l.refused(w)
+	l.dropProposal(w)
 	if _, ok := l.maybeExpand(3, at(1)); !ok {
 		t.Fatal("no wish after the refusal")
 	}
@@ -171,10 +171,10 @@ func TestOneWishAtATime(t *testing.T) {
 
 func TestFollowerHighWatermarkFallsOnlyByTruncation(t *testing.T) {
 	f := follower{high: 50}
-	if f.heard(40, 100) || f.high != 50 {
+	if f.updateHigh(40, 100) || f.high != 50 {
 		t.Fatalf("I12: fell to %d", f.high)
 	}
-	if !f.heard(70, 60) || f.high != 60 {
+	if !f.updateHigh(70, 60) || f.high != 60 {
 		t.Fatalf("high watermark %d, want the log's end 60", f.high)
 	}
 	if f.truncated(55); f.high != 55 {
@@ -182,12 +182,12 @@ func TestFollowerHighWatermarkFallsOnlyByTruncation(t *testing.T) {
 	}
 }
 
-// TestNobodyWaitsForAReplicaWhoseDirectoryFailed: it has left the ISR, was in time a moment ago, and its broker lives.
-func TestNobodyWaitsForAReplicaWhoseDirectoryFailed(t *testing.T) {
+// TestHighWatermarkIgnoresAReplicaInAFailedDirectory: it has left the ISR, was in time a moment ago, and its broker lives.
+func TestHighWatermarkIgnoresAReplicaInAFailedDirectory(t *testing.T) {
 	well, bad := fsm.UUID{15: 200}, fsm.UUID{15: 201}
 	l := newLeader(1, 5, committed{replicas: []int32{1, 2, 3}, isr: []int32{1, 2, 3}, directories: []fsm.UUID{well, well, bad}, partitionEpoch: 9}, 100, 80, epochZero)
 	v, failed := at(1), false
-	v.serves = func(_ int32, directory fsm.UUID) bool { return !failed || directory != bad }
+	v.directoryOnline = func(_ int32, directory fsm.UUID) bool { return !failed || directory != bad }
 	mustFetch(t, l, fetchAt(2, 100), v)
 	mustFetch(t, l, fetchAt(3, 90), v)
 	l.advance(v)

@@ -19,8 +19,8 @@ type throttle struct {
 	mu sync.Mutex
 	// mu guards the following. rate is in bytes a second.
 	rate int64
-	// free is when the next copy may begin. It lies up to a second in the past, so that a second's worth may be copied at once.
-	free time.Time
+	// next is when the next copy may begin. It lies up to a second in the past, so that a second's worth may be copied at once.
+	next time.Time
 }
 
 func (t *throttle) set(rate int64) {
@@ -29,27 +29,27 @@ func (t *throttle) set(rate int64) {
 	t.rate = rate
 }
 
-// wait returns how long the next copy has to wait, at most 0 if it may begin now.
-func (t *throttle) wait(now time.Time) time.Duration {
+// delay returns how long the next copy has to wait, at most 0 if it may begin now.
+func (t *throttle) delay(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.free.Sub(now)
+	return t.next.Sub(now)
 }
 
-// took counts bytes that were copied.
-func (t *throttle) took(bytes int, now time.Time) {
+// record counts bytes that were copied.
+func (t *throttle) record(bytes int, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if earliest := now.Add(-time.Second); t.free.Before(earliest) {
-		t.free = earliest
+	if earliest := now.Add(-time.Second); t.next.Before(earliest) {
+		t.next = earliest
 	}
 	cost := throttleDebtMax
 	if seconds := float64(bytes) / float64(max(t.rate, 1)); seconds < throttleDebtMax.Seconds() {
 		cost = time.Duration(seconds * float64(time.Second))
 	}
-	t.free = t.free.Add(cost)
-	if latest := now.Add(throttleDebtMax); t.free.After(latest) {
-		t.free = latest
+	t.next = t.next.Add(cost)
+	if latest := now.Add(throttleDebtMax); t.next.After(latest) {
+		t.next = latest
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // set writes a config of a resource.
-func (s *story) set(resource fsm.ConfigResource, key, value string) {
+func (s *testManager) set(resource fsm.ConfigResource, key, value string) {
 	s.t.Helper()
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
 		ResourceType: resource.Type, ResourceName: resource.Name, Key: key, Value: proto.String(value),
@@ -20,7 +20,7 @@ func (s *story) set(resource fsm.ConfigResource, key, value string) {
 
 // TestThrottledReplicasAreCopiedSlowly, by the leader that sends and by the follower that receives, unless they are in the ISR.
 func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.replicated(1)
 	s.append(id)
 	s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
@@ -58,7 +58,7 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 		t.Fatalf("%d partitions are due", len(r.items))
 	}
 	s.receiving.set(1000)
-	s.receiving.took(3000, now)
+	s.receiving.record(3000, now)
 	if r := f.nextRound(now); len(r.items) != 0 || r.next.Sub(now) != 2*time.Second {
 		t.Errorf("%d partitions are due, the next after %s", len(r.items), r.next.Sub(now))
 	}
@@ -70,19 +70,19 @@ func TestAThrottleKeepsItsRate(t *testing.T) {
 	throttled.set(1000)
 	now, copied := epochZero, 0
 	for now.Before(epochZero.Add(time.Minute)) {
-		if wait := throttled.wait(now); wait > 0 {
+		if wait := throttled.delay(now); wait > 0 {
 			now = now.Add(wait)
 			continue
 		}
-		throttled.took(300, now)
+		throttled.record(300, now)
 		copied += 300
 		now = now.Add(time.Millisecond)
 	}
 	if copied < 59_000 || copied > 62_000 {
 		t.Errorf("%d bytes in a minute at 1000 a second", copied)
 	}
-	throttled.took(1<<30, now)
-	if wait := throttled.wait(now); wait <= 8*time.Second || wait > throttleDebtMax {
+	throttled.record(1<<30, now)
+	if wait := throttled.delay(now); wait <= 8*time.Second || wait > throttleDebtMax {
 		t.Errorf("waits for %s", wait)
 	}
 }

@@ -19,43 +19,43 @@ func (w *waiter) signal() {
 	}
 }
 
-// waitFor says which news a waiter looks for. A change of role wakes everybody.
-type waitFor uint8
+// event says which news a waiter looks for. A change of role wakes everybody.
+type event uint8
 
 const (
-	forHigh  waitFor = iota // the high watermark: consumers, producers with acks=all
-	forEnd                  // the log end offset, or the start: followers
-	forStart                // the log start of a follower, or which followers count: DeleteRecords
+	highWatermarkMoved event = iota // the high watermark: consumers, producers with acks=all
+	logChanged                      // the log end offset, or the start: followers
+	followersChanged                // the log start of a follower, or which followers count: DeleteRecords
 )
 
 // waitList holds the waiters of one partition; Partition.mu guards it.
 type waitList struct {
-	waiting map[*waiter]waitFor
+	waiting map[*waiter]event
 	// sessions are the fetch sessions that contain the partition. They are notified of every event.
 	sessions []*sessionEntry
 }
 
 // add enlists w and returns false when the list is full.
-func (l *waitList) add(w *waiter, news waitFor) bool {
+func (l *waitList) add(w *waiter, ev event) bool {
 	if len(l.waiting) >= waitersMax {
 		return false
 	}
 	if l.waiting == nil {
-		l.waiting = map[*waiter]waitFor{}
+		l.waiting = map[*waiter]event{}
 	}
-	l.waiting[w] = news
+	l.waiting[w] = ev
 	return true
 }
 
 func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 
 // wake wakes those who wait for the news.
-func (l *waitList) wake(news waitFor) {
+func (l *waitList) wake(ev event) {
 	for _, e := range l.sessions {
-		e.notify(news == forEnd)
+		e.notify(ev == logChanged)
 	}
 	for w, want := range l.waiting {
-		if want == news {
+		if want == ev {
 			w.signal()
 		}
 	}

@@ -24,7 +24,7 @@ func (l *leader) advance(v view) bool {
 		if p.end >= high {
 			continue
 		}
-		if slices.Contains(maximal, id) || (p.inTime(l.end, v) && l.eligible(id, v)) {
+		if slices.Contains(maximal, id) || (p.withinLag(l.end, v) && l.eligible(id, v)) {
 			high = p.end
 		}
 	}
@@ -35,5 +35,5 @@ func (l *leader) advance(v view) bool {
 	return true
 }
 
-// localEnd tells how far this broker's own log counts now.
-func (l *leader) localEnd(end int64) { l.end = end }
+// setLocalEnd tells how far this broker's own log counts now.
+func (l *leader) setLocalEnd(end int64) { l.end = end }

@@ -22,8 +22,8 @@ const (
 // ErrConnClosed is returned by [Conn.Request] when the connection was closed, by us or by an earlier error.
 var ErrConnClosed = errors.New("connection closed")
 
-// errNoAnswer is returned for the one request that has no answer to wait for.
-var errNoAnswer = errors.New("a Produce request with acks=0 is not answered")
+// errNoResponse is returned for the one request that has no answer to wait for.
+var errNoResponse = errors.New("a Produce request with acks=0 is not answered")
 
 // Options of a [Conn]. The zero value is usable.
 type Options struct {
@@ -60,8 +60,8 @@ type Conn struct {
 	opts Options
 	nc   net.Conn
 
-	// turn holds one token; whoever has it owns correlationID and both directions of nc.
-	turn          chan struct{}
+	// inUse holds one token; whoever has it owns correlationID and both directions of nc.
+	inUse         chan struct{}
 	correlationID int32
 	br            *bufio.Reader
 
@@ -82,8 +82,8 @@ func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 
 // NewConn returns a Conn on nc, which it owns from now on. The Dial of opts is not used.
 func NewConn(nc net.Conn, opts Options) *Conn {
-	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), turn: make(chan struct{}, 1), closed: make(chan struct{})}
-	c.turn <- struct{}{}
+	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), inUse: make(chan struct{}, 1), closed: make(chan struct{})}
+	c.inUse <- struct{}{}
 	return c
 }
 
@@ -114,16 +114,16 @@ func (c *Conn) Do(ctx context.Context, req kmsg.Request, use func(kmsg.Response)
 // request implements Request and Do. buffer returns the slice to read the response into.
 func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	if p, ok := req.(*kmsg.ProduceRequest); ok && p.Acks == 0 {
-		return nil, errNoAnswer
+		return nil, errNoResponse
 	}
 	select {
-	case <-c.turn:
+	case <-c.inUse:
 	case <-c.closed:
 		return nil, ErrConnClosed
 	case <-ctx.Done():
 		return nil, ctx.Err() // nothing was sent: the connection stays good
 	}
-	defer func() { c.turn <- struct{}{} }()
+	defer func() { c.inUse <- struct{}{} }()
 	resp, err := c.exchange(ctx, req, buffer)
 	if err != nil {
 		_ = c.Close() // the error that matters is err

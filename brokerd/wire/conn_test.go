@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// served returns a Conn whose other end answers each request frame with what serve returns; nil means no answer.
-func served(t *testing.T, opts Options, serve func(frame []byte) []byte) *Conn {
+// connTo returns a Conn whose other end answers each request frame with what serve returns; nil means no answer.
+func connTo(t *testing.T, opts Options, serve func(frame []byte) []byte) *Conn {
 	t.Helper()
 	client, server := net.Pipe()
 	go func() {
@@ -43,8 +43,8 @@ func metadataRequest() kmsg.Request {
 	return req
 }
 
-// answerTo answers the Metadata request in frame with the given node id as controller.
-func answerTo(t *testing.T, frame []byte, controller int32) []byte {
+// responseTo answers the Metadata request in frame with the given node id as controller.
+func responseTo(t *testing.T, frame []byte, controller int32) []byte {
 	t.Helper()
 	h, _, err := ParseRequestHeader(frame)
 	if err != nil {
@@ -57,16 +57,16 @@ func answerTo(t *testing.T, frame []byte, controller int32) []byte {
 	return AppendResponse(nil, resp, h.CorrelationID)
 }
 
-func TestConnAnswersInOrder(t *testing.T) {
+func TestConnMatchesResponsesToRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var n int32
-		c := served(t, Options{ClientID: "broker-2"}, func(frame []byte) []byte {
+		c := connTo(t, Options{ClientID: "broker-2"}, func(frame []byte) []byte {
 			h, _, err := ParseRequestHeader(frame)
 			if err != nil || h.ClientID != "broker-2" || h.Key != 3 || h.Version != 9 {
 				t.Errorf("header %+v, %v", h, err)
 			}
 			n++
-			return answerTo(t, frame, n)
+			return responseTo(t, frame, n)
 		})
 		for want := int32(1); want <= 3; want++ {
 			resp, err := c.Request(t.Context(), metadataRequest())
@@ -83,7 +83,7 @@ func TestConnAnswersInOrder(t *testing.T) {
 func TestConnClosesOnAnyProtocolError(t *testing.T) {
 	tests := map[string]func(t *testing.T, frame []byte) []byte{
 		"answer to another request": func(t *testing.T, frame []byte) []byte {
-			b := answerTo(t, frame, 1)
+			b := responseTo(t, frame, 1)
 			binary.BigEndian.PutUint32(b[4:], 77)
 			return b
 		},
@@ -95,7 +95,7 @@ func TestConnClosesOnAnyProtocolError(t *testing.T) {
 	for name, serve := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := served(t, Options{}, func(frame []byte) []byte { return serve(t, frame) })
+				c := connTo(t, Options{}, func(frame []byte) []byte { return serve(t, frame) })
 				if _, err := c.Request(t.Context(), metadataRequest()); err == nil || errors.Is(err, ErrConnClosed) {
 					t.Fatalf("first request: %v", err)
 				}
@@ -129,7 +129,7 @@ func TestConnEndsWithItsContext(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := served(t, tt.opts, silent)
+				c := connTo(t, tt.opts, silent)
 				ctx, cancel := tt.ctx()
 				defer cancel()
 				start := time.Now()
@@ -150,7 +150,7 @@ func TestConnEndsWithItsContext(t *testing.T) {
 
 func TestConnCloseEndsRequestInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := served(t, Options{}, func([]byte) []byte { return nil })
+		c := connTo(t, Options{}, func([]byte) []byte { return nil })
 		errs := make(chan error)
 		for range 2 { // one in flight, one waiting for its turn
 			go func() {
@@ -170,12 +170,12 @@ func TestConnCloseEndsRequestInFlight(t *testing.T) {
 	})
 }
 
-func TestConnRefusesProduceWithoutAnswer(t *testing.T) {
-	c := served(t, Options{}, func([]byte) []byte { return nil })
+func TestConnRejectsProduceWithAcksZero(t *testing.T) {
+	c := connTo(t, Options{}, func([]byte) []byte { return nil })
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(9)
 	req.Acks = 0
-	if _, err := c.Request(t.Context(), req); !errors.Is(err, errNoAnswer) {
+	if _, err := c.Request(t.Context(), req); !errors.Is(err, errNoResponse) {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -50,7 +50,7 @@ func TestReadFrameSizes(t *testing.T) {
 	}
 }
 
-func TestReadSizeTellsACleanEndFromACutFrame(t *testing.T) {
+func TestReadSizeDistinguishesEOFFromATruncatedFrame(t *testing.T) {
 	if _, err := ReadSize(bytes.NewReader(nil), 10); !errors.Is(err, io.EOF) {
 		t.Fatalf("between frames: %v", err)
 	}
@@ -59,8 +59,8 @@ func TestReadSizeTellsACleanEndFromACutFrame(t *testing.T) {
 	}
 }
 
-// TestPromisedBytesCostNothing: memory follows the bytes that arrived (I20).
-func TestPromisedBytesCostNothing(t *testing.T) {
+// TestAnnouncedBytesAreNotAllocated: memory follows the bytes that arrived (I20).
+func TestAnnouncedBytesAreNotAllocated(t *testing.T) {
 	in := binary.BigEndian.AppendUint32(nil, 100<<20)
 	allocated := func(read func()) uint64 {
 		var before, after runtime.MemStats

@@ -48,8 +48,8 @@ func checkRoundTrip(t *testing.T, key, version int16) {
 	}
 }
 
-// TestApiVersionsAnswerHasNoTags: a client reads it before it knows what the broker speaks (KIP-511).
-func TestApiVersionsAnswerHasNoTags(t *testing.T) {
+// TestApiVersionsResponseHasNoTags: a client reads it before it knows what the broker speaks (KIP-511).
+func TestApiVersionsResponseHasNoTags(t *testing.T) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.SetVersion(3)
 	resp.ErrorCode = 35

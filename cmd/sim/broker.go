@@ -50,7 +50,7 @@ type broker struct {
 	talk     sessionState
 	replicas map[fsm.PartitionID]*hosted
 	fetchers map[int32]*fetcher
-	wishes   map[fsm.PartitionID]*replica.Wish
+	wishes   map[fsm.PartitionID]*replica.ISRProposal
 	asking   bool
 	// misplaced holds the replicas whose directory is wrong in the metadata. telling is set while a report is in
 	// flight.
@@ -100,7 +100,7 @@ func (b *broker) boot() {
 	b.claimEpoch = 0
 	b.talk, b.ctrl, b.asking, b.poweredOff = sessionState{}, nil, false, false
 	b.replicas, b.fetchers = map[fsm.PartitionID]*hosted{}, map[int32]*fetcher{}
-	b.wishes = map[fsm.PartitionID]*replica.Wish{}
+	b.wishes = map[fsm.PartitionID]*replica.ISRProposal{}
 	b.misplaced, b.telling, b.unheard = map[fsm.PartitionID]fsm.UUID{}, false, 0
 	b.fromDeltas = newDeltaImage()
 	if b.img != nil {

@@ -91,7 +91,7 @@ func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 }
 
 // followerEpochs checks that a leader never accepts an older broker epoch of a follower after a newer one (I19).
-func (c *checker) followerEpochs(h *hosted, st replica.SoloState) {
+func (c *checker) followerEpochs(h *hosted, st replica.DriverState) {
 	if h.known == nil || h.knownIn != st.LeaderEpoch {
 		h.known, h.knownIn = map[int32]int64{}, st.LeaderEpoch
 	}

@@ -100,7 +100,7 @@ func (c configs) value(topic string, broker int32, key, static string) string {
 func (c configs) unclean(topic string) bool { return c.value(topic, 0, keyUnclean, "false") == "true" }
 
 // minISR returns the ISR size that a leader needs to acknowledge, according to its broker's metadata.
-func (c *checker) minISR(h *hosted, t *partitionModel, st replica.SoloState) int {
+func (c *checker) minISR(h *hosted, t *partitionModel, st replica.DriverState) int {
 	n, err := strconv.Atoi(c.settings.at(h.b.img.NextOffset()).value(h.topic, h.b.id, keyMinISR, staticMinISR))
 	if err != nil {
 		c.s.fail(0, "min.insync.replicas of %s is no number: %v", h.topic, err)

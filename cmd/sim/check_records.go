@@ -258,7 +258,7 @@ func (c *checker) partition(h *hosted) {
 }
 
 // leader checks a leader's high watermark and ISR (I12, I15).
-func (c *checker) leader(h *hosted, t *partitionModel, st replica.SoloState) {
+func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 	if t.leaderAt[st.LeaderEpoch] != h.b.id || st.LeaderEpoch > t.leaderEpoch {
 		c.s.fail(14, "%s leads in leader epoch %d, which is broker %d's", h, st.LeaderEpoch, t.leaderAt[st.LeaderEpoch])
 		return

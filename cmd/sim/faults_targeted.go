@@ -32,7 +32,7 @@ func (s *Sim) injectTargeted(rnd *rand.Rand, lasts time.Duration) {
 }
 
 // anyLeader returns a partition with a running leader for which suits is true.
-func (s *Sim) anyLeader(suits func(*hosted, *partitionModel, replica.SoloState) bool) (*hosted, *partitionModel) {
+func (s *Sim) anyLeader(suits func(*hosted, *partitionModel, replica.DriverState) bool) (*hosted, *partitionModel) {
 	for _, b := range s.brokers {
 		if !b.up || b.frozen {
 			continue
@@ -53,7 +53,7 @@ func (s *Sim) anyLeader(suits func(*hosted, *partitionModel, replica.SoloState) 
 // whileCatchingUp kills a leader while a follower outside the ISR has nearly caught up. The next leader then starts
 // with a lower high watermark than clients have seen.
 func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
-	h, _ := s.anyLeader(func(h *hosted, t *partitionModel, st replica.SoloState) bool {
+	h, _ := s.anyLeader(func(h *hosted, t *partitionModel, st replica.DriverState) bool {
 		return len(t.isr) > 1 && slices.ContainsFunc(t.replicas, func(id int32) bool {
 			behind := st.End - int64(len(s.check.shadow(id, h.id)))
 			return !slices.Contains(t.isr, id) && s.brokerByID(id).up && behind > 0 && behind < 8
@@ -71,7 +71,7 @@ func (s *Sim) whileCatchingUp(rnd *rand.Rand, lasts time.Duration) bool {
 // process that no longer exists (KIP-903).
 func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 	var joiner *broker
-	h, _ := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.SoloState) bool {
+	h, _ := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.DriverState) bool {
 		for _, id := range st.MaximalISR {
 			if !slices.Contains(t.isr, id) && s.brokerByID(id).up {
 				joiner = s.brokerByID(id)
@@ -90,7 +90,7 @@ func (s *Sim) whileJoining(rnd *rand.Rand, _ time.Duration) bool {
 
 // whileReplicating kills a leader or its followers while some records are not fully replicated.
 func (s *Sim) whileReplicating(rnd *rand.Rand, lasts time.Duration) bool {
-	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.SoloState) bool {
+	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, st replica.DriverState) bool {
 		return len(t.isr) > 1 && st.End > st.High
 	})
 	if h == nil {
@@ -127,7 +127,7 @@ func (s *Sim) whileDeciding(rnd *rand.Rand, lasts time.Duration) bool {
 // whileProposing delays a leader's next ISR proposal at the controller. Meanwhile the leader retries, succeeds, and loses
 // the follower again. The controller must then reject the delayed proposal.
 func (s *Sim) whileProposing(rnd *rand.Rand, _ time.Duration) bool {
-	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, _ replica.SoloState) bool {
+	h, t := s.anyLeader(func(_ *hosted, t *partitionModel, _ replica.DriverState) bool {
 		return slices.ContainsFunc(t.replicas, func(id int32) bool { return !slices.Contains(t.isr, id) && s.brokerByID(id).up })
 	})
 	if h == nil {

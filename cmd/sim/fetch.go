@@ -171,7 +171,7 @@ func (f *fetcher) answered(turn uint64, items []fetchItem, results []replica.Fet
 		if h == nil || f.set[item.id] != item.a {
 			continue
 		}
-		cut, err := h.solo.Bring(item.a.leaderEpoch, results[i])
+		cut, err := h.solo.ApplyFetchResult(item.a.leaderEpoch, results[i])
 		if cut {
 			b.s.check.cutBelowHigh(h)
 		}

@@ -159,7 +159,7 @@ func (p Plant) overreport(h *hosted, f *parkedFetch, item fetchItem) {
 }
 
 // alone commits an ISR proposal without the controller, and reports whether it did.
-func (p Plant) alone(h *hosted, w *replica.Wish, grows bool) bool {
+func (p Plant) alone(h *hosted, w *replica.ISRProposal, grows bool) bool {
 	if !(p == WidenAlone && grows) && !(p == ShrinkAlone && !grows) {
 		return false
 	}
@@ -169,7 +169,7 @@ func (p Plant) alone(h *hosted, w *replica.Wish, grows bool) bool {
 		r.Isr = append(r.Isr, m.GetBrokerId())
 	}
 	slices.Sort(r.Isr)
-	h.solo.Granted(w, r)
+	h.solo.ProposalAccepted(w, r)
 	return true
 }
 

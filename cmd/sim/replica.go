@@ -19,7 +19,7 @@ type hosted struct {
 	b     *broker
 	id    fsm.PartitionID
 	topic string
-	solo  *replica.Solo
+	solo  *replica.PartitionDriver
 	log   *partlog.Log
 	dir   *logDir
 	disk  *disk
@@ -77,7 +77,7 @@ func (b *broker) reconsider(d *fsm.Delta) {
 		if len(d.Configs) > 0 {
 			h.solo.Configure(b.settings(h.topic))
 		} else {
-			h.solo.Reconsider()
+			h.solo.RecheckHighWatermark()
 		}
 		h.changed()
 	}
@@ -156,8 +156,8 @@ func (b *broker) hold(c fsm.LocalPartition) *hosted {
 		return nil
 	}
 	h := &hosted{b: b, id: id, topic: c.Name, log: log, dir: dir, disk: d, highEpoch: -1}
-	h.solo = replica.NewSolo(id, c.Name, log, d.high, func() replica.SoloWorld {
-		return replica.SoloWorld{Now: b.s.agenda.time(), LagMax: b.s.opt.Lag, Image: b.img}
+	h.solo = replica.NewPartitionDriver(id, c.Name, log, d.high, func() replica.DriverEnv {
+		return replica.DriverEnv{Now: b.s.agenda.time(), LagMax: b.s.opt.Lag, Image: b.img}
 	})
 	b.replicas[id] = h
 	b.s.check.opened(h)
@@ -198,7 +198,7 @@ func (b *broker) checkpoint() {
 }
 
 // queueProposal queues an ISR proposal for the controller.
-func (b *broker) queueProposal(h *hosted, w *replica.Wish, grows bool) {
+func (b *broker) queueProposal(h *hosted, w *replica.ISRProposal, grows bool) {
 	if b.s.plant.alone(h, w, grows) {
 		return
 	}
@@ -216,10 +216,10 @@ func (b *broker) propose() {
 	}
 	var ids []fsm.PartitionID
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: b.id, BrokerEpoch: b.life.Epoch}
-	asked := map[fsm.PartitionID]*replica.Wish{}
+	asked := map[fsm.PartitionID]*replica.ISRProposal{}
 	for _, id := range sortedKeys(b.wishes) {
 		h, w := b.replicas[id], b.wishes[id]
-		if h == nil || !h.solo.Wished(w) {
+		if h == nil || !h.solo.ProposalPending(w) {
 			delete(b.wishes, id)
 			continue
 		}
@@ -258,16 +258,16 @@ func (b *broker) retryProposals() {
 }
 
 // handleProposalResult handles the controller's result for one partition, as brokerd/replica does. It returns false to retry.
-func (b *broker) handleProposalResult(id fsm.PartitionID, w *replica.Wish, r *controllerv1.AlterPartitionResult, offset int64) bool {
+func (b *broker) handleProposalResult(id fsm.PartitionID, w *replica.ISRProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	h := b.replicas[id]
 	switch r.GetError().GetCode() {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
 		if h != nil && !w.AheadOf(b.img, r, offset) {
-			h.solo.Granted(w, r)
+			h.solo.ProposalAccepted(w, r)
 		}
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
 		if h != nil {
-			h.solo.Denied(w)
+			h.solo.ProposalRejected(w)
 		}
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,

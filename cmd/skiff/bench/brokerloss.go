@@ -28,7 +28,7 @@ func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time
 		return 0, fmt.Errorf("a lost broker needs another to lead: there is %d", len(brokers))
 	}
 	victim := brokers[n%len(brokers)]
-	watch, err := watchAll(brokers)
+	watch, err := openViews(brokers)
 	if err != nil {
 		return 0, err
 	}
@@ -42,7 +42,7 @@ func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time
 	if _, err := admin.CreateTopic(ctx, lossPartitions, int16(min(3, len(brokers))), nil, topic); err != nil {
 		return 0, err
 	}
-	led, err := watch.lead(ctx, victim, topic)
+	led, err := watch.ledBy(ctx, victim, topic)
 	if err != nil {
 		return 0, err
 	}
@@ -50,7 +50,7 @@ func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time
 	if err != nil {
 		return 0, err
 	}
-	err = until(ctx, func() error { return watch.relieved(ctx, victim, topic, led) })
+	err = retry(ctx, func() error { return watch.checkNewLeaders(ctx, victim, topic, led) })
 	took := time.Since(sent)
 	err = errors.Join(err, c.revive(ctx, victim, s))
 	_, dropErr := admin.DeleteTopic(ctx, topic)
@@ -69,11 +69,11 @@ func adminOf(brokers []localcluster.Node) (*kadm.Client, error) {
 	return kadm.NewClient(client), nil
 }
 
-// watchers hold one view for each broker, so that each is asked for what it knows itself.
-type watchers map[int32]*View
+// brokerViews hold one view for each broker, so that each is asked for what it knows itself.
+type brokerViews map[int32]*View
 
-func watchAll(brokers []localcluster.Node) (watchers, error) {
-	w := watchers{}
+func openViews(brokers []localcluster.Node) (brokerViews, error) {
+	w := brokerViews{}
 	for _, b := range brokers {
 		view, err := NewView(b.Addresses[0])
 		if err != nil {
@@ -85,15 +85,15 @@ func watchAll(brokers []localcluster.Node) (watchers, error) {
 	return w, nil
 }
 
-func (w watchers) close() {
+func (w brokerViews) close() {
 	for _, view := range w {
 		view.Close()
 	}
 }
 
-// lead tells which partitions of the topic the victim leads, once every broker knows them all.
-func (w watchers) lead(ctx context.Context, victim localcluster.Node, topic string) (led []int32, err error) {
-	err = until(ctx, func() error {
+// ledBy tells which partitions of the topic the victim leads, once every broker knows them all.
+func (w brokerViews) ledBy(ctx context.Context, victim localcluster.Node, topic string) (led []int32, err error) {
+	err = retry(ctx, func() error {
 		for id, view := range w {
 			t, err := view.Topic(ctx, topic)
 			if err != nil {
@@ -114,8 +114,8 @@ func (w watchers) lead(ctx context.Context, victim localcluster.Node, topic stri
 	return led, err
 }
 
-// relieved says which broker does not yet tell of another leader for every partition.
-func (w watchers) relieved(ctx context.Context, victim localcluster.Node, topic string, led []int32) error {
+// checkNewLeaders says which broker does not yet tell of another leader for every partition.
+func (w brokerViews) checkNewLeaders(ctx context.Context, victim localcluster.Node, topic string, led []int32) error {
 	for id, view := range w {
 		if id == victim.ID {
 			continue

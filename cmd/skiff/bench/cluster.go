@@ -19,7 +19,7 @@ const (
 	statusTimeout = 2 * time.Second
 	statusBytes   = 1 << 20
 	pollPause     = 5 * time.Millisecond
-	patience      = 60 * time.Second
+	retryTimeout  = 60 * time.Second
 )
 
 // Cluster is a cluster of `skiff up` on this machine.
@@ -102,7 +102,7 @@ func (c *Cluster) status(ctx context.Context, n localcluster.Node) (daemon.Statu
 // active is the quorum node that says that it decides.
 func (c *Cluster) active(ctx context.Context) (localcluster.Node, error) {
 	var found localcluster.Node
-	err := until(ctx, func() error {
+	err := retry(ctx, func() error {
 		nodes, err := c.nodes(ctx, localcluster.Quorum)
 		if err != nil {
 			return err
@@ -144,7 +144,7 @@ func (c *Cluster) revive(ctx context.Context, n localcluster.Node, s syscall.Sig
 }
 
 func (c *Cluster) awaitReady(ctx context.Context) error {
-	return until(ctx, func() error {
+	return retry(ctx, func() error {
 		all, err := c.up.List(ctx)
 		if err != nil {
 			return err
@@ -162,9 +162,9 @@ func (c *Cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-// until repeats check until it returns nil, and gives its last error when that takes longer than patience.
-func until(ctx context.Context, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// retry repeats check until it returns nil, and gives its last error when that takes longer than patience.
+func retry(ctx context.Context, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()
 	for {
 		err := check()
@@ -172,7 +172,7 @@ func until(ctx context.Context, check func() error) error {
 			return nil
 		}
 		if waitErr := wait(ctx, pollPause); waitErr != nil {
-			return fmt.Errorf("not within %v: %w", patience, err)
+			return fmt.Errorf("not within %v: %w", retryTimeout, err)
 		}
 	}
 }

@@ -29,12 +29,12 @@ func (c *Cluster) Failover(ctx context.Context, s syscall.Signal) (time.Duration
 	for i, n := range nodes {
 		controllers[i] = n.Addresses[0]
 	}
-	asker, err := client.New(client.Config{Controllers: controllers})
+	controller, err := client.New(client.Config{Controllers: controllers})
 	if err != nil {
 		return 0, err
 	}
-	defer asker.Close()
-	if _, err := createOne(ctx, asker); err != nil {
+	defer controller.Close()
+	if _, err := createOne(ctx, controller); err != nil {
 		return 0, fmt.Errorf("before the failover: %w", err)
 	}
 	active, err := c.active(ctx)
@@ -45,21 +45,21 @@ func (c *Cluster) Failover(ctx context.Context, s syscall.Signal) (time.Duration
 	if err != nil {
 		return 0, err
 	}
-	committed, err := createOne(ctx, asker)
+	committed, err := createOne(ctx, controller)
 	return committed.Sub(sent), errors.Join(err, c.revive(ctx, active, s))
 }
 
 // createOne creates a topic, asking until one is committed, tells when that was, and deletes it again.
-func createOne(ctx context.Context, asker *client.Client) (time.Time, error) {
+func createOne(ctx context.Context, controller *client.Client) (time.Time, error) {
 	var committed time.Time
 	var name string
-	err := until(ctx, func() error {
+	err := retry(ctx, func() error {
 		id := make([]byte, 16)
 		_, _ = rand.Read(id) // never fails: crypto/rand ends the process instead
 		name = "bench-" + hex.EncodeToString(id)
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		response, err := asker.CreateTopics(attempt, &controllerv1.CreateTopicsRequest{
+		response, err := controller.CreateTopics(attempt, &controllerv1.CreateTopicsRequest{
 			Context: &controllerv1.RequestContext{RequestId: id},
 			Topics:  []*controllerv1.CreatableTopic{{Name: name, NumPartitions: 1, ReplicationFactor: 1}},
 		})
@@ -75,12 +75,12 @@ func createOne(ctx context.Context, asker *client.Client) (time.Time, error) {
 	if err != nil {
 		return committed, err
 	}
-	return committed, deleteOne(ctx, asker, name)
+	return committed, deleteOne(ctx, controller, name)
 }
 
-func deleteOne(ctx context.Context, asker *client.Client, name string) error {
-	return until(ctx, func() error {
-		response, err := asker.DeleteTopics(ctx, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
+func deleteOne(ctx context.Context, controller *client.Client, name string) error {
+	return retry(ctx, func() error {
+		response, err := controller.DeleteTopics(ctx, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
 		if err != nil {
 			return err
 		}

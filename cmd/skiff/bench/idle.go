@@ -25,9 +25,9 @@ type IdleFigure struct {
 	ResidentBytes int64
 }
 
-// Idle waits for settle, then measures every process over span.
-func Idle(ctx context.Context, processes []Process, settle, span time.Duration) ([]IdleFigure, error) {
-	if err := wait(ctx, settle); err != nil {
+// Idle waits for delay, then measures every process over span.
+func Idle(ctx context.Context, processes []Process, delay, span time.Duration) ([]IdleFigure, error) {
+	if err := wait(ctx, delay); err != nil {
 		return nil, err
 	}
 	began := time.Now()

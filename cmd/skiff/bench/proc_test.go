@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestParseStatCountsBehindTheCommandsLastBracket(t *testing.T) {
+func TestParseStatHandlesParenthesesInTheCommand(t *testing.T) {
 	line := "42 (a ) b) S 1 42 42 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 100 1000000 300 18446744073709551615"
 	got, err := parseStat(line)
 	if err != nil {
@@ -17,7 +17,7 @@ func TestParseStatCountsBehindTheCommandsLastBracket(t *testing.T) {
 	}
 }
 
-func TestParseStatRefusesWhatItDoesNotKnow(t *testing.T) {
+func TestParseStatRejectsMalformedLines(t *testing.T) {
 	for _, line := range []string{"", "42 nonsense", "42 (x) S 1 2", "42 (a) S 1 42 42 0 -1 4194560 100 0 0 0 x 50 0 0 20 0 9 0 100 1000000 300 1"} {
 		if got, err := parseStat(line); err == nil {
 			t.Errorf("parseStat(%q) = %+v, want an error", line, got)

@@ -11,25 +11,25 @@ import (
 // comparisons are the rows that compare prints.
 var comparisons = []struct {
 	workload, unit string
-	value          func(figure) float64
+	value          func(result) float64
 }{
-	{"produce", "MB/s", func(f figure) float64 { return f.MBPerSecond }},
-	{"produce", "CPU s/GB", func(f figure) float64 { return f.CPUSecondsPerGB }},
-	{"consume", "MB/s", func(f figure) float64 { return f.MBPerSecond }},
-	{"consume", "CPU s/GB", func(f figure) float64 { return f.CPUSecondsPerGB }},
-	{"latency", "p50 ms", func(f figure) float64 { return f.P50Ms }},
-	{"latency", "p99 ms", func(f figure) float64 { return f.P99Ms }},
-	{"partitions", "records/s", func(f figure) float64 { return f.RecordsPerSecond }},
-	{"partitions", "CPU s/GB", func(f figure) float64 { return f.CPUSecondsPerGB }},
-	{"partitions", "resident MB", func(f figure) float64 { return f.ServerResidentMB }},
+	{"produce", "MB/s", func(f result) float64 { return f.MBPerSecond }},
+	{"produce", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
+	{"consume", "MB/s", func(f result) float64 { return f.MBPerSecond }},
+	{"consume", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
+	{"latency", "p50 ms", func(f result) float64 { return f.P50Ms }},
+	{"latency", "p99 ms", func(f result) float64 { return f.P99Ms }},
+	{"partitions", "records/s", func(f result) float64 { return f.RecordsPerSecond }},
+	{"partitions", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
+	{"partitions", "resident MB", func(f result) float64 { return f.ServerResidentMB }},
 }
 
 // compare reads the JSON lines of runs labelled kafka and skiff, and prints their medians and ratios. It rejects runs with
 // failed records, because their throughput means nothing.
 func compare(in io.Reader, out io.Writer) error {
-	runs := map[[2]string][]figure{}
+	runs := map[[2]string][]result{}
 	for lines := json.NewDecoder(in); lines.More(); {
-		var f figure
+		var f result
 		if err := lines.Decode(&f); err != nil {
 			return fmt.Errorf("read results: %w", err)
 		}

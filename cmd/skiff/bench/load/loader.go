@@ -19,14 +19,14 @@ import (
 const (
 	// startTimeout is how long the cluster may take to start.
 	startTimeout = 2 * time.Minute
-	// settleTime passes after a topic was created, so that its first leaders are known everywhere.
-	settleTime = time.Second
+	// topicDelay passes after a topic was created, so that its first leaders are known everywhere.
+	topicDelay = time.Second
 	// drainTime is how long records that were sent may wait for their answer after a run has ended.
 	drainTime = 30 * time.Second
 )
 
-// figure is what one run measured.
-type figure struct {
+// result is what one run measured.
+type result struct {
 	Label    string `json:"label"`
 	Workload string `json:"workload"`
 	Round    int    `json:"round"`
@@ -53,14 +53,14 @@ type figure struct {
 	P999Ms float64 `json:"p999_ms,omitempty"`
 }
 
-// moved is what a workload did.
-type moved struct {
+// totals is what a workload did.
+type totals struct {
 	records, errors, bytes int64
 	latencies              []time.Duration
 }
 
 // workload prepares a run, which is not measured, and returns what is.
-type workload func(ctx context.Context, l *loader) (func(ctx context.Context) (moved, error), error)
+type workload func(ctx context.Context, l *loader) (func(ctx context.Context) (totals, error), error)
 
 // workloads by name.
 var workloads = map[string]workload{
@@ -76,8 +76,8 @@ type loader struct {
 	admin *kadm.Client
 	// value is what every record carries: half of it compresses well.
 	value []byte
-	// made are the topics that exist.
-	made map[string]bool
+	// created are the topics that exist.
+	created map[string]bool
 }
 
 func newLoader(ctx context.Context, o options) (*loader, error) {
@@ -94,7 +94,7 @@ func newLoader(ctx context.Context, o options) (*loader, error) {
 	for i := range value[:len(value)/2] {
 		value[i] = byte(random.Uint32())
 	}
-	return &loader{options: o, admin: kadm.NewClient(client), value: value, made: map[string]bool{}}, nil
+	return &loader{options: o, admin: kadm.NewClient(client), value: value, created: map[string]bool{}}, nil
 }
 
 // awaitBrokers waits until the cluster reports at least n live brokers.
@@ -126,40 +126,40 @@ func (l *loader) warmUp(ctx context.Context, names []string) error {
 
 func (l *loader) close() { l.admin.Close() }
 
-// topic makes a topic unless it exists.
-func (l *loader) topic(ctx context.Context, name string, partitions int) error {
-	if l.made[name] {
+// ensureTopic makes a topic unless it exists.
+func (l *loader) ensureTopic(ctx context.Context, name string, partitions int) error {
+	if l.created[name] {
 		return nil
 	}
 	_, err := l.admin.CreateTopic(ctx, int32(partitions), int16(l.replicas), nil, name)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("create topic %s: %w", name, err)
 	}
-	l.made[name] = true
-	return pause(ctx, settleTime)
+	l.created[name] = true
+	return pause(ctx, topicDelay)
 }
 
 // measure runs one workload.
-func (l *loader) measure(ctx context.Context, w workload) (figure, error) {
+func (l *loader) measure(ctx context.Context, w workload) (result, error) {
 	run, err := w(ctx, l)
 	if err != nil {
-		return figure{}, err
+		return result{}, err
 	}
 	before, err := l.usage()
 	if err != nil {
-		return figure{}, err
+		return result{}, err
 	}
 	began := time.Now()
 	m, err := run(ctx)
 	if err != nil {
-		return figure{}, err
+		return result{}, err
 	}
 	took := time.Since(began)
 	after, err := l.usage()
 	if err != nil {
-		return figure{}, err
+		return result{}, err
 	}
-	return m.figure(took, after.CPU-before.CPU, after.ResidentBytes), nil
+	return m.result(took, after.CPU-before.CPU, after.ResidentBytes), nil
 }
 
 // usage adds up what all server processes used.
@@ -176,8 +176,8 @@ func (l *loader) usage() (bench.Usage, error) {
 	return sum, nil
 }
 
-func (m moved) figure(took, cpu time.Duration, resident int64) figure {
-	f := figure{
+func (m totals) result(took, cpu time.Duration, resident int64) result {
+	f := result{
 		Seconds: took.Seconds(), Records: m.records, Errors: m.errors, MB: float64(m.bytes) / 1e6,
 		ServerCPUSeconds: cpu.Seconds(), ServerResidentMB: float64(resident) / 1e6,
 	}
@@ -196,12 +196,12 @@ func (m moved) figure(took, cpu time.Duration, resident int64) figure {
 	return f
 }
 
-// answers counts what became of produced records.
-type answers struct {
+// ackCounter counts what became of produced records.
+type ackCounter struct {
 	records, errors atomic.Int64
 }
 
-func (a *answers) count(_ *kgo.Record, err error) {
+func (a *ackCounter) count(_ *kgo.Record, err error) {
 	if err != nil {
 		a.errors.Add(1)
 		return

@@ -23,7 +23,7 @@ const (
 // mainTopic is the topic of produce, consume and latency.
 func (l *loader) mainTopic(ctx context.Context) (string, error) {
 	name := fmt.Sprintf("load-%d-%d-%s", l.partitions, l.recordBytes, l.compression)
-	return name, l.topic(ctx, name, l.partitions)
+	return name, l.ensureTopic(ctx, name, l.partitions)
 }
 
 // producer returns a client that waits for all in-sync replicas and is idempotent.
@@ -43,7 +43,7 @@ func (l *loader) producer(topic string, linger time.Duration, opts ...kgo.Opt) (
 }
 
 // produce sends records as fast as they are answered.
-func produce(ctx context.Context, l *loader) (func(context.Context) (moved, error), error) {
+func produce(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
 		return nil, err
@@ -52,26 +52,26 @@ func produce(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) (moved, error) { return l.send(ctx, client, l.value[:l.recordBytes]) }, nil
+	return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:l.recordBytes]) }, nil
 }
 
 // partitions sends small records to many partitions in turn, so that every batch is small.
-func partitions(ctx context.Context, l *loader) (func(context.Context) (moved, error), error) {
+func partitions(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	const topic = "load-many"
-	if err := l.topic(ctx, topic, manyPartitions); err != nil {
+	if err := l.ensureTopic(ctx, topic, manyPartitions); err != nil {
 		return nil, err
 	}
 	client, err := l.producer(topic, l.linger, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) (moved, error) { return l.send(ctx, client, l.value[:smallRecordBytes]) }, nil
+	return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:smallRecordBytes]) }, nil
 }
 
 // send produces value again and again until the run ends, and waits for the answers. It closes the client.
-func (l *loader) send(ctx context.Context, client *kgo.Client, value []byte) (moved, error) {
+func (l *loader) send(ctx context.Context, client *kgo.Client, value []byte) (totals, error) {
 	defer client.Close()
-	var a answers
+	var a ackCounter
 	end := time.Now().Add(l.span)
 	for sent := int64(0); sent*int64(len(value)) < l.bytesMax; sent++ {
 		if sent%clockInterval == 0 && (time.Now().After(end) || ctx.Err() != nil) {
@@ -81,7 +81,7 @@ func (l *loader) send(ctx context.Context, client *kgo.Client, value []byte) (mo
 	}
 	err := flush(ctx, client)
 	records := a.records.Load()
-	return moved{records: records, errors: a.errors.Load(), bytes: records * int64(len(value))}, err
+	return totals{records: records, errors: a.errors.Load(), bytes: records * int64(len(value))}, err
 }
 
 func flush(ctx context.Context, client *kgo.Client) error {
@@ -95,7 +95,7 @@ func flush(ctx context.Context, client *kgo.Client) error {
 
 // latency sends records at a steady rate, each in a request of its own if the last was answered. It never waits for an
 // answer before it sends the next record: a slow answer does not hide that others would have been slow too.
-func latency(ctx context.Context, l *loader) (func(context.Context) (moved, error), error) {
+func latency(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
 		return nil, err
@@ -109,10 +109,10 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 		client.Close()
 		return nil, err
 	}
-	return func(ctx context.Context) (moved, error) {
+	return func(ctx context.Context) (totals, error) {
 		defer client.Close()
 		var mu sync.Mutex
-		var m moved
+		var m totals
 		began := time.Now()
 		for i := range int64(l.span.Seconds() * latencyRate) {
 			due := began.Add(time.Duration(i) * time.Second / latencyRate)
@@ -141,7 +141,7 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 }
 
 // consume reads the topic from the first offset to where it ended when the run began.
-func consume(ctx context.Context, l *loader) (func(context.Context) (moved, error), error) {
+func consume(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
 		return nil, err
@@ -162,10 +162,10 @@ func consume(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 	if left == 0 {
 		return nil, errors.New("the topic is empty: name produce before consume")
 	}
-	return func(ctx context.Context) (moved, error) {
+	return func(ctx context.Context) (totals, error) {
 		ctx, cancel := context.WithTimeout(ctx, l.span)
 		defer cancel()
-		var m moved
+		var m totals
 		for ctx.Err() == nil {
 			if err := l.readTopic(ctx, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: starts}), left, &m); err != nil {
 				return m, err
@@ -176,7 +176,7 @@ func consume(ctx context.Context, l *loader) (func(context.Context) (moved, erro
 }
 
 // readTopic reads n records with a new consumer, or fewer if ctx ends, and adds them to m.
-func (l *loader) readTopic(ctx context.Context, from kgo.Opt, n int64, m *moved) error {
+func (l *loader) readTopic(ctx context.Context, from kgo.Opt, n int64, m *totals) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(l.brokers...), from)
 	if err != nil {
 		return err

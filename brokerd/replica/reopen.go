@@ -15,9 +15,9 @@ import (
 // reopenInterval is how often logs are tried again for which no file could be opened.
 const reopenInterval = 5 * time.Second
 
-// starved are the replicas whose logs could not be opened because too many files were open. apply: owned by the goroutine that
+// openRetries are the replicas whose logs could not be opened because too many files were open. apply: owned by the goroutine that
 // calls Apply.
-type starved struct {
+type openRetries struct {
 	ids []fsm.PartitionID
 	// tried is when the last attempt was made.
 	tried time.Time
@@ -53,20 +53,20 @@ func notOpened(d *directory, id fsm.PartitionID, err error) error {
 // Reopen tries again to open logs for which no file could be opened. It is called again and again, on the goroutine that calls
 // Apply.
 func (m *Manager) Reopen() {
-	if len(m.starved.ids) == 0 || time.Since(m.starved.tried) < reopenInterval {
+	if len(m.openRetries.ids) == 0 || time.Since(m.openRetries.tried) < reopenInterval {
 		return
 	}
-	img, ids := m.applied.Load(), m.starved.ids
-	m.starved = starved{tried: time.Now()}
+	img, ids := m.applied.Load(), m.openRetries.ids
+	m.openRetries = openRetries{tried: time.Now()}
 	for i, id := range ids {
-		if len(m.starved.ids) > 0 { // there is still none
-			m.starved.ids = append(m.starved.ids, ids[i:]...)
+		if len(m.openRetries.ids) > 0 { // there is still none
+			m.openRetries.ids = append(m.openRetries.ids, ids[i:]...)
 			break
 		}
 		m.reopen(id, img)
 	}
-	m.fetchers.changed()
-	m.tellPlaces()
+	m.fetchers.notify()
+	m.notifyMisplaced()
 	m.cfg.InventoryChanged()
 }
 

@@ -20,8 +20,8 @@ func (c *counters) appended(bytes int, err error) {
 }
 
 // altered counts a granted wish by whether the ISR has grown or shrunk in it.
-func (c *counters) altered(w wish) {
-	if w.grows {
+func (c *counters) altered(proposal isrProposal) {
+	if proposal.grows {
 		c.isrExpands.Add(1)
 	} else {
 		c.isrShrinks.Add(1)
@@ -57,8 +57,8 @@ func (m *Manager) Stats() Stats {
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
 		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(),
 	}
-	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unserved())
-	for _, p := range m.held() {
+	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
+	for _, p := range m.openPartitions() {
 		s.Partitions++
 		p.count(&s)
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// wishesMax bounds the partitions in one request (I20).
-	wishesMax = 1000
+	// proposalsPerRequestMax bounds the partitions in one request (I20).
+	proposalsPerRequestMax = 1000
 	// alterTimeout ends a request whose answer does not come; the wishes are then asked again.
 	alterTimeout = 5 * time.Second
 	// alterRetry is the pause after a request that failed as a whole.
@@ -27,22 +27,22 @@ type proposer struct {
 
 	mu sync.Mutex
 	// mu guards the following.
-	queue map[fsm.PartitionID]proposal
+	queue map[fsm.PartitionID]queuedProposal
 }
 
-type proposal struct {
-	p *Partition
-	w wish
+type queuedProposal struct {
+	p        *Partition
+	proposal isrProposal
 }
 
 func newProposer(m *Manager) *proposer {
-	return &proposer{m: m, wake: make(chan struct{}, 1), queue: map[fsm.PartitionID]proposal{}}
+	return &proposer{m: m, wake: make(chan struct{}, 1), queue: map[fsm.PartitionID]queuedProposal{}}
 }
 
 // propose queues a wish; an older one of the partition is dead by then. It never blocks.
-func (o *proposer) propose(p *Partition, w wish) {
+func (o *proposer) propose(p *Partition, proposal isrProposal) {
 	o.mu.Lock()
-	o.queue[p.id] = proposal{p, w}
+	o.queue[p.id] = queuedProposal{p, proposal}
 	o.mu.Unlock()
 	select {
 	case o.wake <- struct{}{}:
@@ -57,8 +57,8 @@ func (o *proposer) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for batch := o.take(); len(batch) > 0; batch = o.take() {
-			if !o.ask(ctx, batch) && !pause(ctx, alterRetry) {
+		for batch := o.nextBatch(); len(batch) > 0; batch = o.nextBatch() {
+			if !o.send(ctx, batch) && !pause(ctx, alterRetry) {
 				return
 			}
 		}
@@ -77,19 +77,19 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// take lists the wishes that are still wished for; the others leave the queue.
-func (o *proposer) take() []proposal {
+// nextBatch lists the wishes that are still wished for; the others leave the queue.
+func (o *proposer) nextBatch() []queuedProposal {
 	o.mu.Lock()
-	queued := make([]proposal, 0, len(o.queue))
+	queued := make([]queuedProposal, 0, len(o.queue))
 	for _, q := range o.queue {
 		queued = append(queued, q)
 	}
 	o.mu.Unlock()
-	var batch []proposal
+	var batch []queuedProposal
 	for _, q := range queued {
-		if !q.p.wished(q.w) {
+		if !q.p.proposalPending(q.proposal) {
 			o.drop(q)
-		} else if len(batch) < wishesMax {
+		} else if len(batch) < proposalsPerRequestMax {
 			batch = append(batch, q)
 		}
 	}
@@ -97,16 +97,16 @@ func (o *proposer) take() []proposal {
 }
 
 // drop takes a wish out of the queue unless a newer one is in its place.
-func (o *proposer) drop(q proposal) {
+func (o *proposer) drop(q queuedProposal) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if now, ok := o.queue[q.p.id]; ok && now.w.leaderEpoch == q.w.leaderEpoch && now.w.partitionEpoch == q.w.partitionEpoch {
+	if now, ok := o.queue[q.p.id]; ok && now.proposal.leaderEpoch == q.proposal.leaderEpoch && now.proposal.partitionEpoch == q.proposal.partitionEpoch {
 		delete(o.queue, q.p.id)
 	}
 }
 
-// ask sends one request and handles its answer; false asks for a pause.
-func (o *proposer) ask(ctx context.Context, batch []proposal) bool {
+// send sends one request and handles its answer; false asks for a pause.
+func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 	ctx, cancel := context.WithTimeout(ctx, alterTimeout)
 	defer cancel()
 	resp, err := o.m.cfg.Alter(ctx, o.request(batch))
@@ -118,22 +118,22 @@ func (o *proposer) ask(ctx context.Context, batch []proposal) bool {
 		o.m.logger.Error("the controller answered for another number of partitions", "asked", len(batch), "answered", len(resp.GetPartitions()))
 		return false
 	}
-	settled := true
+	done := true
 	for i, r := range resp.GetPartitions() {
-		settled = o.handle(batch[i], r, resp.GetMetadataOffset()) && settled
+		done = o.handle(batch[i], r, resp.GetMetadataOffset()) && done
 	}
-	return settled
+	return done
 }
 
-func (o *proposer) request(batch []proposal) *controllerv1.AlterPartitionsRequest {
+func (o *proposer) request(batch []queuedProposal) *controllerv1.AlterPartitionsRequest {
 	epoch := o.m.cfg.BrokerEpoch()
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: o.m.cfg.NodeID, BrokerEpoch: epoch}
 	for _, q := range batch {
 		a := &controllerv1.AlterPartition{
 			TopicId: q.p.id.Topic.Bytes(), PartitionId: q.p.id.Partition,
-			LeaderEpoch: q.w.leaderEpoch, PartitionEpoch: q.w.partitionEpoch,
+			LeaderEpoch: q.proposal.leaderEpoch, PartitionEpoch: q.proposal.partitionEpoch,
 		}
-		for _, member := range q.w.isr {
+		for _, member := range q.proposal.isr {
 			brokerEpoch := member.brokerEpoch
 			if member.broker == o.m.cfg.NodeID {
 				brokerEpoch = epoch
@@ -149,23 +149,23 @@ func (o *proposer) request(batch []proposal) *controllerv1.AlterPartitionsReques
 // smaller may already be judged by another min.insync.replicas than the one that this broker knows, and those who left it
 // may be eligible (KIP-966) for what would be acknowledged without them. The metadata brings the same ISR, behind the
 // configs that it was decided on, and ends the wish. Unlike Kafka's leaders, which take it at once.
-func (w wish) aheadOf(img *fsm.Image, r *controllerv1.AlterPartitionResult, offset int64) bool {
-	return !w.grows && r.GetPartitionEpoch() > w.partitionEpoch && img != nil && img.AppliedOffset() < offset
+func (proposal isrProposal) aheadOf(img *fsm.Image, r *controllerv1.AlterPartitionResult, offset int64) bool {
+	return !proposal.grows && r.GetPartitionEpoch() > proposal.partitionEpoch && img != nil && img.AppliedOffset() < offset
 }
 
 // handle takes one partition's answer, true at a metadata offset, and tells whether the wish is settled; the others are
 // asked again.
-func (o *proposer) handle(q proposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
+func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	switch code := r.GetError().GetCode(); code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
-		o.m.counters.altered(q.w)
-		if !q.w.aheadOf(o.m.applied.Load(), r, offset) {
-			q.p.granted(q.w, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
+		o.m.counters.altered(q.proposal)
+		if !q.proposal.aheadOf(o.m.applied.Load(), r, offset) {
+			q.p.proposalAccepted(q.proposal, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
 		}
 		o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
 		o.m.logger.Info("an ISR change was refused", "partition", q.p.name(), "error", r.GetError().GetMessage())
-		q.p.denied(q.w)
+		q.p.proposalRejected(q.proposal)
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:

@@ -61,10 +61,10 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 	if img == nil || !img.Confirmed() || !m.cfg.Trusted() {
 		return // what is compacted does not come back (I22)
 	}
-	tired := map[*Partition]bool{}
+	skipped := map[*Partition]bool{}
 	pace := limitRate(ctx, m.cfg.CleanBytesPerSecond)
 	for ctx.Err() == nil {
-		p, policy := m.dirtiest(tired)
+		p, policy := m.dirtiest(skipped)
 		if p == nil {
 			return
 		}
@@ -72,10 +72,10 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 		policy.Pace = pace
 		policy.MaxKeys = int(max(m.cfg.CleanMemory/partlog.LatestOffsetBytes, 1))
 		done, err := p.log.Clean(policy)
-		tired[p] = err != nil || done.UpTo <= before
+		skipped[p] = err != nil || done.UpTo <= before
 		if err != nil {
 			if ctx.Err() == nil {
-				m.complain("a log was not compacted", p.cleanFailed(err))
+				m.logIfError("a log was not compacted", p.cleanFailed(err))
 			}
 			continue
 		}
@@ -86,19 +86,19 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 }
 
 // dirtiest finds the log that needs compaction most, nil if none does (Kafka's grabFilthiestCompactedLog).
-func (m *Manager) dirtiest(tired map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
+func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
 	var best *Partition
 	var bestPolicy partlog.CleanPolicy
 	img, now, most := m.applied.Load(), time.Now(), 0.0
-	for _, p := range m.held() {
+	for _, p := range m.openPartitions() {
 		s, policy, ok := p.cleanPolicy(img)
-		if !ok || tired[p] {
+		if !ok || skipped[p] {
 			continue
 		}
 		d, err := p.log.Dirtiness(policy)
 		if err != nil {
-			tired[p] = true
-			m.complain("a log was not compacted", p.cleanFailed(err))
+			skipped[p] = true
+			m.logIfError("a log was not compacted", p.cleanFailed(err))
 			continue
 		}
 		late := s.CompactionLagMax >= 0 && d.OldestMs >= 0 && now.Sub(time.UnixMilli(d.OldestMs)) > s.CompactionLagMax

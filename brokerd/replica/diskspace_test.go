@@ -15,7 +15,7 @@ import (
 func TestTheLastReplicaRefusesRecordsBeforeItsDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the time of the records
-		s := newStory(t)
+		s := newTestManager(t)
 		var free atomic.Int64
 		s.space = func(string) (int64, int64, error) { return free.Load(), 32_000, nil }
 		free.Store(1500)

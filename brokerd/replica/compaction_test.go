@@ -18,7 +18,7 @@ import (
 )
 
 // compacted creates a topic that is compacted, with segments of a few record batches.
-func (s *story) compacted(topic byte) *Partition {
+func (s *testManager) compacted(topic byte) *Partition {
 	s.t.Helper()
 	id := s.create(topic)
 	for key, value := range map[string]string{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"} {
@@ -35,7 +35,7 @@ func (s *story) compacted(topic byte) *Partition {
 }
 
 // versions appends n values of one key.
-func (s *story) versions(id fsm.PartitionID, n int) {
+func (s *testManager) versions(id fsm.PartitionID, n int) {
 	s.t.Helper()
 	for i := range n {
 		b, err := recordbatch.Build([]recordbatch.Record{{Key: []byte("key"), Value: fmt.Append(nil, i), TimestampMs: epochZero.UnixMilli()}}, recordbatch.BuildOptions{})
@@ -50,7 +50,7 @@ func (s *story) versions(id fsm.PartitionID, n int) {
 
 // TestOnlyCompactedTopicsAreCompacted, and they take no record without a key.
 func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	p, plain := s.compacted(1), s.create(2)
 	other, err := s.partition(plain)
 	if err != nil {
@@ -76,7 +76,7 @@ func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 
 // TestADamagedLogIsNotCompacted: it is told once, and left as it is; others are compacted.
 func TestADamagedLogIsNotCompacted(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	bad, good := s.compacted(1), s.compacted(2)
 	s.versions(bad.id, 40)
 	s.versions(good.id, 30)
@@ -96,9 +96,9 @@ func TestADamagedLogIsNotCompacted(t *testing.T) {
 	s.versions(bad.id, 1)
 }
 
-// TestACutBelowWhatWasCompactedBeginsAnew: what is left of such a log has no record of keys whose last one went.
-func TestACutBelowWhatWasCompactedBeginsAnew(t *testing.T) {
-	s := newStory(t)
+// TestTruncatingCompactedRecordsRestartsTheLog: what is left of such a log has no record of keys whose last one went.
+func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
+	s := newTestManager(t)
 	p := s.compacted(1)
 	s.versions(p.id, 40)
 	s.cleanDirty(context.Background())

@@ -12,22 +12,22 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// asked is a controller that answers as the test says and remembers what it was asked.
-type asked struct {
+// fakeController is a controller that answers as the test says and remembers what it was asked.
+type fakeController struct {
 	requests []*controllerv1.AlterPartitionsRequest
 	answer   func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
 }
 
-func (a *asked) alter(_ context.Context, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+func (a *fakeController) alter(_ context.Context, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 	a.requests = append(a.requests, req)
 	return a.answer(len(a.requests), req)
 }
 
-func refusing(code controllerv1.ErrorCode) *controllerv1.AlterPartitionsResponse {
+func rejecting(code controllerv1.ErrorCode) *controllerv1.AlterPartitionsResponse {
 	return &controllerv1.AlterPartitionsResponse{Partitions: []*controllerv1.AlterPartitionResult{{Error: &controllerv1.Error{Code: code, Message: "no"}}}}
 }
 
-func granting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterPartitionsResponse {
+func accepting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterPartitionsResponse {
 	var out controllerv1.AlterPartitionsResponse
 	for _, p := range req.GetPartitions() {
 		r := &controllerv1.AlterPartitionResult{LeaderEpoch: p.GetLeaderEpoch(), PartitionEpoch: p.GetPartitionEpoch() + 1}
@@ -41,16 +41,16 @@ func granting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterParti
 
 // propose lets broker 2 become a candidate for the ISR and returns when the proposer has nothing more to do for a
 // minute.
-func propose(t *testing.T, c *asked) *bench {
+func propose(t *testing.T, c *fakeController) *testReplica {
 	t.Helper()
 	m, err := Open(Config{NodeID: 1, Directories: []Directory{{ID: fsm.UUID{15: 109}, Path: t.TempDir()}}, BrokerEpoch: func() int64 { return 11 }, Alter: c.alter})
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := newBench(t)
+	b := newTestReplica(t)
 	b.lead(5, 1)
 	f := FetchPartition{ID: testPartition, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
-	_, w := b.read(f, reader{replicaID: 2, replicaEpoch: 12, note: true}, room{bytes: 1 << 20})
+	_, w := b.read(f, reader{replicaID: 2, replicaEpoch: 12, firstPass: true}, readLimit{bytes: 1 << 20})
 	if w == nil {
 		t.Fatal("no wish")
 	}
@@ -62,16 +62,16 @@ func propose(t *testing.T, c *asked) *bench {
 	return b
 }
 
-func (b *bench) isr() (committed []int32, pending bool) {
+func (b *testReplica) isr() (committed []int32, pending bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.leader.isr.committed, b.leader.isr.pending()
 }
 
-func TestAGrantedWishIsAdopted(t *testing.T) {
+func TestAnAcceptedProposalChangesTheISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &asked{answer: func(_ int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
-			return granting(req), nil
+		c := &fakeController{answer: func(_ int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+			return accepting(req), nil
 		}}
 		b := propose(t, c)
 		if isr, pending := b.isr(); pending || !slices.Equal(isr, []int32{1, 2}) {
@@ -87,18 +87,18 @@ func TestAGrantedWishIsAdopted(t *testing.T) {
 	})
 }
 
-func TestAnUndecidedWishIsAskedAgainAndCountsMeanwhile(t *testing.T) {
+func TestAnUndecidedProposalIsRetriedAndStaysPending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &asked{answer: func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+		c := &fakeController{answer: func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			switch n {
 			case 1:
 				return nil, errors.New("connection reset")
 			case 2:
-				return refusing(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER), nil
+				return rejecting(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER), nil
 			case 3:
 				return &controllerv1.AlterPartitionsResponse{}, nil
 			default:
-				return granting(req), nil
+				return accepting(req), nil
 			}
 		}}
 		b := propose(t, c)
@@ -110,8 +110,8 @@ func TestAnUndecidedWishIsAskedAgainAndCountsMeanwhile(t *testing.T) {
 
 func TestAnIneligibleReplicaIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &asked{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
-			return refusing(controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA), nil
+		c := &fakeController{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+			return rejecting(controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA), nil
 		}}
 		b := propose(t, c)
 		if isr, pending := b.isr(); pending || len(isr) != 1 || len(c.requests) != 1 {
@@ -127,14 +127,14 @@ func TestARefusalThatMeansOldMetadataWaitsForTheMetadata(t *testing.T) {
 		controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &asked{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
-				return refusing(code), nil
+			c := &fakeController{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+				return rejecting(code), nil
 			}}
 			b := propose(t, c)
 			if _, pending := b.isr(); !pending || len(c.requests) != 1 {
 				t.Fatalf("%s: pending %v, asked %d times", code, pending, len(c.requests))
 			}
-			b.recommit(b.registration(1, 5, 1, 3))
+			b.updateRegistration(b.registration(1, 5, 1, 3))
 			if isr, pending := b.isr(); pending || !slices.Equal(isr, []int32{1, 3}) {
 				t.Fatalf("%s: newer metadata left ISR %v, pending %v", code, isr, pending)
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// bring takes a whole answer: each partition stands alone, and one that failed rests for a moment.
-func (f *fetcher) bring(resp *kmsg.FetchResponse) error {
+// handleResponse takes a whole answer: each partition stands alone, and one that failed rests for a moment.
+func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
@@ -33,23 +33,23 @@ func (f *fetcher) bring(resp *kmsg.FetchResponse) error {
 				// The leader has dropped the partition from the session. Send its position again, even if it is unchanged.
 				s.partitions[id] = fetchItem{assignment: item.assignment}
 			}
-			f.bringOne(item, q)
+			f.handlePartition(item, q)
 		}
 	}
 	return nil
 }
 
-func (f *fetcher) bringOne(item fetchItem, q *kmsg.FetchResponseTopicPartition) {
-	c, err := answered(item, q)
+func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) {
+	c, err := parseFetchedPartition(item, q)
 	var t truncation
 	if err == nil {
-		t, err = item.p.copy(c)
+		t, err = item.p.applyFetch(c)
 	}
 	switch {
 	case errors.Is(err, errNotFollowing):
 		return // the next assignment knows better
 	case errors.Is(err, ErrStorage):
-		f.m.report("a log failed while copying", err)
+		f.m.logError("a log failed while copying", err)
 	case err != nil:
 		f.m.logger.Debug("the leader refused a fetch", "partition", item.p.name(), "leader", f.leader, "error", err)
 		item.notBefore = time.Now().Add(partitionBackoff)
@@ -57,14 +57,14 @@ func (f *fetcher) bringOne(item fetchItem, q *kmsg.FetchResponseTopicPartition) 
 	}
 	f.m.counters.bytesCopied.Add(int64(len(c.records)))
 	if f.m.throttledHere(item.p) {
-		f.m.receiving.took(len(c.records), time.Now())
+		f.m.receiving.record(len(c.records), time.Now())
 	}
 	f.reportTruncation(item, t)
 }
 
-// answered reads the leader's answer for one partition, or the error that it is.
-func answered(item fetchItem, q *kmsg.FetchResponseTopicPartition) (copied, error) {
-	c := copied{leaderEpoch: item.leaderEpoch, records: q.RecordBatches, high: q.HighWatermark, logStart: q.LogStartOffset}
+// parseFetchedPartition reads the leader's answer for one partition, or the error that it is.
+func parseFetchedPartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) (fetchedData, error) {
+	c := fetchedData{leaderEpoch: item.leaderEpoch, records: q.RecordBatches, high: q.HighWatermark, logStart: q.LogStartOffset}
 	err := kerr.ErrorForCode(q.ErrorCode)
 	switch {
 	case errors.Is(err, kerr.OffsetOutOfRange) && q.LogStartOffset >= 0:

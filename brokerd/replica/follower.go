@@ -12,7 +12,7 @@ var errNotFollowing = errors.New("no longer following in that leader epoch")
 
 // position tells what to fetch next in a leader epoch.
 func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
-	if err := p.following(leaderEpoch); err != nil {
+	if err := p.checkFollower(leaderEpoch); err != nil {
 		return FetchPartition{}, err
 	}
 	f := FetchPartition{
@@ -37,7 +37,7 @@ func lastRecordEpoch(log *partlog.Log) int32 {
 	return latest
 }
 
-func (p *Partition) following(leaderEpoch int32) error {
+func (p *Partition) checkFollower(leaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -50,8 +50,8 @@ func (p *Partition) following(leaderEpoch int32) error {
 	}
 }
 
-// copied is a leader's answer to a fetch.
-type copied struct {
+// fetchedData is a leader's answer to a fetch.
+type fetchedData struct {
 	leaderEpoch    int32 // that the fetch was sent in
 	records        []byte
 	high, logStart int64 // -1 if the leader did not tell
@@ -59,15 +59,15 @@ type copied struct {
 	outOfRange     bool
 }
 
-// copy brings a leader's answer into the log: the truncation it asks for, or its records (I14). It holds the turn,
+// applyFetch brings a leader's answer into the log: the truncation it asks for, or its records (I14). It holds the turn,
 // so that the role cannot change meanwhile.
-func (p *Partition) copy(c copied) (truncation, error) {
-	<-p.turn
-	defer func() { p.turn <- struct{}{} }()
-	if err := p.following(c.leaderEpoch); err != nil {
+func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
+	<-p.roleLock
+	defer func() { p.roleLock <- struct{}{} }()
+	if err := p.checkFollower(c.leaderEpoch); err != nil {
 		return truncation{}, err
 	}
-	t, err := p.bring(c)
+	t, err := p.updateLog(c)
 	if errors.Is(err, ErrStorage) {
 		p.mu.Lock()
 		p.fail(err)
@@ -76,7 +76,7 @@ func (p *Partition) copy(c copied) (truncation, error) {
 	return t, err
 }
 
-func (p *Partition) bring(c copied) (truncation, error) {
+func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()
 	p.mu.Unlock()
@@ -84,11 +84,11 @@ func (p *Partition) bring(c copied) (truncation, error) {
 	case c.diverging != nil:
 		return p.truncate(*c.diverging, high)
 	case c.outOfRange:
-		return p.returnToRange(c, high)
+		return p.handleOutOfRange(c, high)
 	}
 	if len(c.records) > 0 {
 		if _, err := p.log.AppendAsFollower(c.records, c.leaderEpoch); err != nil {
-			return truncation{}, p.copyFailed(err)
+			return truncation{}, p.followerLogError(err)
 		}
 	}
 	p.mu.Lock()
@@ -96,15 +96,15 @@ func (p *Partition) bring(c copied) (truncation, error) {
 		p.mu.Unlock()
 		return truncation{}, errNotFollowing
 	}
-	p.follower.heard(c.high, p.log.EndOffset())
+	p.follower.updateHigh(c.high, p.log.EndOffset())
 	start := min(c.logStart, p.follower.high)
 	p.mu.Unlock()
 	return truncation{}, p.followStart(start)
 }
 
-// returnToRange starts anew where the leader's log starts, when ours ends before it. In the other direction, an
+// handleOutOfRange starts anew where the leader's log starts, when ours ends before it. In the other direction, an
 // end beyond the leader's, the leader answers with where the logs diverge.
-func (p *Partition) returnToRange(c copied, high int64) (truncation, error) {
+func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	if c.logStart <= end {
 		return truncation{}, fmt.Errorf("%s: leader's log starts at %d, ours ends at %d: %w", p.name(), c.logStart, end, ErrOffsetOutOfRange)
@@ -119,12 +119,12 @@ func (p *Partition) followStart(start int64) error {
 		return nil
 	}
 	if err := p.log.SetStartOffset(start); err != nil {
-		return p.copyFailed(err)
+		return p.followerLogError(err)
 	}
 	return nil
 }
 
-func (p *Partition) copyFailed(err error) error {
+func (p *Partition) followerLogError(err error) error {
 	if errors.Is(err, partlog.ErrStorage) {
 		return fmt.Errorf("copy to %s: %w: %w", p.name(), ErrStorage, err)
 	}

@@ -15,8 +15,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// reborn is the first image of a lineage that begins with the story's image.
-func (s *story) reborn() *fsm.Image {
+// restoredImage is the first image of a lineage that begins with the story's image.
+func (s *testManager) restoredImage() *fsm.Image {
 	s.t.Helper()
 	img, err := fsm.StartLineage(s.img, fsm.LineageParams{ClusterID: s.img.ClusterID(), UUID: fsm.UUID{15: 77}})
 	if err != nil {
@@ -26,13 +26,13 @@ func (s *story) reborn() *fsm.Image {
 }
 
 // follow gives the manager the first image of another lineage, as a whole.
-func (s *story) follow(img *fsm.Image) {
+func (s *testManager) follow(img *fsm.Image) {
 	s.t.Helper()
 	s.img = img
 	s.Apply(fsm.Diff(s.empty(), img), img)
 }
 
-func (s *story) empty() *fsm.Image {
+func (s *testManager) empty() *fsm.Image {
 	s.t.Helper()
 	lineage := s.img.Lineage()
 	born := &metadatav1.LineageStarted{ClusterId: s.img.ClusterID(), NextMetadataOffset: 1, Lineage: lineage.ID.Proto()}
@@ -47,7 +47,7 @@ func (s *story) empty() *fsm.Image {
 }
 
 // elect ends the wait of a partition in favour of broker 1, which has registered again.
-func (s *story) elect(id fsm.PartitionID, leaderEpoch int32) {
+func (s *testManager) elect(id fsm.PartitionID, leaderEpoch int32) {
 	s.t.Helper()
 	leader, waits, fenced, epoch := int32(1), false, false, s.img.NextOffset()
 	s.write(
@@ -65,16 +65,16 @@ func (s *story) elect(id fsm.PartitionID, leaderEpoch int32) {
 	)
 }
 
-func (s *story) confirm() {
+func (s *testManager) confirm() {
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}})
 }
 
 // TestNoRoleOutlivesItsLineage restores a snapshot that is older than the roles: even a leader epoch that the last lineage
 // had passed long ago ends them.
 func TestNoRoleOutlivesItsLineage(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	id := s.create(1)
-	saved := s.reborn()
+	saved := s.restoredImage()
 	s.append(id)
 	p, err := s.partition(id)
 	if err != nil {
@@ -107,8 +107,8 @@ func TestNoRoleOutlivesItsLineage(t *testing.T) {
 // TestARestoredClusterPurgesNothingUntilItIsConfirmed keeps what it took away, whatever its age (I22); from the confirmation
 // on the age counts.
 func TestARestoredClusterPurgesNothingUntilItIsConfirmed(t *testing.T) {
-	s := newStory(t)
-	saved := s.reborn()
+	s := newTestManager(t)
+	saved := s.restoredImage()
 	id := s.create(1)
 	s.append(id)
 	s.follow(saved)
@@ -133,8 +133,8 @@ func TestARestoredClusterPurgesNothingUntilItIsConfirmed(t *testing.T) {
 
 // TestAConfirmationThatWasMissedCountsFromTheStart lets a broker start that was down when its lineage was confirmed.
 func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
-	s := newStory(t)
-	saved := s.reborn()
+	s := newTestManager(t)
+	saved := s.restoredImage()
 	id := s.create(1)
 	s.follow(saved)
 	s.past = s.img
@@ -156,13 +156,13 @@ func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
 	}
 }
 
-// TestAStrayKnowsItsTopicWhereverItIsTaken: by a deletion, by a new lineage, and by a start that only has what the last
+// TestAStrayAlwaysRecordsItsTopic: by a deletion, by a new lineage, and by a start that only has what the last
 // process left.
-func TestAStrayKnowsItsTopicWhereverItIsTaken(t *testing.T) {
-	for name, take := range map[string]func(s *story, id fsm.PartitionID, saved *fsm.Image){
-		"a deletion":    func(s *story, id fsm.PartitionID, _ *fsm.Image) { s.remove(id) },
-		"a new lineage": func(s *story, _ fsm.PartitionID, saved *fsm.Image) { s.follow(saved) },
-		"a start after it": func(s *story, _ fsm.PartitionID, saved *fsm.Image) {
+func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
+	for name, take := range map[string]func(s *testManager, id fsm.PartitionID, saved *fsm.Image){
+		"a deletion":    func(s *testManager, id fsm.PartitionID, _ *fsm.Image) { s.remove(id) },
+		"a new lineage": func(s *testManager, _ fsm.PartitionID, saved *fsm.Image) { s.follow(saved) },
+		"a start after it": func(s *testManager, _ fsm.PartitionID, saved *fsm.Image) {
 			if err := s.Close(); err != nil {
 				s.t.Fatal(err)
 			}
@@ -177,15 +177,15 @@ func TestAStrayKnowsItsTopicWhereverItIsTaken(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newStory(t)
-			saved := s.reborn()
+			s := newTestManager(t)
+			saved := s.restoredImage()
 			id := s.create(1)
 			value := "1234567"
 			s.write(&metadatav1.Record{Kind: &metadatav1.Record_Config{Config: &metadatav1.Config{
 				ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "b", Key: "retention.ms", Value: &value,
 			}}})
 			s.append(id)
-			told := s.told.Load()
+			told := s.notifications.Load()
 			take(s, id, saved)
 			list, err := s.Inventory(func(fsm.PartitionID) bool { return false })
 			if err != nil || len(list) != 1 {
@@ -201,16 +201,16 @@ func TestAStrayKnowsItsTopicWhereverItIsTaken(t *testing.T) {
 			if log.GetLogEndOffset() != 3 || log.GetLastLeaderEpoch() != 0 || !log.GetClean() {
 				t.Fatalf("the stray's log is %v", log)
 			}
-			if s.told.Load() == told || !s.InventoryState().Strays {
+			if s.notifications.Load() == told || !s.InventoryState().Strays {
 				t.Fatal("nobody was told that the strays changed")
 			}
 		})
 	}
 }
 
-// TestAnUndeletedReplicaIsTakenBackBeforeItIsReported gives the broker a partition that awaits inventories.
-func TestAnUndeletedReplicaIsTakenBackBeforeItIsReported(t *testing.T) {
-	s := newStory(t)
+// TestAnUndeletedReplicaIsRestoredBeforeItIsReported gives the broker a partition that awaits inventories.
+func TestAnUndeletedReplicaIsRestoredBeforeItIsReported(t *testing.T) {
+	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
 	s.remove(id)
@@ -233,7 +233,7 @@ func TestAnUndeletedReplicaIsTakenBackBeforeItIsReported(t *testing.T) {
 
 // TestASteadyInventoryIsShort leaves out the logs that have a leader, but for those that are asked for.
 func TestASteadyInventoryIsShort(t *testing.T) {
-	s := newStory(t)
+	s := newTestManager(t)
 	s.append(s.create(1))
 	wanted := s.create(2)
 	if list, err := s.Inventory(func(fsm.PartitionID) bool { return false }); err != nil || len(list) != 0 {
@@ -245,19 +245,19 @@ func TestASteadyInventoryIsShort(t *testing.T) {
 	}
 }
 
-// TestAMoveThatTheSnapshotDoesNotKnowIsTold: the metadata is that of before a partition was moved to this broker, which puts
+// TestAReassignmentAfterTheSnapshotIsReported: the metadata is that of before a partition was moved to this broker, which puts
 // its log away, says where it was moved to, and takes it back when it becomes a replica that leaves. While a directory is
 // offline that may have the log, no empty one stands for it.
-func TestAMoveThatTheSnapshotDoesNotKnowIsTold(t *testing.T) {
-	s := newStoryWith(t, 2)
+func TestAReassignmentAfterTheSnapshotIsReported(t *testing.T) {
+	s := newTestManagerWith(t, 2)
 	id := s.create(1)
-	s.another()
+	s.registerBroker2()
 	move := func(to int32) {
 		ids := &metadatav1.BrokerIDs{Ids: []int32{to}}
 		s.change(id, &metadatav1.PartitionChange{Replicas: ids, Isr: ids, Leader: &to})
 	}
 	move(2)
-	saved := s.reborn()
+	saved := s.restoredImage()
 	move(1)
 	s.append(id)
 	reported := func() *controllerv1.ReplicaInventory {
@@ -286,15 +286,15 @@ func TestAMoveThatTheSnapshotDoesNotKnowIsTold(t *testing.T) {
 	}
 }
 
-// TestAnOldBrokerTellsOfNoMove: it was away when the partition was moved, before the snapshot was taken.
-func TestAnOldBrokerTellsOfNoMove(t *testing.T) {
-	s := newStory(t)
+// TestAnOutdatedBrokerReportsNoReassignment: it was away when the partition was moved, before the snapshot was taken.
+func TestAnOutdatedBrokerReportsNoReassignment(t *testing.T) {
+	s := newTestManager(t)
 	id := s.create(1)
-	s.another()
+	s.registerBroker2()
 	past := s.img
 	two := &metadatav1.BrokerIDs{Ids: []int32{2}}
 	s.change(id, &metadatav1.PartitionChange{Replicas: two, Isr: two, Leader: &two.Ids[0]})
-	if moved := movedSince(past, s.reborn(), 1); len(moved) != 0 {
+	if moved := movedSince(past, s.restoredImage(), 1); len(moved) != 0 {
 		t.Fatalf("told %v of a time that the snapshot knows", moved)
 	}
 }

@@ -33,7 +33,7 @@ func (p *Partition) retain(now time.Time) error {
 	}
 	if p.log.StartOffset() != start {
 		p.mu.Lock()
-		p.waiters.wake(forEnd) // the fetch response carries the new start offset to the followers
+		p.waiters.wake(logChanged) // the fetch response carries the new start offset to the followers
 		p.mu.Unlock()
 	}
 	return nil

@@ -1,0 +1,90 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// ListOffset answers by time, as leader.
+func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetResult, error) {
+	p, err := m.partition(id)
+	if err != nil {
+		return ListOffsetResult{}, err
+	}
+	return p.listOffset(q)
+}
+
+// EpochEnd tells, as leader, where a leader epoch ended (Kafka's OffsetForLeaderEpoch).
+func (m *Manager) EpochEnd(id fsm.PartitionID, currentLeaderEpoch, epoch int32) (EpochEnd, error) {
+	p, err := m.partition(id)
+	if err != nil {
+		return EpochEnd{Epoch: noEpoch, EndOffset: -1}, err
+	}
+	return p.epochEnd(currentLeaderEpoch, epoch)
+}
+
+// listOffset answers a ListOffsets query as leader.
+func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
+	high, err := p.checkListOffset(q)
+	if err != nil {
+		return ListOffsetResult{}, err
+	}
+	switch q.Timestamp {
+	case TimestampEarliest:
+		return p.offsetResult(p.log.StartOffset()), nil
+	case TimestampLatest:
+		return p.offsetResult(high), nil
+	case TimestampMax:
+		return p.lookupResult(high)(p.log.MaxTimestampOffset())
+	default:
+		return p.lookupResult(high)(p.log.OffsetForTimestamp(q.Timestamp))
+	}
+}
+
+// checkListOffset checks the leadership and returns the high watermark. A new leader whose high watermark has not reached
+// its leader epoch could answer with an offset that its predecessor's consumers are past (KIP-207).
+func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.checkLeader(q.CurrentLeaderEpoch); err != nil {
+		return 0, err
+	}
+	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.epochStart {
+		return 0, fmt.Errorf("%s: high watermark %d, leader epoch began at %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
+	}
+	return p.leader.high, nil
+}
+
+// offsetResult is the answer for an offset that was not found by time.
+func (p *Partition) offsetResult(offset int64) ListOffsetResult {
+	res := ListOffsetResult{Offset: offset, Timestamp: -1, LeaderEpoch: noEpoch}
+	if latest, ok := p.log.LatestEpoch(); ok {
+		res.LeaderEpoch = latest
+	}
+	return res
+}
+
+// lookupResult is the answer for a look-up by time; what is not below the high watermark is not there yet.
+func (p *Partition) lookupResult(high int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
+	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
+		if err != nil {
+			return ListOffsetResult{}, p.readFailed(fmt.Errorf("look up in %s: %w: %w", p.name(), ErrStorage, err))
+		}
+		if !found || offset >= high {
+			return ListOffsetResult{Offset: -1, Timestamp: -1, LeaderEpoch: noEpoch}, nil
+		}
+		return ListOffsetResult{Offset: offset, Timestamp: timestamp, LeaderEpoch: epoch}, nil
+	}
+}
+
+// epochEnd answers OffsetForLeaderEpoch as leader.
+func (p *Partition) epochEnd(currentLeaderEpoch, epoch int32) (EpochEnd, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.checkLeader(currentLeaderEpoch); err != nil {
+		return EpochEnd{Epoch: noEpoch, EndOffset: -1}, err
+	}
+	e, end := p.log.EndOffsetForEpoch(epoch)
+	return EpochEnd{Epoch: e, EndOffset: end}, nil
+}
