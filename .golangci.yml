@@ -36,6 +36,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/proto/metadata
+            - github.com/skiffmq/skiff/fsm/invariants
             - github.com/benbjohnson/immutable
             - github.com/zeebo/xxh3
             - google.golang.org/protobuf
@@ -54,6 +55,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/partlog
+            - github.com/skiffmq/skiff/fsm/invariants
         groups:
           list-mode: strict
           files: ["**/brokerd/group/state/**", "!$test"]

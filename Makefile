@@ -24,6 +24,8 @@ BENCH ?= .
 ROUNDS ?= 3
 TIMEOUT ?= 20m
 ARGS ?=
+# Build tags of tests and of the simulator. "invariants" turns on run-time checks; releases and benchmarks never have it.
+TAGS ?= invariants
 # What is simulated: SEED runs one run, SEEDS that many fresh ones; STEPS bounds each.
 SEED ?= 0
 SEEDS ?= 100
@@ -43,7 +45,7 @@ SIMULATOR := /cmd/sim$$
 export GORACE := atexit_sleep_ms=100
 define go_test
 @packages=$$(go list $(PKG)); status=0; simulator=; \
-run() { go test -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' "$$@"; }; \
+run() { go test -tags '$(TAGS)' -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' "$$@"; }; \
 simulated=$$(grep -E '$(SIMULATOR)' <<<"$$packages" || true); \
 processes=$$(grep -E '$(PROCESS_TESTS)' <<<"$$packages" || true); \
 plain=$$(grep -vE '$(PROCESS_TESTS)|$(SIMULATOR)' <<<"$$packages" || true); \
@@ -78,16 +80,16 @@ race: ## run every test under the race detector, or fail when there is no C comp
 
 .PHONY: stress
 stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
-	go test $(RACE) -shuffle=on -failfast -timeout $(TIMEOUT) -count $(COUNT) -run '$(RUN)' $(PKG)
+	go test -tags '$(TAGS)' $(RACE) -shuffle=on -failfast -timeout $(TIMEOUT) -count $(COUNT) -run '$(RUN)' $(PKG)
 
 .PHONY: sim
 sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one (SEED=42 STEPS=20000)
-	go run ./cmd/sim -seed '$(SEED)' -seeds '$(SEEDS)' -steps '$(STEPS)' $(ARGS)
+	go run -tags '$(TAGS)' ./cmd/sim -seed '$(SEED)' -seeds '$(SEEDS)' -steps '$(STEPS)' $(ARGS)
 
 # Faults on a cluster of real processes: SECONDS of them, and OUT for the report; a SEED repeats schedule and workload.
 SECONDS ?= 900
 OUT ?=
-TORTURE = go test -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
 verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42)
@@ -109,11 +111,11 @@ mutants: ## take one line of defence after another out of the sources, and see t
 
 .PHONY: matrix
 matrix: ## kill processes at every write, sync, rename and removal of a file, and judge what is left (RUN narrows it)
-	SKIFF_TEST_POWERCUT=all go test -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
+	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
 
 .PHONY: moves
 moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=report.md)
-	go test -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
+	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)

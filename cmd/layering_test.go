@@ -20,6 +20,7 @@ var layers = []string{
 	"proto/controller/v1",
 	"proto/quorum/v1",
 	"proto",
+	"fsm/invariants",
 	"connlimit",
 	"loglimit",
 	"privatefiles",

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/skiffmq/skiff/fsm/invariants"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -81,6 +82,14 @@ func Apply(img *Image, e Entry) Result { return apply(img, e, checkGuard) }
 func Follow(img *Image, e Entry) Result { return apply(img, e, checkFeed) }
 
 func apply(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch) Result {
+	res := checkAndFold(img, e, check)
+	if invariants.Enabled {
+		assertResult(img, e, res)
+	}
+	return res
+}
+
+func checkAndFold(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch) Result {
 	if err := checkEnvelope(e.Envelope); err != nil {
 		return Result{Outcome: Broken, Image: img, Err: err}
 	}

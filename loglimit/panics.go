@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // stackInterval is the minimum time between two stack traces in the log. Clients retry failed requests, and a stack
@@ -59,6 +61,7 @@ func (p *Panics) Recover(request string) {
 
 // Report counts a panic that the caller recovered from, and logs it with the stack of the calling goroutine.
 func (p *Panics) Report(request string, value any) {
+	invariants.Repanic(value)
 	p.count.Add(1)
 	if suppressed, ok := p.limiter.Allow("panic"); ok {
 		p.logger.Error("bug: a request handler panicked", "request", request, "panic", value, "stack", string(debug.Stack()), "suppressed", suppressed)

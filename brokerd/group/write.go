@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 const (
@@ -78,7 +79,11 @@ func (s *shard) append(writes []*state.Write) error {
 	if err != nil {
 		return err
 	}
-	return s.replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
+	err = s.replicas.AwaitReplicated(s.life, []replica.Appended{a})[0]
+	if invariants.Enabled && err == nil {
+		s.assertCommitted(a)
+	}
+	return err
 }
 
 // completeBatch passes the result of an append to the groups. It returns false if the outcome is unknown; the caller

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // budget bounds the bytes of frames that are held at once (I20), and how many of them one client address can take.
@@ -123,6 +125,9 @@ func (l *lease) release() {
 	b := l.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if invariants.Enabled {
+		b.assertWithinLimits(l.origin)
+	}
 	b.held -= l.held
 	b.byOrigin[l.origin] -= l.held
 	if b.byOrigin[l.origin] == 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 const (
@@ -52,6 +53,8 @@ type conn struct {
 	trusted bool
 	// appliedOffset is the metadata offset that this broker had applied before the next request arrived; -1 before the server was open.
 	appliedOffset int64
+	// requestsRead and requestsHandled are used to check I18.
+	requestsRead, requestsHandled uint64
 	// records holds the records of the current Fetch response.
 	records fetchMemory
 	// session is nil unless the peer is a follower that has opened a fetch session.
@@ -60,7 +63,9 @@ type conn struct {
 
 // request is a request as far as it is understood without its API.
 type request struct {
-	header wire.RequestHeader
+	// sequence numbers the requests of a connection from 1.
+	sequence uint64
+	header   wire.RequestHeader
 	// api is zero when the key is not served.
 	api   servedAPI
 	frame *frame
@@ -100,6 +105,9 @@ func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error)
 		return nil, err
 	}
 	c.trusted = true
+	if invariants.Enabled {
+		c.assertInOrder(req)
+	}
 	if resp == nil {
 		return nil, nil
 	}
@@ -112,7 +120,8 @@ func (c *conn) read(ctx context.Context) (request, error) {
 	if err != nil {
 		return request{}, err
 	}
-	req := request{header: header, api: c.server.byKey[header.Key]}
+	c.requestsRead++
+	req := request{sequence: c.requestsRead, header: header, api: c.server.byKey[header.Key]}
 	if err := c.admit(req, size); err != nil {
 		return request{}, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -217,6 +218,9 @@ func (f *Follower) syncLog() error {
 
 // tell tells the subscribers, then those who wait for the offset.
 func (f *Follower) tell(d *fsm.Delta, img *fsm.Image) {
+	if invariants.Enabled {
+		f.assertMonotonic(img)
+	}
 	for _, s := range f.subscribers {
 		s(d, img)
 	}

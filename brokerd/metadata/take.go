@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -38,6 +39,9 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 	}
 	f.confirmed.Store(true)
 	f.image.Store(res.Image)
+	if invariants.Enabled {
+		f.assertDeletionsStopped(res)
+	}
 	f.tell(res.Delta, res.Image)
 	f.maybeWriteImage(res.Image)
 	return nil

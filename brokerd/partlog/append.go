@@ -3,6 +3,8 @@ package partlog
 import (
 	"errors"
 	"fmt"
+
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // Append appends one record batch as leader of leaderEpoch. It stamps base
@@ -205,6 +207,9 @@ func (l *Log) write(batches []byte, headers []header) error {
 // commit makes written batches known: to the indexes, to the history of
 // epochs, to the producers, at last to readers. Holds writer.
 func (l *Log) commit(active *segment, headers []header) {
+	if invariants.Enabled {
+		l.assertAppend(headers)
+	}
 	nowMs := l.opts.Now().UnixMilli()
 	position := active.size.Load()
 	if position == 0 {

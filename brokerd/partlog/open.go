@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // Open opens the log in dir, or makes a new one there. A log that was closed
@@ -70,6 +72,9 @@ func (l *Log) load(names []string) error {
 		err = l.openClean(c)
 	default:
 		err = l.recover(c)
+	}
+	if invariants.Enabled && err == nil {
+		l.assertLossReported(c.meta.recoveryPoint)
 	}
 	if err == nil {
 		err = l.removeLitter(names)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // SetStartOffset makes offset the first that may be read, durably. At or
@@ -62,6 +64,9 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	}
 	if n == 0 {
 		return 0, nil
+	}
+	if invariants.Enabled {
+		l.assertDeletable(n, policy)
 	}
 	return l.deleteOldest(n)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -178,6 +179,9 @@ func (p *Partition) replicated(a Appended) (done bool, err error) {
 	case p.leader.underMinISR(p.view()):
 		return true, fmt.Errorf("%s: ISR is %v: %w", p.name(), p.leader.isr.committed, ErrNotEnoughReplicasAfterAppend)
 	default:
+		if invariants.Enabled {
+			p.assertAcknowledged(a)
+		}
 		return true, nil
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // errNotFollowing is returned when the role changed while a fetch was under way: its answer means nothing now.
@@ -97,6 +98,9 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 		return truncation{}, errNotFollowing
 	}
 	p.follower.updateHigh(c.high, p.log.EndOffset())
+	if invariants.Enabled {
+		p.assertOffsets()
+	}
 	start := min(c.logStart, p.follower.high)
 	p.mu.Unlock()
 	return truncation{}, p.followStart(start)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -232,6 +233,9 @@ func (p *Partition) close() error {
 // advance raises the high watermark as far as the leader may and wakes those who wait for it. Called with mu
 // held and as leader.
 func (p *Partition) advance() {
+	if invariants.Enabled {
+		defer p.assertLeader(p.leader.high)
+	}
 	if p.leader.advance(p.view()) {
 		p.waiters.wake(highWatermarkMoved)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -271,7 +272,9 @@ func (s *Sim) runNext(end int64) bool {
 		return false
 	}
 	s.step++
-	e.fn()
+	if v := invariants.Catch(e.fn); v != nil {
+		s.fail(v.Invariant, "%s", v.Detail)
+	}
 	return true
 }
 

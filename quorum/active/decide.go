@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -117,6 +118,7 @@ func (c *Core) attachRetry(op *Op, d *decided) {
 func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, parts []staged, err error) {
 	defer func() {
 		if r := recover(); r != nil {
+			invariants.Repanic(r)
 			v, parts, err = untypedDecision{}, nil, fmt.Errorf("panic: %v", r)
 		}
 	}()

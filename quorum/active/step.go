@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/invariants"
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
@@ -140,6 +141,9 @@ func (c *Core) Step(now time.Time, events ...Event) []Effect {
 		c.advance(now)
 	}
 	c.probe(now)
+	if invariants.Enabled {
+		c.assertStep()
+	}
 	return c.effects
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
 // run holds the state that all tests of a binary share. Main initializes it.
@@ -46,7 +47,8 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN.
+// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN. The binary has no
+// invariant checks, because they would stop a node with a planted fault before the test sees the effect.
 func BinaryWithTag(t testing.TB, tag string) string {
 	t.Helper()
 	if run.build == nil {
@@ -62,6 +64,9 @@ func BinaryWithTag(t testing.TB, tag string) string {
 func build() (string, error) {
 	if path := os.Getenv("SKIFF_BIN"); path != "" {
 		return filepath.Abs(path)
+	}
+	if invariants.Enabled {
+		return compile("skiff", "-tags", "invariants")
 	}
 	return compile("skiff")
 }

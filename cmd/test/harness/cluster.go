@@ -85,6 +85,9 @@ func NewDir(t testing.TB) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
+		if err := findViolations(dir); err != nil {
+			t.Error(err)
+		}
 		if t.Failed() || os.Getenv("SKIFF_KEEP") == "1" {
 			t.Logf("kept: %s", dir)
 			return
