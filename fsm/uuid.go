@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/base64"
 	"fmt"
+	"io"
 )
 
 // UUID is a 128 bit identifier: of a topic, a directory, an incarnation, a cluster or a lineage.
@@ -75,4 +76,19 @@ func uuidBytes(list []UUID) [][]byte {
 		raw[i] = u.Bytes()
 	}
 	return raw
+}
+
+// RandomUUID returns a version 4 UUID made from random, which is normally crypto/rand.Reader. It panics if the read
+// fails. As in Kafka, the text form never starts with a dash, so that it is not mistaken for a command line flag.
+func RandomUUID(random io.Reader) (u UUID) {
+	for {
+		if _, err := io.ReadFull(random, u[:]); err != nil {
+			panic(fmt.Errorf("generate uuid: %w", err))
+		}
+		u[6] = u[6]&0x0f | 0x40
+		u[8] = u[8]&0x3f | 0x80
+		if u.String()[0] != '-' {
+			return u
+		}
+	}
 }

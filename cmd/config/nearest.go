@@ -3,6 +3,7 @@ package config
 import (
 	"iter"
 
+	"github.com/agnivade/levenshtein"
 	"github.com/spf13/pflag"
 )
 
@@ -29,30 +30,9 @@ func nearestFlag(flags *pflag.FlagSet, name string) string {
 func closest(name string, limit int, candidates iter.Seq[string]) string {
 	best, bestDistance := "", limit+1
 	for c := range candidates {
-		if d := distance(name, c); d < bestDistance {
+		if d := levenshtein.ComputeDistance(name, c); d < bestDistance {
 			best, bestDistance = c, d
 		}
 	}
 	return best
-}
-
-// distance is the number of single-byte insertions, deletions and replacements between a and b.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

@@ -217,9 +217,6 @@ func TestNearest(t *testing.T) {
 			t.Errorf("nearest(%q) = %q, want %q", name, got, want)
 		}
 	}
-	if d := distance("kitten", "sitting"); d != 3 {
-		t.Errorf("distance = %d, want 3", d)
-	}
 }
 
 func TestCordonedDirectories(t *testing.T) {
