@@ -179,7 +179,7 @@ func (p *Partition) replicated(a Appended) (done bool, err error) {
 	case p.leader.underMinISR(p.view()):
 		return true, fmt.Errorf("%s: ISR is %v: %w", p.name(), p.leader.isr.committed, ErrNotEnoughReplicasAfterAppend)
 	default:
-		if invariants.Enabled {
+		if invariants.Enabled && !plantedEarlyAck { // the torture test must find the planted fault by itself
 			p.assertAcknowledged(a)
 		}
 		return true, nil

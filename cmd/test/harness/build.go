@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -47,14 +46,13 @@ func Binary(t testing.TB) string {
 	return path
 }
 
-// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN. The binary has no
-// invariant checks, because they would stop a node with a planted fault before the test sees the effect.
+// BinaryWithTag builds skiff with a build tag and returns its path. It ignores SKIFF_BIN.
 func BinaryWithTag(t testing.TB, tag string) string {
 	t.Helper()
 	if run.build == nil {
 		t.Fatal("harness: TestMain does not call harness.Main")
 	}
-	path, err := compile("skiff-"+tag, "-tags", tag)
+	path, err := compile("skiff-"+tag, tag)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,20 +63,20 @@ func build() (string, error) {
 	if path := os.Getenv("SKIFF_BIN"); path != "" {
 		return filepath.Abs(path)
 	}
-	if invariants.Enabled {
-		return compile("skiff", "-tags", "invariants")
-	}
 	return compile("skiff")
 }
 
 // compile builds skiff into the run's directory. It uses -trimpath, like `make build`, to share the build cache.
-func compile(name string, flags ...string) (string, error) {
+func compile(name string, tags ...string) (string, error) {
+	if invariants.Enabled {
+		tags = append(tags, "invariants")
+	}
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
 	path := filepath.Join(run.dir, name)
-	cmd := exec.Command("go", slices.Concat([]string{"build", "-trimpath", "-o", path}, flags, []string{"./cmd/skiff"})...)
+	cmd := exec.Command("go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, "./cmd/skiff")
 	cmd.Dir = strings.TrimSpace(string(root))
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
