@@ -52,13 +52,13 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	if err := l.settleSealed(now); err != nil {
 		return 0, err
 	}
-	v := l.view.Load()
+	v, end := l.view.Load(), l.end.Load()
 	n, err := l.expired(v, policy, now)
 	if err != nil {
 		return 0, fmt.Errorf("retain %s: %w", l.dir, err)
 	}
 	if n == len(v.segments) {
-		if n, err = l.rollExpired(v); err != nil {
+		if n, err = l.rollExpired(v, end); err != nil {
 			return 0, err
 		}
 	}
@@ -108,13 +108,13 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, erro
 
 // rollExpired seals the active segment, unless it was appended to since it was
 // judged, and returns how many segments may go.
-func (l *Log) rollExpired(v *view) (int, error) {
+func (l *Log) rollExpired(v *view, end int64) (int, error) {
 	l.writer.lock()
 	defer l.writer.unlock()
 	if err := l.writable(); err != nil {
 		return 0, err
 	}
-	if l.view.Load() != v || l.next != l.end.Load() || l.next != l.flushed.Load() && l.opts.Flush == FlushBatch {
+	if l.view.Load() != v || l.next != end || l.next != l.flushed.Load() && l.opts.Flush == FlushBatch {
 		return len(v.segments) - 1, nil
 	}
 	_, err := l.roll()

@@ -70,6 +70,8 @@ func (m *Manager) shrinkAll() {
 
 func (m *Manager) retainAll(now time.Time) {
 	for _, p := range m.openPartitions() {
-		m.logIfError("old segments were not deleted", p.retain(now))
+		img := m.image.Load()
+		trusted := img != nil && img.Confirmed() && m.cfg.Trusted()
+		m.logIfError("old segments were not deleted", p.retain(now, trusted))
 	}
 }

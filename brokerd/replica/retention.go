@@ -10,7 +10,10 @@ import (
 
 // retain deletes segments that the topic's retention no longer keeps, never at or above the high watermark. Without
 // cleanup.policy=delete there is no retention, and segments go when they are below the log's start.
-func (p *Partition) retain(now time.Time) error {
+//
+// Retention also pauses while the metadata is not trusted (I22). For example, a restored snapshot may have a shorter
+// retention.ms than the topic had when the quorum was lost.
+func (p *Partition) retain(now time.Time, trusted bool) error {
 	p.mu.Lock()
 	s, high, failed := p.settings, p.highWatermark(), p.failed
 	p.mu.Unlock()
@@ -18,7 +21,7 @@ func (p *Partition) retain(now time.Time) error {
 		return nil
 	}
 	policy := partlog.RetentionPolicy{Bytes: -1, Age: -1, AheadMax: s.TimestampAfterMax, UpTo: high}
-	if s.Delete {
+	if s.Delete && trusted {
 		policy.Bytes, policy.Age = s.RetentionBytes, s.Retention
 	}
 	start := p.log.StartOffset()
