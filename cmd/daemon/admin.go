@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
@@ -89,6 +92,42 @@ func (s *Server) Close(ctx context.Context) error {
 		err = errors.Join(err, served)
 	}
 	return err
+}
+
+// shutdownGrace is how long requests in flight may run once the process stops.
+const shutdownGrace = time.Second
+
+// ServeAll starts an admin server on each listener. The returned function stops them all.
+func ServeAll(listeners []net.Listener, admin Admin, logger hclog.Logger) (stop func()) {
+	servers := make([]*Server, 0, len(listeners))
+	for _, l := range listeners {
+		servers = append(servers, Serve(l, admin))
+	}
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), shutdownGrace)
+		defer cancel()
+		for _, s := range servers {
+			if err := s.Close(ctx); err != nil {
+				logger.Warn("admin server did not stop cleanly", "error", err)
+			}
+		}
+	}
+}
+
+// NewRegistry returns a registry with the metrics of the Go runtime and of the process.
+func NewRegistry() *prometheus.Registry {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return registry
+}
+
+// Addresses returns the bound addresses of the listeners, separated by commas.
+func Addresses(listeners []net.Listener) string {
+	bound := make([]string, len(listeners))
+	for i, l := range listeners {
+		bound[i] = l.Addr().String()
+	}
+	return strings.Join(bound, ",")
 }
 
 // Listen binds every address, or none.

@@ -1,5 +1,9 @@
 package daemon
 
+import (
+	"github.com/skiffmq/skiff/fsm"
+)
+
 // Status is what /status says. Fields of the other role are left out.
 type Status struct {
 	// Role is quorum or broker.
@@ -27,6 +31,13 @@ type Status struct {
 
 	*QuorumStatus
 	*BrokerStatus
+}
+
+// SetImage fills in the fields that describe the node's metadata.
+func (s *Status) SetImage(img *fsm.Image) {
+	id := img.Lineage().ID
+	s.Lineage = Lineage{Number: id.Number, UUID: id.UUID.String()}
+	s.MetadataOffset, s.ControllerEpoch, s.Digest = img.AppliedOffset(), img.ControllerEpoch(), img.Digest().String()
 }
 
 // Lineage of an image.

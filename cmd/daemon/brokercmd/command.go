@@ -77,19 +77,10 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := serveAdmin(admins, broker, logger)
+	stopAdmin := daemon.ServeAll(admins, admin(broker), logger)
 	defer stopAdmin()
-	logger.Info("brokerd runs", "version", daemon.Version(), "node_id", cfg.NodeID, "address", broker.Addr(0), "admin", addresses(admins), "data", strings.Join(cfg.LogDirs, ","))
+	logger.Info("brokerd runs", "version", daemon.Version(), "node_id", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "data", strings.Join(cfg.LogDirs, ","))
 	return broker.Run(ctx)
-}
-
-// addresses are those that listeners got.
-func addresses(listeners []net.Listener) string {
-	bound := make([]string, 0, len(listeners))
-	for _, l := range listeners {
-		bound = append(bound, l.Addr().String())
-	}
-	return strings.Join(bound, ",")
 }
 
 // brokerConfig translates the configuration of the process into the broker's.

@@ -1,49 +1,22 @@
 package quorumcmd
 
 import (
-	"context"
-	"net"
 	"os"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/quorum"
 )
 
-// adminGrace is how long requests to the admin server may still take when the process stops.
-const adminGrace = time.Second
-
-// newRegistry gives a registry with the metrics of the process itself.
-func newRegistry() *prometheus.Registry {
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return registry
-}
-
-// serveAdmin serves every admin listener until the function that it returns is called.
-func serveAdmin(listeners []net.Listener, node *quorum.Node, registry *prometheus.Registry, logger hclog.Logger) (stop func()) {
-	a := daemon.Admin{
+// admin connects the admin server to the node.
+func admin(node *quorum.Node, registry *prometheus.Registry) daemon.Admin {
+	return daemon.Admin{
 		Ready:    func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
 		Checks:   func() []daemon.Check { return checks(node.Status()) },
 		Status:   func() any { return adminStatus(node.Status()) },
 		Registry: registry,
-	}
-	servers := make([]*daemon.Server, 0, len(listeners))
-	for _, l := range listeners {
-		servers = append(servers, daemon.Serve(l, a))
-	}
-	return func() {
-		ctx, cancel := context.WithTimeout(context.Background(), adminGrace)
-		defer cancel()
-		for _, s := range servers {
-			if err := s.Close(ctx); err != nil {
-				logger.Warn("the admin server did not stop cleanly", "error", err)
-			}
-		}
 	}
 }
 
@@ -72,10 +45,8 @@ func adminStatus(s quorum.Status) daemon.Status {
 		}
 	}
 	if img := s.Image; img != nil {
-		id := img.Lineage().ID
-		out.Lineage = daemon.Lineage{Number: id.Number, UUID: id.UUID.String()}
+		out.SetImage(img)
 		out.Unconfirmed = !img.Confirmed()
-		out.MetadataOffset, out.ControllerEpoch, out.Digest = img.AppliedOffset(), img.ControllerEpoch(), img.Digest().String()
 	}
 	return out
 }

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
-	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -79,7 +78,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 		listener.Close()
 		return config.Failed("stop the process that has the port, or set admin.listeners to another", "%v", err)
 	}
-	registry := newRegistry()
+	registry := daemon.NewRegistry()
 	if err := quorum.CollectRaftMetrics(registry); err != nil {
 		return err
 	}
@@ -90,25 +89,16 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := serveAdmin(admins, node, registry, logger)
+	stopAdmin := daemon.ServeAll(admins, admin(node, registry), logger)
 	defer stopAdmin()
 	logger.Info("quorumd runs", "version", daemon.Version(), "address", node.Addr().String(),
-		"admin", addressesOf(admins), "data", cfg.DataDir)
+		"admin", daemon.Addresses(admins), "data", cfg.DataDir)
 	return node.Run(ctx)
 }
 
 // garbagePercent is how much garbage may gather, of what lives, before it is collected; GOGC in the environment is obeyed instead. A
 // node's heap is small, and what waits for a decision waits for the collector, too (ADR 0042).
 const garbagePercent = 200
-
-// addressesOf lists where listeners are bound.
-func addressesOf(listeners []net.Listener) string {
-	bound := make([]string, len(listeners))
-	for i, l := range listeners {
-		bound[i] = l.Addr().String()
-	}
-	return strings.Join(bound, ",")
-}
 
 // nodeConfig translates the configuration of the process into the node's.
 func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Registry) quorum.Config {
