@@ -49,8 +49,14 @@ type Spec struct {
 	AdminPort int `json:"admin_port"`
 }
 
-// Address is host:port of the node.
-func (s Spec) Address() string { return net.JoinHostPort(s.host(), strconv.Itoa(s.Port)) }
+// Address returns the node's host:port. Brokers on loopback use the name localhost, as in Kafka's quick start, because
+// many scripts and client test suites expect that name in the metadata.
+func (s Spec) Address() string {
+	if s.Role == Broker && s.Host == "" {
+		return "localhost:" + strconv.Itoa(s.Port)
+	}
+	return net.JoinHostPort(s.host(), strconv.Itoa(s.Port))
+}
 
 // Admin is host:port of its admin server.
 func (s Spec) Admin() string { return net.JoinHostPort(s.host(), strconv.Itoa(s.AdminPort)) }

@@ -104,6 +104,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 			RequestBytesMax: int(cfg.RequestBytesMax), IdleTimeout: cfg.ConnectionIdleMax,
 		},
 		MemoryLimit: memoryLimit,
+		Listen:      listen,
 		Logger:      logger,
 	}
 	for i, l := range cfg.Listeners {

@@ -198,7 +198,7 @@ func TestClusterIsFoundInOrder(t *testing.T) {
 		args                 []string
 		brokers, controllers string
 	}{
-		"up":        {[]string{"--data", dir}, "127.0.0.1:9092", "127.0.0.1:9093"},
+		"up":        {[]string{"--data", dir}, "localhost:9092", "127.0.0.1:9093"},
 		"addresses": {[]string{"--data", dir, "--bootstrap-server", "a:1,b:2"}, "a:1 b:2", ""},
 		"quorum":    {[]string{"--data", dir, "--controllers", "a:1"}, "", "a:1"},
 		"config":    {[]string{"--config", file}, "", "c:9093 d:9093"},
