@@ -220,7 +220,7 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 			h.Format = 3
 			h.ProtoReflect().SetUnknown(unknown) // which a new format may have
 		})),
-		fmt.Sprintf("it needs feature level >= %d and this build reads up to %d; nothing was touched", featureLevel+1, featureLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
+		fmt.Sprintf("it needs reader level >= %d and this build reads up to %d; nothing was touched", featureLevel+1, featureLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.FeatureLevel = featureLevel + 1
 		})),
 	} {

@@ -5,7 +5,7 @@ import "fmt"
 // NewerSnapshotError is returned when a snapshot was written by a build that is newer than this one. Nothing of it was
 // taken in.
 type NewerSnapshotError struct {
-	// What has the number: "snapshot version", "snapshot format" or "feature level".
+	// What has the number: "snapshot version", "snapshot format" or "reader level".
 	What string
 	// Needs is the number that the snapshot has, Knows the greatest that this build reads.
 	Needs, Knows int64

@@ -74,10 +74,10 @@ func (s *snapshotStream) header(payload []byte) error {
 		return fmt.Errorf("header: format %d is not known, this build knows %d", h.GetFormat(), snapshotFormat)
 	}
 	if h.GetFeatureLevel() > featureLevel {
-		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "feature level", Needs: int64(h.GetFeatureLevel()), Knows: featureLevel})
+		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "reader level", Needs: int64(h.GetFeatureLevel()), Knows: featureLevel})
 	}
 	if v := DigestVersion(h.GetDigestVersion()); v < 0 || v > NewestDigest || v != digestSHA256 && h.GetFeatureLevel() < digestLevel {
-		return fmt.Errorf("header: digest version %d at feature level %d is not known", v, h.GetFeatureLevel())
+		return fmt.Errorf("header: digest version %d at reader level %d is not known", v, h.GetFeatureLevel())
 	}
 	s.format, s.featureLevel = h.GetFormat(), h.GetFeatureLevel()
 	if err := refuseUnknown(h.ProtoReflect()); err != nil {

@@ -284,7 +284,7 @@ func TestSnapshotLiesAreFound(t *testing.T) {
 		"no lineage":      editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Lineage = nil }),
 		"another offset":  editHeader(t, func(h *metadatav1.SnapshotHeader) { h.NextMetadataOffset++ }),
 		"another format":  editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Format = 2 }),
-		"a feature level of the future": editHeader(t, func(h *metadatav1.SnapshotHeader) {
+		"a reader level of the future": editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.FeatureLevel = featureLevel + 1
 		}),
 		"a claim without offset": editHeader(t, func(h *metadatav1.SnapshotHeader) { h.ClaimOffset = -1 }),
