@@ -68,10 +68,10 @@ func Report(w io.Writer, program string, err error) int {
 	if err == nil {
 		return ExitOK
 	}
-	fmt.Fprintf(w, "%s: %s\n", program, strings.ReplaceAll(err.Error(), "\n", "; "))
+	fmt.Fprintf(w, "%s: %s\n", program, Printable(strings.ReplaceAll(err.Error(), "\n", "; ")))
 	var exit *ExitError
 	if errors.As(err, &exit) && exit.Fix != "" {
-		fmt.Fprintf(w, "fix: %s\n", exit.Fix)
+		fmt.Fprintf(w, "fix: %s\n", Printable(exit.Fix))
 	}
 	return ExitCode(err)
 }

@@ -231,6 +231,9 @@ func (l *layers) verdict(v *Values) error {
 			fix = fmt.Sprintf("correct %s", k.Name)
 		}
 	}
+	if invalid := invalidUnused(l.unused); invalid != nil {
+		wrong, fix = append(wrong, invalid...), cmp.Or(fix, "correct the value, or remove the key: it has no effect on this process")
+	}
 	if wrong == nil {
 		return nil
 	}

@@ -269,3 +269,27 @@ func TestReportPrintsOneLineOfCauseAndOneOfFix(t *testing.T) {
 		t.Errorf("code %d for a plain error", code)
 	}
 }
+
+func TestUnusedKeysAreValidated(t *testing.T) {
+	for key, value := range map[string]string{"compression.type": "lz5", "num.io.threads": "many", "log.preallocate": "yes"} {
+		_, err := LoadBroker(brokerFlags(flagged(key, value)))
+		refused(t, err, ExitUsage, key, value)
+	}
+	in := brokerFlags(flagged("compression.type", "lz4"))
+	in.Env = []string{"KAFKA_COMPRESSION_TYPE=lz5"}
+	if _, err := LoadBroker(in); err != nil {
+		t.Errorf("a value that a flag overrides was rejected: %v", err)
+	}
+}
+
+func TestMinISRAboveTheReplicationFactorIsReported(t *testing.T) {
+	for _, key := range []string{"default.replication.factor", "offsets.topic.replication.factor"} {
+		b, err := LoadBroker(brokerFlags(flagged("min.insync.replicas", "3"), flagged("default.replication.factor", "3"), flagged(key, "2")))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(b.Warnings) != 1 || !strings.Contains(b.Warnings[0], "larger than "+key+"=2") {
+			t.Errorf("%s: warnings %q", key, b.Warnings)
+		}
+	}
+}

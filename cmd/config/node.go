@@ -98,7 +98,21 @@ func (v *Values) node() (Node, error) {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("admin.listeners has %s: the admin server knows no authentication, keep it away from strangers", address))
 		}
 	}
+	c.Warnings = append(c.Warnings, v.checkMinISR("default.replication.factor")...)
+	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {
+		c.Warnings = append(c.Warnings, v.checkMinISR("offsets.topic.replication.factor")...)
+	}
 	return c, nil
+}
+
+// checkMinISR returns a warning if min.insync.replicas is above a replication factor. The effective minimum is capped
+// at the number of replicas, so such topics are less durable than intended and tolerate no failure.
+func (v *Values) checkMinISR(factorKey string) []string {
+	minISR, factor := v.int32("min.insync.replicas"), v.int32(factorKey)
+	if minISR <= factor {
+		return nil
+	}
+	return []string{fmt.Sprintf("min.insync.replicas=%d is larger than %s=%d: acks=all stores fewer copies than configured, and fails as soon as one replica is down; raise %s", minISR, factorKey, factor, factorKey)}
 }
 
 // checkRoles refuses a file that is meant for another process. Kafka's combined mode is two processes here.

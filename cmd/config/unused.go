@@ -1,8 +1,11 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // unusedPrefixes are families of Kafka's keys of which Skiff uses none.
@@ -79,4 +82,24 @@ func unusedEnv(name string) (key string, ok bool) {
 		}
 	}
 	return "", false
+}
+
+// invalidUnused returns a message for each unused setting with a value that Kafka would reject, such as
+// compression.type=lz5. Only keys in the schema of package topicconfig can be checked.
+func invalidUnused(settings []Setting) []string {
+	effective := make(map[string]Setting)
+	for _, s := range settings {
+		effective[s.Key] = s
+	}
+	var invalid []string
+	for _, s := range settings {
+		key, known := topicconfig.LookupServer(s.Key)
+		if !known || s.Value == "" || effective[s.Key] != s {
+			continue
+		}
+		if err := key.Validate(s.Value); err != nil {
+			invalid = append(invalid, fmt.Sprintf("%v (%s)", err, s.Source))
+		}
+	}
+	return invalid
 }

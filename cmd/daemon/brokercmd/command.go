@@ -58,10 +58,15 @@ func Command() *cobra.Command {
 
 // run is the life of the process: admin server, broker, and the end in the opposite order.
 func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
-	for _, warning := range cfg.Warnings {
-		logger.Warn(warning)
-	}
 	tuneGC()
+	daemon.LogWarnings(ctx, logger, cfg.Warnings)
+	// These checks use the network and must not delay the start.
+	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
+	go func() {
+		// Quorum nodes may still be starting. The broker itself logs it if they stay unreachable.
+		_, conflicts := daemon.CheckQuorum(ctx, cfg)
+		daemon.LogWarnings(ctx, logger, conflicts)
+	}()
 	memoryLimit, err := daemon.SetMemoryLimit()
 	if err != nil {
 		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)

@@ -66,9 +66,9 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	} else {
 		logger.Info("memory limit", "bytes", limit)
 	}
-	for _, warning := range cfg.Warnings {
-		logger.Warn(warning)
-	}
+	daemon.LogWarnings(ctx, logger, cfg.Warnings)
+	// This check uses DNS and must not delay the start.
+	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
 	listener, err := net.Listen("tcp", cfg.Listener.Address())
 	if err != nil {
 		return config.Failed("stop the process that has the port, or set listeners to another", "listen for the quorum: %v", err)

@@ -1,11 +1,14 @@
 package command
 
 import (
+	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
@@ -32,7 +35,7 @@ func checkCommand(role config.Role) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		warnings, err := judge(role, in)
+		warnings, err := judge(cmd.Context(), role, in)
 		if err != nil {
 			return err
 		}
@@ -45,20 +48,21 @@ func checkCommand(role config.Role) *cobra.Command {
 	return cmd
 }
 
-// judge reads the typed configuration, which checks how the keys fit together.
-func judge(role config.Role, in config.Input) (warnings []string, err error) {
+// judge loads a configuration as the node would, and checks its addresses against DNS and the quorum.
+func judge(ctx context.Context, role config.Role, in config.Input) (warnings []string, err error) {
 	if role == config.RoleQuorum {
 		q, err := config.LoadQuorum(in)
 		if err != nil {
 			return nil, err
 		}
-		return q.Warnings, nil
+		return append(q.Warnings, daemon.CheckAddresses(ctx, q.CheckAddresses)...), nil
 	}
 	b, err := config.LoadBroker(in)
 	if err != nil {
 		return nil, err
 	}
-	return b.Warnings, nil
+	unreachable, conflicts := daemon.CheckQuorum(ctx, b)
+	return slices.Concat(b.Warnings, daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
 }
 
 // printedValue is one key in the output of print.

@@ -179,7 +179,7 @@ func TestConfigPrintShowsSources(t *testing.T) {
 			t.Errorf("%s = %q (%s), want %q", v.Key, v.Value, v.Source, w)
 		}
 	}
-	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data", "/d", "--controllers", "a:1"); code != config.ExitOK || stdout != "ok\n" {
+	if code, stdout, _ = skiff(t, "config", "check", "brokerd", "--config", file, "--data", "/d", "--controllers", "127.0.0.1:1"); code != config.ExitOK || stdout != "ok\n" {
 		t.Errorf("check: %d %q", code, stdout)
 	}
 }
