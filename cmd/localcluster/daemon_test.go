@@ -209,7 +209,7 @@ func (r *run) awaitAdmin(name string) {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		status, err := fetchStatus(context.Background(), Spec{Name: n.Name, ID: n.ID, AdminPort: number})
+		status, err := FetchStatus(context.Background(), Spec{Name: n.Name, ID: n.ID, AdminPort: number})
 		return err == nil && status.PID == n.PID
 	})
 }

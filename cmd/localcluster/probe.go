@@ -21,8 +21,8 @@ const (
 // probeClient does not reuse connections, because a connection to a node that has restarted is stale.
 var probeClient = &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// fetchStatus reads a node's /status page and checks the node id in it.
-func fetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
+// FetchStatus reads a node's /status page and checks the node id in it.
+func FetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.Admin()+"/status", nil)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func fetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 func probePID(s Spec) (int, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	status, err := fetchStatus(ctx, s)
+	status, err := FetchStatus(ctx, s)
 	if err != nil {
 		return 0, err
 	}

@@ -309,7 +309,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 // reason, before.
 func unready(ctx context.Context, nodes []*node, before string, check func(*node, *daemon.Status) string) (waiting []*node, reason string) {
 	for i, n := range nodes {
-		status, err := fetchStatus(ctx, n.spec)
+		status, err := FetchStatus(ctx, n.spec)
 		why := ""
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -62,6 +62,7 @@ func TestOperatorsWalk(t *testing.T) {
 	}})
 	k := tool{t: t, c: c}
 	topics(k)
+	checkConfig(k)
 	quotas(k)
 	brokers(k)
 	quorum(k)
@@ -72,9 +73,24 @@ func TestOperatorsWalk(t *testing.T) {
 	features(k)
 }
 
+// checkConfig runs `skiff config check` with mistakes that only the network reveals.
+func checkConfig(k tool) {
+	k.t.Helper()
+	broker := k.c.BootstrapServers()[0]
+	for want, flags := range map[string][]string{
+		"cannot reach a quorum node at 127.0.0.1:1 (connection refused)": {"--node-id", "9", "--controllers", "127.0.0.1:1"},
+		"cannot reach a quorum node at " + broker:                        {"--node-id", "9", "--controllers", broker},
+		"node.id=103 is also the id of a quorum node":                    {"--node-id", "103", "--controllers", k.c.Controllers()[0]},
+	} {
+		k.tells(want, append([]string{"config", "check", "brokerd"}, flags...)...)
+	}
+}
+
 // features: what cannot be taken back is said before it is done.
 func features(k tool) {
 	k.t.Helper()
+	var lowered []any // new clusters start with the feature enabled
+	k.ask(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
 	k.tells("this cannot be taken back: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
 }
 
@@ -121,6 +137,7 @@ func topics(k tool) {
 	k.fails("1", "no broker 99 is registered", "reassign", "plan", "--exclude-broker", "99")
 	k.fails("1", `there is no topic "nosuch"`, "reassign", "plan", "--topic", "nosuch")
 	k.fails("2", "in the future", "topic", "list", "--as-of", "2100-01-01T00:00:00Z")
+	k.fails("1", "`skiff history orders`", "topic", "describe", "orders", "--as-of", "15m")
 	seesWhatWasJustTold(k)
 }
 
@@ -214,15 +231,12 @@ func brokers(k tool) {
 		return nil
 	})
 	moves(k)
-	k.c.Restart("b3")
-	harness.Eventually(k.t, 60*time.Second, "broker 3 is back in every ISR", func() error {
-		var b broker
-		k.ask(&b, "broker", "describe", "3")
-		if b.State != "active" || b.OutOfISR != 0 {
-			return fmt.Errorf("broker %+v", b)
-		}
-		return nil
-	})
+	var restarted []any
+	k.ask(&restarted, "node", "restart", "b3", "--wait", "60s")
+	var b broker
+	if k.ask(&b, "broker", "describe", "3"); b.State != "active" || b.OutOfISR != 0 {
+		k.t.Errorf("node restart returned before the broker was in sync: %+v", b)
+	}
 	k.fails("1", "no broker 9 is registered", "broker", "describe", "9")
 }
 

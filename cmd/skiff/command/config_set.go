@@ -187,7 +187,7 @@ func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	switch {
 	case target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
 		if _, ok := img.TopicByName(target.name); !ok {
-			return config.Failed("`skiff history "+target.name+"` tells when there was one", "topic %s: %v", target.name, errNoTopicThen)
+			return missingAsOf(img, target.name)
 		}
 		source = kmsg.ConfigSourceDynamicTopicConfig
 	case target.name == "":

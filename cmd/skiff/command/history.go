@@ -169,7 +169,7 @@ const foldedFrom = 4
 // events would be buried under them.
 func historyLines(events []*quorumv1.HistoryEvent, topic string) ([]historyLine, output.Rows) {
 	lines := []historyLine{}
-	table := output.Rows{Head: []string{"time", "offset", "epoch", "change", "because", "request"}}
+	table := output.Rows{Head: []string{"time", "offset", "epoch", "change"}}
 	for _, e := range events {
 		told := len(lines)
 		for _, c := range e.GetChanges() {
@@ -182,14 +182,30 @@ func historyLines(events []*quorumv1.HistoryEvent, topic string) ([]historyLine,
 		}
 		for rest := lines[told:]; len(rest) > 0; {
 			l, n := fold(rest, topic)
-			table.Add(l.Time, l.MetadataOffset, l.ControllerEpoch, l.Change, l.Reason, strings.TrimSpace(l.Request+" "+l.ClientAddress))
+			table.Add(l.Time, l.MetadataOffset, l.ControllerEpoch, l.Change)
 			rest = rest[n:]
 		}
-		if n := e.GetChangesLeftOut(); n > 0 {
-			table.Add("", e.GetMetadataOffset(), e.GetControllerEpoch(), fmt.Sprintf("and %d more changes of this decision", n), "", "")
-		}
+		addEventNotes(&table, e)
 	}
 	return lines, table
+}
+
+// addEventNotes adds the reason and the request below the changes of an event. As columns they would be repeated for
+// every change, and make the table several screens wide.
+func addEventNotes(table *output.Rows, e *quorumv1.HistoryEvent) {
+	note := func(text string) { table.Lines = append(table.Lines, []string{"", "", "", "  " + text}) }
+	if n := e.GetChangesLeftOut(); n > 0 {
+		note(fmt.Sprintf("and %d more changes", n))
+	}
+	if len(e.GetChanges()) == 0 {
+		return
+	}
+	if reason := e.GetReason().GetText(); reason != "" {
+		note("reason: " + reason)
+	}
+	if request := strings.TrimSpace(e.GetCause().GetRequestKind() + " " + e.GetCause().GetClientAddress()); request != "" {
+		note("request: " + request)
+	}
 }
 
 // fold makes one line of the first ones that are about partitions of the same topic, and tells how many those are.

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -112,5 +114,21 @@ func TestPartitionsOfATopicAreOneLine(t *testing.T) {
 	}
 	if _, table := historyLines([]*quorumv1.HistoryEvent{e}, "many"); len(table.Lines) != 53 {
 		t.Errorf("of the topic itself there are %d lines, want all 53", len(table.Lines))
+	}
+}
+
+func TestHistoryPrintsEachReasonOnce(t *testing.T) {
+	reason, change := strings.Repeat("r", 60), &quorumv1.HistoryChange{Text: strings.Repeat("c", 70)}
+	_, table := historyLines([]*quorumv1.HistoryEvent{{
+		TimeMs: 1, Changes: []*quorumv1.HistoryChange{change, change},
+		Reason: &metadatav1.Reason{Text: reason}, Cause: &metadatav1.Cause{RequestKind: "CreateTopics"},
+	}}, "")
+	var out strings.Builder
+	if err := output.Print(&out, output.Table, nil, table); err != nil {
+		t.Fatal(err)
+	}
+	tooWide := slices.ContainsFunc(strings.Split(out.String(), "\n"), func(line string) bool { return len(line) > 120 })
+	if tooWide || strings.Count(out.String(), reason) != 1 || strings.Count(out.String(), "CreateTopics") != 1 {
+		t.Errorf("want at most 120 columns, one reason and one request:\n%s", out.String())
 	}
 }

@@ -198,9 +198,9 @@ func (d *dump) print(o dumped) error {
 	}
 	d.printed++
 	if d.json {
-		return d.failed(json.NewEncoder(d.w).Encode(o))
+		return d.failed(json.NewEncoder(output.Escape(d.w)).Encode(o))
 	}
-	return d.failed(o.text(d.w))
+	return d.failed(o.text(output.Escape(d.w)))
 }
 
 func (d *dump) failed(err error) error {
@@ -230,7 +230,8 @@ func (o *dumped) text(w io.Writer) error {
 	offset := o.FirstOffset
 	for _, batch := range o.batches {
 		cause, reason := batch.GetCause(), batch.GetReason()
-		fmt.Fprintf(&b, "  %s %s by %s %s: %s %s\n", time.UnixMilli(batch.GetTimeMs()).UTC().Format(time.RFC3339Nano), cause.GetRequestKind(), cause.GetPrincipal(), cause.GetClientAddress(), reason.GetCode(), reason.GetText())
+		line := fmt.Sprintf("  %s %s by %s %s: %s %s", time.UnixMilli(batch.GetTimeMs()).UTC().Format(time.RFC3339Nano), cause.GetRequestKind(), cause.GetPrincipal(), cause.GetClientAddress(), reason.GetCode(), reason.GetText())
+		fmt.Fprintln(&b, config.Printable(line))
 		for _, r := range batch.GetRecords() {
 			if offset > 0 {
 				fmt.Fprintf(&b, "    %d ", offset)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ type nodeFlags struct {
 	data   string
 	format output.Format
 	force  bool
+	wait   time.Duration // how long restart waits for brokers to be in sync
 }
 
 func nodeCommand() *cobra.Command {
@@ -65,11 +67,17 @@ func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 			if len(nodes) > 0 || err == nil {
 				err = errors.Join(output.Print(cmd.OutOrStdout(), f.format, nodes, localcluster.Table(nodes)), err)
 			}
+			if err == nil && verb == localcluster.Restart && f.wait > 0 {
+				return f.awaitRestarted(cmd, nodes)
+			}
 			return err
 		},
 	}
 	if verb == localcluster.Kill {
 		cmd.Flags().BoolVar(&f.force, "force", false, "kill without asking the node who it is")
+	}
+	if verb == localcluster.Restart {
+		cmd.Flags().DurationVar(&f.wait, "wait", 15*time.Second, "how long to wait for restarted brokers to rejoin their ISRs; 0 returns at once")
 	}
 	return cmd
 }

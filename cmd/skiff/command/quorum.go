@@ -62,8 +62,8 @@ attempt, or finds that nothing is left to do. A quorum that exists is never chan
 				fmt.Fprintln(cmd.ErrOrStderr(), "already initialised, nothing changed")
 			}
 			value := initResult{ClusterID: result.ClusterID, PlanID: result.PlanID.String(), Lineage: result.Lineage.String(), Changed: !result.AlreadyInitialised}
-			table := output.Rows{Head: []string{"cluster id", "lineage", "changed"}}
-			table.Add(value.ClusterID, value.Lineage, value.Changed)
+			table := output.Rows{Head: []string{"cluster id", "changed"}}
+			table.Add(value.ClusterID, value.Changed)
 			return output.Print(cmd.OutOrStdout(), f.format, value, table)
 		},
 	}

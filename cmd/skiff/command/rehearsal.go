@@ -249,11 +249,11 @@ func (v rehearsedView) table() output.Rows {
 	t := output.Rows{Head: []string{"what", "which", "before", "after"}}
 	for _, i := range v.Items {
 		if !i.Done {
-			t.Add("refused", i.Item, i.Error, "")
+			t.Add("refused", i.Item+": "+i.Error)
 		}
 	}
 	for _, text := range v.Irreversible {
-		t.Add("cannot be undone", text, "", "")
+		t.Add("cannot be undone", text)
 	}
 	for _, value := range v.Values {
 		t.Add("value", value.Name, value.Before, value.After)
@@ -275,7 +275,7 @@ func (v rehearsedView) table() output.Rows {
 	}
 	t.Add("quorum nodes to spare", "", v.Before.QuorumMargin, v.After.QuorumMargin)
 	for _, r := range v.Records {
-		t.Add("record", r.Text, "", "")
+		t.Add("record", r.Text)
 	}
 	return t
 }

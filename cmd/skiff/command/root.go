@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
 // Main runs the tool and returns its exit code.
@@ -23,7 +24,7 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	root := Command()
 	root.SetArgs(args)
 	root.SetOut(stdout)
-	root.SetErr(stderr)
+	root.SetErr(output.Escape(stderr))
 	return config.Report(stderr, "skiff", root.ExecuteContext(context.Background()))
 }
 

@@ -173,7 +173,7 @@ func TestEveryCommandThatIsSaidExists(t *testing.T) {
 
 // TestEveryDocumentedCommandParses reads what operators copy: the README and the page for the worst day.
 func TestEveryDocumentedCommandParses(t *testing.T) {
-	for _, doc := range []string{"README.md", "docs/restore.md"} {
+	for _, doc := range []string{"README.md", "docs/restore.md", "docs/operations.md"} {
 		data, err := os.ReadFile(filepath.Join("../../..", doc))
 		if err != nil {
 			t.Fatal(err)

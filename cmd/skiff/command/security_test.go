@@ -3,12 +3,14 @@ package command
 import (
 	"bytes"
 	"encoding/base64"
+	"errors"
 	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -116,5 +118,24 @@ func TestLogDumpHidesKeys(t *testing.T) {
 	}
 	if !strings.Contains(shown, "ann") {
 		t.Errorf("the credential itself is not shown: %s", shown)
+	}
+}
+
+// TestOutputOutsideTablesIsEscaped covers the text that does not pass through output.Print.
+func TestOutputOutsideTablesIsEscaped(t *testing.T) {
+	const name = "a\x1b]0;title\a\u009b"
+	var out bytes.Buffer
+	entry := dumped{batches: []*metadatav1.Batch{{Cause: &metadatav1.Cause{Principal: name}}}, Trouble: name}
+	err := errors.Join(
+		(&dump{w: &out}).print(entry),
+		(&dump{w: &out, json: true}).print(entry),
+		diffed{Changes: []diffChange{{Kind: "quota", Name: name, B: name}}}.print(&out, output.Table))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Report(&out, "skiff", config.Failed(name, "%s", name))
+	_, _, warning := skiff(t, "config", "print", "brokerd", "--set", "ssl."+name+"=1")
+	if text := out.String() + warning; strings.ContainsAny(text, "\x1b\a\u009b") || !strings.Contains(warning, `\u001b`) {
+		t.Errorf("got %q", text)
 	}
 }

@@ -135,7 +135,7 @@ func (d diffed) print(w io.Writer, format output.Format) error {
 	}
 	out := bufio.NewWriter(w)
 	for _, c := range d.Changes {
-		fmt.Fprintln(out, fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B})
+		fmt.Fprintln(out, config.Printable(fsm.Change{Kind: c.Kind, Name: c.Name, Field: c.Field, Old: c.A, New: c.B}.String()))
 	}
 	if err := out.Flush(); err != nil {
 		return config.Failed("", "print: %v", err)

@@ -1,17 +1,20 @@
 package command
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// errNoTopicThen is the answer for a topic that was not there at the moment.
-var errNoTopicThen = errors.New("there was no topic of that name")
+// missingAsOf returns the error for a topic that did not exist at the time of --as-of.
+func missingAsOf(img *fsm.Image, topic string) *config.ExitError {
+	return config.Failed("`skiff history "+topic+"` shows when the topic existed; pass one of its offsets or times to --as-of",
+		"topic %s did not exist at that time (metadata offset %d)", topic, img.AppliedOffset())
+}
 
 // listAsOf lists the topics of an earlier moment, which only the quorum's history knows.
 func (f *finder) listAsOf(cmd *cobra.Command) error {
@@ -55,8 +58,8 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 	for _, name := range names {
 		t, ok := img.TopicByName(name)
 		if !ok {
-			failed.add(name, errNoTopicThen, "")
-			failed.fix = "`skiff history TOPIC` tells when it was there"
+			missing := missingAsOf(img, name)
+			failed.texts, failed.fix = append(failed.texts, missing.Cause), missing.Fix
 			continue
 		}
 		d := describedAsOf(img, t)

@@ -2,11 +2,13 @@
 package output
 
 import (
+	"bufio"
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
+	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
 
@@ -43,7 +45,7 @@ func (f *Format) Set(s string) error {
 type Rows struct {
 	// Head has the columns' names.
 	Head []string
-	// Lines have as many cells as Head.
+	// Lines are the rows. A row may have fewer cells than Head; its last cell then spans the remaining columns.
 	Lines [][]string
 }
 
@@ -64,7 +66,7 @@ func Print(w io.Writer, f Format, value any, table Rows) error {
 	var err error
 	switch f {
 	case JSON:
-		encoder := json.NewEncoder(w)
+		encoder := json.NewEncoder(Escape(w))
 		encoder.SetIndent("", "  ")
 		err = encoder.Encode(value)
 	case YAML:
@@ -85,16 +87,21 @@ func printYAML(w io.Writer, value any) error {
 		return err
 	}
 	var plain yaml.Node
-	if err := yaml.Unmarshal(data, &plain); err != nil {
+	if err := yaml.Unmarshal([]byte(config.Printable(string(data))), &plain); err != nil {
 		return err
 	}
 	blockStyle(&plain)
-	encoder := yaml.NewEncoder(w)
+	var text bytes.Buffer
+	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
 	if err := encoder.Encode(&plain); err != nil {
 		return err
 	}
-	return encoder.Close()
+	if err := encoder.Close(); err != nil {
+		return err
+	}
+	_, err = text.WriteTo(Escape(w))
+	return err
 }
 
 // blockStyle undoes the braces and quotes of JSON.
@@ -102,7 +109,7 @@ func blockStyle(n *yaml.Node) {
 	if len(n.Content) > 0 {
 		n.Style &^= yaml.FlowStyle
 	}
-	if n.Kind == yaml.ScalarNode {
+	if n.Kind == yaml.ScalarNode && config.Printable(n.Value) == n.Value { // escapes need their quotes
 		n.Style = 0
 	}
 	for _, child := range n.Content {
@@ -110,13 +117,48 @@ func blockStyle(n *yaml.Node) {
 	}
 }
 
+// write prints the table with two spaces between columns. It does not use text/tabwriter, which aligns the rows above
+// and below a short row independently.
 func (r Rows) write(w io.Writer) error {
-	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	rows := r.Lines
 	if len(r.Head) > 0 {
-		fmt.Fprintln(tw, strings.ToUpper(strings.Join(r.Head, "\t")))
+		head := make([]string, len(r.Head))
+		for i, name := range r.Head {
+			head[i] = strings.ToUpper(name)
+		}
+		rows = append([][]string{head}, rows...)
 	}
-	for _, line := range r.Lines {
-		fmt.Fprintln(tw, strings.Join(line, "\t"))
+	widths := make(map[int]int)
+	for _, row := range rows {
+		for i := range len(row) - 1 {
+			widths[i] = max(widths[i], utf8.RuneCountInString(config.Printable(row[i])))
+		}
 	}
-	return tw.Flush()
+	out := bufio.NewWriter(w)
+	for _, row := range rows {
+		for i, cell := range row {
+			if i == len(row)-1 {
+				fmt.Fprintln(out, config.Printable(cell))
+			} else {
+				fmt.Fprintf(out, "%-*s  ", widths[i], config.Printable(cell))
+			}
+		}
+	}
+	return out.Flush()
+}
+
+// Escape returns a writer that applies [config.Printable] to each line. Each Write must contain whole characters.
+func Escape(w io.Writer) io.Writer { return escaper{w} }
+
+type escaper struct{ w io.Writer }
+
+func (e escaper) Write(p []byte) (int, error) {
+	lines := strings.Split(string(p), "\n")
+	for i, line := range lines {
+		lines[i] = config.Printable(line)
+	}
+	if _, err := io.WriteString(e.w, strings.Join(lines, "\n")); err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
