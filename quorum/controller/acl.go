@@ -11,7 +11,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Kafka's numbers of what an access control entry is made of.
+// Wire values of Kafka's ResourceType, PatternType, AclOperation and AclPermissionType.
 const (
 	aclCluster       = 4
 	aclResourceMax   = 7
@@ -27,8 +27,8 @@ const (
 	aclConcreteFirst = 2
 )
 
-// CreateAcls adds access control entries (Kafka's CreateAcls). Each is judged alone. One that means what another already
-// says is a success, and no second is written: neither of the cluster's nor of the request's.
+// CreateAcls implements Kafka's CreateAcls. Each entry is validated separately. An entry that already exists, or
+// appears twice in the request, succeeds without a second record.
 func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) Decision[*controllerv1.CreateAclsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.CreateAclsResponse]{Refused: refused}
@@ -59,7 +59,7 @@ func CreateAcls(img *fsm.Image, env *Env, req *controllerv1.CreateAclsRequest) D
 	return Decision[*controllerv1.CreateAclsResponse]{Batches: batches, Reply: reply}
 }
 
-// checkACL judges an entry to add as AclControlManager and AclApis do, and returns what it means.
+// checkACL parses and validates a new entry, like Kafka's AclControlManager and AclApis.
 func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Error) {
 	a, err := fsm.ACLFromProto(entry)
 	switch {
@@ -82,7 +82,7 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 		return a, err
 	}
 	if a.Host != everyHost {
-		// A zone is a name that only one machine knows, of any length.
+		// An IPv6 zone such as %eth0 has a meaning on one machine only, and its length is unbounded.
 		if address, err := netip.ParseAddr(a.Host); err != nil || address.Zone() != "" {
 			return a, itemError(invalidACL, "host %.60q is neither an address nor %s", a.Host, everyHost)
 		}
@@ -90,7 +90,7 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 	return a, nil
 }
 
-// checkPrincipalText wants a principal as Kafka writes it.
+// checkPrincipalText requires Kafka's type:name form, for example User:alice.
 func checkPrincipalText(principal string) *controllerv1.Error {
 	if kind, name, ok := strings.Cut(principal, ":"); !ok || kind == "" || name == "" || len(principal) > fsm.MaxNameBytes {
 		return itemError(invalidACL, "principal %.60q is not type:name, such as User:alice", principal)
@@ -98,9 +98,11 @@ func checkPrincipalText(principal string) *controllerv1.Error {
 	return nil
 }
 
-// DeleteAcls removes the entries that match filters (Kafka's DeleteAcls). Each filter is judged alone, and answered with
-// all that match it; an entry that two of them match is removed once. A request that would remove more than one batch
-// holds is refused as a whole: a part of it would look like all of it.
+// DeleteAcls implements Kafka's DeleteAcls. The reply lists the matching entries for each filter. An entry that matches
+// two filters is listed twice and removed once.
+//
+// If the removals do not fit into one batch, the whole request is refused. After a partial removal the caller would
+// wrongly assume that all matching permissions are gone.
 func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) Decision[*controllerv1.DeleteAclsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.DeleteAclsResponse]{Refused: refused}
@@ -139,7 +141,7 @@ func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) D
 	return Decision[*controllerv1.DeleteAclsResponse]{Batches: batches, Reply: reply}
 }
 
-// Kafka's numbers that only filters have.
+// Wire values that are valid only in filters.
 const (
 	aclAny   = 1
 	aclMatch = 2
@@ -166,7 +168,8 @@ func matchesFilter(f *controllerv1.AclFilter, a fsm.ACL) bool {
 		any(f.GetPermission(), a.Permission) && (f.Principal == nil || f.GetPrincipal() == a.Principal) && (f.Host == nil || f.GetHost() == a.Host)
 }
 
-// matchesPattern is ResourcePatternFilter.matches: "match" means the patterns that apply to a resource of that name.
+// matchesPattern follows Kafka's ResourcePatternFilter.matches. The pattern type MATCH selects every entry that applies
+// to the name. For "orders", these include the literal "orders", the prefix "ord" and the wildcard "*".
 func matchesPattern(f *controllerv1.AclFilter, a fsm.ACL) bool {
 	switch want := f.GetPatternType(); {
 	case want != aclAny && want != aclMatch && want != a.PatternType:
@@ -181,7 +184,7 @@ func matchesPattern(f *controllerv1.AclFilter, a fsm.ACL) bool {
 	return a.ResourceName == "*"
 }
 
-// ListAcls lists the entries that match a filter, all without one.
+// ListAcls returns the entries that match the filter, or all entries if there is no filter.
 func ListAcls(img *fsm.Image, _ *Env, req *controllerv1.ListAclsRequest) Decision[*controllerv1.ListAclsResponse] {
 	f := req.GetFilter()
 	if f != nil {
@@ -206,7 +209,7 @@ func ListAcls(img *fsm.Image, _ *Env, req *controllerv1.ListAclsRequest) Decisio
 	return Decision[*controllerv1.ListAclsResponse]{Reply: reply}
 }
 
-// refuseFull refuses what the image has no room for (I20).
+// refuseFull refuses a request that would raise the number of objects to n, if that exceeds the limit (I20).
 func refuseFull(what string, n, limit int) *Refusal {
 	if n <= limit {
 		return nil
@@ -214,7 +217,8 @@ func refuseFull(what string, n, limit int) *Refusal {
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "there would be %d %s, and a cluster has at most %d; nothing was changed", n, what, limit)
 }
 
-// newID draws a uuid (version 4) that is not taken and does not look like a flag on a command line.
+// newID returns an unused random UUID (version 4). Like Kafka's Uuid.randomUuid, it skips ids that start with a dash,
+// because command-line tools would read them as flags.
 func (e *Env) newID(taken func(fsm.UUID) bool) fsm.UUID {
 	for {
 		var id fsm.UUID

@@ -8,12 +8,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// BalanceLeaders gives partitions back to their preferred leaders (Kafka's electPreferred task), no more of them in one
-// run than the limits allow. The reply tells whether another run has more to do. Nothing moves when the controller's
-// auto.leader.rebalance.enable is off.
+// BalanceLeaders is the periodic task that moves leadership back to the preferred replicas, like Kafka's electPreferred
+// task. Without it, a restarted broker would lead nothing. It does nothing if auto.leader.rebalance.enable is false.
+// The reply is true if another run has more to do.
 //
-// Unlike Kafka's, it moves only to a broker that was heard lately and has caught up with the metadata: another one would
-// learn late that it leads, and until then nobody would.
+// Unlike Kafka, it requires a recent heartbeat that shows the broker to be caught up with the metadata. A lagging
+// broker would learn late that it leads, and the partition would be unavailable until then.
 func BalanceLeaders(img *fsm.Image, env *Env) Decision[bool] {
 	if !env.Defaults.AutoLeaderRebalance {
 		return Decision[bool]{}
@@ -23,7 +23,7 @@ func BalanceLeaders(img *fsm.Image, env *Env) Decision[bool] {
 	return env.electSome(img, env.readyForPreferred(img), why, prefer)
 }
 
-// readyForPreferred yields the partitions whose preferred leader is able to lead them.
+// readyForPreferred yields the partitions that their preferred replica could lead now.
 func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 	able := map[int32]bool{}
 	for b := range img.Brokers() {
@@ -39,11 +39,11 @@ func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 	}
 }
 
-// ElectLeaderless finds leaders for partitions that have none: clean ones, and unclean ones where the topic allows them
-// (Kafka's electUnclean task). The events that take leaders away elect at once. This one is for topics whose
-// configuration has changed since, and for a fencing of which a controller before this one committed only the first
-// batches. For the same reason it takes leaderships off drained brokers. The reply tells whether another run has more to
-// do.
+// ElectLeaderless is the periodic task that elects leaders for leaderless partitions, and moves leadership off drained
+// brokers. The reply is true if another run has more to do.
+//
+// It is a safety net. Every event holds its own elections, but a decision can span several batches, and the previous
+// controller may have committed only the first ones.
 func ElectLeaderless(img *fsm.Image, env *Env) Decision[bool] {
 	automatic := func(id fsm.PartitionID) election { return env.automatic(img, id.Topic) }
 	why := reason("leaderless_elected", "partitions without a leader may have one")
@@ -58,7 +58,7 @@ func ElectLeaderless(img *fsm.Image, env *Env) Decision[bool] {
 	return env.electSome(img, ledByDrained(img), why, automatic)
 }
 
-// electSome holds elections until the run's limit is reached.
+// electSome holds up to MaxElectionsPerRun elections. The limit keeps other requests from waiting behind a long run.
 func (e *Env) electSome(img *fsm.Image, ids iter.Seq[fsm.PartitionID], why *metadatav1.Reason, kind func(fsm.PartitionID) election) Decision[bool] {
 	mayLead := active(img)
 	var records []*metadatav1.Record

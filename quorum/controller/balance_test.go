@@ -16,7 +16,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestBalanceLeadersMovesOnlyToACaughtUpBroker has every way in which a preferred leader is not able to lead at once.
+// Each case is one reason why the preferred replica is not ready to lead.
 func TestBalanceLeadersMovesOnlyToACaughtUpBroker(t *testing.T) {
 	for _, row := range []struct {
 		name  string
@@ -63,7 +63,7 @@ func TestBalanceLeadersMovesOnlyToACaughtUpBroker(t *testing.T) {
 	}
 }
 
-// noise is a batch of so many records that change nothing of partitions.
+// noise writes records that advance the metadata offset without changing any partition.
 func noise(w *world, records int) *metadatav1.Batch {
 	b := w.env.emptyBatch(w.img, reason("noise", "noise"))
 	for i := range records {
@@ -72,19 +72,18 @@ func noise(w *world, records int) *metadatav1.Batch {
 	return b
 }
 
-// rolling is a cluster of which brokers are restarted at random. It notes every move that balancing makes and says what is
-// wrong with it.
+// rolling is a cluster with random broker restarts. It checks every leader move that balancing makes.
 type rolling struct {
 	*world
 	pick    func(n int) int
 	balance func(*fsm.Image, *Env) Decision[bool]
-	// brokers are 1 to this; down are those that do not run.
+	// Broker ids are 1 to brokers. down marks the stopped ones.
 	brokers int32
 	down    map[int32]bool
-	// reported is the metadata offset that each broker last told, heard when.
+	// reported and heard are the metadata offset and the time of each broker's last heartbeat.
 	reported map[int32]int64
 	heard    map[int32]time.Time
-	// moves counts how often balancing gave a leadership away since the last restart.
+	// moves counts the balancing moves of each partition since the last restart.
 	moves map[fsm.PartitionID]int
 	wrong []string
 }
@@ -105,7 +104,7 @@ func (s *rolling) begin(brokers int32, racks, partitions int) {
 	}
 }
 
-// beat is a heartbeat. A broker that lags says that it has applied less than there is.
+// beat sends a heartbeat. A lagging broker reports an old metadata offset.
 func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionRequest)) *controllerv1.SessionResponse {
 	b, ok := s.img.Broker(id)
 	if !ok {
@@ -117,7 +116,7 @@ func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionReques
 	}
 	wish(req)
 	s.liveness.Touch(id, b.Epoch, req.GetMetadataOffset(), s.env.Now)
-	s.reported[id], s.heard[id] = max(s.reported[id], req.GetMetadataOffset()), s.env.Now // no process unlearns, and a new one begins higher
+	s.reported[id], s.heard[id] = max(s.reported[id], req.GetMetadataOffset()), s.env.Now // offsets never decrease
 	d := Heartbeat(s.img, s.env, req)
 	s.apply(d.Batches, d.Update)
 	return d.Reply
@@ -136,7 +135,7 @@ func (s *rolling) start(id int32, clean bool) {
 	s.beat(id, false, nothing)
 }
 
-// restart stops a broker, by its own wish or as a kill does, and starts it again.
+// restart shuts down or kills a broker, and starts it again.
 func (s *rolling) restart(id int32, clean bool) {
 	s.stop(id, clean)
 	s.start(id, clean)
@@ -152,7 +151,7 @@ func (s *rolling) stop(id int32, clean bool) {
 	s.down[id] = true
 }
 
-// rejoin has the leader of each partition that is chosen take back whoever is up.
+// rejoin adds the active replicas to the ISR of each chosen partition.
 func (s *rolling) rejoin(chosen func() bool) {
 	byLeader := map[int32]*controllerv1.AlterPartitionsRequest{}
 	for topic := range s.img.Topics() {
@@ -178,7 +177,7 @@ func (s *rolling) rejoin(chosen func() bool) {
 	}
 }
 
-// apply folds what was decided. The stories check the image after each batch; here it is checked at the end.
+// apply folds a decision. For speed, the image is checked only at the end of the test.
 func (s *rolling) apply(batches []*metadatav1.Batch, update func(*SoftState)) {
 	if len(batches) > 0 {
 		img, _, err := fsm.FoldBatches(s.img, batches, s.img.ControllerEpoch())
@@ -194,7 +193,7 @@ func (s *rolling) apply(batches []*metadatav1.Batch, update func(*SoftState)) {
 
 func (s *rolling) rejoinAll() { s.rejoin(func() bool { return true }) }
 
-// run balances once and judges every move.
+// run balances once and checks every move.
 func (s *rolling) run() bool {
 	before := s.img
 	d := s.balance(s.img, s.env)
@@ -237,8 +236,7 @@ func (s *rolling) complain(format string, args ...any) {
 	s.wrong = append(s.wrong, fmt.Sprintf(format, args...))
 }
 
-// converge has everybody come back, and balancing run until it has nothing to do. Then the leaders are within a tenth of
-// even.
+// converge starts all brokers and balances until nothing moves. Leader counts must then be even to within 10%.
 func (s *rolling) converge() {
 	for id := range s.down {
 		s.start(id, false)
@@ -300,8 +298,8 @@ func newRolling(t tester, pick func(int) int, balance func(*fsm.Image, *Env) Dec
 	return s
 }
 
-// TestLeadersAreEvenAfterRollingRestarts: after any sequence of restarts the leaders are spread evenly again, to within a
-// tenth, by moves that each were necessary and safe, and few at a time.
+// After any sequence of restarts, balancing restores an even spread. Every move must be necessary and safe, and each
+// run must respect its limit.
 func TestLeadersAreEvenAfterRollingRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newRolling(t, func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "choice") }, BalanceLeaders)
@@ -312,7 +310,6 @@ func TestLeadersAreEvenAfterRollingRestarts(t *testing.T) {
 	})
 }
 
-// TestBalanceCheckerFindsPlantedFaults plants one fault after the other, and the walks above find each.
 func TestBalanceCheckerFindsPlantedFaults(t *testing.T) {
 	prefer := func(fsm.PartitionID) election { return electPreferred }
 	for name, fault := range map[string]struct {

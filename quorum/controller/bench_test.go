@@ -9,7 +9,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// benchCluster has brokers 1 to 6 and partitions of three replicas, 1,000 a topic.
+// benchCluster builds six brokers and topics of 1,000 partitions with three replicas.
 func benchCluster(b *testing.B, partitions int) *world {
 	b.Helper()
 	w := newWorld(b)
@@ -20,7 +20,7 @@ func benchCluster(b *testing.B, partitions int) *world {
 		d := CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{
 			{Name: fmt.Sprintf("topic-%d", i), NumPartitions: 1000, ReplicationFactor: 3},
 		}})
-		img, _, err := fsm.FoldBatches(w.img, d.Batches, 0) // without the check of every invariant
+		img, _, err := fsm.FoldBatches(w.img, d.Batches, 0) // skip fsm.Check, which is slow
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestProducerIDsRunOut: the last whole block is given out, nothing after it.
+// The last full block is handed out, and the next request is refused.
 func TestProducerIDsRunOut(t *testing.T) {
 	w := newWorld(t)
 	b := w.up(1)
@@ -35,7 +35,7 @@ func TestProducerIDsRunOut(t *testing.T) {
 	}
 }
 
-// TestARegistrationHasABound (I20): its record has to fit a batch, however long the names are.
+// A registration must fit into one batch, even with very long host names (I20).
 func TestARegistrationHasABound(t *testing.T) {
 	w := newWorld(t)
 	req := w.registration(1)
@@ -52,7 +52,7 @@ func TestARegistrationHasABound(t *testing.T) {
 	}
 }
 
-// TestBatchesStayInTheirBounds: however a decision is cut, no batch is larger than allowed and the order is kept.
+// Splitting a decision keeps the order of its records and never exceeds a batch limit.
 func TestBatchesStayInTheirBounds(t *testing.T) {
 	w := newWorld(t)
 	why := reason("test", "%s", strings.Repeat("because ", 20))
@@ -82,7 +82,6 @@ func TestBatchesStayInTheirBounds(t *testing.T) {
 	}
 }
 
-// TestSizeEstimateIsAnUpperBound at their longest.
 func TestSizeEstimateIsAnUpperBound(t *testing.T) {
 	for members := range 20 {
 		c := &metadatav1.PartitionChange{
@@ -98,7 +97,7 @@ func TestSizeEstimateIsAnUpperBound(t *testing.T) {
 	}
 }
 
-// TestLargeClustersFence: more partitions than a batch holds, and more brokers than a reason names.
+// The cluster has more partitions than fit into a batch, and more brokers than a reason lists.
 func TestLargeClustersFence(t *testing.T) {
 	w := newWorld(t)
 	for id := range int32(12) {
@@ -131,13 +130,13 @@ func TestLargeClustersFence(t *testing.T) {
 	}
 }
 
-// TestTopicIDsAreNeverGivenTwice (I10), whatever the dice say.
+// Topic ids stay unique even if the random source repeats itself (I10).
 func TestTopicIDsAreNeverGivenTwice(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
 	w.env.Rand = dice(1)
 	w.create("a", []int32{1})
-	w.env.Rand = dice(1) // the same dice again: they give the id of a first
+	w.env.Rand = dice(1) // the same seed produces the id of topic a again
 	w.create("b", []int32{1})
 	a, _ := w.img.TopicByName("a")
 	b, _ := w.img.TopicByName("b")
@@ -149,7 +148,7 @@ func TestTopicIDsAreNeverGivenTwice(t *testing.T) {
 	}
 }
 
-// TestADecisionChangesNothingItself: the image, the soft state and the request are as before, until the caller folds.
+// A decision must not modify the image, the soft state or the request.
 func TestADecisionChangesNothingItself(t *testing.T) {
 	w := newWorld(t)
 	b := w.up(1)
@@ -183,7 +182,6 @@ func TestADecisionChangesNothingItself(t *testing.T) {
 	}
 }
 
-// TestTheControllersOwnDutiesHaveACause even when the caller names none.
 func TestTheControllersOwnDutiesHaveACause(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -196,7 +194,6 @@ func TestTheControllersOwnDutiesHaveACause(t *testing.T) {
 	}
 }
 
-// TestBalancingCanBeTurnedOff: auto.leader.rebalance.enable.
 func TestBalancingCanBeTurnedOff(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -221,7 +218,6 @@ func TestBalancingCanBeTurnedOff(t *testing.T) {
 	}
 }
 
-// TestRejoinRespectsMaxReplicas up to the replicas that it may have at most (I20).
 func TestRejoinRespectsMaxReplicas(t *testing.T) {
 	w := newWorld(t)
 	p := fsm.Partition{Leader: noLeader, AwaitingInventory: true}

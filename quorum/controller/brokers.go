@@ -13,14 +13,16 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxRegistrationBytes bounds what one broker may register, names of hosts and all (I20).
+// maxRegistrationBytes bounds a registration record, including its host names (I20).
 const maxRegistrationBytes = 64 << 10
 
-// RegisterBroker makes the caller the holder of a broker id (Kafka's BrokerRegistration).
+// RegisterBroker implements Kafka's BrokerRegistration (KIP-631).
 //
-// The same incarnation amends its registration and keeps its broker epoch, unless an earlier lineage gave it. A new
-// incarnation is fenced and gets a new
-// epoch: the metadata offset of its own RegisterBroker record, so that it is caught up once it has applied that offset.
+// A new incarnation (a new process) starts fenced. Its broker epoch is the metadata offset of its registration record,
+// so "caught up" is a single comparison with the offset in its heartbeats (ADR 0013).
+//
+// If the same incarnation registers again, for example after a lost response, it keeps its epoch and its state. After a
+// restore it gets a new epoch.
 func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest) Decision[*controllerv1.RegisterResponse] {
 	if refusal := env.checkRegistration(img, req); refusal != nil {
 		if refusal.Code != controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED {
@@ -51,7 +53,8 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 	}
 }
 
-// register makes the records of a registration: what the old incarnation leaves first, the registration last.
+// register returns the records of a registration. The old incarnation leaves its ISRs first, and the RegisterBroker
+// record is last.
 func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*metadatav1.Record, *metadatav1.Reason) {
 	rec := &metadatav1.RegisterBroker{
 		BrokerId:      req.GetBrokerId(),
@@ -88,9 +91,11 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 	return append(records, &metadatav1.Record{Kind: &metadatav1.Record_RegisterBroker{RegisterBroker: rec}}), why
 }
 
-// silentWith lists the brokers that have probably died with the old incarnation of one that starts again. They are fenced in the
-// same decision. Example: three brokers are killed at once and broker 2 is back first. If it alone left the ISR [1 2 3], and then
-// broker 3, the ISR would be [1], although broker 1 never acknowledged anything alone; and the partition would wait for broker 1.
+// silentWith returns the brokers that probably died together with a restarting broker. They are fenced in the same
+// decision.
+//
+// Example: three brokers are killed, and brokers 2 and 3 restart. If each left the ISR [1 2 3] separately, the ISR
+// would become [1]. The partition would wait for broker 1, although it never acknowledged a record alone.
 func (e *Env) silentWith(img *fsm.Image, was *fsm.Broker) []*fsm.Broker {
 	if was == nil || was.Fenced {
 		return nil
@@ -112,8 +117,8 @@ func idsOf(brokers []*fsm.Broker) []int32 {
 	return ids
 }
 
-// lostBy lists the broker that registers unless it proves that its logs have every byte that was written to them (KIP-966): by the
-// epoch that it kept at a clean stop, or because the operating system has run since then and only the process died.
+// lostBy returns what a registering broker may have lost, or nil if its logs are complete. The proof is either the
+// broker epoch saved at a clean shutdown (KIP-966), or an unchanged boot id.
 func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *logLoss {
 	if known && (req.GetPreviousBrokerEpoch() == was.Epoch || onlyProcessDied(was, req)) {
 		return nil
@@ -127,7 +132,8 @@ func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *log
 	return &logLoss{broker: was.ID, kind: lostUnflushed}
 }
 
-// onlyProcessDied tells whether a broker that did not stop cleanly has all of its old directories, with every written byte.
+// onlyProcessDied reports whether a broker crashed without a reboot and kept all its directories. Its unflushed writes
+// then survived in the page cache.
 func onlyProcessDied(was *fsm.Broker, req *controllerv1.RegisterRequest) bool {
 	return req.IntactSinceBrokerEpoch != nil && req.GetIntactSinceBrokerEpoch() <= was.Epoch && len(droppedDirectories(was, req)) == 0
 }
@@ -162,8 +168,8 @@ func startReason(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest)
 	return reason("broker_registered", "broker %d started again without a clean stop", was.ID)
 }
 
-// UnregisterBroker forgets a broker, alive or not (Kafka's UnregisterBroker). Its id stays in the replica lists. A live
-// process is answered STALE_BROKER_EPOCH from then on and registers again.
+// UnregisterBroker implements Kafka's UnregisterBroker. The id stays in the replica lists until a reassignment removes
+// it. If the process is still running, its next heartbeat fails with STALE_BROKER_EPOCH and it registers again.
 func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrokerRequest) Decision[*controllerv1.UnregisterBrokerResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UnregisterBrokerResponse]{Refused: refused}

@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Kafka's numbers of config resources that have no configs here.
+// Wire values of Kafka's ConfigResource.Type. Only topics and brokers have configs in Skiff.
 const (
 	resourceTopic         = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC)
 	resourceBroker        = int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER)
@@ -21,11 +21,12 @@ const (
 	resourceGroup         = 32
 )
 
-// AlterConfigs changes configs (Kafka's IncrementalAlterConfigs, and AlterConfigs for resources that are replaced). Each
-// resource changes as a whole or not at all, and is judged alone; the good ones take effect together. What is judged is
-// the result of the changes, so that a bad value can be taken away. A resource that the request has twice is answered
-// once. Unlike Kafka, which writes configs of brokers anew to have key stores read again, an unchanged value writes
-// nothing.
+// AlterConfigs implements Kafka's IncrementalAlterConfigs (KIP-339), and the older AlterConfigs for resources with
+// Replace set. Each resource changes completely or not at all, and the valid ones change in one batch. A resource that
+// appears twice gets one error.
+//
+// The resulting configs are validated, not the single changes, so an invalid old value can be deleted. An unchanged
+// value writes no record. Kafka does write one for brokers, to make them reload their key stores.
 func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsRequest) Decision[*controllerv1.AlterConfigsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.AlterConfigsResponse]{Refused: refused}
@@ -45,7 +46,7 @@ func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsReques
 		result := &controllerv1.AlterConfigsResult{Type: r.GetType(), Name: r.GetName()}
 		switch n := times[key]; {
 		case n == 0:
-			continue // answered already
+			continue // a duplicate, already in the reply
 		case n > 1:
 			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the resource is in the request %d times", n)
 		default:
@@ -61,7 +62,7 @@ func AlterConfigs(img *fsm.Image, env *Env, req *controllerv1.AlterConfigsReques
 	return Decision[*controllerv1.AlterConfigsResponse]{Batches: batches, Reply: reply}
 }
 
-// configuring is one AlterConfigs request on its way to a decision.
+// configuring holds the state of one AlterConfigs request.
 type configuring struct {
 	img     *fsm.Image
 	env     *Env
@@ -76,7 +77,7 @@ func (c *configuring) reason() *metadatav1.Reason {
 	return reason("configs_altered", "configs of %d resources were altered", len(c.changed))
 }
 
-// alter judges one resource and, if it is good, adds its records.
+// alter validates one resource and appends its records.
 func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.Error {
 	resource, err := c.resource(r)
 	if err != nil {
@@ -105,7 +106,7 @@ func (c *configuring) alter(r *controllerv1.AlterConfigsResource) *controllerv1.
 	return nil
 }
 
-// resource finds out what is meant, in Kafka's order (ControllerApis, ConfigResourceExistenceChecker).
+// resource checks that the resource exists, like Kafka's ControllerApis and ConfigResourceExistenceChecker.
 func (c *configuring) resource(r *controllerv1.AlterConfigsResource) (fsm.ConfigResource, *controllerv1.Error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 	switch r.GetType() {
@@ -142,7 +143,7 @@ func (c *configuring) brokerResource(name string) (fsm.ConfigResource, *controll
 	return fsm.BrokerResource(strconv.FormatInt(n, 10)), nil
 }
 
-// changedConfigs are the values that a resource will have.
+// changedConfigs returns the resource's configs with the changes applied.
 func changedConfigs(resource fsm.ConfigResource, was map[string]string, r *controllerv1.AlterConfigsResource) (map[string]string, *controllerv1.Error) {
 	now := maps.Clone(was)
 	if r.GetReplace() {
@@ -182,8 +183,8 @@ func applyChange(resource fsm.ConfigResource, now map[string]string, change *con
 	return itemError(invalid, "operation %d on %.60s is unknown", operation-1, key)
 }
 
-// changeList adds members to a list, or takes them away. A key that is not set begins with its default. An empty list is
-// a value, and stays set.
+// changeList implements APPEND and SUBTRACT. An unset key starts from its default: appending "compact" to an unset
+// cleanup.policy gives "delete,compact". A list that becomes empty stays set.
 func changeList(resource fsm.ConfigResource, now map[string]string, change *controllerv1.ConfigChange) *controllerv1.Error {
 	key, ok := lookupConfig(resource, change.GetKey())
 	if !ok || key.Type != topicconfig.TypeList {
@@ -225,7 +226,7 @@ func lookupConfig(resource fsm.ConfigResource, name string) (topicconfig.Key, bo
 	return topicconfig.Lookup(name)
 }
 
-// checkConfig refuses a value without effect, by name.
+// checkConfig validates one value. Keys that the controller reads cannot be set for a single broker.
 func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, value string) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG
 	check := topicconfig.Validate
@@ -244,7 +245,8 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 	return nil
 }
 
-// checkELR keeps the cluster's min.insync.replicas while eligible replicas depend on it (KIP-966).
+// checkELR refuses to delete the cluster's min.insync.replicas while ELR is on. Brokers would fall back to their own
+// files and could disagree with the controller (KIP-966).
 func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]string) *controllerv1.Error {
 	if c.img.FeatureLevel(fsm.FeatureELR) == 0 || resource != fsm.BrokerResource("") {
 		return nil
@@ -257,8 +259,8 @@ func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]
 	return nil
 }
 
-// write adds the records of what changes. Eligible replicas were found with the old min.insync.replicas, so that they
-// are forgotten when it changes.
+// write appends a record for each changed key. Changing min.insync.replicas also clears the ELRs: with a lower value, a
+// leader can commit records that the eligible replicas lack.
 func (c *configuring) write(resource fsm.ConfigResource, was, now map[string]string) {
 	keys := map[string]struct{}{}
 	for key := range was {
@@ -292,7 +294,7 @@ func configRecord(resource fsm.ConfigResource, key, value string, set bool) *met
 	return &metadatav1.Record{Kind: &metadatav1.Record_Config{Config: rec}}
 }
 
-// clearELRRecord forgets the eligible replicas of a topic, or for another resource those of all topics.
+// clearELRRecord clears the ELRs of a topic. For a broker resource it clears those of all topics.
 func clearELRRecord(resource fsm.ConfigResource) *metadatav1.Record {
 	rec := &metadatav1.ClearElr{}
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {

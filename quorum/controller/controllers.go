@@ -9,7 +9,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// RegisterController notes where a quorum node is reached and what it supports. Repeating it changes nothing.
+// RegisterController records a quorum node's address and supported features (KIP-919). Brokers and tools find the
+// quorum through these records. An unchanged registration writes nothing.
 func RegisterController(img *fsm.Image, env *Env, rec *metadatav1.ControllerRegistered) Decision[struct{}] {
 	if err := checkController(rec); err != nil {
 		return refuse[struct{}](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "quorum node %d: %s", rec.GetNodeId(), err)

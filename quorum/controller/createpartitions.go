@@ -8,9 +8,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// CreatePartitions adds partitions to topics (Kafka's CreatePartitions). Each topic is judged alone; the good ones grow
-// together. The replication factor is the one that partition 0 has, or will have when its move is complete. A topic that the request has twice is answered once. A running
-// reassignment is no hindrance.
+// CreatePartitions implements Kafka's CreatePartitions. Each topic is validated separately, and the valid ones grow in
+// one batch. A topic that appears twice gets one error.
+//
+// New partitions have the replication factor of partition 0. If that partition is being reassigned, its target counts,
+// because its replica list is temporarily longer.
 func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitionsRequest) Decision[*controllerv1.CreatePartitionsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.CreatePartitionsResponse]{Refused: refused}
@@ -25,7 +27,7 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 		result := &controllerv1.CreatePartitionsResult{Name: t.GetName()}
 		switch n := times[t.GetName()]; {
 		case n == 0:
-			continue // answered already
+			continue // a duplicate, already in the reply
 		case n > 1:
 			result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is in the request %d times", t.GetName(), n)
 		default:
@@ -46,15 +48,16 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 	return Decision[*controllerv1.CreatePartitionsResponse]{Batches: batches, Reply: reply, Update: g.quota.commit}
 }
 
-// consumerOffsetsTopic holds the offsets of consumer groups. A group's partition is a hash of its name modulo their number.
+// consumerOffsetsTopic stores committed offsets. A group's partition is the hash of its name modulo the partition
+// count, so adding partitions would hide the existing offsets.
 const consumerOffsetsTopic = "__consumer_offsets"
 
-// growth is one CreatePartitions request on its way to a decision.
+// growth holds the state of one CreatePartitions request.
 type growth struct {
 	creation
-	// added counts the partitions that were asked for, also beyond the limit, where none is placed any more.
+	// added counts the requested partitions. Beyond the limit they are counted but not placed.
 	added int64
-	// returned counts those that come back with records.
+	// returned counts the partitions that are recovered from strays.
 	returned int
 }
 
@@ -69,7 +72,7 @@ func (g *growth) reason() *metadatav1.Reason {
 	return reason("partitions_created", "%d topics got %d more partitions%s", len(g.names), len(g.records), back)
 }
 
-// grow judges one topic and, if it is good, adds its records. It tells which of the new partitions were there before.
+// grow validates one topic and appends its records. It returns the ids of the partitions recovered from strays.
 func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *controllerv1.Error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS
 	topic, ok := g.img.TopicByName(t.GetName())
@@ -86,7 +89,7 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 		return nil, itemError(invalid, "topic %s has %d partitions, which is more than %d; partitions cannot be taken away", topic.Name(), has, wants)
 	}
 	if g.added += int64(wants) - int64(has); g.added > g.env.Limits.MaxPartitionsPerRequest {
-		return nil, nil // the whole request is refused
+		return nil, nil // the caller refuses the whole request
 	}
 	first, _ := topic.Partition(0)
 	factor := len(first.Replicas) - len(first.Removing)
@@ -116,7 +119,7 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 	return returned, nil
 }
 
-// placeMore places new partitions of a topic, by hand or automatically.
+// placeMore assigns replicas to n new partitions, from the request or with the placer.
 func (g *growth) placeMore(t *controllerv1.GrowingTopic, n, factor int) ([]placement, *controllerv1.Error) {
 	if !t.GetAssigned() {
 		return g.automatic(n, factor)

@@ -11,12 +11,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// clusterMetadataTopic is the name under which Kafka's own tools know the metadata log.
+// clusterMetadataTopic is reserved, because Kafka's tools use this name for the metadata log.
 const clusterMetadataTopic = "__cluster_metadata"
 
-// CreateTopics creates topics (Kafka's CreateTopics). Each is judged alone; the good ones take effect together, in one
-// batch. A name that the request has twice is judged and answered once. With validate_only it answers the same, and
-// changes nothing.
+// CreateTopics implements Kafka's CreateTopics. Each topic is validated separately. The valid ones are created in one
+// batch, so no broker ever sees a topic without its configs or partitions. A name that appears twice gets one error.
+// With validate_only the reply is the same and nothing is written.
 func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsRequest) Decision[*controllerv1.CreateTopicsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.CreateTopicsResponse]{Refused: refused}
@@ -46,8 +46,8 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	return Decision[*controllerv1.CreateTopicsResponse]{Batches: batches, Reply: reply, Update: c.quota.commit}
 }
 
-// partitionsRequested counts in 64 bits, so that no request is large enough to look small. It does not judge: a count that
-// is not a legal one is refused later, with its topic.
+// partitionsRequested sums the partitions before any memory is allocated for them. It uses 64 bits so that the sum
+// cannot overflow. Invalid counts are ignored here and refused later, with their topic.
 func (e *Env) partitionsRequested(req *controllerv1.CreateTopicsRequest) int64 {
 	var total int64
 	for _, t := range req.GetTopics() {
@@ -71,13 +71,13 @@ func countNames(req *controllerv1.CreateTopicsRequest) map[string]int {
 	return times
 }
 
-// creation is one CreateTopics request on its way to a decision.
+// creation holds the state of one CreateTopics request.
 type creation struct {
 	img   *fsm.Image
 	env   *Env
 	quota *mutationMeter
 	times map[string]int
-	// metricNames are the names that the request's good topics take in metrics.
+	// metricNames maps metric names to the topics accepted so far, to find collisions within the request.
 	metricNames map[string]string
 	ids         []fsm.UUID
 	names       []string
@@ -91,7 +91,7 @@ func (c *creation) reason() *metadatav1.Reason {
 	return reason("topics_created", "%d topics were created", len(c.names))
 }
 
-// create judges one topic and, if it is good, adds its records.
+// create validates one topic and appends its records.
 func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTopicResult {
 	refused := func(err *controllerv1.Error) *controllerv1.CreateTopicResult {
 		return &controllerv1.CreateTopicResult{Name: t.GetName(), Error: err, NumPartitions: -1, ReplicationFactor: -1}
@@ -123,7 +123,7 @@ func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTo
 	}
 }
 
-// permit asks the policy and then the quota, in Kafka's order: what the policy refuses costs nothing.
+// permit checks the policy and then charges the quota. As in Kafka, a topic that the policy refuses uses no quota.
 func (c *creation) permit(name string, configs map[string]string, partitions []placement) *controllerv1.Error {
 	if err := c.env.checkPolicy(NewTopic{
 		Name: name, NumPartitions: len(partitions), ReplicationFactor: len(partitions[0].replicas), Configs: configs,
@@ -157,7 +157,7 @@ func (c *creation) checkName(name string) *controllerv1.Error {
 	return nil
 }
 
-// metricName is what a topic is called in metrics, where '.' and '_' are one.
+// metricName returns a topic's name in Kafka's metrics, where "a.b" and "a_b" are the same.
 func metricName(name string) string { return strings.ReplaceAll(name, ".", "_") }
 
 func checkTopicConfigs(configs []*controllerv1.TopicConfig) (map[string]string, *controllerv1.Error) {
@@ -181,7 +181,7 @@ func checkTopicConfigs(configs []*controllerv1.TopicConfig) (map[string]string, 
 	return values, nil
 }
 
-// newTopicID draws a uuid (version 4) that no topic has (I10).
+// newTopicID returns an id that neither the image nor this request uses (I10).
 func (c *creation) newTopicID() fsm.UUID {
 	id := c.env.newID(func(id fsm.UUID) bool {
 		_, taken := c.img.Topic(id)
@@ -200,7 +200,7 @@ func (c *creation) drawn(id fsm.UUID) bool {
 	return false
 }
 
-// topicRecords are the records of a new topic in Kafka's order: the topic, its configs, its partitions.
+// topicRecords returns the records of a new topic in Kafka's order: the topic, its configs, its partitions.
 func topicRecords(id fsm.UUID, name string, configs map[string]string, partitions []placement) []*metadatav1.Record {
 	records := []*metadatav1.Record{{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: id.Bytes()}}}}
 	for _, key := range topicconfig.Keys() {
@@ -219,7 +219,7 @@ func topicRecords(id fsm.UUID, name string, configs map[string]string, partition
 	return records
 }
 
-// configsInForce lists every key with the value that the new topic will have.
+// configsInForce returns the effective value of every config of the new topic, for the reply (KIP-525).
 func (c *creation) configsInForce(own map[string]string) []*controllerv1.TopicConfig {
 	var out []*controllerv1.TopicConfig
 	for _, v := range topicconfig.All(c.img, c.env.Defaults.Topics, "") {

@@ -8,20 +8,19 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// placement is where one partition begins.
+// placement is the initial state of a new partition.
 type placement struct {
 	replicas []int32
 	isr      []int32
-	// directories of the replicas; none where no broker has a choice.
+	// directories has one id for each replica. It is nil if every broker has a single directory.
 	directories [][]byte
 }
 
-// placed is the beginning of a partition on these replicas.
 func (c *creation) placed(replicas []int32) placement {
 	return placement{replicas: replicas, isr: c.activeOf(replicas), directories: directoriesFor(c.img, replicas)}
 }
 
-// placements places every partition of a topic, by hand or automatically.
+// placements assigns replicas to every partition of a topic, from the request or with the placer.
 func (c *creation) placements(t *controllerv1.CreatableTopic) ([]placement, *controllerv1.Error) {
 	if len(t.GetAssignments()) > 0 {
 		return c.manual(t)
@@ -60,7 +59,8 @@ func (c *creation) automatic(partitions, factor int) ([]placement, *controllerv1
 	return out, nil
 }
 
-// activeOf keeps the brokers that are up, in their order: the ISR that a new partition begins with.
+// activeOf returns the active brokers among replicas, in order. They form the first ISR. A fenced replica joins later,
+// like any follower that has caught up.
 func (c *creation) activeOf(replicas []int32) []int32 {
 	up := active(c.img)
 	isr := make([]int32, 0, len(replicas))
@@ -72,7 +72,7 @@ func (c *creation) activeOf(replicas []int32) []int32 {
 	return isr
 }
 
-// manual takes the placement from the request.
+// manual validates the request's own assignments. They must cover partitions 0 to n-1, with equally many replicas.
 func (c *creation) manual(t *controllerv1.CreatableTopic) ([]placement, *controllerv1.Error) {
 	if t.GetReplicationFactor() != -1 || t.GetNumPartitions() != -1 {
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
@@ -106,7 +106,8 @@ func badAssignment(format string, args ...any) *controllerv1.Error {
 	return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT, format, args...)
 }
 
-// whyNoNewReplicas says why a broker gets no new replicas, and what would change that; nothing for one that does.
+// whyNoNewReplicas explains why a broker accepts no new replicas, and how to change that. It returns "" if the broker
+// accepts them.
 func whyNoNewReplicas(b *fsm.Broker) string {
 	switch {
 	case b.AcceptsReplicas():
@@ -119,7 +120,8 @@ func whyNoNewReplicas(b *fsm.Broker) string {
 	return fmt.Sprintf("it is held fenced; `skiff broker resume %d` ends that", b.ID)
 }
 
-// checkAssignment judges one partition's list. Fenced brokers may be replicas, as long as one broker is up.
+// checkAssignment validates the replicas of one partition. Fenced brokers are allowed if one active broker can lead. A
+// factor of 0 accepts any number of replicas.
 func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int) *controllerv1.Error {
 	ids := a.GetBrokerIds()
 	if len(ids) == 0 {

@@ -12,20 +12,20 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Decision is what a request leads to.
+// Decision is the result of deciding one request. It corresponds to Kafka's ControllerResult.
 type Decision[R any] struct {
-	// Batches make the decision true when they are folded in order. None means that nothing changes.
+	// Batches holds the records to write, in order. It is empty if nothing changes.
 	Batches []*metadatav1.Batch
-	// Reply is the answer to give once the batches are committed. Its metadata offset is not filled in yet.
+	// Reply is sent once the batches are committed (I4). The caller fills in its metadata offset.
 	Reply R
-	// Refused is set when the whole request is refused; Batches and Reply are empty then.
+	// Refused is set if the whole request is refused. The other fields are then empty.
 	Refused *Refusal
 	// Update applies the decision to the soft state. The caller runs it once, after the batches are in the tip and before
 	// the next decision. It is nil if the soft state does not change.
 	Update func(*SoftState)
 }
 
-// Refusal says why a whole request is refused. Nothing of it took effect.
+// Refusal is the error for a request that had no effect.
 type Refusal struct {
 	Code    controllerv1.ErrorCode
 	Message string
@@ -40,17 +40,19 @@ func refuse[R any](code controllerv1.ErrorCode, format string, args ...any) Deci
 	return Decision[R]{Refused: &Refusal{Code: code, Message: fmt.Sprintf(format, args...)}}
 }
 
-// itemError is the refusal of one item of a request.
+// itemError returns the error for one item of a request.
 func itemError(code controllerv1.ErrorCode, format string, args ...any) *controllerv1.Error {
 	return &controllerv1.Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// reason builds the machine-readable reason of a batch.
+// reason returns the reason stored with a batch. Programs match on the code, so it must not change. The text appears
+// after "because" in `skiff history` and `skiff explain`.
 func reason(code, format string, args ...any) *metadatav1.Reason {
 	return &metadatav1.Reason{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// emptyBatch is a batch without its records. Its time never goes back, whatever the wall clock does.
+// emptyBatch returns a batch with only its header. Batch times never decrease, even if the clock goes back, so the
+// history can be searched by time.
 func (e *Env) emptyBatch(img *fsm.Image, why *metadatav1.Reason) *metadatav1.Batch {
 	cause := e.Cause
 	if cause == nil {
@@ -64,7 +66,8 @@ func (e *Env) emptyBatch(img *fsm.Image, why *metadatav1.Reason) *metadatav1.Bat
 	}
 }
 
-// oneBatch puts the records of a user's request into one batch, or refuses the request because they do not fit.
+// oneBatch puts the records of a user's request into one batch, which makes the request atomic. It refuses the request
+// if they do not fit.
 func (e *Env) oneBatch(img *fsm.Image, why *metadatav1.Reason, records []*metadatav1.Record) ([]*metadatav1.Batch, *Refusal) {
 	if len(records) == 0 {
 		return nil, nil
@@ -87,12 +90,13 @@ func tooLarge(format string, args ...any) *Refusal {
 	}
 }
 
-// batches cuts the records of a repeatable decision into as many batches as the limits ask for. The order is kept.
+// batches splits records into as many batches as the limits require, in order. A failover can commit only the first
+// batches, so the decision must be valid after each one and safe to repeat.
 func (e *Env) batches(img *fsm.Image, why *metadatav1.Reason, records []*metadatav1.Record) []*metadatav1.Batch {
 	return e.splitBatches(img, why, slices.Values(records))
 }
 
-// splitBatches is batches for records that are made one by one: each is measured while it is still at hand.
+// splitBatches is batches for a sequence. It avoids a second pass over the records of a large fencing.
 func (e *Env) splitBatches(img *fsm.Image, why *metadatav1.Reason, records iter.Seq[*metadatav1.Record]) []*metadatav1.Batch {
 	var out []*metadatav1.Batch
 	var last *metadatav1.Batch
@@ -105,7 +109,7 @@ func (e *Env) splitBatches(img *fsm.Image, why *metadatav1.Reason, records iter.
 			if before == nil {
 				head = proto.Size(last)
 			} else {
-				last.Records = make([]*metadatav1.Record, 0, len(before.Records)) // most are as long as the one before
+				last.Records = make([]*metadatav1.Record, 0, len(before.Records)) // usually as long as the previous one
 			}
 			out, size = append(out, last), head
 		}
@@ -115,14 +119,14 @@ func (e *Env) splitBatches(img *fsm.Image, why *metadatav1.Reason, records iter.
 	return out
 }
 
-// maxEncodedSize is what a record takes of its batch at most. The changes that come by the hundred thousand when a broker dies, of an
-// ISR and a leader, are not measured but estimated.
+// maxEncodedSize returns an upper bound of a record's size within a batch. Fencing a broker can produce hundreds of
+// thousands of ISR and leader changes. Those are estimated, because proto.Size is too slow for so many.
 func maxEncodedSize(record *metadatav1.Record) int {
 	const (
-		head   = 6  // a record is a field of its batch, with a tag and a length
-		change = 48 // all but the ISR
+		head   = 6  // the record's tag and length
+		change = 48 // all fields except the ISR
 		perID  = 5
-		short  = 8 // a longer ISR is measured
+		short  = 8 // longer ISRs are measured exactly
 	)
 	if c, ok := record.GetKind().(*metadatav1.Record_PartitionChange); ok && onlyISRAndLeader(c.PartitionChange) {
 		if isr := c.PartitionChange.GetIsr().GetIds(); len(isr) <= short {
@@ -132,7 +136,7 @@ func maxEncodedSize(record *metadatav1.Record) int {
 	return head + proto.Size(record)
 }
 
-// onlyISRAndLeader tells whether a change says nothing of anything else that has a length.
+// onlyISRAndLeader reports whether a change has only the fields that the estimate covers.
 func onlyISRAndLeader(c *metadatav1.PartitionChange) bool {
 	return c.Replicas == nil && c.RemovingReplicas == nil && c.AddingReplicas == nil && c.EligibleLeaderReplicas == nil &&
 		c.LastKnownElr == nil && c.Directories == nil && c.LeaderEpoch == nil

@@ -6,8 +6,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// DeleteTopics deletes topics by name or by id (Kafka's DeleteTopics). Each is judged alone; the good ones take effect
-// together. One record takes a topic, its partitions and its configs away.
+// DeleteTopics implements Kafka's DeleteTopics, by name or by id. Each topic is validated separately, and the valid
+// ones are deleted in one batch.
+//
+// A single record removes a topic with its partitions and configs. The controller does not wait for the brokers. They
+// move the logs to stray/ when they apply the record, which is what makes [UndeleteTopic] possible.
 func DeleteTopics(img *fsm.Image, env *Env, req *controllerv1.DeleteTopicsRequest) Decision[*controllerv1.DeleteTopicsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.DeleteTopicsResponse]{Refused: refused}
@@ -42,22 +45,22 @@ func DeleteTopics(img *fsm.Image, env *Env, req *controllerv1.DeleteTopicsReques
 	}
 }
 
-// deletion is one DeleteTopics request on its way to a decision.
+// deletion holds the state of one DeleteTopics request.
 type deletion struct {
 	img *fsm.Image
 	env *Env
-	// quota is charged for the partitions that go.
+	// quota is charged for each deleted partition.
 	quota *mutationMeter
-	// asked counts how often a topic is in the request, by whichever of its two names.
+	// asked counts how often the request mentions each topic, by name or by id.
 	asked   map[fsm.UUID]int
 	names   map[string]int
 	records []*metadatav1.Record
 	last    string
-	// holders are the brokers with replicas of what goes.
+	// holders are the brokers that have replicas of the deleted topics.
 	holders map[int32]bool
 }
 
-// find resolves an item. The error is what to answer when there is no such topic.
+// find returns the topic that an item names, or the error for the reply.
 func (d *deletion) find(t *controllerv1.DeletableTopic) (*fsm.Topic, *controllerv1.Error) {
 	switch byName, byID := t.GetName() != "", len(t.GetTopicId()) > 0; {
 	case byName && byID:
@@ -88,7 +91,7 @@ func (d *deletion) count(t *controllerv1.DeletableTopic) {
 	}
 }
 
-// delete judges one item and, if it is good, adds its record.
+// delete validates one item and appends its record.
 func (d *deletion) delete(t *controllerv1.DeletableTopic) *controllerv1.DeleteTopicResult {
 	result := &controllerv1.DeleteTopicResult{Name: t.GetName(), TopicId: t.GetTopicId()}
 	topic, err := d.find(t)

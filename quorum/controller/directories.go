@@ -11,8 +11,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// directoriesFor are the places of a new partition's replicas. They are left out where no broker has a choice, which keeps
-// the partition small.
+// directoriesFor returns the directory ids for a new partition's replicas. It returns nil if every broker has a single
+// directory, which saves 16 bytes per replica in the common case.
 func directoriesFor(img *fsm.Image, replicas []int32) [][]byte {
 	hasChoice := func(id int32) bool {
 		b, ok := img.Broker(id)
@@ -24,8 +24,7 @@ func directoriesFor(img *fsm.Image, replicas []int32) [][]byte {
 	return directoriesOf(img, replicas)
 }
 
-// directoriesOf are the places of replicas of which nobody has said where they are: the only directory of a broker that
-// has one, else unassigned.
+// directoriesOf returns the default directory of each replica: its broker's only directory, or unassigned.
 func directoriesOf(img *fsm.Image, replicas []int32) [][]byte {
 	list := make([][]byte, len(replicas))
 	for i, id := range replicas {
@@ -38,8 +37,8 @@ func directoriesOf(img *fsm.Image, replicas []int32) [][]byte {
 	return list
 }
 
-// failedDirectories are the directories of a registration that a list names as offline, in the registration's order. A
-// repeated report names none any more.
+// failedDirectories returns the registered directories that are in offline. A failure removes the directory from the
+// registration, so a repeated report matches nothing.
 func failedDirectories(b *fsm.Broker, offline [][]byte) []fsm.UUID {
 	if len(offline) == 0 {
 		return nil
@@ -47,7 +46,7 @@ func failedDirectories(b *fsm.Broker, offline [][]byte) []fsm.UUID {
 	return among(b.Directories, offline)
 }
 
-// among are the directories that a list names, in their own order, each once.
+// among returns the directories that also appear in named, keeping their order.
 func among(directories []fsm.UUID, named [][]byte) []fsm.UUID {
 	if len(named) == 0 {
 		return nil
@@ -65,8 +64,7 @@ func among(directories []fsm.UUID, named [][]byte) []fsm.UUID {
 	return list
 }
 
-// reportsDirectoryChange reports whether a heartbeat says something of the broker's directories that the registration does
-// not say yet.
+// reportsDirectoryChange reports whether a heartbeat has newly failed directories, or a different set of cordoned ones.
 func reportsDirectoryChange(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 	if len(req.GetOfflineDirectories())+len(req.GetCordonedDirectories())+len(b.CordonedDirectories) == 0 {
 		return false // nearly every heartbeat
@@ -75,9 +73,9 @@ func reportsDirectoryChange(b *fsm.Broker, req *controllerv1.SessionRequest) boo
 		!slices.Equal(among(b.Directories, req.GetCordonedDirectories()), b.CordonedDirectories)
 }
 
-// updateDirectories decides what a heartbeat says of directories (Kafka's handleDirectoriesOffline and
-// handleDirectoriesCordoned): the partitions in those that failed first, the registration last. A broker that has lost all
-// of them is fenced, and stays so until it registers again.
+// updateDirectories records failed (KIP-858) and cordoned (KIP-1066) directories. Partition changes come first and the
+// registration last, so the next heartbeat completes an interrupted decision. A broker with no directory left stays
+// fenced until it registers again.
 func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	failed := failedDirectories(b, req.GetOfflineDirectories())
 	online := slices.DeleteFunc(slices.Clone(b.Directories), func(d fsm.UUID) bool { return slices.Contains(failed, d) })
@@ -108,7 +106,7 @@ func directoryReason(b *fsm.Broker, failed, online []fsm.UUID) *metadatav1.Reaso
 	return reason("directory_cordoned", "broker %d says which of its log directories get new replicas", b.ID)
 }
 
-// directoryNames names some directories in a reason (I20).
+// directoryNames formats the first few directory ids for a reason (I20).
 func directoryNames(list []fsm.UUID) string {
 	names := make([]string, 0, maxNamedInReason)
 	for _, d := range list[:min(len(list), maxNamedInReason)] {
@@ -117,8 +115,8 @@ func directoryNames(list []fsm.UUID) string {
 	return strings.Join(names, ", ")
 }
 
-// leaveDirectories takes a broker out of the ISRs of the partitions that it has in directories that failed, and moves
-// their leaderships. Its other partitions stay as they are, unless no directory is left.
+// leaveDirectories removes the replicas in failed directories from their ISRs and elects new leaders. The broker's
+// other replicas are not affected (ADR 0035).
 func (e *Env) leaveDirectories(img *fsm.Image, b *fsm.Broker, failed []fsm.UUID) []*metadatav1.Record {
 	if len(failed) == 0 {
 		return nil
@@ -140,14 +138,17 @@ func (e *Env) leaveDirectories(img *fsm.Image, b *fsm.Broker, failed []fsm.UUID)
 	return records
 }
 
-// mayHaveAllRecords tells whether a partition may be led one day by what a broker's replica has.
+// mayHaveAllRecords reports whether a broker is in the ISR, the ELR or the last known ELR. An election may then depend
+// on its log.
 func mayHaveAllRecords(p fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
 
-// pinDirectory writes down where a replica is of which nobody has said it: the registration is about to forget the directory, and the
-// metadata counts on what is in it. A broker that never had a choice has it in its only directory. Another one may have it
-// in any that failed: then it is lost until the broker says where it is found.
+// pinDirectory records the directory of an unassigned replica before the registration drops that directory. Otherwise
+// the broker could return with a new disk and be elected with an empty log.
+//
+// If the directory was implied, it is the broker's only one. In any other case the replica is marked as lost until the
+// broker reports where it is.
 func (c *change) pinDirectory(img *fsm.Image, b *fsm.Broker) {
 	at := slices.Index(c.was.Replicas, b.ID)
 	if at < 0 || c.was.DirectoryOf(b.ID) != fsm.UnassignedDirectory {
@@ -164,13 +165,13 @@ func (c *change) pinDirectory(img *fsm.Image, b *fsm.Broker) {
 	c.directories[at] = place
 }
 
-// droppedDirectories are those of a registration that the broker does not name any more.
+// droppedDirectories returns the previously registered directories that the request omits.
 func droppedDirectories(was *fsm.Broker, req *controllerv1.RegisterRequest) []fsm.UUID {
 	kept := among(was.Directories, req.GetDirectories())
 	return slices.DeleteFunc(slices.Clone(was.Directories), func(d fsm.UUID) bool { return slices.Contains(kept, d) })
 }
 
-// uuidsOf reads uuids that were checked.
+// uuidsOf converts ids that have already been validated.
 func uuidsOf(raw [][]byte) []fsm.UUID {
 	list := make([]fsm.UUID, len(raw))
 	for i := range raw {
@@ -187,7 +188,7 @@ func directoryIDs(list []fsm.UUID) *metadatav1.DirectoryIDs {
 	return ids
 }
 
-// hasOnline tells whether a broker serves the directory that its replica is in.
+// hasOnline reports whether a broker's replica is in an online directory.
 func hasOnline(img *fsm.Image, p *fsm.Partition, broker int32) bool {
 	if len(p.Directories) == 0 {
 		return true

@@ -8,12 +8,14 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxAssignedReplicas is the number of replicas that one AssignReplicas request may place (Kafka's AssignmentsManager).
+// maxAssignedReplicas bounds one AssignReplicas request. Kafka's AssignmentsManager uses the same limit.
 const maxAssignedReplicas = 2_250
 
-// AssignReplicas writes down in which log directories the caller's replicas are (Kafka's AssignReplicasToDirs). Each is
-// judged alone. A replica in a directory that is not online leaves the ISR and leads no more, as if the directory had
-// failed just now. What is known already is no record.
+// AssignReplicas implements Kafka's AssignReplicasToDirs (KIP-858). A broker reports which log directory holds each
+// replica, so that it can later report a failed disk with one id instead of thousands of partitions.
+//
+// Each replica is validated separately. A replica in an offline directory leaves the ISR and stops leading, as if the
+// directory had just failed. An unchanged assignment writes no record.
 func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRequest) Decision[*controllerv1.AssignReplicasResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -38,14 +40,14 @@ func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRe
 	return Decision[*controllerv1.AssignReplicasResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 
-// assigning is one AssignReplicas request on its way to a decision.
+// assigning holds the state of one AssignReplicas request.
 type assigning struct {
 	*view
 	env    *Env
 	broker *fsm.Broker
 }
 
-// assign judges one replica. The record is nil when nothing changes.
+// assign validates one replica. The record is nil if nothing changes.
 func (a *assigning) assign(item *controllerv1.ReplicaAssignmentToDirectory) (*metadatav1.PartitionChange, *controllerv1.Error) {
 	topicID, err := fsm.UUIDFromBytes(item.GetTopicId())
 	topic, ok := a.img.Topic(topicID)
@@ -76,8 +78,8 @@ func (a *assigning) assign(item *controllerv1.ReplicaAssignmentToDirectory) (*me
 	return rec, nil
 }
 
-// checkKept refuses to forget a directory that is offline while only that has all records of a partition: in another one
-// the replica began anew, and would lead with an empty log.
+// checkKept refuses to reassign a replica if its only complete log is in an offline directory. The replica in the new
+// directory is empty, and it would be elected.
 func (a *assigning) checkKept(id fsm.PartitionID, was fsm.Partition, directory fsm.UUID, topic string) *controllerv1.Error {
 	old := was.DirectoryOf(a.broker.ID)
 	switch {
@@ -95,15 +97,17 @@ func (a *assigning) checkKept(id fsm.PartitionID, was fsm.Partition, directory f
 		topic, id.Partition, old, a.broker.ID)
 }
 
-// isRecreated tells whether the replica is said to be elsewhere than in the directory where it was and which is offline: then
-// it is a new one. A replica that was lost, because its log could not be opened, is the old one wherever it is found: a broker
-// begins no log in the place of one that is lost and counts.
+// isRecreated reports whether the replica moves out of an offline directory. Its data cannot have been copied from
+// there, so it is a new, empty log.
+//
+// LostDirectory is the exception. A broker never recreates a lost replica that an election depends on, so wherever that
+// replica turns up, it is the old log.
 func (a *assigning) isRecreated(was fsm.Partition, directory fsm.UUID) bool {
 	old := was.DirectoryOf(a.broker.ID)
 	return old != directory && old != fsm.LostDirectory && !a.broker.Online(old)
 }
 
-// move is the change that places the replica.
+// move returns the change that assigns the replica to the directory.
 func (a *assigning) move(id fsm.PartitionID, was fsm.Partition, at int, directory fsm.UUID) *change {
 	mine := a.broker.ID
 	online := a.broker.Online(directory)
@@ -123,7 +127,7 @@ func (a *assigning) move(id fsm.PartitionID, was fsm.Partition, at int, director
 		c.lost = &logLoss{broker: mine, kind: lostEverything}
 	}
 	if directory == a.broker.OnlyDirectory() && len(was.Directories) == 0 {
-		return c // it goes without saying
+		return c // a broker's only directory is implied
 	}
 	c.directories = slices.Clone(was.Directories)
 	if len(c.directories) == 0 {

@@ -1,32 +1,46 @@
-// Package controller decides what the metadata should be.
+// Package controller decides how requests and events change the cluster's metadata. It corresponds to the "control
+// managers" of Kafka's QuorumController.
 //
-// Every decision is a pure function of an image, an environment and a request. It answers with the records that make
-// the decision true and with the reply to give once they are committed. It reads no clock, throws no dice of its own,
-// takes no lock, does no I/O and starts no goroutine; the active controller calls it on its one deciding goroutine,
-// folds the batches into its tip and proposes them.
+// Every decision is a pure function of an image, an [Env] and a request. It returns the records to write and the reply
+// to send once they are committed. It has no clock, random source, lock, I/O or goroutine of its own, so tests and the
+// simulator can replay it exactly. Package active calls it from one goroutine, folds the batches into its tip, and
+// proposes them to Raft.
 //
-// # What a decision promises
+// The records state results ("the leader is 2"), never requests ("elect a leader"). If every node ran the decision
+// itself, changing the placement or election code would make old and new builds disagree about the same log (ADR 0001).
 //
-//   - The batches of a decision fold, in order, into the image it was made on, and [fsm.Check] holds after each of them.
-//   - A user's request is one batch, or it is refused with POLICY_VIOLATION. Fencing, unregistering and registering a
-//     broker may need several batches: partition changes come first and the registration record last, so that each
-//     prefix is legal and the decision can be made again after any of them. Unfencing and controlled shutdown begin
-//     with the registration record instead, because what follows depends on it, and are repeatable too.
-//   - Nothing changed means no record, and no record means no batch.
-//   - Refused is set when nothing of the request was decided. A request with several items reports its refusals item
-//     by item in the reply, and the good items take effect together.
+// # Where to start
+//
+// Most files implement the request that they are named after. The exceptions:
+//
+//   - partition_change.go and elr.go choose the leader, ISR and eligible replicas of one partition.
+//   - elect_unclean.go compares logs when no in-sync replica is left.
+//   - heartbeat.go, sessions.go and probe.go decide when to fence a broker; isr_leave.go moves its partitions.
+//   - dryrun.go, idempotent.go and late_request.go wrap every admin request.
+//   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.
+//
+// The scripts in testdata show each decision with its records.
+//
+// # Guarantees
+//
+//   - The batches of a decision fold, in order, into the image it was made on. [fsm.Check] passes after each batch.
+//   - A user's request is atomic: it fits into one batch, or it is refused with POLICY_VIOLATION.
+//   - Fencing, registering or unregistering a broker may need several batches, and a failover may commit only the first
+//     ones. Partition changes therefore come first and the broker's record last. Every prefix is valid, and repeating
+//     the decision completes it. Unfencing and controlled shutdown start with the broker's record, because the
+//     partition changes depend on it.
+//   - A decision that changes nothing has no batches.
+//   - A request with several items reports errors for each item. The valid items take effect together.
 //
 // # Soft state
 //
-// [Liveness] is what the active controller knows of brokers and does not write down: when they were last heard, which
-// metadata offset they had applied, how far a controlled shutdown has come. A decision reads it through [Env] and never
-// writes it; what it wants written is in [Decision].Update, to be called once the batches are in the tip. The state
-// is rebuilt after a claim ([Liveness.Reset]), so losing it is never unsafe, only slower.
+// Heartbeats, inventories and quota usage change too often to be written to the log. They live in [SoftState]. A
+// decision reads that state and returns its changes as [Decision].Update, so a dry run or a failed decision leaves no
+// trace.
 //
 // # Invariants
 //
-// Decisions keep I7 (a fenced broker leads nothing), I8 (an ISR is a subset of the replicas, the leader is in it),
-// I9 (epochs), I10 (a topic id never names two topics), I19 (stale epochs are refused) and I20 (everything has a bound).
-// I17 begins here: an election takes a leader from the ISR, unless the topic's configuration or the operator asks for an
-// unclean one, and then the partition is marked as recovering.
+// Decisions maintain I7 (a fenced broker leads nothing), I8 (the ISR is a subset of the replicas and contains the
+// leader), I9 (epochs), I10 (topic ids are unique), I19 (stale epochs are refused) and I20 (everything is bounded). For
+// I17, a leader comes from the ISR or the ELR. Any other election is unclean and marks the partition as recovering.
 package controller

@@ -17,14 +17,15 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxDryRunPartitions bounds the partitions that a rehearsal shows (I20). Their number is told besides.
+// maxDryRunPartitions bounds the partitions that a dry run lists (I20). The reply also has the total.
 const maxDryRunPartitions = 1_000
 
-// WithDryRun makes a decision that can be rehearsed of one that changes something: a request with validate_only is
-// decided like any other, on a fork of the image, and answered with what it would have written. It changes nothing.
+// WithDryRun wraps a decision so that it supports validate_only. The real decision runs, its batches are folded into a
+// private image, and the reply describes the difference. Nothing is written. A separate validation path for each
+// request could drift away from the real one (ADR 0030).
 //
-// Topic ids and places are drawn from dice that fall the same for the same image, so that a request writes the records
-// that its rehearsal showed, unless something else was decided in between.
+// Randomness is seeded from the image. If the metadata does not change in between, the real request therefore gets the
+// same topic ids and placement as its dry run.
 func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		seeded := *env
@@ -43,7 +44,7 @@ func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 	}
 }
 
-// randFor are seeded with everything that tells one image from another.
+// randFor returns a random source that depends only on the image's lineage, offset and digest.
 func randFor(img *fsm.Image) *rand.Rand {
 	lineage, digest := img.Lineage().ID, img.Digest()
 	seed := append([]byte("skiff.dice.1"), lineage.UUID[:]...)
@@ -51,13 +52,13 @@ func randFor(img *fsm.Image) *rand.Rand {
 	return rand.New(rand.NewChaCha8(sha256.Sum256(append(seed, digest[:]...))))
 }
 
-// IsDryRun tells whether a request only asks what it would do.
+// IsDryRun reports whether a request has validate_only set.
 func IsDryRun(req any) bool {
 	_, isDryRun := withoutValidateOnly(req)
 	return isDryRun
 }
 
-// withoutValidateOnly is the request without validate_only, and whether that was set.
+// withoutValidateOnly returns the request with validate_only cleared, and whether it was set. req is not modified.
 func withoutValidateOnly[Req any](req Req) (Req, bool) {
 	m, ok := any(req).(proto.Message)
 	if !ok {
@@ -73,7 +74,7 @@ func withoutValidateOnly[Req any](req Req) (Req, bool) {
 	return typed, ok
 }
 
-// setDryRun fills in the reply's field of that name.
+// setDryRun stores the result in the reply's "rehearsal" field, if it has one.
 func setDryRun(reply any, r *controllerv1.Rehearsal) {
 	m, ok := reply.(proto.Message)
 	if !ok {
@@ -84,7 +85,7 @@ func setDryRun(reply any, r *controllerv1.Rehearsal) {
 	}
 }
 
-// dryRun folds the batches into a fork of the image and compares.
+// dryRun folds the batches and compares the two images. Secrets are removed from the listed records.
 func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1.Rehearsal, error) {
 	r := &controllerv1.Rehearsal{MetadataOffset: img.AppliedOffset(), Before: clusterState(img), After: clusterState(img)}
 	if len(batches) == 0 {
@@ -137,7 +138,8 @@ func (e *Env) comparePartitions(r *controllerv1.Rehearsal, before, after *fsm.Im
 	}
 }
 
-// countMargin takes a changed partition into the smallest margin of the cluster, if the partition exists then.
+// countMargin updates the smallest margin with one changed partition. The margin is the number of ISR members that can
+// fail before acks=all writes are refused. s is nil if the partition does not exist.
 func countMargin(c *controllerv1.RehearsedCluster, s *controllerv1.RehearsedState) {
 	if s == nil {
 		return
@@ -148,7 +150,7 @@ func countMargin(c *controllerv1.RehearsedCluster, s *controllerv1.RehearsedStat
 	c.ChangedPartitions++
 }
 
-// partitionState is what clients notice of a partition, nil for one that there is not.
+// partitionState summarizes a partition for a dry run. It returns nil if p is nil.
 func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *controllerv1.RehearsedState {
 	if p == nil {
 		return nil
@@ -166,7 +168,7 @@ func (e *Env) partitionState(img *fsm.Image, topic string, p *fsm.Partition) *co
 	}
 }
 
-// compareLoads lists the brokers whose number of leaderships or replicas changes.
+// compareLoads lists the brokers that gain or lose leaderships or replicas.
 func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
 	racks := map[int32]string{}
 	for _, img := range []*fsm.Image{after, before} {
@@ -189,7 +191,7 @@ func compareLoads(before, after *fsm.Image) []*controllerv1.RehearsedBroker {
 	return list
 }
 
-// irreversible says what no later request brings back.
+// irreversible returns a warning for each effect that no later request can undo.
 func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records []*metadatav1.Record) []string {
 	var lines []string
 	for _, t := range delta.Topics {
@@ -243,7 +245,7 @@ func (e *Env) pendingUncleanElections(before, after *fsm.Image) []string {
 	return lines
 }
 
-// soleCopies says which partitions lose records if a broker that is forgotten comes back with an empty disk.
+// soleCopies warns of the partitions that lose records if the unregistered broker returns with an empty disk.
 func soleCopies(before *fsm.Image, broker int32) []string {
 	var lines []string
 	for id := range before.PartitionsOf(broker) {
@@ -258,7 +260,7 @@ func soleCopies(before *fsm.Image, broker int32) []string {
 	return lines
 }
 
-// newlyCompacted says what compaction takes from the topics that it begins for.
+// newlyCompacted warns of existing topics for which the records turn compaction on.
 func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Record) []string {
 	var lines []string
 	check := func(static topicconfig.Static, topic string) {
@@ -273,7 +275,7 @@ func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Rec
 			check(static, c.GetResourceName())
 		case "log." + topicconfig.CleanupPolicy:
 			if id, err := strconv.ParseInt(c.GetResourceName(), 10, 32); err == nil {
-				static = static.On(int32(id)) // what the others have does not count
+				static = static.On(int32(id)) // use the value as this broker sees it
 			}
 			for t := range after.Topics() {
 				check(static, t.Name())
@@ -283,7 +285,7 @@ func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Rec
 	return lines
 }
 
-// lostELRs says which eligible replicas are forgotten.
+// lostELRs warns if the records clear the eligible leader replicas.
 func lostELRs(before *fsm.Image, records []*metadatav1.Record) []string {
 	for _, r := range records {
 		if r.GetClearElr() != nil && before.FeatureLevel(fsm.FeatureELR) > 0 {
@@ -293,7 +295,7 @@ func lostELRs(before *fsm.Image, records []*metadatav1.Record) []string {
 	return nil
 }
 
-// raisedELR says what stays when eligible replicas are switched on, and off again.
+// raisedELR warns of the lasting effects of turning ELR on.
 func raisedELR(before, after *fsm.Image, records []*metadatav1.Record) []string {
 	if before.FeatureLevel(fsm.FeatureELR) > 0 || after.FeatureLevel(fsm.FeatureELR) == 0 {
 		return nil
@@ -307,7 +309,7 @@ func raisedELR(before, after *fsm.Image, records []*metadatav1.Record) []string 
 	return lines
 }
 
-// maxWarnings bounds the sentences of a rehearsal (I20).
+// maxWarnings bounds the warnings of a dry run (I20).
 const maxWarnings = 100
 
 func bounded(lines []string) []string {

@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestMarginsAreOfThePartitionsThatExist: a topic that is created or deleted has no margin on one side, which is not a margin of 0.
+// A topic has no margin before its creation or after its deletion. That must not be shown as a margin of 0.
 func TestMarginsAreOfThePartitionsThatExist(t *testing.T) {
 	state := func(margin int32) *controllerv1.RehearsedState { return &controllerv1.RehearsedState{Margin: margin} }
 	for _, c := range []struct {
@@ -35,7 +35,7 @@ func TestMarginsAreOfThePartitionsThatExist(t *testing.T) {
 	}
 }
 
-// valuesOf rehearses a request, makes it, and lists the values that the rehearsal showed.
+// valuesOf runs a request as a dry run and then for real. It returns the values that the dry run showed.
 func valuesOf[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) []string {
 	trial := proto.Clone(req)
 	trial.ProtoReflect().Set(trial.ProtoReflect().Descriptor().Fields().ByName("validate_only"), validateOnly)
@@ -49,7 +49,6 @@ func valuesOf[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, R
 	return said
 }
 
-// TestDryRunsShowValuesBeforeAndAfter of configs, quotas, features and holds.
 func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -98,7 +97,7 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 	}
 }
 
-// TestDryRunsWarnOfPermanentLoss: by compaction, and with the topic of committed offsets.
+// The cases are turning compaction on and deleting __consumer_offsets.
 func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -132,7 +131,6 @@ func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 	}
 }
 
-// TestDryRunOfUnregisterNamesTheRecords that only the broker has.
 func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)

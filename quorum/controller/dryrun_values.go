@@ -11,13 +11,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxDryRunValues bounds the values that a rehearsal shows (I20).
+// maxDryRunValues bounds the changed values that a dry run lists (I20).
 const maxDryRunValues = 1_000
 
-// notSet is how a value is told that the metadata does not have.
+// notSet is shown for a value that is absent from the metadata.
 const notSet = "not set"
 
-// compareValues lists what the records set or take away, each value once.
+// compareValues adds each changed config, quota, feature and hold to the dry run, with its old and new value.
 func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image) {
 	seen := map[string]bool{}
 	for _, record := range r.GetRecords() {
@@ -30,7 +30,8 @@ func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image)
 	}
 }
 
-// valueOf names the value that a record is about, and how it is found in an image; records about other things have none.
+// valueOf returns the name of the value that a record sets, and a function that reads it from an image. The name is
+// empty for other kinds of record.
 func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image) string) {
 	if c := r.GetConfig(); c != nil {
 		resource := fsm.ConfigResource{Type: c.GetResourceType(), Name: c.GetResourceName()}
@@ -39,7 +40,7 @@ func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image)
 	if q := r.GetClientQuota(); q != nil {
 		entity, err := fsm.QuotaEntityFromProto(q.GetEntity())
 		if err != nil {
-			return "", nil // it was folded, so that this cannot be
+			return "", nil // unreachable: the fold has validated the entity
 		}
 		return fmt.Sprintf("%s of %s", q.GetKey(), entity), func(img *fsm.Image) string { return quotaValue(img, entity, q.GetKey()) }
 	}
@@ -52,13 +53,13 @@ func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image)
 	return "", nil
 }
 
-// configText is the value of a resource, or what is in force without one.
+// configText formats a resource's config. For a topic without its own value, it shows the inherited one.
 func (e *Env) configText(img *fsm.Image, resource fsm.ConfigResource, key string) string {
 	if value, ok := img.ConfigValue(resource, key); ok {
 		return value
 	}
 	if resource.Type != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
-		return notSet // each broker has a file, which the controller does not know
+		return notSet // the controller cannot see the brokers' config files
 	}
 	if _, ok := img.TopicByName(resource.Name); !ok {
 		return "none"

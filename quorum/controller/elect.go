@@ -8,7 +8,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// active tells whether a broker may lead now.
+// active returns a predicate for brokers that are registered, unfenced and not shutting down.
 func active(img *fsm.Image) func(int32) bool {
 	return func(id int32) bool {
 		b, ok := img.Broker(id)
@@ -16,19 +16,20 @@ func active(img *fsm.Image) func(int32) bool {
 	}
 }
 
-// activeWithout is active, seen from after the brokers in gone are out.
+// activeWithout is active for a decision that takes the brokers in gone out of service.
 func activeWithout(img *fsm.Image, gone []int32) func(int32) bool {
 	now := active(img)
 	return func(id int32) bool { return !slices.Contains(gone, id) && now(id) }
 }
 
-// activeWith is active, seen from after broker back is unfenced.
+// activeWith is active for a decision that unfences the broker back.
 func activeWith(img *fsm.Image, back int32) func(int32) bool {
 	now := active(img)
 	return func(id int32) bool { return id == back || now(id) }
 }
 
-// automatic is the election that happens without anybody asking: unclean where the topic allows it.
+// automatic returns the rules for elections that no operator requested. They depend on the topic's
+// unclean.leader.election.enable.
 func (e *Env) automatic(img *fsm.Image, topic fsm.UUID) election {
 	t, ok := img.Topic(topic)
 	if ok && topicconfig.UncleanLeaderElection(img, e.Defaults.Topics, t.Name()) {
@@ -37,7 +38,7 @@ func (e *Env) automatic(img *fsm.Image, topic fsm.UUID) election {
 	return electOnline
 }
 
-// electLeaderless looks for leaders of all partitions that have none.
+// electLeaderless tries to elect a leader for every leaderless partition.
 func (e *Env) electLeaderless(img *fsm.Image, mayLead func(int32) bool) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	for id := range img.Leaderless() {

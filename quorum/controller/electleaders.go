@@ -8,9 +8,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// ElectLeaders elects leaders on request (Kafka's ElectLeaders): the preferred ones, or, whatever the topic's
-// configuration says, unclean ones. With no partition named all are meant, and those where nothing had to be done are
-// left out of the answer. Each partition is judged alone; the good ones take effect together.
+// ElectLeaders implements Kafka's ElectLeaders (KIP-460). A requested unclean election ignores the topic's
+// unclean.leader.election.enable and picks the longest live log.
+//
+// Each partition is decided separately, and the elections are written in one batch. An empty partition list means all
+// partitions. The reply then omits those that needed no election.
 func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersRequest) Decision[*controllerv1.ElectLeadersResponse] {
 	kind := electPreferred
 	switch req.GetType() {
@@ -68,7 +70,7 @@ func (e *Env) electionReason(img *fsm.Image, kind election, records []*metadatav
 	return why
 }
 
-// candidatesFor lists the partitions where such an election may have something to do.
+// candidatesFor returns the leaderless partitions for an unclean election, and the imbalanced ones otherwise.
 func candidatesFor(img *fsm.Image, kind election) []*controllerv1.TopicPartition {
 	ids := img.Imbalanced()
 	if kind == electUnclean {
@@ -83,7 +85,7 @@ func candidatesFor(img *fsm.Image, kind election) []*controllerv1.TopicPartition
 	return out
 }
 
-// electOne holds one election. The error is absent when a leader was elected.
+// electOne holds one election. It returns either an error or the record.
 func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) (*controllerv1.Error, *metadatav1.PartitionChange) {
 	topic, ok := v.img.TopicByName(tp.GetTopic())
 	if !ok {

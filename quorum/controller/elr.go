@@ -7,13 +7,25 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// eligibility is what an election has to know of KIP-966; the zero value is that it is off.
+// eligibility holds the inputs for the eligible leader replicas (ELR) of KIP-966. The zero value means that ELR is off.
+//
+// The high watermark stops while the ISR is smaller than min.insync.replicas. A replica that leaves the ISR at that
+// point keeps every committed record, so it can still be elected safely. With min.insync.replicas=2:
+//
+//	event             ISR      ELR
+//	start             [1 2 3]  []
+//	3 is fenced       [1 2]    []     1 and 2 commit without 3
+//	2 is fenced       [1]      [2]    commits stop
+//	1 is fenced       []       [1 2]
+//	2 is unfenced     [2]      [1]    a clean election
+//
+// Without the ELR, the partition would have to wait for broker 1.
 type eligibility struct {
-	// elr says that the feature is on.
+	// elr is true if the feature is enabled.
 	elr bool
 	// minISR is the topic's min.insync.replicas.
 	minISR int
-	// lost brokers came back without proof that they have what they had: they are in no list of eligible replicas.
+	// lost is a broker that must leave the ELR, or nil.
 	lost *logLoss
 }
 
@@ -42,7 +54,6 @@ func (l *logLoss) empties(p *fsm.Partition) bool {
 	return l.kind == lostEverything || l.kind == lostDirectories && p.DirectoryOf(l.broker) == fsm.UnassignedDirectory
 }
 
-// eligibility of the partitions of a topic.
 func (e *Env) eligibility(img *fsm.Image, topic fsm.UUID) eligibility {
 	if img.FeatureLevel(fsm.FeatureELR) == 0 {
 		return eligibility{}
@@ -54,7 +65,7 @@ func (e *Env) eligibility(img *fsm.Image, topic fsm.UUID) eligibility {
 	return eligibility{elr: true, minISR: minISR}
 }
 
-// change begins a change of a partition. Of the brokers that may lead those do that serve the directory of their replica.
+// change returns a builder for a partition. It narrows mayLead to replicas in online directories.
 func (e *Env) change(img *fsm.Image, id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) *change {
 	c := newChange(id, was, mayLead)
 	if len(was.Directories) > 0 {
@@ -65,8 +76,8 @@ func (e *Env) change(img *fsm.Image, id fsm.PartitionID, was fsm.Partition, mayL
 	return c
 }
 
-// eligible are the lists of KIP-966 for the target ISR (PartitionChangeBuilder.populateTargetElr). Whoever was in the
-// ISR when it was large enough has every committed record, until it proves otherwise or the ISR is large enough again.
+// eligible returns the ELR and the last known ELR for the target ISR, like Kafka's PartitionChangeBuilder. Both are
+// empty once the ISR reaches min.insync.replicas again.
 func (c *change) eligible() (elr, lastKnown []int32) {
 	if !c.elr || c.was.AwaitingInventory || c.enough(c.isr) {
 		return nil, nil
@@ -103,10 +114,11 @@ func (c *change) lastKnownELR(elr []int32) []int32 {
 	return append(slices.Clone(list), c.lost.broker)
 }
 
-// enough tells whether an ISR has min.insync.replicas, so that its leader acknowledges records that no other replica has.
+// enough reports whether the high watermark can advance with this ISR. As in Kafka, min.insync.replicas is capped at
+// the replication factor.
 func (c *change) enough(isr []int32) bool { return len(isr) >= min(c.minISR, len(c.replicas)) }
 
-// sameOrder keeps the order of the present list when it has the same members, so that nothing changes by it.
+// sameOrder returns the current ELR if it has the same members as elr, so that order alone never causes a record.
 func (c *change) sameOrder(elr []int32) []int32 {
 	if len(elr) != len(c.was.ELR) || len(without(c.was.ELR, elr...)) > 0 {
 		return elr
@@ -114,8 +126,9 @@ func (c *change) sameOrder(elr []int32) []int32 {
 	return c.was.ELR
 }
 
-// lastKnownLeader is the leader of a partition that has neither ISR nor eligible replicas: the one that led it last, if
-// it is up. It may have lost records. While somebody leads, what was known before is out of date.
+// lastKnownLeader returns the only member of the last known ELR, if it is available and the partition has no leader,
+// ISR or ELR. It may have lost unflushed records, but there is no better replica to wait for. With several members,
+// [ElectLongestLogs] decides.
 func (c *change) lastKnownLeader(elr, lastKnown []int32) (int32, bool) {
 	if !c.elr || c.was.Leader != noLeader || len(c.isr) > 0 || len(elr) > 0 || len(lastKnown) != 1 {
 		return noLeader, false
@@ -124,11 +137,11 @@ func (c *change) lastKnownLeader(elr, lastKnown []int32) (int32, bool) {
 	return id, slices.Contains(c.replicas, id) && c.mayLead(id)
 }
 
-// keepLastMember writes down what is known of a partition that loses its last ISR member: with ELR off that member itself,
-// else who led last.
+// keepLastMember keeps one member in the ISR when ELR is off. Nothing else would record which replica can be elected
+// cleanly.
 func (c *change) keepLastMember(now *fsm.Partition) {
 	now.ISR, now.ELR, now.LastKnownELR = c.lastMember(), nil, nil
-	if len(now.ISR) == 0 { // it was empty when ELR was on, and what is known stays known
+	if len(now.ISR) == 0 { // emptied while ELR was on, so keep the lists from then
 		now.ELR, now.LastKnownELR = c.was.ELR, c.was.LastKnownELR
 	}
 }

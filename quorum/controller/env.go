@@ -9,19 +9,20 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Env is everything a decision may know besides the image and the request.
+// Env holds the inputs of a decision other than the image and the request. Time and randomness are passed in, so that
+// tests can repeat a decision exactly.
 type Env struct {
-	// Now is the controller's wall clock at the decision.
+	// Now is the time of the decision.
 	Now time.Time
-	// Rand is where topic ids and placements come from.
+	// Rand is the source for ids and replica placement.
 	Rand *rand.Rand
-	// Limits bound what one request may ask for.
+	// Limits bounds the size of the decision.
 	Limits Limits
 	// Defaults are the controller's static configuration.
 	Defaults Defaults
-	// Cause says who asked; it goes into every batch. Nil stands for the controller's own duties.
+	// Cause identifies the requester and is stored in every batch. It is nil for the controller's own tasks.
 	Cause *metadatav1.Cause
-	// RequestID is the same in every attempt at one request; it goes into every batch.
+	// RequestID is the same for all retries of a request. It is stored in every batch.
 	RequestID fsm.UUID
 	// SoftState is read-only for a decision; see [Decision].Update.
 	SoftState
@@ -40,31 +41,31 @@ type SoftState struct {
 	Voters []int32
 }
 
-// Limits bound what one decision may write (I20).
+// Limits bounds the size of decisions (I20) and how long elections wait.
 type Limits struct {
 	// MaxRecordsPerBatch is the number of records that one batch may hold.
 	MaxRecordsPerBatch int
-	// MaxBatchBytes is the encoded size of one batch. It leaves room for the envelope in an entry of 1 MiB.
+	// MaxBatchBytes is the largest encoded batch. With its envelope, it must fit into a Raft entry of 1 MiB.
 	MaxBatchBytes int
-	// MaxPartitionsPerRequest is the number of partitions that one CreateTopics request may ask for.
+	// MaxPartitionsPerRequest is the number of partitions that one request may create.
 	MaxPartitionsPerRequest int64
-	// MaxElectionsPerRun is the number of leaders that one run of a periodic duty may move.
+	// MaxElectionsPerRun is the number of elections in one run of a periodic task.
 	MaxElectionsPerRun int
-	// MaxRecoveriesPerRun is the number of leaders that one run elects from inventories. After a restore every partition
-	// waits for one, and the next run follows at once.
+	// MaxRecoveriesPerRun is the number of elections in one run of ElectFromInventories. It is higher, because all
+	// partitions are offline after a restore.
 	MaxRecoveriesPerRun int
-	// RecoveryElectionWait is recovery.election.wait.ms: how long an operator who wants leaders elected without all
-	// inventories is asked to wait for them, counted from the claim.
+	// RecoveryElectionWait is recovery.election.wait.ms. For this long after the controller becomes active,
+	// ElectAwaiting is refused unless the operator forces it.
 	RecoveryElectionWait time.Duration
 	// UncleanRecoveryTimeout is unclean.recovery.timeout.ms: how long a partition waits for missing in-sync replicas
 	// after a power failure. A negative value means forever.
 	UncleanRecoveryTimeout time.Duration
 }
 
-// DefaultRecoveryElectionWait is enough for a broker to start and to look at its logs.
+// DefaultRecoveryElectionWait gives a broker enough time to start and open its logs.
 const DefaultRecoveryElectionWait = time.Minute
 
-// DefaultLimits are the limits of the log format and of Kafka.
+// DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{
 		MaxRecordsPerBatch:      10_000,
@@ -77,7 +78,7 @@ func DefaultLimits() Limits {
 	}
 }
 
-// Defaults are the values that a request leaves open.
+// Defaults holds the static configuration that decisions use.
 type Defaults struct {
 	// NumPartitions is num.partitions.
 	NumPartitions int32
@@ -89,15 +90,15 @@ type Defaults struct {
 	AutoLeaderRebalance bool
 	// TopicDeletion is delete.topic.enable.
 	TopicDeletion bool
-	// MutationWindow is how much of a quota of controller_mutation_rate can be saved up.
+	// MutationWindow sets the burst size of controller_mutation_rate quotas.
 	MutationWindow MutationWindow
-	// CreateTopicPolicy has a say in which topics may be created; nil for none.
+	// CreateTopicPolicy restricts new topics. It may be nil.
 	CreateTopicPolicy CreateTopicPolicy
-	// Tokens is about delegation tokens.
+	// Tokens configures delegation tokens.
 	Tokens TokenDefaults
 }
 
-// KafkaDefaults are Kafka's own defaults.
+// KafkaDefaults returns the default configuration of Apache Kafka.
 func KafkaDefaults() Defaults {
 	return Defaults{NumPartitions: 1, ReplicationFactor: 1, AutoLeaderRebalance: true, TopicDeletion: true}
 }

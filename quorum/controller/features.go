@@ -10,7 +10,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// finalizedLevel is the level that the cluster is at. Every cluster is at level 1 of [FeatureName] without a record of it.
+// finalizedLevel returns the cluster's level of a feature. [FeatureName] is always at level 1 and has no record.
 func finalizedLevel(img *fsm.Image, name string) int32 {
 	if name == FeatureName {
 		return FeatureLevel
@@ -18,9 +18,10 @@ func finalizedLevel(img *fsm.Image, name string) int32 {
 	return img.FeatureLevel(name)
 }
 
-// UpdateFeatures changes levels of features (Kafka's UpdateFeatures, version 2): all of them or none. A level must be
-// one that this build, every voter and every registered broker supports. Downgrades must be asked for as
-// such, and are made only while nothing depends on what the higher level wrote.
+// UpdateFeatures implements Kafka's UpdateFeatures version 2 (KIP-584): either all updates apply or none does.
+//
+// This build, every voter and every registered broker must support the new level, because they all fold the same
+// records. A downgrade must be marked as one. It is refused while the metadata depends on the higher level.
 func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRequest) Decision[*controllerv1.UpdateFeaturesResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UpdateFeaturesResponse]{Refused: refused}
@@ -90,7 +91,7 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 	return nil
 }
 
-// unsupported says who cannot do with a level of a feature, or nothing.
+// unsupported names a process that does not support the level. It returns "" if all do.
 func (e *Env) unsupported(img *fsm.Image, name string, level int32) string {
 	i := slices.IndexFunc(fsm.Supported(), func(f fsm.Feature) bool { return f.Name == name })
 	if i < 0 {
@@ -112,8 +113,8 @@ func (e *Env) unsupported(img *fsm.Image, name string, level int32) string {
 	return ""
 }
 
-// supports tells whether a registration covers a level. One that does not name the feature supports it at 0, which is
-// without it; [FeatureName] is at 1 without being named.
+// supports reports whether a registration's feature ranges include the level. A missing feature is supported at level 0
+// (off) only, except [FeatureName], which defaults to 1.
 func supports(features []fsm.Feature, name string, level int32) bool {
 	for _, f := range features {
 		if f.Name == name {
@@ -123,8 +124,8 @@ func supports(features []fsm.Feature, name string, level int32) bool {
 	return level == 0 || (name == FeatureName && level == FeatureLevel)
 }
 
-// checkDowngrade refuses to go below what the metadata already needs. With ELR off an empty ISR says that nobody has the
-// records, which is not what it said when it was written (I8).
+// checkDowngrade refuses to turn ELR off while a partition has an empty ISR. Only the ELR records which replicas of
+// that partition are complete, so it could never again have a clean election (I8).
 func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Error {
 	if name != fsm.FeatureELR || level > 0 {
 		return nil
@@ -142,8 +143,9 @@ func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Erro
 	return nil
 }
 
-// updateRecords are the level and what goes with it. While ELR is on, min.insync.replicas is set for the whole cluster
-// and for no single broker, so that everybody means the same by it (KIP-966).
+// updateRecords returns the level's record and the config changes that it requires. With ELR on, min.insync.replicas is
+// set for the cluster and not for single brokers, because the controller and all leaders must use the same value
+// (KIP-966).
 func (e *Env) updateRecords(img *fsm.Image, update *controllerv1.FeatureUpdate) []*metadatav1.Record {
 	name, level := update.GetName(), update.GetLevel()
 	if level == finalizedLevel(img, name) {
@@ -159,9 +161,11 @@ func (e *Env) updateRecords(img *fsm.Image, update *controllerv1.FeatureUpdate) 
 	return append(records, e.minISRRecords(img)...)
 }
 
-// beginELR are the records that turn eligible leader replicas on in a new cluster, as Kafka does from 4.1 on. The first broker that
-// registers decides, because it knows its own min.insync.replicas, which the cluster's value replaces: the greater of its value and
-// the controller's is taken. A cluster that has or had a broker, a topic, a feature or configs of its own is not new.
+// beginELR returns the records that turn ELR on in a new cluster, as Kafka does since 4.1. It returns nil if the
+// cluster was restored, or has a broker, a topic, a feature level or its own min.insync.replicas.
+//
+// This happens at the first registration and not at init. The cluster-wide min.insync.replicas overrides the brokers'
+// files, and only a broker knows the value in its file. The higher of that value and the controller's is used.
 func (e *Env) beginELR(img *fsm.Image, req *controllerv1.RegisterRequest) []*metadatav1.Record {
 	const key = topicconfig.MinInSyncReplicas
 	cluster := fsm.BrokerResource("")
@@ -190,7 +194,7 @@ func (e *Env) minISRRecords(img *fsm.Image) []*metadatav1.Record {
 	const key = topicconfig.MinInSyncReplicas
 	var records []*metadatav1.Record
 	if _, ok := img.ConfigValue(fsm.BrokerResource(""), key); !ok {
-		v, _ := topicconfig.Effective(img, e.Defaults.Topics, "", key) // no topic has this name
+		v, _ := topicconfig.Effective(img, e.Defaults.Topics, "", key) // the empty topic name selects the default
 		records = append(records, configRecord(fsm.BrokerResource(""), key, v.Value, true))
 	}
 	for b := range img.Brokers() {

@@ -10,7 +10,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// brokerState is where a broker stands in its life, as the controller wants it.
+// brokerState is a broker's lifecycle state as the controller sees it (Kafka's BrokerControlState).
 //
 //	              caught up, ready          leads something, wants to stop
 //	FENCED ------------------------> UNFENCED ------------------> CONTROLLED SHUTDOWN
@@ -38,13 +38,15 @@ func stateOf(b *fsm.Broker) brokerState {
 	return stateUnfenced
 }
 
-// isCaughtUp compares with the broker's own registration, a target that does not move while the metadata grows.
+// isCaughtUp reports whether a broker has applied its own registration. The end of the log would be a moving target,
+// which a broker in a busy cluster might never reach.
 func isCaughtUp(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 	return req.GetMetadataOffset() >= b.Epoch
 }
 
-// NeedsDecision tells whether a heartbeat may change the metadata or depends on what other brokers have applied. If it
-// does not, [Heartbeat] answers it from any image and needs no soft state, so that the session's own goroutine can.
+// NeedsDecision reports whether a heartbeat must go through the active controller's queue. Nearly all heartbeats change
+// nothing. For those, the session's goroutine calls [Heartbeat] directly, with any image and no soft state, so a long
+// queue cannot delay them.
 func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -64,7 +66,7 @@ func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
 }
 
 func mayUnfence(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) bool {
-	// Only a new incarnation leaves controlled shutdown, or replaces the last directory that failed.
+	// A broker must restart to leave controlled shutdown, or to replace its last directory.
 	if len(b.Directories) == 0 || b.InControlledShutdown || b.HeldFenced() {
 		return false
 	}
@@ -76,7 +78,8 @@ func mayUnfence(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest)
 	return rival == nil
 }
 
-// Heartbeat decides what a heartbeat changes (Kafka's BrokerHeartbeatManager). In the steady state it changes nothing.
+// Heartbeat implements Kafka's BrokerHeartbeat. It fences or unfences the broker, advances its controlled shutdown, or
+// records changes of its directories.
 func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -92,8 +95,8 @@ func Heartbeat(img *fsm.Image, env *Env, req *controllerv1.SessionRequest) Decis
 	return d
 }
 
-// heartbeat decides one thing at a time: what the broker says of its directories comes first, so that nobody is unfenced
-// with one that failed, and its state with the next heartbeat. A goodbye has no next one.
+// heartbeat handles directory changes first and leaves the state change to the next heartbeat. That way a broker is
+// never unfenced with a failed directory. A goodbye is handled immediately, because no heartbeat follows it.
 func (e *Env) heartbeat(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	if reportsDirectoryChange(b, req) && !req.GetGoodbye() {
 		return e.updateDirectories(img, b, req)
@@ -107,14 +110,14 @@ func (e *Env) heartbeat(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 	return d
 }
 
-// currentRegistration returns the registration of a broker, and whether this broker epoch holds it. A registration of an earlier
-// lineage is void: nobody holds it.
+// currentRegistration returns a broker's registration and reports whether epoch is its current epoch (I19). A
+// registration from before a restore matches no epoch.
 func currentRegistration(img *fsm.Image, id int32, epoch int64) (*fsm.Broker, bool) {
 	b, ok := img.Broker(id)
 	return b, ok && b.Epoch == epoch && epoch != fsm.VoidEpoch
 }
 
-// staleBroker is the answer to a broker epoch that does not hold the registration b, which is nil if there is none.
+// staleBroker returns the error for an outdated broker epoch. b is nil if the broker is not registered.
 func staleBroker(b *fsm.Broker, id int32, epoch int64) *controllerv1.Error {
 	const stale = controllerv1.ErrorCode_ERROR_CODE_STALE_BROKER_EPOCH
 	switch {
@@ -126,7 +129,8 @@ func staleBroker(b *fsm.Broker, id int32, epoch int64) *controllerv1.Error {
 	return itemError(stale, "broker %d is registered with broker epoch %d, not %d", id, b.Epoch, epoch)
 }
 
-// nextState is Kafka's table (BrokerHeartbeatManager.calculateNextBrokerState), with the goodbye of a process besides.
+// nextState follows Kafka's BrokerHeartbeatManager.calculateNextBrokerState. Skiff adds the goodbye, a last heartbeat
+// that ends the session so that the next process need not wait for it to expire.
 func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.SessionRequest) brokerState {
 	now := stateOf(b)
 	switch {
@@ -150,8 +154,9 @@ func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 	return now
 }
 
-// handedOver tells whether every active broker has applied the changes that took the leaderships away. A controller
-// that has just taken over does not know the offset of those changes; all it has applied itself contains them.
+// handedOver reports whether every active broker has applied the leader changes of a controlled shutdown. If the broker
+// stopped earlier, the others would still send clients to it. A new controller does not know the offset of those
+// changes and uses its own applied offset, which is at least as high.
 func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
 	offset, ok := e.Liveness.ControlledShutdownOffset(broker)
 	if !ok {
@@ -160,7 +165,7 @@ func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
 	return offset <= e.Liveness.LowestActiveOffset(img)
 }
 
-// transition makes the records that take the broker to its next state.
+// transition returns the decision that moves the broker to its next state.
 func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	var d Decision[*controllerv1.SessionResponse]
 	switch next {
@@ -206,7 +211,8 @@ func fenceReason(b *fsm.Broker, req *controllerv1.SessionRequest) *metadatav1.Re
 	return reason("broker_stopped", "broker %d leads nothing and may stop", b.ID)
 }
 
-// fence makes the records that fence brokers: partition changes first, the registrations last.
+// fence yields the records that fence brokers. Partition changes come first, because a fenced broker must not lead
+// (I7).
 func (e *Env) fence(img *fsm.Image, brokers []*fsm.Broker) iter.Seq[*metadatav1.Record] {
 	return func(yield func(*metadatav1.Record) bool) {
 		for rec := range e.leave(img, idsOf(brokers), nil) {
@@ -222,7 +228,7 @@ func (e *Env) fence(img *fsm.Image, brokers []*fsm.Broker) iter.Seq[*metadatav1.
 	}
 }
 
-// fencings are the registration changes that fence brokers, without the partitions that must change before.
+// fencings returns only the registration changes of fence.
 func fencings(brokers []*fsm.Broker) []*metadatav1.Record {
 	records := make([]*metadatav1.Record, len(brokers))
 	for i, b := range brokers {
@@ -231,8 +237,8 @@ func fencings(brokers []*fsm.Broker) []*metadatav1.Record {
 	return records
 }
 
-// unfence makes the batches that unfence a broker. The registration comes first, because a fenced broker must not lead
-// (I7). The broker joins no ISR by this; the leaders ask for that when it has caught up.
+// unfence returns the batches that unfence a broker and elect it for leaderless partitions. The registration comes
+// first (I7). The broker joins other ISRs later, when their leaders see that it has caught up.
 func (e *Env) unfence(img *fsm.Image, b *fsm.Broker) []*metadatav1.Batch {
 	records := []*metadatav1.Record{registrationChange(&metadatav1.BrokerRegistrationChange{
 		BrokerId: b.ID, BrokerEpoch: b.Epoch, Fenced: proto.Bool(false),
@@ -241,7 +247,7 @@ func (e *Env) unfence(img *fsm.Image, b *fsm.Broker) []*metadatav1.Batch {
 	return e.batches(img, reason("broker_unfenced", "broker %d has caught up and is ready", b.ID), records)
 }
 
-// beginShutdown makes the records that take a broker into controlled shutdown, and what is left to do on a repetition.
+// beginShutdown returns the records that start a controlled shutdown, or complete an interrupted start.
 func (e *Env) beginShutdown(img *fsm.Image, b *fsm.Broker) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	if !b.InControlledShutdown {

@@ -11,11 +11,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// heartbeatInput is a broker as it stands, and what its heartbeat says.
+// heartbeatInput is a broker's state and the content of its heartbeat.
 type heartbeatInput struct {
 	state      brokerState
 	leads      bool
-	behind     bool // of the broker's own registration
+	behind     bool // has not applied its own registration
 	wantFence  bool
 	wantStop   bool
 	goodbye    bool
@@ -52,8 +52,7 @@ var heartbeatTable = []struct {
 	{"goodbye, shutting down, leads", heartbeatInput{state: stateControlledShutdown, goodbye: true, leads: true}, stateShutdownNow},
 }
 
-// TestNextStateFollowsKafkasTable runs every row of BrokerHeartbeatManager.calculateNextBrokerState, and what
-// a goodbye adds to it.
+// The test covers every case of Kafka's BrokerHeartbeatManager.calculateNextBrokerState, plus the goodbye.
 func TestNextStateFollowsKafkasTable(t *testing.T) {
 	for _, row := range heartbeatTable {
 		t.Run(row.name, func(t *testing.T) { checkNextState(t, row.in, row.want) })
@@ -96,7 +95,7 @@ func checkNextState(t *testing.T, in heartbeatInput, want brokerState) {
 	}
 }
 
-// TestSteadyHeartbeatsDecideNothing: the session's goroutine answers them, without soft state.
+// The session's goroutine must be able to handle these heartbeats without soft state.
 func TestSteadyHeartbeatsDecideNothing(t *testing.T) {
 	w := newWorld(t)
 	b := w.up(1)
@@ -111,7 +110,6 @@ func TestSteadyHeartbeatsDecideNothing(t *testing.T) {
 	}
 }
 
-// TestCatchUpTargetIsFixedAtRegistration: metadata written after the registration does not move it.
 func TestCatchUpTargetIsFixedAtRegistration(t *testing.T) {
 	w := newWorld(t)
 	w.up(2)
@@ -137,7 +135,7 @@ func (w *world) up(id int32) *fsm.Broker {
 	return b
 }
 
-// create makes a topic by hand, a list of replicas for each partition.
+// create creates a topic with the given replicas for each partition.
 func (w *world) create(name string, replicas ...[]int32) {
 	t := &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1}
 	for i, ids := range replicas {
@@ -150,7 +148,7 @@ func (w *world) create(name string, replicas ...[]int32) {
 	commit(w, d, nil)
 }
 
-// setState puts a broker into a state, whatever leads there. What a state forbids must not be asked for.
+// setState forces a broker into a state. The caller must keep the image valid: a fenced broker cannot be a leader.
 func (w *world) setState(id int32, state brokerState, inShutdown bool) {
 	b, _ := w.img.Broker(id)
 	change := &metadatav1.BrokerRegistrationChange{BrokerId: id, BrokerEpoch: b.Epoch}
@@ -168,7 +166,7 @@ func (w *world) setState(id int32, state brokerState, inShutdown bool) {
 	w.fold(batch)
 }
 
-// TestHeartbeatsOfAReplacedProcessDoNotRenew: a session is of exactly one broker epoch.
+// A session belongs to exactly one broker epoch.
 func TestHeartbeatsOfAReplacedProcessDoNotRenew(t *testing.T) {
 	w := newWorld(t)
 	old := w.up(1)

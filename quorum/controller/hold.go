@@ -10,17 +10,17 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// HoldBroker keeps a broker from leading (DRAINED) or from serving at all (FENCED) until it is resumed, whatever its
-// process says or how often it starts again. Kafka has no such request.
+// HoldBroker drains, fences or resumes a broker for an operator. A hold survives heartbeats and restarts until the
+// broker is resumed. Kafka has no such request (ADR 0034).
 //
-// A drained broker goes on following and stays in its ISRs; its leaderships move to other members, and it leads only
-// where nobody else can. A fenced one leaves its ISRs. Like any fencing and shutdown the decision may span batches and can
-// be made again after any of them: repeating it does what is left to do.
+// A drained broker keeps replicating and stays in its ISRs, so durability is not reduced. It leads only partitions that
+// no other replica can lead. A fenced broker leaves its ISRs. The decision may span several batches; repeating the
+// request completes an interrupted one.
 //
-// A broker that is held fenced cannot be drained: that would let it serve again, which only a resumption may do.
+// Draining a broker that is held fenced is refused, because it would unfence the broker as a side effect.
 func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) Decision[*controllerv1.HoldBrokerResponse] {
-	// A restored broker that is held fenced may have the greatest logs, and their partitions wait for it: it is resumed also
-	// before the lineage is confirmed, and its logs are elected like all others. A fence could cause unclean elections.
+	// Resuming is allowed before a restore is confirmed, because partitions may be waiting for the held broker's logs.
+	// Fencing is not allowed, because it could cause unclean elections.
 	if refused := refuseUnconfirmed(img); refused != nil && req.GetHold() != metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
 		return Decision[*controllerv1.HoldBrokerResponse]{Refused: refused}
 	}
@@ -60,18 +60,18 @@ func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) D
 	return d
 }
 
-// holding is one HoldBroker request on its way to a decision.
+// holding holds the state of one HoldBroker request.
 type holding struct {
 	img    *fsm.Image
 	env    *Env
 	broker *fsm.Broker
-	// hold that the broker shall have.
+	// hold is the requested state.
 	hold metadatav1.BrokerHold
-	// remaining counts the leaderships that a drained broker keeps because nobody else can take them.
+	// remaining counts the partitions that a drained broker keeps leading because no other replica can.
 	remaining int32
 }
 
-// drain makes the records of a drain: the hold first, because the elections depend on it.
+// drain returns the records of a drain. The hold comes first, so that a new controller can finish the elections.
 func (h *holding) drain() []*metadatav1.Record {
 	records := h.holdRecord(nil)
 	moves := h.moveLeadersOff(h.broker.ID)
@@ -79,7 +79,7 @@ func (h *holding) drain() []*metadatav1.Record {
 	return append(records, moves...)
 }
 
-// fence makes the records of a fencing: partition changes first, the registration last.
+// fence returns the partition changes, followed by the registration change (I7).
 func (h *holding) fence() []*metadatav1.Record {
 	if h.broker.Fenced {
 		return h.holdRecord(nil)
@@ -87,9 +87,8 @@ func (h *holding) fence() []*metadatav1.Record {
 	return append(h.env.leaveISRs(h.img, []int32{h.broker.ID}), h.holdRecord(proto.Bool(true))...)
 }
 
-// resume makes the records that end a hold. Other brokers that are drained give up what this one may lead from now on. It
-// gets back what it is preferred for like any broker that comes back; and one that was held fenced is unfenced by its next
-// heartbeat.
+// resume returns the records that end a hold. The broker takes over what other drained brokers had to keep leading.
+// [BalanceLeaders] later returns its preferred partitions. A fenced broker is unfenced by its next heartbeat.
 func (h *holding) resume() []*metadatav1.Record {
 	records := h.holdRecord(nil)
 	for b := range h.img.Brokers() {
@@ -100,7 +99,7 @@ func (h *holding) resume() []*metadatav1.Record {
 	return records
 }
 
-// holdRecord is the record of the hold, none if the broker has it.
+// holdRecord returns the registration change, or nil if nothing changes.
 func (h *holding) holdRecord(fenced *bool) []*metadatav1.Record {
 	if h.broker.Hold == h.hold && fenced == nil {
 		return nil
@@ -110,7 +109,7 @@ func (h *holding) holdRecord(fenced *bool) []*metadatav1.Record {
 	})}
 }
 
-// moveLeadersOff moves the leaderships of a drained broker to whoever else can lead, seen from after the hold.
+// moveLeadersOff elects other leaders for a drained broker's partitions, as if the requested hold were already applied.
 func (h *holding) moveLeadersOff(drained int32) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	mayLead := active(h.img)
@@ -136,7 +135,7 @@ func (h *holding) isDrained(id int32) bool {
 	return ok && b.Drained()
 }
 
-// ledByDrained yields what drained brokers lead.
+// ledByDrained yields the partitions that drained brokers lead.
 func ledByDrained(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 	return func(yield func(fsm.PartitionID) bool) {
 		for b := range img.Brokers() {

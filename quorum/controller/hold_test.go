@@ -9,8 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestAnInterruptedDrainIsFinished: the controller that drained a broker committed only the first batch. The next one
-// takes the leaderships off it at its first look, and so does a repetition of the request.
+// Only the first batch of a drain is committed. Both the next controller and a repeated request must finish it.
 func TestAnInterruptedDrainIsFinished(t *testing.T) {
 	drain := &controllerv1.HoldBrokerRequest{BrokerId: 1, Hold: metadatav1.BrokerHold_BROKER_HOLD_DRAINED}
 	for name, finish := range map[string]func(*world) []*metadatav1.Batch{

@@ -9,9 +9,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Idempotent makes a decision that answers a retry as it answered the first attempt. What a request with an id was
-// answered is written down as the last record of what it changed, so that it is known exactly where the change is known:
-// also to another controller, and after a restart. A request that changed nothing is decided again.
+// Idempotent wraps a decision so that a retry gets the response of the first attempt. Otherwise a CreateTopics that is
+// retried after a failover would fail with TOPIC_ALREADY_EXISTS.
+//
+// The response is stored as the last record of the request's batch, so every node that has the change also has the
+// response. A cache in memory would be lost in exactly the failover that causes the retry (ADR 0029). A request that
+// changed nothing is decided again.
 func Idempotent[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		kind := kindOf(req)
@@ -29,7 +32,7 @@ func Idempotent[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 	}
 }
 
-// kindOf is the full name of a request's message, empty for what is none.
+// kindOf returns the full protobuf name of a request, or "" if it is not a protobuf message.
 func kindOf(req any) string {
 	m, ok := req.(proto.Message)
 	if !ok {
@@ -38,7 +41,7 @@ func kindOf(req any) string {
 	return string(m.ProtoReflect().Descriptor().FullName())
 }
 
-// storedResponse is the first answer. It is true at the metadata offset of its record.
+// storedResponse decodes the first attempt's response, and sets its metadata offset to where it was stored.
 func storedResponse[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	var reply Resp
 	m, ok := any(reply).(proto.Message)
@@ -57,8 +60,8 @@ func storedResponse[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	return Decision[Resp]{Reply: typed}
 }
 
-// storeResponse adds the answer to the batch. One that has no room is not kept: then a retry is decided again, as for a
-// request without an id.
+// storeResponse appends the response to the batch if it fits. Otherwise a retry is decided again, like a request
+// without an id.
 func (e *Env) storeResponse(batch *metadatav1.Batch, kind string, reply any) {
 	m, ok := reply.(proto.Message)
 	if !ok {
@@ -71,7 +74,7 @@ func (e *Env) storeResponse(batch *metadatav1.Batch, kind string, reply any) {
 	record := &metadatav1.Record{Kind: &metadatav1.Record_RequestAnswered{RequestAnswered: &metadatav1.RequestAnswered{
 		RequestId: e.RequestID.Bytes(), RequestKind: kind, Answer: body,
 	}}}
-	// A record is a field of its batch: its tag and length take up to 6 bytes besides.
+	// The record's tag and length add up to 6 bytes.
 	if len(batch.GetRecords()) >= e.Limits.MaxRecordsPerBatch || proto.Size(batch)+proto.Size(record)+6 > e.Limits.MaxBatchBytes {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestARetryGetsTheFirstAnswer, from a controller that knows nothing but the image, and changes nothing.
+// A retry gets the stored response and writes nothing, even on a controller that has only the image.
 func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	w := newWorld(t)
 	for id := range int32(3) {
@@ -45,7 +45,7 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	}
 }
 
-// TestAnOversizedResponseIsNotStored: the request takes effect all the same, and its retry is decided again (I20).
+// The request still takes effect, and its retry is decided again (I20).
 func TestAnOversizedResponseIsNotStored(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)

@@ -12,24 +12,26 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Bounds of what one broker may report (I20).
+// Limits for the inventory of one broker (I20).
 const (
 	maxReportReplicas = 2_000_000
 	maxReportStrays   = 200_000
 )
 
-// Inventories is what brokers have reported of their logs. It is soft state of one claim, beside [Liveness]: it has no
-// lock, its owner guards it, and losing it is never unsafe, because brokers report again at a new claim. A nil one is
-// empty.
+// Inventories holds the logs that each broker has reported. Elections use it when the metadata does not identify a
+// complete replica: after a restore, after an undelete, and in unclean elections.
+//
+// It is soft state, and brokers report again to every new controller. It is not safe for concurrent use. Reading from a
+// nil *Inventories finds no reports.
 type Inventories struct {
-	// since is when this controller began to listen.
+	// since is when this controller became active.
 	since time.Time
-	// claimed is the metadata offset of the claim that it began with. A report that was made before it is none of this claim: it
-	// may not know of a deletion that the last controller decided.
+	// claimed is the metadata offset of this controller's claim. Older reports are refused, because they may predate a
+	// deletion by the previous controller.
 	claimed int64
 	reports map[int32]*InventoryReport
-	// required are the metadata offsets that the next report of a broker has to reach: it had replicas of topics that were deleted
-	// below them, and has not told what became of these.
+	// required maps a broker to the metadata offset that its report must cover. Deleting a topic sets it, because
+	// earlier reports do not list that topic's strays.
 	required map[int32]int64
 	// received counts the reports.
 	received uint64
@@ -42,27 +44,27 @@ func NewInventories() *Inventories {
 	return &Inventories{reports: map[int32]*InventoryReport{}, required: map[int32]int64{}}
 }
 
-// Reset begins anew, as a controller does that has just opened the claim at this metadata offset.
+// Reset drops all reports. It is called when a claim opens at the given metadata offset.
 func (v *Inventories) Reset(claimed int64, now time.Time) {
 	v.since, v.claimed, v.waits = now, claimed, nil
 	clear(v.reports)
 	clear(v.required)
 }
 
-// requireReport notes that brokers have to report again when they have applied the metadata below next.
+// requireReport marks the brokers' reports as outdated until they cover the metadata before offset next.
 func (v *Inventories) requireReport(brokers map[int32]bool, next int64) {
 	for id := range brokers {
 		v.required[id] = next
 	}
 }
 
-// upToDate tells whether a broker has reported, also what became of deleted topics.
+// upToDate reports whether a broker's inventory covers all topic deletions so far.
 func (v *Inventories) upToDate(img *fsm.Image, broker int32) bool {
 	r := v.of(img, broker)
 	return r != nil && r.offset >= v.required[broker]
 }
 
-// Report takes in a whole inventory; it replaces the broker's earlier one, unless that is one of a later incarnation.
+// Report replaces a broker's inventory, unless the stored one is from a later incarnation.
 func (v *Inventories) Report(r *InventoryReport) {
 	if was, ok := v.reports[r.broker]; !ok || was.epoch <= r.epoch {
 		v.reports[r.broker] = r
@@ -73,16 +75,17 @@ func (v *Inventories) Report(r *InventoryReport) {
 // Received returns the number of reports so far. When it grows, an election may have become possible.
 func (v *Inventories) Received() uint64 { return v.received }
 
-// Forget drops what a broker has reported.
+// Forget drops a broker's inventory.
 func (v *Inventories) Forget(broker int32) {
 	delete(v.reports, broker)
 	delete(v.required, broker)
 }
 
-// Reported tells whether the present incarnation of a broker has reported. What an earlier one had may be gone.
+// Reported reports whether a broker's current incarnation has sent an inventory.
 func (v *Inventories) Reported(img *fsm.Image, broker int32) bool { return v.of(img, broker) != nil }
 
-// of returns the report of a broker's present incarnation.
+// of returns the report of a broker's current incarnation, or nil. Earlier reports do not count, because a restart can
+// lose unflushed records.
 func (v *Inventories) of(img *fsm.Image, broker int32) *InventoryReport {
 	if v == nil {
 		return nil
@@ -118,44 +121,44 @@ func (v *Inventories) electionWait(id fsm.PartitionID, leaderEpoch int32, now ti
 	return electionWait{leaderEpoch: leaderEpoch, since: now}
 }
 
-// InventoryReport is the inventory of one incarnation of a broker. It is written until Seal and not afterwards.
+// InventoryReport is one broker's inventory. Build it with Add and Seal; it is read-only afterwards.
 type InventoryReport struct {
 	broker int32
 	epoch  int64
-	// offset is the metadata offset next after what the broker had applied when it looked.
+	// offset is the broker's next metadata offset at the time of the report.
 	offset int64
-	// replicas by partition, one for each once the report is sealed.
+	// replicas is sorted and has one entry per partition after Seal.
 	replicas []replicaLog
 	strays   int
 }
 
-// replicaLog is one log of a broker.
+// replicaLog describes one log on a broker.
 type replicaLog struct {
 	id              fsm.PartitionID
 	lastLeaderEpoch int32
-	// greatestEpoch is the greatest leader epoch that the log has seen. No leader may have it again (I9).
+	// greatestEpoch is the highest leader epoch that the log has seen, even without a record. A new leader must get a
+	// higher one (I9).
 	greatestEpoch int32
 	start, end    int64
-	// unreadable says that there is a log of which nothing is known: it could not be opened, and may be the greatest.
+	// unreadable is true if the log could not be opened. It may be the longest, so it must not count as empty.
 	unreadable bool
-	// stray is nil for a replica that the broker's metadata gives it.
+	// stray is nil if the replica is assigned to the broker.
 	stray *controllerv1.StrayReplica
-	// movedTo are the replicas that the lineage before had last, where this one began with others.
+	// movedTo is the partition's last replica list before a restore, if the restored list differs.
 	movedTo []int32
 	// reportedIn is the leader epoch that the leaderless partition had when the report arrived.
 	reportedIn int32
 }
 
-// noReplica is the log of a broker that has none.
+// noReplica represents a missing log. It compares like an empty one.
 var noReplica = replicaLog{lastLeaderEpoch: -1, greatestEpoch: -1}
 
-// NewInventoryReport begins the report of a broker that holds this broker epoch. metadataOffset is next after what it
-// had applied when it looked.
+// NewInventoryReport returns an empty report. metadataOffset is the broker's next metadata offset.
 func NewInventoryReport(broker int32, brokerEpoch, metadataOffset int64) *InventoryReport {
 	return &InventoryReport{broker: broker, epoch: brokerEpoch, offset: metadataOffset}
 }
 
-// Add takes in a part of the report. An error says what is wrong with it.
+// Add validates and appends one part of the report. Large inventories arrive in several messages.
 func (r *InventoryReport) Add(part []*controllerv1.ReplicaInventory) error {
 	if len(r.replicas)+len(part) > maxReportReplicas {
 		return fmt.Errorf("broker %d reports more than %d replicas", r.broker, maxReportReplicas)
@@ -197,8 +200,8 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 	return h, nil
 }
 
-// Seal ends the report. Of several logs of one partition the one that the broker's metadata gives it counts, else the
-// youngest stray, which is the one that a role would take back.
+// Seal sorts the report and keeps one log per partition: the assigned replica, or else the most recent stray. That is
+// the log which the broker would open.
 func (r *InventoryReport) Seal() {
 	slices.SortFunc(r.replicas, func(a, b replicaLog) int {
 		return cmp.Or(comparePartitions(a.id, b.id), cmp.Compare(b.recency(), a.recency()))
@@ -206,7 +209,7 @@ func (r *InventoryReport) Seal() {
 	r.replicas = slices.CompactFunc(r.replicas, func(a, b replicaLog) bool { return a.id == b.id })
 }
 
-// recency orders the logs that one broker has of one partition.
+// recency ranks a broker's logs of one partition. The assigned replica ranks highest.
 func (h *replicaLog) recency() int64 {
 	if h.stray == nil {
 		return 1<<63 - 1
@@ -218,10 +221,10 @@ func comparePartitions(a, b fsm.PartitionID) int {
 	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
 }
 
-// Len is the number of replicas in the report.
+// Len returns the number of replicas in the report.
 func (r *InventoryReport) Len() int { return len(r.replicas) }
 
-// replica returns what the report says of a partition, false when the broker holds no log of it.
+// replica returns the reported log of a partition, or false if the report has none.
 func (r *InventoryReport) replica(id fsm.PartitionID) (replicaLog, bool) {
 	i, found := slices.BinarySearchFunc(r.replicas, id, func(h replicaLog, id fsm.PartitionID) int { return comparePartitions(h.id, id) })
 	if !found {
@@ -230,9 +233,13 @@ func (r *InventoryReport) replica(id fsm.PartitionID) (replicaLog, bool) {
 	return r.replicas[i], true
 }
 
-// ReportInventory takes in the inventory of a broker. It must be of the present incarnation, and made after the broker
-// had applied its own registration: before that it may still have led partitions by older metadata, and written to them
-// after it looked. It must also know of this controller's claim, and so of all that was decided before. A report that comes too late for an election is recorded as what the election may have cost.
+// ReportInventory stores a broker's inventory. It accepts a report only if the broker had applied both of these:
+//
+//   - Its own registration. Before that, it may still have been a leader under old metadata, and its logs may have
+//     grown since the report.
+//   - This controller's claim, and so every earlier decision.
+//
+// If a leader was already elected without this broker, the late report is recorded to show what was lost.
 func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*controllerv1.ReportInventoryResponse] {
 	b, ok := currentRegistration(img, r.broker, r.epoch)
 	if !ok {
@@ -257,7 +264,8 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 	}
 }
 
-// pruned is the report without what nobody will ask for: logs of partitions whose leader is known.
+// pruned returns the report without the partitions that have a leader. No election needs them, and they can be
+// millions.
 func (r *InventoryReport) pruned(img *fsm.Image) *InventoryReport {
 	k := *r
 	k.replicas = nil
@@ -278,8 +286,8 @@ func (r *InventoryReport) pruned(img *fsm.Image) *InventoryReport {
 	return &k
 }
 
-// lateReports are the records that add a broker's logs to the elections that it was missing in. The first report after
-// an election counts: by the next one the broker may have cut its log to the elected one.
+// lateReports returns records that add a broker's logs to the elections held without it. Only the first report counts,
+// because the broker then truncates its log to match the leader.
 func lateReports(img *fsm.Image, r *InventoryReport) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	for id, e := range img.RecoveryElections() {
@@ -289,7 +297,7 @@ func lateReports(img *fsm.Image, r *InventoryReport) []*metadatav1.Record {
 		}
 		h, _ := r.replica(id)
 		if h.unreadable {
-			continue // it still is missing
+			continue // its length is still unknown
 		}
 		now := *e
 		now.Late = append(slices.Clone(e.Late), h.late(r.broker))

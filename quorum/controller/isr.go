@@ -8,8 +8,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// AlterPartitions judges the ISR changes that a leader proposes (Kafka's AlterPartition). Each partition is judged
-// alone. The answer is the state after the change.
+// AlterPartitions implements Kafka's AlterPartition (KIP-497). Only a leader knows which followers are caught up, so it
+// proposes ISR changes and the controller validates and commits them.
+//
+// Each partition is validated separately. The reply contains the new state, so the leader can use it before the records
+// reach it through the metadata stream.
 func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitionsRequest) Decision[*controllerv1.AlterPartitionsResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -26,7 +29,7 @@ func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitions
 			records = append(records, changeRecord(rec))
 		}
 	}
-	// Partitions do not depend on each other, so that a request may span batches.
+	// Partitions are independent of each other, so the request may span batches.
 	return Decision[*controllerv1.AlterPartitionsResponse]{Batches: env.batches(img, alterReason(img, b.ID, records), records), Reply: reply}
 }
 
@@ -47,7 +50,8 @@ func alterReason(img *fsm.Image, leader int32, records []*metadatav1.Record) *me
 	return reason("isr_altered", "broker %d proposed the ISR %v of %s-%d", leader, rec.GetIsr().GetIds(), name, rec.GetPartitionId())
 }
 
-// view is an image as it will be after the changes that the request has led to so far.
+// view overlays an image with the partition changes made so far in one request. If a request names a partition twice,
+// the second item sees the result of the first.
 type view struct {
 	img     *fsm.Image
 	changed map[fsm.PartitionID]fsm.Partition
@@ -64,7 +68,7 @@ func (v *view) partition(id fsm.PartitionID) (fsm.Partition, bool) {
 	return v.img.Partition(id)
 }
 
-// alterPartition judges one proposal. The record is nil when nothing changes.
+// alterPartition validates one proposal. The record is nil if nothing changes.
 func (e *Env) alterPartition(v *view, sender int32, item *controllerv1.AlterPartition) (*controllerv1.AlterPartitionResult, *metadatav1.PartitionChange) {
 	result := &controllerv1.AlterPartitionResult{TopicId: item.GetTopicId(), PartitionId: item.GetPartitionId()}
 	topic, err := fsm.UUIDFromBytes(item.GetTopicId())
@@ -89,7 +93,7 @@ func (e *Env) alterPartition(v *view, sender int32, item *controllerv1.AlterPart
 	rec := c.record()
 	now := after(was, rec)
 	v.changed[id] = now
-	if now.Leader != sender { // by a reassignment that this change completes
+	if now.Leader != sender { // the change completed a reassignment that removes the leader
 		result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED,
 			"the change was made, and by it the leadership moved from broker %d to %d", sender, now.Leader)
 		return result, rec
@@ -107,7 +111,10 @@ func memberIDs(members []*controllerv1.ISRMember) []int32 {
 	return ids
 }
 
-// checkProposal runs Kafka's checks in Kafka's order (ReplicationControlManager.validateAlterPartitionData).
+// checkProposal runs the checks of Kafka's ReplicationControlManager.validateAlterPartitionData, in the same order.
+//
+// The two epochs make a proposal a compare-and-swap. An older epoch means that the leader has missed a change. A newer
+// one means that this controller has been replaced, so the error is NOT_CONTROLLER.
 func checkProposal(img *fsm.Image, was fsm.Partition, sender int32, item *controllerv1.AlterPartition) *controllerv1.Error {
 	switch {
 	case item.GetLeaderEpoch() > was.LeaderEpoch:
@@ -153,8 +160,10 @@ func checkISR(was fsm.Partition, leader int32, isr []int32) *controllerv1.Error 
 	return nil
 }
 
-// checkEligible refuses members that the controller knows to be down or to be another incarnation than the one that
-// the leader saw: such a member does not have what the leader believes it has.
+// checkEligible refuses ISR members that are fenced, shutting down or offline (KIP-841), or have restarted (KIP-903).
+//
+// Example: a follower catches up, and the leader's proposal is delayed. Meanwhile the follower restarts with an empty
+// disk. Without the broker epoch, the empty replica would join the ISR and could be elected.
 func checkEligible(img *fsm.Image, was *fsm.Partition, members []*controllerv1.ISRMember) *controllerv1.Error {
 	const ineligible = controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA
 	for _, m := range members {

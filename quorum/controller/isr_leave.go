@@ -8,13 +8,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// leaveISRs takes the brokers in gone out of every ISR and moves their leaderships, all decided together, so that no
-// leadership moves to a broker that is about to go as well.
+// leaveISRs removes the brokers in gone from every ISR and elects new leaders. They leave together, so leadership never
+// moves to a broker that is about to leave too.
 func (e *Env) leaveISRs(img *fsm.Image, gone []int32) []*metadatav1.Record {
 	return slices.Collect(e.leave(img, gone, nil))
 }
 
-// leave is leaveISRs, record by record; of the brokers in gone those in lost are no longer eligible either.
+// leave is leaveISRs as a sequence. It also removes the broker in lost, if any, from the ELRs.
 func (e *Env) leave(img *fsm.Image, gone []int32, lost *logLoss) iter.Seq[*metadatav1.Record] {
 	return func(yield func(*metadatav1.Record) bool) {
 		for i := range gone {
@@ -29,7 +29,7 @@ func (e *Env) departure(img *fsm.Image, gone []int32, lost *logLoss, i int) *dep
 	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{}}
 }
 
-// records yields the changes; it tells whether more are wanted.
+// records yields the changes. It returns false if yield did.
 func (d *departure) records(yield func(*metadatav1.Record) bool) bool {
 	for id := range d.img.PartitionsOf(d.broker) {
 		d.enter(id.Topic)
@@ -40,12 +40,12 @@ func (d *departure) records(yield func(*metadatav1.Record) bool) bool {
 	return true
 }
 
-// leaves tells whether a broker that goes means anything to a partition.
+// leaves reports whether a broker's departure can change the partition.
 func leaves(p *fsm.Partition, broker int32, lost *logLoss) bool {
 	return slices.Contains(p.ISR, broker) || p.Leader == broker || (lost.affects(broker) && mayHaveAllRecords(*p, broker))
 }
 
-// leaveISR takes the brokers in gone out of one ISR, and those in lost out of the list of eligible replicas.
+// leaveISR returns the change that leave makes to one partition.
 func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone []int32, lost *logLoss) *change {
 	c := e.change(img, id, p, activeWithout(img, gone))
 	c.lost = lost
@@ -54,25 +54,27 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 	return c
 }
 
-// departure is a broker leaving its partitions, of which there may be hundreds of thousands. Nearly all are like others: what
-// leaveISR says of one partition holds for every other in its situation, and is asked once.
+// departure removes one broker from its partitions.
+//
+// A broker can have hundreds of thousands of partitions, and those that it led are offline until this finishes. Most
+// share their replicas, ISR and leader with many others. The change is therefore computed once for each distinct state,
+// and then copied. This works only while leaveISR does not depend on the partition's id.
 type departure struct {
 	env *Env
 	img *fsm.Image
-	// broker leaves, one of gone; those before it have left, and have taken the partitions that they had in common along.
+	// broker is one of gone. Partitions that it shares with the brokers in before are already done.
 	broker       int32
 	before, gone []int32
 	lost         *logLoss
-	// topic of the partition that is looked at, and its id as records have it.
+	// topic is the current topic, and topicID its encoded id.
 	topic   *fsm.Topic
 	topicID []byte
-	// decided are the changes that were found, nil where nothing changes, by everything that they depend on; alike are those under
-	// the rules of the topic.
+	// decided caches the changes; a nil entry means no change. alike is the inner map for the current topic.
 	decided map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange
 	alike   map[fsm.PartitionState]*metadatav1.PartitionChange
 }
 
-// topicRules are what the configuration of a topic says of its elections.
+// topicRules holds the topic configs that affect an election.
 type topicRules struct {
 	election election
 	elr      bool
@@ -93,7 +95,7 @@ func (d *departure) enter(topic fsm.UUID) {
 	}
 }
 
-// record returns the change of a partition of the topic, nil if nothing changes.
+// record returns the change for a partition of the current topic, or nil.
 func (d *departure) record(partition int32) *metadatav1.Record {
 	state, common := d.topic.PartitionState(partition)
 	like, known := d.alike[state]
@@ -109,7 +111,7 @@ func (d *departure) record(partition int32) *metadatav1.Record {
 	return d.copyChange(like, partition)
 }
 
-// decide finds the change of one partition for itself.
+// decide computes one partition's change without the cache.
 func (d *departure) decide(partition int32) *metadatav1.PartitionChange {
 	p, ok := d.topic.Partition(partition)
 	taken := slices.ContainsFunc(d.before, func(other int32) bool { return leaves(&p, other, d.lost) })
@@ -119,7 +121,7 @@ func (d *departure) decide(partition int32) *metadatav1.PartitionChange {
 	return d.env.leaveISR(d.img, fsm.PartitionID{Topic: d.topic.ID(), Partition: partition}, p, d.gone, d.lost).record()
 }
 
-// copyChange says the same of a partition as was said of another; the two share the lists.
+// copyChange returns a cached change with another partition id. The copies share their lists, which are never modified.
 func (d *departure) copyChange(like *metadatav1.PartitionChange, partition int32) *metadatav1.Record {
 	r := &struct { // one allocation instead of three
 		record metadatav1.Record

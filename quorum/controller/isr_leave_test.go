@@ -14,8 +14,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestADepartureDecidesForEachPartitionAsIfAlone: what is decided once for all partitions in one situation is what each of
-// them would get, whatever went before: deaths, returns, moves, changed configurations.
+// The cached changes must equal those computed for each partition, after any mix of failures, reassignments and config
+// changes.
 func TestADepartureDecidesForEachPartitionAsIfAlone(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &moves{world: newModelWorld(t), t: t, logs: map[string]*replicaLogs{}}
@@ -72,7 +72,7 @@ func (h *moves) departAloneAndTogether(t *rapid.T) {
 	}
 }
 
-// leaveAlone is leave in the plainest form.
+// leaveAlone is leave without the cache.
 func leaveAlone(img *fsm.Image, env *Env, gone []int32, lost *logLoss) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	seen := map[fsm.PartitionID]bool{}
@@ -91,7 +91,7 @@ func leaveAlone(img *fsm.Image, env *Env, gone []int32, lost *logLoss) []*metada
 	return records
 }
 
-// TestCopyChangeCopiesEveryField has every field of a change in it, those included that nobody has thought of yet.
+// The test fails if PartitionChange gains a field that copyChange does not copy.
 func TestCopyChangeCopiesEveryField(t *testing.T) {
 	like := &metadatav1.PartitionChange{}
 	m := like.ProtoReflect()

@@ -7,9 +7,11 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// RefuseLate makes a decision that refuses requests of clients that may be gone. A broker that was paused forwards what clients sent before,
-// and those have given up and repeated it elsewhere. Example: a late DeleteTopics would delete the topic that the client has created
-// again.
+// RefuseLate wraps a decision so that it refuses requests that were delayed in a broker.
+//
+// Example: a client sends DeleteTopics to a paused broker and times out. It deletes the topic through another broker,
+// creates it again and writes to it. When the first broker resumes, it forwards the old request, which would delete the
+// new topic. The check uses metadata offsets and topic ids, because a deadline would need synchronized clocks.
 func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		if r, ok := any(req).(interface {
@@ -23,7 +25,8 @@ func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 	}
 }
 
-// checkNotLate compares what the forwarding broker knew when the request arrived there with what has changed since.
+// checkNotLate refuses a request if, since it reached the forwarding broker, that broker was fenced or a topic in the
+// request was recreated.
 func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
 	if by := rc.GetForwardedBy(); by != nil {
 		b, ok := img.Broker(by.GetBrokerId())

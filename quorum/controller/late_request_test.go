@@ -7,8 +7,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestALateRequestIsRefused: a broker forwards a request that arrived before the broker was fenced. Only one that arrived after that may
-// change anything, whichever controller decides.
+// A request that reached a broker before its fencing is refused, even after a controller failover.
 func TestALateRequestIsRefused(t *testing.T) {
 	w := newWorld(t)
 	for id := range int32(2) {
@@ -52,7 +51,7 @@ func TestALateRequestIsRefused(t *testing.T) {
 	}
 }
 
-// TestARequestMeansTheTopicThatItsBrokerKnew, not one that was created later under the same name.
+// A request must not apply to a later topic with the same name.
 func TestARequestMeansTheTopicThatItsBrokerKnew(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)

@@ -9,43 +9,44 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxMetadataLag is how many records a broker may be behind and still count as caught up: those of one batch, which it may
-// well apply before its next heartbeat.
+// maxMetadataLag is how many records a broker may lag and still count as caught up. It equals one full batch.
 const maxMetadataLag = 10_000
 
-// unknownOffset stands for a metadata offset that was not reported yet.
+// unknownOffset marks a metadata offset that has not been reported.
 const unknownOffset int64 = -1
 
-// Liveness is what the active controller knows about brokers without writing it down. It has no lock: its owner guards
-// it, and a decision gets either the owner's protection or a [Liveness.Clone].
+// Liveness tracks broker sessions, like Kafka's BrokerHeartbeatManager. Heartbeats are not written to the log, because
+// that would cost a Raft commit for each. Only their consequences, such as a fencing, are.
+//
+// It is not safe for concurrent use. Other goroutines must read a [Liveness.Clone].
 type Liveness struct {
 	sessionTimeout time.Duration
-	// since is when this controller began to listen. A broker that was never heard counts as heard then.
+	// since is when this controller became active. The session of a broker without a heartbeat starts then.
 	since   time.Time
 	brokers map[int32]contact
-	// fencings are the metadata offsets at which brokers were fenced last, as far as this controller knows.
+	// fencings holds the metadata offset of each broker's last fencing, for [RefuseLate].
 	fencings map[int32]int64
 	// takeovers and refused record conflicts over broker ids; see registration_conflicts.go.
 	takeovers map[int32]takeover
 	refused   map[int32]refusedRegistration
 }
 
-// contact is the last news of one incarnation of a broker.
+// contact is the session of one broker incarnation.
 type contact struct {
 	brokerEpoch int64
 	last        time.Time
-	// granted tells that last is no news of the broker: a new controller counts it as heard.
+	// granted is true if last was set by a controller failover and not by a heartbeat.
 	granted bool
-	// closed tells that the broker's last session ended without a goodbye, and that the broker was not heard since.
+	// closed is true if the connection closed without a goodbye and no heartbeat has arrived since.
 	closed bool
-	// metadataOffset is the highest that the incarnation reported. An incarnation never unlearns.
+	// metadataOffset is the highest applied offset that the broker has reported.
 	metadataOffset int64
-	// shutdownOffset is the metadata offset that every active broker must have applied before the broker may stop;
-	// unknownOffset while no controlled shutdown was seen by this controller.
+	// shutdownOffset is the metadata offset that all active brokers must apply before this broker may stop. It is
+	// unknownOffset outside a controlled shutdown.
 	shutdownOffset int64
 }
 
-// NewLiveness makes an empty state. A broker that is silent for longer than sessionTimeout has expired.
+// NewLiveness returns a Liveness without sessions.
 func NewLiveness(sessionTimeout time.Duration) *Liveness {
 	return &Liveness{
 		sessionTimeout: sessionTimeout, brokers: map[int32]contact{}, fencings: map[int32]int64{},
@@ -53,7 +54,7 @@ func NewLiveness(sessionTimeout time.Duration) *Liveness {
 	}
 }
 
-// SessionTimeout is the silence that a broker is granted.
+// SessionTimeout returns how long a broker may miss heartbeats before it is fenced.
 func (l *Liveness) SessionTimeout() time.Duration { return l.sessionTimeout }
 
 // Clone returns a copy that can be read while the original is written.
@@ -64,9 +65,11 @@ func (l *Liveness) Clone() *Liveness {
 	return &c
 }
 
-// Touch notes that broker id was heard at now, in brokerEpoch, having applied metadataOffset (-1 for none). The time is
-// that of the arrival, not of any later processing; it should carry Go's monotonic reading, as time.Now does.
-// News of an older broker epoch than the one already heard is ignored: it comes from a process that was replaced.
+// Touch records a heartbeat. metadataOffset is the broker's applied offset, or -1. Heartbeats with an old broker epoch
+// are ignored, because that process has been replaced.
+//
+// now must be the arrival time, not the processing time. It should have a monotonic reading, as time.Now does, so that
+// setting the clock expires no session.
 func (l *Liveness) Touch(id int32, brokerEpoch, metadataOffset int64, now time.Time) {
 	c, ok := l.brokers[id]
 	switch {
@@ -80,7 +83,7 @@ func (l *Liveness) Touch(id int32, brokerEpoch, metadataOffset int64, now time.T
 	l.brokers[id] = c
 }
 
-// NoteFencings notes which brokers a batch fences, and at which metadata offset. before is the image that the batch is folded into.
+// NoteFencings records the metadata offsets at which a batch fences brokers. before is the image before the batch.
 func (l *Liveness) NoteFencings(before *fsm.Image, b *metadatav1.Batch) {
 	for i, r := range b.GetRecords() {
 		if change := r.GetBrokerRegistrationChange(); change != nil && change.GetFenced() {
@@ -89,7 +92,7 @@ func (l *Liveness) NoteFencings(before *fsm.Image, b *metadatav1.Batch) {
 	}
 }
 
-// lastFencing is the metadata offset at which a broker was fenced last, -1 if this controller knows of none.
+// lastFencing returns the metadata offset of a broker's last known fencing, or -1.
 func (l *Liveness) lastFencing(id int32) int64 {
 	if at, ok := l.fencings[id]; ok {
 		return at
@@ -97,7 +100,7 @@ func (l *Liveness) lastFencing(id int32) int64 {
 	return unknownOffset
 }
 
-// Closed notes that a broker's last session ended at the given time, without a goodbye.
+// Closed records that a broker's last connection closed without a goodbye.
 func (l *Liveness) Closed(id int32, brokerEpoch int64, at time.Time) {
 	if c, ok := l.brokers[id]; ok && c.brokerEpoch == brokerEpoch && !c.last.After(at) {
 		c.closed = true
@@ -105,19 +108,19 @@ func (l *Liveness) Closed(id int32, brokerEpoch int64, at time.Time) {
 	}
 }
 
-// silence is what the absence of heartbeats says of a broker whose session lasts.
+// silence classifies a broker that has missed heartbeats but still has a session.
 type silence int
 
 const (
-	// silenceNone: the broker was heard lately.
+	// silenceNone: a heartbeat arrived recently.
 	silenceNone silence = iota
 	// silenceUnclear: this controller is new, and the broker may not have found it yet.
 	silenceUnclear
-	// silenceLong: the broker has probably died. Its session ended without a goodbye, or several heartbeats are missing.
+	// silenceLong: the broker has probably died. Its connection closed, or half of its session has passed.
 	silenceLong
 )
 
-// silence tells whether an unfenced broker has probably died, before its session is over.
+// silence estimates whether a broker has died, without waiting for its session to expire.
 func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
 	c, ok := l.brokers[b.ID]
 	switch {
@@ -135,14 +138,14 @@ func (l *Liveness) silence(b *fsm.Broker, now time.Time) silence {
 	return silenceNone
 }
 
-// Forget drops what is known about broker id.
+// Forget ends a broker's session, so that another process can use its id immediately.
 func (l *Liveness) Forget(id int32) {
 	delete(l.brokers, id)
 	delete(l.takeovers, id)
 }
 
-// Reset begins anew, as a controller does that has just opened its claim: every unfenced broker counts as heard now and
-// has a full session before it, and no reported offset is known.
+// Reset is called when this node becomes the active controller. It has not seen the earlier heartbeats, so every
+// unfenced broker gets a full session. Otherwise each failover would fence the whole cluster.
 func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	l.since = now
 	clear(l.brokers)
@@ -150,7 +153,7 @@ func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	clear(l.takeovers)
 	clear(l.refused)
 	for b := range img.Brokers() {
-		if b.Fenced { // an earlier controller has fenced it, at the latest now
+		if b.Fenced { // the exact offset is unknown, so use an upper bound
 			l.fencings[b.ID] = img.AppliedOffset()
 		} else {
 			l.brokers[b.ID] = contact{
@@ -160,7 +163,8 @@ func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	}
 }
 
-// Grant gives every broker that is known a full session from now on, as after a stall of the controller itself.
+// Grant restarts every session. It is called after the controller itself has stalled, when heartbeats may still be
+// waiting in its sockets.
 func (l *Liveness) Grant(now time.Time) {
 	l.since = now
 	for id, c := range l.brokers {
@@ -171,13 +175,13 @@ func (l *Liveness) Grant(now time.Time) {
 	}
 }
 
-// LastContact tells when broker id was last heard.
+// LastContact returns the time of a broker's last heartbeat.
 func (l *Liveness) LastContact(id int32) (time.Time, bool) {
 	c, ok := l.brokers[id]
 	return c.last, ok
 }
 
-// clears tells whether the broker was heard, in its epoch or a later one, so that the suspicion is wrong.
+// clears reports whether the broker has sent a heartbeat or registered again since it became a suspect.
 func (l *Liveness) clears(s *Suspicion) bool {
 	c, ok := l.brokers[s.BrokerID]
 	switch {
@@ -191,13 +195,13 @@ func (l *Liveness) clears(s *Suspicion) bool {
 	return c.last.After(s.Since)
 }
 
-// Alive tells whether broker id was heard in exactly brokerEpoch within the session timeout.
+// Alive reports whether a broker has an unexpired session with exactly this epoch.
 func (l *Liveness) Alive(id int32, brokerEpoch int64, now time.Time) bool {
 	c, ok := l.brokers[id]
 	return ok && c.brokerEpoch == brokerEpoch && now.Sub(c.last) <= l.sessionTimeout
 }
 
-// Overdue tells by how much broker b has missed its session; it is negative while the session lasts.
+// Overdue returns how long ago a broker's session expired. It is negative for a valid session.
 func (l *Liveness) Overdue(b *fsm.Broker, now time.Time) time.Duration {
 	last := l.since
 	if c, ok := l.brokers[b.ID]; ok && c.brokerEpoch == b.Epoch {
@@ -206,16 +210,15 @@ func (l *Liveness) Overdue(b *fsm.Broker, now time.Time) time.Duration {
 	return now.Sub(last) - l.sessionTimeout
 }
 
-// CaughtUp tells whether broker b, in its present epoch, was heard in the last half of a session and had by then applied
-// its registration and nearly all of the metadata, of which applied is the last offset. What a new controller grants is no
-// news of the broker.
+// CaughtUp reports whether a broker has sent a heartbeat in the last half session, and lags the offset applied by at
+// most maxMetadataLag. A session granted by a failover does not count.
 func (l *Liveness) CaughtUp(b *fsm.Broker, applied int64, now time.Time) bool {
 	c, ok := l.brokers[b.ID]
 	return ok && c.brokerEpoch == b.Epoch && !c.granted && now.Sub(c.last) <= l.sessionTimeout/2 &&
 		c.metadataOffset >= b.Epoch && applied-c.metadataOffset <= maxMetadataLag
 }
 
-// Expired lists the unfenced brokers whose sessions are over, by id. A clock that goes back expires nobody.
+// Expired returns the ids of the unfenced brokers with expired sessions, in ascending order.
 func (l *Liveness) Expired(img *fsm.Image, now time.Time) []int32 {
 	var ids []int32
 	for b := range img.Brokers() {
@@ -226,8 +229,8 @@ func (l *Liveness) Expired(img *fsm.Image, now time.Time) []int32 {
 	return ids
 }
 
-// LowestActiveOffset is the smallest metadata offset that an active broker last reported, -1 while one of them has
-// not reported to this controller, and the greatest integer when no broker is active.
+// LowestActiveOffset returns the lowest applied metadata offset among the active brokers. It is -1 if one has not
+// reported to this controller, and math.MaxInt64 if no broker is active.
 func (l *Liveness) LowestActiveOffset(img *fsm.Image) int64 {
 	lowest := int64(math.MaxInt64)
 	for b := range img.Brokers() {
@@ -243,14 +246,14 @@ func (l *Liveness) LowestActiveOffset(img *fsm.Image) int64 {
 	return lowest
 }
 
-// ControlledShutdownOffset is the metadata offset that every active broker must have applied before broker id may stop.
+// ControlledShutdownOffset returns the metadata offset that all active brokers must apply before the broker may stop.
 func (l *Liveness) ControlledShutdownOffset(id int32) (int64, bool) {
 	c, ok := l.brokers[id]
 	return c.shutdownOffset, ok && c.shutdownOffset != unknownOffset
 }
 
-// SetControlledShutdownOffset sets that offset, the first time only: a later change of metadata must not keep a broker
-// from stopping for ever. It lasts until the broker is fenced or comes back in another incarnation.
+// SetControlledShutdownOffset sets the offset that a controlled shutdown waits for. Only the first call counts, because
+// a moving target could delay the shutdown forever.
 func (l *Liveness) SetControlledShutdownOffset(id int32, offset int64) {
 	if c, ok := l.brokers[id]; ok && c.shutdownOffset == unknownOffset {
 		c.shutdownOffset = offset
@@ -258,7 +261,7 @@ func (l *Liveness) SetControlledShutdownOffset(id int32, offset int64) {
 	}
 }
 
-// ClearControlledShutdownOffset forgets that offset, because the broker was fenced.
+// ClearControlledShutdownOffset resets the controlled shutdown offset of a broker that has been fenced.
 func (l *Liveness) ClearControlledShutdownOffset(id int32) {
 	if c, ok := l.brokers[id]; ok {
 		c.shutdownOffset = unknownOffset

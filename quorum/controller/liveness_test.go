@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestSessionsExpireStrictlyAfterTheTimeout, and never by a clock that goes back.
+// A clock that goes back must not expire a session either.
 func TestSessionsExpireStrictlyAfterTheTimeout(t *testing.T) {
 	w := newWorld(t)
 	b := w.up(1)
@@ -29,7 +29,7 @@ func TestSessionsExpireStrictlyAfterTheTimeout(t *testing.T) {
 	}
 }
 
-// TestAClaimGrantsEveryBrokerASession, and knows no reported offset.
+// A new controller also forgets the metadata offsets that brokers have reported.
 func TestAClaimGrantsEveryBrokerASession(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -51,7 +51,7 @@ func TestAClaimGrantsEveryBrokerASession(t *testing.T) {
 	}
 }
 
-// TestAStallOfTheControllerIsNotTheBrokersFault: after a pause of our own everybody gets a full session.
+// After the controller stalls, every broker gets a full session.
 func TestAStallOfTheControllerIsNotTheBrokersFault(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -65,7 +65,6 @@ func TestAStallOfTheControllerIsNotTheBrokersFault(t *testing.T) {
 	}
 }
 
-// TestABrokerNeverHeardExpiresASessionAfterTheClaim: an unfenced broker cannot hide from expiry.
 func TestABrokerNeverHeardExpiresASessionAfterTheClaim(t *testing.T) {
 	w := newWorld(t)
 	w.liveness.Reset(w.img, w.env.Now)
@@ -79,7 +78,7 @@ func TestABrokerNeverHeardExpiresASessionAfterTheClaim(t *testing.T) {
 	}
 }
 
-// TestControlledShutdownOffsetIsSetOnce, and lasts until the broker is fenced or starts again.
+// The offset stays until the broker is fenced or restarts.
 func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	l := NewLiveness(time.Second)
 	now := time.Unix(0, 0)
@@ -104,7 +103,7 @@ func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	}
 }
 
-// TestLowestActiveOffsetLooksAtActiveBrokersOnly: neither fenced ones nor those that shut down count.
+// Brokers that are fenced or shutting down do not count.
 func TestLowestActiveOffsetLooksAtActiveBrokersOnly(t *testing.T) {
 	w := newWorld(t)
 	if got := w.liveness.LowestActiveOffset(w.img); got != math.MaxInt64 {
@@ -129,7 +128,6 @@ func TestLowestActiveOffsetLooksAtActiveBrokersOnly(t *testing.T) {
 	}
 }
 
-// TestCloneIsIndependent: a decision reads the copy while sessions write the original.
 func TestCloneIsIndependent(t *testing.T) {
 	l := NewLiveness(time.Second)
 	now := time.Unix(0, 0)

@@ -15,10 +15,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestMovesAndElectionsKeepWhatIsAcknowledged drives moves of replicas, configs, features, elections, deaths and
-// returns of brokers through the controller, beside logs that know nothing but how long they are. The image is checked
-// after every batch. Besides: whoever is elected, unless uncleanly, has every record that was acknowledged; a move is
-// complete only with all its replicas, and then the replicas are those that were asked for; epochs only grow (I9).
+// This test runs random reassignments, config changes, elections and broker failures. Each log is modeled by its
+// length. It checks that:
+//
+//   - A cleanly elected leader has every acknowledged record.
+//   - A reassignment completes only with the requested replicas.
+//   - Epochs never decrease (I9).
 func TestMovesAndElectionsKeepWhatIsAcknowledged(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &moves{world: newModelWorld(t), t: t, logs: map[string]*replicaLogs{}}
@@ -48,7 +50,7 @@ func TestMovesAndElectionsKeepWhatIsAcknowledged(t *testing.T) {
 	})
 }
 
-// moves is a history of moves.
+// moves is the state of one random run.
 type moves struct {
 	*world
 	t    *rapid.T
@@ -57,10 +59,10 @@ type moves struct {
 
 // replicaLogs are the logs of one partition.
 type replicaLogs struct {
-	// end of the log on each broker, and the high watermark: everything below it is acknowledged.
+	// end is the log end offset on each broker. Records below the high watermark are acknowledged.
 	end  map[int32]int
 	high int
-	// target are the replicas that were asked for last.
+	// target is the last requested replica list.
 	target []int32
 	// was is the partition after the last step.
 	was fsm.Partition
@@ -82,8 +84,8 @@ func (h *moves) draw(t *rapid.T) (string, int32, fsm.Partition, *replicaLogs) {
 	return name, index, p, h.logs[key]
 }
 
-// write appends on the leader; members of the ISR copy some of it. What all of them have is acknowledged if there are
-// enough of them: the rule that brokers keep (KIP-966).
+// write appends on the leader, and ISR members copy a random part. As in a broker, the high watermark advances only if
+// the ISR has min.insync.replicas members (KIP-966).
 func (h *moves) write(t *rapid.T) {
 	name, _, p, l := h.draw(t)
 	if p.Leader == noLeader {
@@ -172,7 +174,7 @@ func (h *moves) cancel(t *rapid.T) {
 	commit(h.world, d, nil)
 }
 
-// die kills brokers at once. Their sessions end together.
+// die kills several brokers, so that their sessions expire together.
 func (h *moves) die(t *rapid.T) {
 	dead := rapid.SliceOfNDistinct(rapid.Int32Range(1, 5), 1, 3, rapid.ID[int32]).Draw(t, "dead")
 	h.env.Now = h.env.Now.Add(h.liveness.SessionTimeout() * 2)
@@ -180,8 +182,8 @@ func (h *moves) die(t *rapid.T) {
 	commit(h.world, ExpireSessions(h.img, h.env), nil)
 }
 
-// comeBack starts a broker again, after a clean stop or with part of its logs lost. With ELR off the last member of an
-// ISR is trusted whatever happened, so that its logs stay whole.
+// comeBack restarts a broker, cleanly or with the end of its logs lost. With ELR off, the controller trusts the last
+// ISR member, so that member loses nothing here.
 func (h *moves) comeBack(t *rapid.T) {
 	id := rapid.Int32Range(1, 5).Draw(t, "broker")
 	b, ok := h.img.Broker(id)
@@ -250,7 +252,7 @@ func (h *moves) grow(t *rapid.T) {
 	}
 }
 
-// verify holds the image against the logs.
+// verify checks the image against the logs.
 func (h *moves) verify(t *rapid.T) {
 	for key, l := range h.logs {
 		name, index := h.partition(key)
@@ -270,7 +272,7 @@ func (h *moves) verify(t *rapid.T) {
 	}
 }
 
-// follow has the logs do what brokers do when the leader changed: followers truncate to it.
+// follow truncates the followers' logs after a leader change.
 func (l *replicaLogs) follow(t *rapid.T, key string, p fsm.Partition) {
 	if p.Leader == noLeader || p.LeaderEpoch == l.was.LeaderEpoch {
 		return
@@ -279,7 +281,7 @@ func (l *replicaLogs) follow(t *rapid.T, key string, p fsm.Partition) {
 		if !p.Recovering {
 			t.Fatalf("I17: %s elected broker %d cleanly, which has %d of %d acknowledged records: was %v, is %v", key, p.Leader, l.end[p.Leader], l.high, l.was, p)
 		}
-		l.high = l.end[p.Leader] // what an unclean election costs
+		l.high = l.end[p.Leader] // an unclean election loses the rest
 	}
 	for id := range l.end {
 		l.end[id] = min(l.end[id], l.end[p.Leader])

@@ -13,27 +13,28 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// recoveryModel says who must be elected after a restore, as a beginner would: everything is looked up by full scans.
+// recoveryModel is a naive model of the elections after a restore. It uses full scans for everything.
 type recoveryModel struct {
 	*world
-	// logs of each broker by partition, as the broker's disk has them.
+	// logs holds the content of each broker's disk, by partition.
 	logs map[int32]map[fsm.PartitionID]modelLog
-	// reported is what each broker reported in which broker epoch, since the claim.
+	// reported holds each broker's last report to this controller, with its broker epoch.
 	reported map[int32]modelReport
-	// late is the first report of a broker after an election that it was missing in.
+	// late holds a broker's first report after an election that it missed.
 	late map[fsm.PartitionID]map[int32]modelLog
-	// moved are the replicas that partitions had when their last lineage ended, if the restored metadata has others.
+	// moved holds the replica lists from before the restore, where the restored ones differ.
 	moved map[fsm.PartitionID][]int32
-	// elected and lossy count elections, and those without all reports; rejoined those brokers that became replicas again.
+	// elected counts all elections, and lossy those with missing reports. rejoined counts brokers added back as
+	// replicas.
 	elected, lossy, rejoined int
 }
 
 type modelLog struct {
 	epoch int32
 	end   int64
-	// unreadable: the disk has a log that does not open.
+	// unreadable is true if the log cannot be opened.
 	unreadable bool
-	// stray: the broker was no replica when it reported.
+	// stray is true if the broker was not a replica when it reported.
 	stray bool
 }
 
@@ -48,7 +49,7 @@ type modelReport struct {
 
 var emptyLog = modelLog{epoch: -1}
 
-// log is what a broker reported of a partition, false when its present incarnation has not reported.
+// log returns a broker's reported log, or false if its current incarnation has not reported.
 func (m *recoveryModel) log(broker int32, id fsm.PartitionID) (modelLog, bool) {
 	r, ok := m.reported[broker]
 	b, known := m.img.Broker(broker)
@@ -63,8 +64,7 @@ func (m *recoveryModel) log(broker int32, id fsm.PartitionID) (modelLog, bool) {
 	return emptyLog, true
 }
 
-// expected is who wins a partition, -1 for nobody, and who would stand against it: the missing, and those that are down
-// with more.
+// expected returns the winner, or -1. It also returns the replicas that are missing, or are down with a longer log.
 func (m *recoveryModel) expected(id fsm.PartitionID, p fsm.Partition) (winner int32, against []int32) {
 	winner = -1
 	var best modelLog
@@ -88,7 +88,7 @@ func (m *recoveryModel) expected(id fsm.PartitionID, p fsm.Partition) (winner in
 	return winner, against
 }
 
-// withMore are the brokers that are no replicas and have reported more than the winner has, or anything if there is none.
+// withMore returns the non-replicas that reported a longer log than the winner. Without a winner, any log counts.
 func (m *recoveryModel) withMore(id fsm.PartitionID, p fsm.Partition, winner int32) (list []int32) {
 	best := modelLog{epoch: -2}
 	if winner >= 0 {
@@ -104,7 +104,7 @@ func (m *recoveryModel) withMore(id fsm.PartitionID, p fsm.Partition, winner int
 	return list
 }
 
-// checkRejoined fails unless the partition has got the brokers as replicas that leave, and nothing else has changed.
+// checkRejoined checks that the brokers were added as removing replicas, and that nothing else changed.
 func (m *recoveryModel) checkRejoined(id fsm.PartitionID, was fsm.Partition, brokers []int32) {
 	want := was
 	want.Replicas, want.Removing = slices.Clone(was.Replicas), slices.Clone(was.Removing)
@@ -135,7 +135,7 @@ func (m *recoveryModel) awaiting() map[fsm.PartitionID]fsm.Partition {
 	return list
 }
 
-// elect runs an election and judges every partition that awaited inventories before it.
+// elect runs an election and checks every partition that was awaiting inventories.
 func (m *recoveryModel) elect(forced bool) {
 	before := m.awaiting()
 	type want struct {
@@ -178,7 +178,6 @@ func (m *recoveryModel) elect(forced bool) {
 	}
 }
 
-// checkElection verifies one election.
 func (m *recoveryModel) checkElection(id fsm.PartitionID, was, p fsm.Partition, winner int32, against []int32) {
 	m.elected++
 	if p.Leader != winner || !slices.Equal(p.ISR, []int32{winner}) || p.AwaitingInventory || p.Recovering != (len(against) > 0) {
@@ -211,7 +210,7 @@ func (m *recoveryModel) checkElection(id fsm.PartitionID, was, p fsm.Partition, 
 	}
 }
 
-// checkLongest looks at every broker that has reported, replica or not.
+// checkLongest checks that no broker, replica or not, reported a longer log than the leader.
 func (m *recoveryModel) checkLongest(id fsm.PartitionID, winner int32) {
 	best, _ := m.log(winner, id)
 	for b := range m.img.Brokers() {
@@ -222,7 +221,7 @@ func (m *recoveryModel) checkLongest(id fsm.PartitionID, winner int32) {
 	}
 }
 
-// report sends what a broker's disk has.
+// report sends a broker's inventory.
 func (m *recoveryModel) report(broker int32) {
 	b, ok := m.img.Broker(broker)
 	if !ok {
@@ -270,7 +269,7 @@ func (m *recoveryModel) report(broker int32) {
 	m.checkLate()
 }
 
-// checkLate compares what is recorded of late brokers.
+// checkLate compares the recorded late reports with the model.
 func (m *recoveryModel) checkLate() {
 	for id, late := range m.late {
 		e, ok := m.img.RecoveryElection(id)
@@ -294,7 +293,7 @@ func (m *recoveryModel) apply(batches []*metadatav1.Batch, update func(*SoftStat
 	}
 }
 
-// register has a broker start: the same process again, or a new one.
+// register registers a broker with its old incarnation or a new one.
 func (m *recoveryModel) register(broker int32, same bool) {
 	req := m.registration(broker)
 	if was, ok := m.img.Broker(broker); ok && same {
@@ -314,7 +313,7 @@ func (m *recoveryModel) beat(broker int32, wish func(*controllerv1.SessionReques
 	m.heartbeat(req)
 }
 
-// reborn restores the cluster. Most brokers are there at once.
+// reborn restores the cluster. Most brokers register immediately.
 func (m *recoveryModel) reborn(pick func(int) int) {
 	m.rebirths++
 	img, err := fsm.StartLineage(m.img, fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.rebirths}})
@@ -337,17 +336,17 @@ func (m *recoveryModel) reborn(pick func(int) int) {
 	}
 }
 
-// claimed is another controller: it knows the image and nothing else.
+// claimed simulates a controller failover, which loses the soft state.
 func (m *recoveryModel) claimed() {
 	m.liveness.Reset(m.img, m.env.Now)
 	m.env.Inventories.Reset(m.img.AppliedOffset(), m.env.Now)
 	m.reported = map[int32]modelReport{}
 }
 
-// modelBrokers is one more than there are replicas of a partition at most, before others rejoin.
+// modelBrokers exceeds the largest replication factor by one, so that some broker is not a replica.
 const modelBrokers = 4
 
-// TestElectionsFromInventoriesLikeTheModel drives restores at random beside a model.
+// This test compares random restores with recoveryModel.
 func TestElectionsFromInventoriesLikeTheModel(t *testing.T) {
 	elected, lossy, rejoined := 0, 0, 0
 	rapid.Check(t, func(t *rapid.T) {

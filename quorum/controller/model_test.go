@@ -15,8 +15,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestDecisionsAgreeWithADumbModel runs random histories through the controller and through a model that knows only
-// sentences: who is up, who is in which ISR, who leads. After every step the image must be what the model says.
+// This test runs random operations through the controller and through a minimal model of brokers, ISRs and leaders. The
+// two must agree after every step.
 func TestDecisionsAgreeWithADumbModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &history{world: newModelWorld(t), t: t, model: model{brokers: map[int32]*modelBroker{}, parts: map[string]*modelPart{}}}
@@ -45,7 +45,7 @@ func newModelWorld(t tester) *world {
 	return w
 }
 
-// model is the cluster in the plainest form.
+// model is a minimal description of the cluster.
 type model struct {
 	brokers map[int32]*modelBroker
 	parts   map[string]*modelPart
@@ -69,7 +69,7 @@ func (m *model) mayLead(id int32) bool {
 	return b != nil && b.up && !b.stopping
 }
 
-// elect finds the leader again after the ISR should become isr.
+// elect sets a new ISR and chooses the leader.
 func (p *modelPart) elect(m *model, isr []int32, unclean bool) {
 	before := fmt.Sprint(p.isr, p.leader, p.recovering)
 	beforeLeader := p.leader
@@ -116,7 +116,7 @@ func (p *modelPart) bump(before string, beforeLeader int32) {
 	}
 }
 
-// leave takes brokers, which are down or stopping by now, out of every ISR.
+// leave removes stopped or stopping brokers from every ISR.
 func (m *model) leave(gone ...int32) {
 	for _, p := range m.parts {
 		var isr []int32
@@ -141,7 +141,7 @@ type history struct {
 	model model
 }
 
-// begin has every broker up and every topic created.
+// begin starts all brokers and creates all topics.
 func (h *history) begin(t *rapid.T) {
 	for id := range int32(4) {
 		h.up(id + 1)
@@ -160,7 +160,7 @@ func (h *history) registered(t *rapid.T) (*fsm.Broker, bool) { return h.img.Brok
 func (h *history) register(t *rapid.T) {
 	id := h.anyBroker(t)
 	h.must(RegisterBroker(h.img, h.env, h.registration(id)).Refused)
-	h.incarnations[id]-- // the request above was a rehearsal: it must not have changed anything
+	h.incarnations[id]-- // the decision above was not applied, so nothing may have changed
 	h.compare(t)
 	commit(h.world, RegisterBroker(h.img, h.env, h.registration(id)), nil)
 	h.model.brokers[id] = &modelBroker{}
@@ -209,8 +209,8 @@ func (h *history) ready(t *rapid.T) {
 	}
 }
 
-// modelMayStop follows a broker in controlled shutdown: this history's brokers report at random, so the image is asked
-// whether the broker may stop, and the model whether it might.
+// modelMayStop handles a broker in controlled shutdown. The model does not track offsets, so it reads from the image
+// whether the broker has stopped, and checks that stopping was safe.
 func (h *history) modelMayStop(id int32) {
 	b, _ := h.img.Broker(id)
 	if !b.Fenced {
@@ -246,7 +246,7 @@ func (h *history) expire(t *rapid.T) {
 	h.model.leave(gone...)
 }
 
-// beatStopped keeps the sessions of brokers that said goodbye and were not fenced by it; there are none.
+// beatStopped checks that every broker that said goodbye is fenced.
 func (h *history) beatStopped(silent []int32) {
 	for b := range h.img.Brokers() {
 		if h.stopped[b.ID] && !b.Fenced && !contains(silent, b.ID) {
@@ -424,7 +424,7 @@ func (h *history) reportLogs(t *rapid.T, name string) {
 	}
 }
 
-// compare holds the image against the model, sentence by sentence.
+// compare checks that the image equals the model.
 func (h *history) compare(t *rapid.T) {
 	var want, got []string
 	for name, p := range h.model.parts {

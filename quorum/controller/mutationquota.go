@@ -9,18 +9,18 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// mutationRate is the key of the quota: partitions that are created or deleted, a second (KIP-599).
+// mutationRate is the quota key for partitions created or deleted per second (KIP-599).
 const mutationRate = "controller_mutation_rate"
 
-// MutationWindow is how much of the quota of controller_mutation_rate can be saved up.
+// MutationWindow sets the burst size of controller_mutation_rate: a client can save up Samples * Length of its rate.
 type MutationWindow struct {
-	// Samples is controller.quota.window.num, 0 for Kafka's 11.
+	// Samples is controller.quota.window.num. Zero selects Kafka's default, 11.
 	Samples int
-	// Length is controller.quota.window.size.seconds, 0 for Kafka's second.
+	// Length is controller.quota.window.size.seconds. Zero selects Kafka's default, one second.
 	Length time.Duration
 }
 
-// seconds of the quota that a bucket holds.
+// seconds returns how many seconds of the rate a full bucket holds.
 func (w MutationWindow) seconds() float64 {
 	samples := w.Samples
 	if samples <= 0 {
@@ -29,37 +29,37 @@ func (w MutationWindow) seconds() float64 {
 	return float64(samples) * orElse(w.Length, time.Second).Seconds()
 }
 
-// maxMutationBuckets bounds the clients that are told apart (I20). A client id is made up by its client.
+// maxMutationBuckets bounds the tracked clients, because clients choose their own ids (I20).
 const maxMutationBuckets = 10_000
 
-// MutationQuotas is what clients have used of their quotas of controller_mutation_rate: soft state like [Liveness]. It is
-// Kafka's TokenBucket for each kind of client. A new claim begins with full buckets.
+// MutationQuotas holds a token bucket for each client with a controller_mutation_rate quota, like Kafka's TokenBucket.
+// It is soft state: after a failover all buckets are full.
 type MutationQuotas struct {
 	buckets map[mutationClient]mutationBucket
 }
 
-// mutationClient is who shares one bucket: a user, a client id, or a user's client id, by the entity of the quota.
+// mutationClient is the key of a bucket. Depending on the quota's entity, it is a user, a client id, or both.
 type mutationClient struct {
 	byUser, byClientID bool
 	user, clientID     string
 }
 
-// mutationBucket is what may still be used: credits at an instant. They are below 0 after a request that took more than
-// there was, which is how Kafka lets a request through that is larger than the quota.
+// mutationBucket holds the credits left at a point in time. As in Kafka, credits can go negative. Otherwise a topic
+// with more partitions than the burst size could never be created.
 type mutationBucket struct {
 	credits float64
 	at      time.Time
 }
 
-// NewMutationQuotas makes an empty MutationQuotas.
+// NewMutationQuotas returns quotas with no usage.
 func NewMutationQuotas() *MutationQuotas {
 	return &MutationQuotas{buckets: map[mutationClient]mutationBucket{}}
 }
 
-// Reset forgets what was used.
+// Reset refills all buckets.
 func (q *MutationQuotas) Reset() { clear(q.buckets) }
 
-// store keeps a bucket. With too many of them the one goes that was used longest ago, and its client has a full one again.
+// store saves a bucket. At the limit it evicts the least recently used one, which refills that client's quota.
 func (q *MutationQuotas) store(c mutationClient, b mutationBucket) {
 	q.buckets[c] = b
 	if len(q.buckets) <= maxMutationBuckets {
@@ -74,25 +74,25 @@ func (q *MutationQuotas) store(c mutationClient, b mutationBucket) {
 	delete(q.buckets, oldest)
 }
 
-// mutationMeter is the quota of one request on its way to a decision. Nothing is written until its charge is.
+// mutationMeter tracks the quota during one request. It works on a copy of the bucket until commit.
 type mutationMeter struct {
 	client mutationClient
 	bucket mutationBucket
-	// rate is the quota, 0 for none; lenient requests are never refused.
+	// rate is 0 if the client has no quota. Lenient requests are throttled but never refused, because their API version
+	// has no error code for it.
 	rate    float64
 	lenient bool
 	used    bool
-	// wait is how long the client is asked to wait.
+	// wait is the throttle time for the reply.
 	wait time.Duration
 }
 
-// meter finds the quota of who asks, in Kafka's order: what is said of the user and the client id goes before what is
-// said of the user, and that before what is said of the client id; names go before defaults.
+// meter returns a meter for the requesting client, with its bucket refilled up to now.
 func (e *Env) meter(img *fsm.Image, rc *controllerv1.RequestContext) *mutationMeter {
 	m := &mutationMeter{lenient: rc.GetLenient()}
 	user, isUser := strings.CutPrefix(e.Cause.GetPrincipal(), userPrincipal)
 	if !isUser {
-		return m // an operator at a tool, or the controller itself
+		return m // the skiff tool and the controller itself have no quota
 	}
 	if m.rate, m.client = mutationQuotaOf(img, user, rc.GetClientId()); m.rate == 0 {
 		return m
@@ -103,13 +103,14 @@ func (e *Env) meter(img *fsm.Image, rc *controllerv1.RequestContext) *mutationMe
 		return m
 	}
 	if b, ok := e.Mutations.buckets[m.client]; ok {
-		elapsed := max(0, e.Now.Sub(b.at).Seconds()) // a clock that goes back gives nothing
+		elapsed := max(0, e.Now.Sub(b.at).Seconds()) // the clock may have gone back
 		m.bucket.credits = min(burst, b.credits+m.rate*elapsed)
 	}
 	return m
 }
 
-// mutationQuotaOf returns the quota of a client and who shares it, as ClientQuotaManager's DefaultQuotaCallback.
+// mutationQuotaOf returns a client's rate and bucket key. Precedence is as in Kafka's DefaultQuotaCallback: the named
+// user, the default user, then no user. Within each: the named client id, the default client id, then no client id.
 func mutationQuotaOf(img *fsm.Image, user, clientID string) (float64, mutationClient) {
 	named := func(name string) fsm.QuotaPart { return fsm.QuotaPart{Given: true, Name: name} }
 	anyone := fsm.QuotaPart{Given: true, Default: true}
@@ -134,8 +135,8 @@ func mutationQuotaOf(img *fsm.Image, user, clientID string) (float64, mutationCl
 	return 0, mutationClient{}
 }
 
-// charge takes n partitions of the quota. One that is used up refuses the item, unless the request is lenient; a request
-// may take the last of it and more.
+// charge deducts n partitions. It refuses only if the credits are already negative and the request is not lenient. For
+// example, with 5 credits a topic of 8 partitions is accepted, and the next topic is refused.
 func (m *mutationMeter) charge(n int) *controllerv1.Error {
 	if m.rate == 0 {
 		return nil
@@ -153,10 +154,10 @@ func (m *mutationMeter) charge(n int) *controllerv1.Error {
 	return nil
 }
 
-// maxThrottle bounds the wait that is asked for, so that it fits its field.
+// maxThrottle keeps the throttle time within an int32 of milliseconds.
 const maxThrottle = 24 * time.Hour
 
-// untilPaid is how long it takes until the credits are back at 0.
+// untilPaid returns the time until the credits are back at zero.
 func (m *mutationMeter) untilPaid() time.Duration {
 	ms := math.Round(-m.bucket.credits / m.rate * 1000)
 	if ms > float64(maxThrottle.Milliseconds()) {
@@ -165,7 +166,6 @@ func (m *mutationMeter) untilPaid() time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// throttleMs is the wait for the reply.
 func (m *mutationMeter) throttleMs() int32 { return int32(m.wait.Milliseconds()) } //nolint:gosec // maxThrottle bounds it
 
 // commit stores what the request has used of its quota.

@@ -9,48 +9,51 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// noLeader stands for "nobody leads the partition".
+// noLeader is the leader id of a leaderless partition.
 const noLeader int32 = -1
 
-// election says how far an election may go to find a leader.
+// election selects the rules for choosing a leader.
 type election int
 
 const (
-	// electOnline keeps the leader if it may stay, else takes the first ISR member in replica order.
+	// electOnline keeps the current leader if possible. Otherwise it picks the first ISR member in replica order.
 	electOnline election = iota
-	// electPreferred tries the first replica before it does the same. It is never unclean.
+	// electPreferred tries the first replica, then falls back to electOnline.
 	electPreferred
-	// electUnclean does the same as electOnline and then, at the cost of records, takes any replica that is up.
+	// electUnclean tries electOnline, then falls back to a live replica outside the ISR. Records may be lost.
 	electUnclean
 )
 
-// change turns what a decision wants of one partition into the record that says so. It is the only place that builds
-// a PartitionChange: targets go in, epochs are bumped by which fields come out (I9). Its order is that of Kafka's
-// PartitionChangeBuilder: complete a reassignment, find who stays eligible, elect.
+// change builds the PartitionChange record for one partition, like Kafka's PartitionChangeBuilder.
+//
+// The caller sets the targets, for example the ISR without a fenced broker, and calls record. The builder then
+// completes a reassignment if it can, updates the ELR, and elects a leader, in that order. Fencing, ISR proposals,
+// reassignments and failed disks all use it, so I7 to I9 are enforced in one place.
 type change struct {
 	id  fsm.PartitionID
 	was fsm.Partition
-	// isr is the target. Empty means that the last member is taken out, which is not done while ELR is off.
+	// isr is the target ISR. If it is empty and ELR is off, the last member stays.
 	isr []int32
 	// replicas, adding and removing are the targets of a reassignment.
 	replicas, adding, removing []int32
-	// recovering is the target of the leader recovery state.
+	// recovering is the target leader recovery state (KIP-704).
 	recovering bool
 	election   election
 	// longestLog is the live replica with the longest log, or noLeader if the logs have not been compared.
 	longestLog int32
-	// mayLead tells whether a broker is up, as it will be when the decision has taken effect.
+	// mayLead reports whether a broker will be available after the decision. The image alone cannot say, because the
+	// same decision may fence or unfence brokers.
 	mayLead func(broker int32) bool
-	// directories are the target, one for each of the present replicas; nil when none moves.
+	// directories holds the target directory of each current replica, or nil if none changes.
 	directories []fsm.UUID
-	// img has the registrations; nil when there are none.
+	// img provides the broker registrations. It is nil in some tests.
 	img *fsm.Image
-	// drained tells which broker leads only if nobody else can; nil asks the registrations.
+	// drained overrides the registrations during a decision that drains or resumes a broker. It may be nil.
 	drained func(broker int32) bool
 	eligibility
 }
 
-// newChange begins with the partition as it is.
+// newChange returns a builder with the current state as its target.
 func newChange(id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) *change {
 	return &change{
 		id: id, was: was, isr: was.ISR, recovering: was.Recovering, mayLead: mayLead, longestLog: noLeader,
@@ -58,7 +61,8 @@ func newChange(id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) 
 	}
 }
 
-// record returns the change, or nil when nothing would change.
+// record returns the record, or nil if nothing changes. It contains only the changed fields and no epochs. The fold
+// increments the partition epoch for every record, and the leader epoch if Leader is set (I9).
 func (c *change) record() *metadatav1.PartitionChange {
 	now := c.decide()
 	rec := &metadatav1.PartitionChange{TopicId: c.id.Topic.Bytes(), PartitionId: c.id.Partition}
@@ -92,13 +96,12 @@ func (c *change) record() *metadatav1.PartitionChange {
 	return rec
 }
 
-// hasChanges tells whether a record says anything.
 func hasChanges(rec *metadatav1.PartitionChange) bool {
 	return rec.Leader != nil || rec.Isr != nil || rec.Replicas != nil || rec.AddingReplicas != nil || rec.RemovingReplicas != nil ||
 		rec.EligibleLeaderReplicas != nil || rec.LastKnownElr != nil || rec.Recovering != nil || rec.Directories != nil
 }
 
-// decide finds what the partition will be, but for its epochs.
+// decide returns the partition's next state, with the epochs unchanged.
 func (c *change) decide() fsm.Partition {
 	c.maybeCompleteReassignment()
 	now := c.was
@@ -107,10 +110,10 @@ func (c *change) decide() fsm.Partition {
 	leader, how := c.electAmong(now.ELR, now.LastKnownELR)
 	now.Leader, now.ISR, now.Recovering = leader, c.isr, c.recovering
 	switch how {
-	case fromELR: // it has every committed record, so that nothing is lost
+	case fromELR: // a clean election: the replica has every committed record
 		now.ISR, now.ELR = []int32{leader}, without(now.ELR, leader)
 		if c.enough(now.ISR) {
-			now.ELR = nil // the leader acknowledges alone from now on, and the others do not have that
+			now.ELR = nil // the leader now commits records that the others lack
 		}
 	case uncleanly:
 		now.ISR, now.Recovering, now.ELR, now.LastKnownELR = []int32{leader}, true, nil, nil
@@ -120,19 +123,19 @@ func (c *change) decide() fsm.Partition {
 		c.keepLastMember(&now)
 	}
 	if now.Leader != noLeader {
-		now.LastKnownELR = nil // it says who led last, and only while nobody does (PartitionChangeBuilder.maybeUpdateLastKnownLeader)
+		now.LastKnownELR = nil // only needed while there is no leader
 	}
 	return now
 }
 
-// dropsReplicas tells whether a replica is no longer one. Then the leader is stated even if it stays, so that whoever
-// followed the old list takes notice (I9).
+// dropsReplicas reports whether the change removes a replica. The record then sets Leader even if the leader stays,
+// because the new leader epoch fences the fetches of the removed replica (I9).
 func (c *change) dropsReplicas(now fsm.Partition) bool {
 	return slices.ContainsFunc(c.was.Replicas, func(id int32) bool { return !slices.Contains(now.Replicas, id) })
 }
 
-// targetDirectories are the directories of the target replicas: each keeps its own, by its id; a new one is in the only directory of
-// its broker, or nobody has said where. Where no broker ever had a choice there are none.
+// targetDirectories returns the directory of each target replica. An existing replica keeps its directory. A new one
+// gets its broker's only directory, or is unassigned. The result is nil if all directories are implied.
 func (c *change) targetDirectories(replicas []int32) []fsm.UUID {
 	was := c.was
 	if c.directories != nil {
@@ -164,7 +167,7 @@ func (c *change) registered(id int32) (*fsm.Broker, bool) {
 	return c.img.Broker(id)
 }
 
-// elected says where a leader was found.
+// elected is the outcome of an election.
 type elected int
 
 const (
@@ -174,17 +177,22 @@ const (
 	uncleanly
 )
 
-// elect finds the leader when nobody is eligible but the ISR.
+// elect holds an election without an ELR.
 func (c *change) elect() (leader int32, unclean bool) {
 	leader, how := c.electAmong(nil, nil)
 	return leader, how == uncleanly
 }
 
-// electAmong finds the leader. An election never looks at log lengths: every ISR member, and every eligible replica of
-// a partition whose ISR is empty, has every committed record.
+// electAmong picks the leader. In order of preference:
+//
+//  1. An ISR member, or an ELR member if the ISR is empty. Drained brokers come last.
+//  2. The only member of the last known ELR, if the ISR and the ELR are empty. This is unclean.
+//  3. With electUnclean, the live replica with the longest log.
+//
+// A clean election does not compare logs, because every candidate has all committed records.
 func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	if c.was.AwaitingInventory {
-		return c.was.Leader, notElected // nobody knows the ISR yet; the inventories will decide
+		return c.was.Leader, notElected // the ISR is unknown; see ElectFromInventories
 	}
 	leader, how := c.electCleanly(elr, c.mayLead)
 	if how != notElected && c.isDrained(leader) {
@@ -212,7 +220,7 @@ func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	return noLeader, notElected
 }
 
-// electCleanly finds a leader that has every committed record.
+// electCleanly picks a leader that has every committed record.
 func (c *change) electCleanly(elr []int32, mayLead func(int32) bool) (int32, elected) {
 	for _, id := range c.candidates() {
 		switch {
@@ -226,7 +234,6 @@ func (c *change) electCleanly(elr []int32, mayLead func(int32) bool) (int32, ele
 	return noLeader, notElected
 }
 
-// isDrained tells whether a broker leads only if nobody else can.
 func (c *change) isDrained(id int32) bool {
 	if c.drained != nil {
 		return c.drained(id)
@@ -235,7 +242,8 @@ func (c *change) isDrained(id int32) bool {
 	return ok && b.Drained()
 }
 
-// candidates are the replicas in the order in which a clean election asks them.
+// candidates returns the replicas in order of preference. The current leader comes early, because every leader change
+// interrupts clients.
 func (c *change) candidates() []int32 {
 	order := make([]int32, 0, len(c.replicas)+2)
 	if c.election == electPreferred {
@@ -247,8 +255,8 @@ func (c *change) candidates() []int32 {
 	return append(order, c.replicas...)
 }
 
-// lastMember is the ISR of a partition that loses all its members. With ELR off one of them stays, so that a clean
-// leader can be found when it comes back: the leader, whose log is the longest, else the first in replica order.
+// lastMember picks the member to remember when all leave the ISR at once. It is the leader, which has the longest log,
+// or else the first member in replica order.
 func (c *change) lastMember() []int32 {
 	if slices.Contains(c.was.ISR, c.was.Leader) {
 		return []int32{c.was.Leader}
@@ -261,10 +269,10 @@ func (c *change) lastMember() []int32 {
 	return nil // the ISR was empty
 }
 
-// after is the partition as it will be.
+// after returns the partition's state after the change.
 func (c *change) after() fsm.Partition { return after(c.was, c.record()) }
 
-// after is the partition once rec is folded: the answer to give to its leader.
+// after applies rec to one partition as the fold would, without building a new image.
 func after(was fsm.Partition, rec *metadatav1.PartitionChange) fsm.Partition {
 	now := was
 	if rec == nil {

@@ -14,7 +14,7 @@ func allBut(down ...int32) func(int32) bool {
 
 var fooZero = fsm.PartitionID{Topic: fsm.UUID{1}}
 
-// TestElectionMatrix: on replicas [2,1,3], ISR [2,1,3], leader 1, broker 3 down.
+// All cases start from replicas [2 1 3], ISR [2 1 3] and leader 1, with broker 3 down.
 func TestElectionMatrix(t *testing.T) {
 	base := fsm.Partition{Replicas: []int32{2, 1, 3}, ISR: []int32{2, 1, 3}, Leader: 1}
 	wide := base
@@ -48,7 +48,7 @@ func TestElectionMatrix(t *testing.T) {
 	}
 }
 
-// TestNothingChangedWritesNothing, so that a repeated request costs nothing and bumps no epoch.
+// A repeated request must not increment any epoch.
 func TestNothingChangedWritesNothing(t *testing.T) {
 	led := fsm.Partition{Replicas: []int32{1, 2}, ISR: []int32{2, 1}, Leader: 2, LeaderEpoch: 3, PartitionEpoch: 9}
 	leaderless := fsm.Partition{Replicas: []int32{1, 2}, ISR: []int32{1}, Leader: noLeader, LeaderEpoch: 3, PartitionEpoch: 9}
@@ -76,7 +76,7 @@ func TestNothingChangedWritesNothing(t *testing.T) {
 	}
 }
 
-// TestPartitionsThatAwaitInventoryAreNotElectedIn: nobody knows their ISR, so not even an unclean election is one.
+// The ISR of such a partition is unknown, so even an unclean election must leave it alone.
 func TestPartitionsThatAwaitInventoryAreNotElectedIn(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2}, Leader: noLeader, AwaitingInventory: true}
 	for _, kind := range []election{electOnline, electPreferred, electUnclean} {
@@ -88,7 +88,7 @@ func TestPartitionsThatAwaitInventoryAreNotElectedIn(t *testing.T) {
 	}
 }
 
-// TestOneMemberStaysWhenAWholeISRGoes: the leader, else the first in replica order (I7, I8, ELR off).
+// With ELR off, the leader stays in the ISR, or else the first member in replica order (I7, I8).
 func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
 	for _, row := range []struct {
 		was  fsm.Partition
@@ -107,7 +107,6 @@ func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
 	}
 }
 
-// TestAnUncleanLeaderIsAloneAndRecovering, and so is the next one after it.
 func TestAnUncleanLeaderIsAloneAndRecovering(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1}, Leader: 1, LeaderEpoch: 4, PartitionEpoch: 8}
 	c := newChange(fooZero, was, allBut(1))
@@ -125,7 +124,7 @@ func TestAnUncleanLeaderIsAloneAndRecovering(t *testing.T) {
 	}
 }
 
-// TestAChangeIsOnlyItsChangedFields: a leader that stays is not named, because naming it would raise its epoch (I9).
+// The record omits an unchanged leader, because setting it would increment the leader epoch (I9).
 func TestAChangeIsOnlyItsChangedFields(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Leader: 1}
 	shrink := newChange(fooZero, was, allBut())
@@ -145,7 +144,7 @@ func TestAChangeIsOnlyItsChangedFields(t *testing.T) {
 	}
 }
 
-// TestALeaderThatWasMovedAwayNeverStays: not even when nobody who stays may lead (T64).
+// A removed replica stops leading even if no remaining replica can lead (T64).
 func TestALeaderThatWasMovedAwayNeverStays(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{2, 3, 1}, ISR: []int32{1, 2}, Leader: 1, Adding: []int32{3}, Removing: []int32{1}}
 	c := newChange(fooZero, was, allBut(2, 3))
@@ -155,7 +154,7 @@ func TestALeaderThatWasMovedAwayNeverStays(t *testing.T) {
 	}
 }
 
-// TestDirectoriesFollowTheirReplicas by id, through a move and its end; a new replica has none yet (T66).
+// Each replica keeps its directory during and after a reassignment. A new replica is unassigned (T66).
 func TestDirectoriesFollowTheirReplicas(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{1, 2, 3}, Leader: 1, Directories: []fsm.UUID{{1}, {2}, {3}}}
 	c := newChange(fooZero, was, allBut())

@@ -10,27 +10,37 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// placer places replicas as Kafka's StripedReplicaPlacer does. Its goals, in this order: each replica on another broker;
-// replicas spread over the racks; the first replica on a broker that is up; leaders and replicas in balance.
+// placer assigns replicas to new partitions, with the algorithm of Kafka's StripedReplicaPlacer. Replicas are always on
+// different brokers, and the first is always unfenced. Spreading them over racks takes priority over balancing brokers.
+//
+// It takes one broker from each rack in turn, and starts one rack later for each partition. With racks A, B and C of
+// two brokers each:
+//
+//	partition 0: A1 B1 C1
+//	partition 1: B2 C2 A2
+//	partition 2: C1 A1 B1
+//
+// Starting points are random, so that many small topics do not all begin on the same broker. Existing load is ignored;
+// [Plan] corrects that.
 type placer struct {
 	rand     *rand.Rand
 	racks    []*rack
 	unfenced int
 	usable   int
-	// epoch counts placements since the last shuffle, so that every list is walked from a new start each time.
+	// epoch counts the partitions placed since the last shuffle. Each ring advances its start when the epoch changes.
 	epoch int
-	// offset is the rack where the next placement begins.
+	// offset is the index of the rack where the next partition starts.
 	offset int
 }
 
-// rack holds the brokers of one rack. Brokers without a rack are in one of their own, which sorts first.
+// rack holds the brokers of one rack. Brokers without a rack form an unnamed one, which sorts first.
 type rack struct {
 	name             string
 	named            bool
 	unfenced, fenced ring
 }
 
-// ring hands out brokers, each once in an epoch.
+// ring is a circular list that returns each broker at most once per partition.
 type ring struct {
 	ids    []int32
 	epoch  int
@@ -38,7 +48,7 @@ type ring struct {
 	offset int
 }
 
-// next gives the ring's next broker in this epoch, or false when all were given.
+// next returns the next broker, or false if all have been used in this epoch.
 func (r *ring) next(epoch int) (int32, bool) {
 	if len(r.ids) == 0 {
 		return 0, false
@@ -58,7 +68,7 @@ func (r *ring) shuffle(rnd *rand.Rand) {
 	rnd.Shuffle(len(r.ids), func(i, j int) { r.ids[i], r.ids[j] = r.ids[j], r.ids[i] })
 }
 
-// next gives the rack's next broker, those that are up first.
+// next returns the rack's next broker, unfenced ones first.
 func (k *rack) next(epoch int) (int32, bool) {
 	if id, ok := k.unfenced.next(epoch); ok {
 		return id, true
@@ -66,10 +76,11 @@ func (k *rack) next(epoch int) (int32, bool) {
 	return k.fenced.next(epoch)
 }
 
-// newPlacer takes every registered broker that takes new replicas and is not shutting down. Fenced ones are used last.
+// newPlacer uses every broker that accepts new replicas and is not shutting down. Fenced brokers come last within their
+// rack. They are included so that topics can be created with the full replication factor during a restart.
 func newPlacer(img *fsm.Image, rnd *rand.Rand) *placer {
 	p := &placer{rand: rnd}
-	for b := range img.Brokers() { // by id, so each ring is sorted
+	for b := range img.Brokers() { // in id order, so the result is deterministic
 		if b.InControlledShutdown || !b.AcceptsReplicas() {
 			continue
 		}
@@ -122,7 +133,7 @@ func (p *placer) rackOf(b *fsm.Broker) *rack {
 	return k
 }
 
-// check tells why replicationFactor replicas cannot be placed, if they cannot.
+// check returns an error if the cluster cannot hold that many replicas of a partition.
 func (p *placer) check(replicationFactor int) error {
 	switch {
 	case replicationFactor <= 0:
@@ -137,7 +148,7 @@ func (p *placer) check(replicationFactor int) error {
 	return nil
 }
 
-// place chooses the replicas of the next partition. check has passed.
+// place returns the replicas of the next partition. The caller must run check first, or place may loop forever.
 func (p *placer) place(replicationFactor int) []int32 {
 	if p.epoch == p.unfenced && p.unfenced > 1 {
 		p.shuffle()
@@ -150,7 +161,7 @@ func (p *placer) place(replicationFactor int) []int32 {
 	replicas := append(make([]int32, 0, replicationFactor), leader)
 	for at := p.offset; len(replicas) < replicationFactor; at = (at + 1) % len(p.racks) {
 		if at == first {
-			first = -1 // the leader's rack is passed over once
+			first = -1 // skip the leader's rack in the first round
 			continue
 		}
 		if id, ok := p.racks[at].next(p.epoch); ok {
@@ -162,7 +173,7 @@ func (p *placer) place(replicationFactor int) []int32 {
 	return replicas
 }
 
-// first finds the first replica: on a broker that is up, in the first rack from the offset on that has one left.
+// first picks the preferred leader from the next rack that has an unfenced broker.
 func (p *placer) first() (rackIndex int, broker int32) {
 	for at := p.offset; ; at = (at + 1) % len(p.racks) {
 		if id, ok := p.racks[at].unfenced.next(p.epoch); ok {
@@ -171,6 +182,8 @@ func (p *placer) first() (rackIndex int, broker int32) {
 	}
 }
 
+// shuffle varies which brokers share partitions. With a fixed order, one neighbor would inherit all the leaderships of
+// a failed broker.
 func (p *placer) shuffle() {
 	p.rand.Shuffle(len(p.racks), func(i, j int) { p.racks[i], p.racks[j] = p.racks[j], p.racks[i] })
 	for _, k := range p.racks {

@@ -34,7 +34,7 @@ func cluster(t testing.TB, racks map[int32]string, fenced ...int32) *fsm.Image {
 
 func dice(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }
 
-// TestPlacementIsEven: 200 partitions, two replicas, four brokers: every broker leads 50, every ordered pair occurs.
+// With 200 partitions of two replicas on four brokers, each broker leads 50, and every ordered pair of brokers occurs.
 func TestPlacementIsEven(t *testing.T) {
 	for seed := range uint64(20) {
 		p := newPlacer(cluster(t, map[int32]string{0: "", 1: "", 2: "", 3: ""}), dice(seed))
@@ -60,8 +60,7 @@ func TestPlacementIsEven(t *testing.T) {
 	}
 }
 
-// TestPlacementSpreadsOverRacks: with as many racks as replicas each replica is in another rack, and the leaders
-// alternate between equal racks.
+// With as many racks as replicas, each replica is in a different rack. Leaders alternate between the racks.
 func TestPlacementSpreadsOverRacks(t *testing.T) {
 	racks := map[int32]string{1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"}
 	p := newPlacer(cluster(t, racks), dice(7))
@@ -84,7 +83,6 @@ func TestPlacementSpreadsOverRacks(t *testing.T) {
 	}
 }
 
-// TestPlacementOfOneBroker: one broker takes any number of partitions.
 func TestPlacementOfOneBroker(t *testing.T) {
 	p := newPlacer(cluster(t, map[int32]string{9: ""}), dice(1))
 	for range 10 {
@@ -94,7 +92,6 @@ func TestPlacementOfOneBroker(t *testing.T) {
 	}
 }
 
-// TestPlacementErrors, with the numbers.
 func TestPlacementErrors(t *testing.T) {
 	for _, row := range []struct {
 		racks  map[int32]string
@@ -114,7 +111,7 @@ func TestPlacementErrors(t *testing.T) {
 	}
 }
 
-// TestPlacementKeepsItsPromises: whatever the cluster, it ends, replicas are distinct, and the first is up.
+// For any cluster, placement terminates, replicas are distinct, and the first replica is unfenced.
 func TestPlacementKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		brokers := rapid.IntRange(1, 9).Draw(t, "brokers")
@@ -151,7 +148,6 @@ func TestPlacementKeepsItsPromises(t *testing.T) {
 	})
 }
 
-// TestPlacementIsDeterministic: equal dice, equal placement.
 func TestPlacementIsDeterministic(t *testing.T) {
 	img := cluster(t, map[int32]string{1: "a", 2: "a", 3: "b", 4: "", 5: ""}, 5)
 	a, b := newPlacer(img, dice(3)), newPlacer(img, dice(3))

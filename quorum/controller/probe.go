@@ -10,38 +10,38 @@ import (
 )
 
 const (
-	// massDisconnectWindow is the time in which closed sessions count as one event. More than max(1, a third) of the brokers in it
-	// have a common cause, and then sessions decide. A broker that was heard since, or came back as another process, is
-	// not counted: it is not gone, and says nothing of one that goes now.
+	// massDisconnectWindow is the period in which closed sessions are counted together. If more than disconnectLimit
+	// brokers disconnect within it, the cause may be this node's own network. Probing is then skipped, and the session
+	// timeout applies. Brokers that have reconnected or restarted are not counted.
 	massDisconnectWindow = time.Second
-	// probeDelay is how long the probe of a closed session waits for the other members of a herd, and for the broker
-	// to open another session. It is what a kill costs besides the commit.
+	// probeDelay is the time between a closed session and its probe. It lets the broker reconnect, or a mass disconnect
+	// become visible. It adds directly to the failover time after a kill.
 	probeDelay = 50 * time.Millisecond
 	// failoverGrace is how long brokers have to find a new active controller before the silent ones are probed.
 	failoverGrace = time.Second
-	// maxProbes bounds the connections that are attempted at a time (I20).
+	// maxProbes bounds the concurrent connection attempts (I20).
 	maxProbes = 16
 )
 
-// ProbeResult is what an attempt to connect to a broker showed.
+// ProbeResult is the outcome of an attempt to connect to a broker.
 type ProbeResult int
 
 // The results of a probe.
 const (
-	// ProbeAccepted: somebody listens. The broker may be paused all the same.
+	// ProbeAccepted means that the port is open. The kernel also accepts connections for a paused process.
 	ProbeAccepted ProbeResult = iota
-	// ProbeRefused: the host answered that nobody listens (ECONNREFUSED).
+	// ProbeRefused means that the host is up and the port is closed (ECONNREFUSED).
 	ProbeRefused
-	// ProbeTimedOut: there was no answer in time.
+	// ProbeTimedOut means that the host did not respond in time.
 	ProbeTimedOut
-	// ProbeFailed: any other error, for example a host that cannot be reached.
+	// ProbeFailed is any other error, for example an unreachable host.
 	ProbeFailed
 
-	// NumProbeResults is their number.
+	// NumProbeResults is the number of ProbeResult values.
 	NumProbeResults = iota
 )
 
-// String names the result as metrics do.
+// String returns the result's metric label.
 func (r ProbeResult) String() string {
 	switch r {
 	case ProbeAccepted:
@@ -56,70 +56,75 @@ func (r ProbeResult) String() string {
 	return "unknown"
 }
 
-// Suspicion says that the process of a broker may be gone.
+// Suspicion marks a broker that may have died.
 type Suspicion struct {
 	BrokerID    int32
 	BrokerEpoch int64
-	// Since is when the session was closed, or the claim opened. A broker that was heard later lives.
+	// Since is when the session closed or this controller became active. A later heartbeat clears the suspicion.
 	Since time.Time
-	// AfterClaim tells that the broker was not heard since the claim; otherwise its session was closed without goodbye.
+	// AfterClaim is true if the broker never contacted this controller, and false if its session closed unexpectedly.
 	AfterClaim bool
 
 	// due is when to probe.
 	due time.Time
 }
 
-// Probe is a connection to be attempted, over which nothing is sent.
+// Probe asks the caller to open a TCP connection to a broker and close it without sending anything.
 type Probe struct {
-	// ID is unique in the Watch that asked for the probe.
+	// ID is unique within one Watch.
 	ID          uint64
 	BrokerID    int32
 	BrokerEpoch int64
-	// Address is host:port: the registered listener, or what it once led to when it was connected to.
+	// Address is the resolved address of the last successful probe, or else the registered host:port.
 	Address string
 
 	// registered is the address of the listener in the metadata.
 	registered string
-	// suspicion that the probe is to settle, nil if it only finds out whether the address is reachable.
+	// suspicion is nil for a first probe, which only establishes that the address is reachable.
 	suspicion *Suspicion
 }
 
-// RefusedProbe is proof that the process of a broker is gone.
+// RefusedProbe is evidence that a broker's process has died.
 type RefusedProbe struct {
 	Suspicion
-	// Address that refused.
+	// Address is the host:port that refused the connection.
 	Address string
 }
 
-// Watch is the soft state by which a quorum node learns of a dead broker before its session ends. It has no lock.
+// Watch detects a killed broker in about 0.1 s, long before its session expires (ADR 0021). When a session closes
+// unexpectedly, the controller connects to the broker's port. A refusal means that the process is gone. A shorter
+// session timeout would be simpler, but it would also fence brokers that merely stall.
 //
-// A refused connection proves something only where a connection was possible before: a firewall refuses, too. So every
-// quorum node, active or not, connects once to each broker that is unfenced, and once more at a claim where that did
-// not work. What it remembers holds for one broker epoch and one registered address, until the broker is fenced; and a
-// suspicion is settled at the very address that accepted then, whatever else the name leads to.
+// A firewall can refuse connections too, so a refusal counts only if the same resolved address has accepted one before.
+// Every quorum node therefore probes each unfenced broker once in advance, and retries the failed probes when it
+// becomes active. A result is valid for one broker epoch and one registered address.
+//
+// Watch does no I/O and is not safe for concurrent use.
 type Watch struct {
 	nextID uint64
-	// reached holds the unfenced brokers that were tried.
+	// reached holds the result of the first probe of each unfenced broker.
 	reached map[int32]reach
 	// untried are unfenced brokers that are not in reached.
 	untried []int32
-	// inFlight holds the probes that are not answered yet: at most one for each broker, at most maxProbes.
+	// inFlight holds the running probes: at most one per broker, and maxProbes in total.
 	inFlight map[int32]Probe
 
-	// suspects exist only on the active controller. Invariant: they are unfenced when they come in.
+	// suspects is empty unless this node is the active controller. Only unfenced brokers are added.
 	suspects map[int32]*Suspicion
-	// closings of the last herdWindow, one for each broker, in order. They stay when the suspicion is settled.
+	// closings holds each broker's last disconnect within massDisconnectWindow, oldest first. Entries outlive the
+	// probe.
 	closings []closing
-	// claimedAt is when the claim was opened; silentAt is when silent brokers become suspects, zero when they have.
+	// claimedAt is when this controller became active. silentAt is when it will suspect the brokers that have not
+	// contacted it; it is zero afterwards.
 	claimedAt, silentAt time.Time
 	massDisconnects     uint64
 }
 
-// reach is what trying to connect to a broker showed.
+// reach records whether a broker was reachable.
 type reach struct {
 	brokerEpoch int64
 	registered  string
-	// remote is the address that accepted, "" if none did.
+	// remote is the resolved address that accepted the connection, or "" if the probe failed.
 	remote string
 }
 
@@ -128,15 +133,15 @@ type closing struct {
 	at time.Time
 }
 
-// NewWatch makes an empty state.
+// NewWatch returns a Watch that has probed no broker yet.
 func NewWatch() *Watch {
 	return &Watch{reached: map[int32]reach{}, inFlight: map[int32]Probe{}, suspects: map[int32]*Suspicion{}}
 }
 
-// MassDisconnects counts the closings that came in a herd.
+// MassDisconnects returns the number of closed sessions that exceeded the limit for probing.
 func (w *Watch) MassDisconnects() uint64 { return w.massDisconnects }
 
-// SyncBrokers takes the brokers of an image: it forgets those that are not unfenced, and plans to try those that are new.
+// SyncBrokers drops fenced and unregistered brokers, and schedules a first probe for new ones.
 func (w *Watch) SyncBrokers(img *fsm.Image) {
 	before := w.reached
 	w.reached, w.untried = make(map[int32]reach, len(before)), nil
@@ -153,7 +158,7 @@ func (w *Watch) SyncBrokers(img *fsm.Image) {
 	}
 }
 
-// probedAddress is the registered listener of an unfenced broker.
+// probedAddress returns the first listener of an unfenced broker.
 func probedAddress(b *fsm.Broker) (string, bool) {
 	if b.Fenced || len(b.Listeners) == 0 {
 		return "", false
@@ -161,7 +166,7 @@ func probedAddress(b *fsm.Broker) (string, bool) {
 	return b.Listeners[0].Address(), true
 }
 
-// Claimed begins the watch of an active controller. Brokers that could not be reached are tried again.
+// Claimed is called when this node becomes the active controller. Unreachable brokers are probed again.
 func (w *Watch) Claimed(img *fsm.Image, now time.Time) {
 	w.Deactivate()
 	w.claimedAt, w.silentAt = now, now.Add(failoverGrace)
@@ -169,13 +174,13 @@ func (w *Watch) Claimed(img *fsm.Image, now time.Time) {
 	w.SyncBrokers(img)
 }
 
-// Deactivate ends the watch of an active controller: it suspects nobody.
+// Deactivate drops all suspicions, because this node is no longer the active controller.
 func (w *Watch) Deactivate() {
 	clear(w.suspects)
 	w.closings, w.silentAt = nil, time.Time{}
 }
 
-// Closed notes that a broker closed its last session without a goodbye, at the time given. Times do not go back.
+// Closed records that a broker's last session closed without a goodbye. Calls must be in time order.
 func (w *Watch) Closed(img *fsm.Image, live *Liveness, broker int32, brokerEpoch int64, at time.Time) {
 	if b, ok := img.Broker(broker); !ok || b.Fenced || b.Epoch != brokerEpoch {
 		return
@@ -184,7 +189,7 @@ func (w *Watch) Closed(img *fsm.Image, live *Liveness, broker int32, brokerEpoch
 	w.suspect(img, live, closing{Suspicion: s, at: at})
 }
 
-// suspect applies the herd rule.
+// suspect schedules a probe. In a mass disconnect it cancels the probes of all affected brokers instead.
 func (w *Watch) suspect(img *fsm.Image, live *Liveness, news closing) {
 	w.closings = slices.DeleteFunc(w.closings, func(c closing) bool {
 		return c.BrokerID == news.BrokerID || news.at.Sub(c.at) > massDisconnectWindow || live.clears(c.Suspicion)
@@ -196,11 +201,12 @@ func (w *Watch) suspect(img *fsm.Image, live *Liveness, news closing) {
 	}
 	w.massDisconnects++
 	for _, c := range w.closings {
-		delete(w.suspects, c.BrokerID) // an answer that is on its way means nothing any more
+		delete(w.suspects, c.BrokerID) // the result of a running probe will be ignored
 	}
 }
 
-// disconnectLimit is how many brokers may close within the window. Those that were fenced meanwhile count as brokers, too.
+// disconnectLimit returns how many brokers may disconnect within the window: a third of the unfenced ones, and at least
+// one. Brokers fenced within the window still count, so that the limit does not shrink during one event.
 func (w *Watch) disconnectLimit(img *fsm.Image) int {
 	brokers := 0
 	for b := range img.Brokers() {
@@ -211,7 +217,7 @@ func (w *Watch) disconnectLimit(img *fsm.Image) int {
 	return max(1, brokers/3)
 }
 
-// Next returns the probes to begin now. Each of them must be answered.
+// Next returns the probes to start now. The caller must pass each result to [Watch.Answered].
 func (w *Watch) Next(img *fsm.Image, live *Liveness, now time.Time) []Probe {
 	w.suspectSilent(img, live, now)
 	var probes []Probe
@@ -234,7 +240,7 @@ func (w *Watch) Next(img *fsm.Image, live *Liveness, now time.Time) []Probe {
 	return append(probes, w.tryNext(img)...)
 }
 
-// tryNext begins to connect to brokers that were not tried yet.
+// tryNext starts the first probes of new brokers.
 func (w *Watch) tryNext(img *fsm.Image) []Probe {
 	var probes []Probe
 	w.untried = slices.DeleteFunc(w.untried, func(id int32) bool {
@@ -251,7 +257,8 @@ func (w *Watch) tryNext(img *fsm.Image) []Probe {
 	return probes
 }
 
-// suspectSilent suspects the brokers that a new active controller has not heard.
+// suspectSilent suspects the brokers that have not contacted a new controller within failoverGrace. They may have died
+// together with the old controller, so no one saw their sessions close.
 func (w *Watch) suspectSilent(img *fsm.Image, live *Liveness, now time.Time) {
 	if w.silentAt.IsZero() || now.Before(w.silentAt) {
 		return
@@ -265,7 +272,7 @@ func (w *Watch) suspectSilent(img *fsm.Image, live *Liveness, now time.Time) {
 	}
 }
 
-// begin puts a probe in flight, if there is something to connect to.
+// begin records a probe as running. It returns false if the broker is fenced or has no listener.
 func (w *Watch) begin(b *fsm.Broker, s *Suspicion) (Probe, bool) {
 	address, ok := probedAddress(b)
 	if !ok {
@@ -280,8 +287,8 @@ func (w *Watch) begin(b *fsm.Broker, s *Suspicion) (Probe, bool) {
 	return p, true
 }
 
-// Answered takes the result of a probe; remote is the address that accepted. It returns a refusal that proves the
-// broker's process to be gone: the suspicion still stands, and the same address accepted before.
+// Answered processes the result of a probe; remote is the address that accepted the connection. It returns true if the
+// broker should be fenced: it is still suspected, and an address that accepted before has refused.
 func (w *Watch) Answered(broker int32, id uint64, result ProbeResult, remote string) (RefusedProbe, bool) {
 	p, ok := w.inFlight[broker]
 	if !ok || p.ID != id {
@@ -303,7 +310,7 @@ func (w *Watch) Answered(broker int32, id uint64, result ProbeResult, remote str
 	return RefusedProbe{Suspicion: *p.suspicion, Address: p.Address}, known && result == ProbeRefused
 }
 
-// NextDue is when Next has something new to say without any news, the zero time if it does not.
+// NextDue returns when Next should be called again, or the zero time if nothing is scheduled.
 func (w *Watch) NextDue() time.Time {
 	if len(w.inFlight) >= maxProbes {
 		return w.silentAt
@@ -317,5 +324,4 @@ func (w *Watch) NextDue() time.Time {
 	return due
 }
 
-// byBroker orders refusals.
 func byBroker(a, b RefusedProbe) int { return cmp.Compare(a.BrokerID, b.BrokerID) }

@@ -8,11 +8,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// ProducerIDBlock is how many producer ids a broker gets at once.
+// ProducerIDBlock is the number of producer ids that a broker reserves at a time. With blocks, most InitProducerId
+// requests need no metadata write.
 const ProducerIDBlock = 1000
 
-// ReserveProducerIDs gives the caller the next block of producer ids (Kafka's AllocateProducerIds). A block is never
-// given out twice; one that is lost with its broker stays unused.
+// ReserveProducerIDs implements Kafka's AllocateProducerIds (KIP-730). A block is never handed out twice, even if its
+// broker dies before using it. Two producers with one id would have their records dropped as duplicates.
 func ReserveProducerIDs(img *fsm.Image, env *Env, req *controllerv1.ReserveProducerIDsRequest) Decision[*controllerv1.ReserveProducerIDsResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {

@@ -11,16 +11,16 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// quotaKey is a key of Kafka's QuotaConfig.
+// quotaKey describes the valid values of a key in Kafka's QuotaConfig.
 type quotaKey struct {
-	// max is the greatest value; whole says that it is a whole number.
+	// max is the largest valid value. If whole is set, the value must be an integer.
 	max   float64
 	whole bool
 }
 
 const connectionRate = "connection_creation_rate"
 
-// clientQuotas are the keys for users and client ids, ipQuotas those for addresses.
+// clientQuotas are the keys for users and client ids. ipQuotas are the keys for IP addresses.
 var (
 	clientQuotas = map[string]quotaKey{
 		"producer_byte_rate":       {max: math.MaxInt64, whole: true},
@@ -31,11 +31,12 @@ var (
 	ipQuotas = map[string]quotaKey{connectionRate: {max: math.MaxInt32, whole: true}}
 )
 
-// wholeTolerance is how far a value may be from a whole number that counts as one, as in ClientQuotaControlManager.
+// wholeTolerance is the rounding error allowed in integer quotas, which the protocol sends as floats. Kafka's
+// ClientQuotaControlManager uses the same value.
 const wholeTolerance = 1e-6
 
-// AlterClientQuotas sets and removes quotas (Kafka's AlterClientQuotas). An entity changes as a whole or not at all, and
-// is judged alone; the good ones take effect together. Only differences are written.
+// AlterClientQuotas implements Kafka's AlterClientQuotas (KIP-546). Each entity is validated separately and changes
+// completely or not at all. Unchanged values write no record.
 func AlterClientQuotas(img *fsm.Image, env *Env, req *controllerv1.AlterClientQuotasRequest) Decision[*controllerv1.AlterClientQuotasResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.AlterClientQuotasResponse]{Refused: refused}
@@ -89,7 +90,7 @@ func alterQuotas(img *fsm.Image, entry *controllerv1.AlterQuotas, times map[fsm.
 	return quotaRecords(img, entity, wanted), nil
 }
 
-// checkAddress wants an address as digits: what a name means would depend on where it is asked.
+// checkAddress requires a literal IP address. A host name could resolve differently on each broker.
 func checkAddress(entity fsm.QuotaEntity) *controllerv1.Error {
 	if !entity.IP.Given || entity.IP.Default {
 		return nil
@@ -100,7 +101,7 @@ func checkAddress(entity fsm.QuotaEntity) *controllerv1.Error {
 	return nil
 }
 
-// checkQuota returns the value as it is stored, nil for one that is taken away.
+// checkQuota validates a change. It returns the value to store, or nil for a removal.
 func checkQuota(entity fsm.QuotaEntity, change *controllerv1.QuotaChange) (*float64, *controllerv1.Error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 	keys := clientQuotas
@@ -119,7 +120,7 @@ func checkQuota(entity fsm.QuotaEntity, change *controllerv1.QuotaChange) (*floa
 		value = math.Round(value)
 	}
 	switch {
-	case !(value > 0) || value > key.max || math.IsInf(value, 0): // not a number is not above 0 either
+	case !(value > 0) || value > key.max || math.IsInf(value, 0): // !(value > 0) also catches NaN
 		return nil, itemError(invalid, "%s=%v: must be above 0 and at most %v", change.GetKey(), value, key.max)
 	case key.whole && value != math.Trunc(value):
 		return nil, itemError(invalid, "%s=%v: must be a whole number", change.GetKey(), value)

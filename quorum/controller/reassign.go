@@ -8,12 +8,17 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments). Each partition is
-// judged alone; the good ones take effect together. A partition that the request has twice is judged on what the first
-// item leads to.
+// AlterReassignments implements Kafka's AlterPartitionReassignments (KIP-455). Each partition is validated separately,
+// and the valid ones change in one batch. If a partition appears twice, the second item sees the result of the first.
 //
-// A move makes the target and whoever leaves replicas together; the leader goes on. It is complete as soon as the ISR
-// allows it (see [change.complete]), which for a new order alone is at once. There is no time limit to it.
+// During a reassignment the partition has both the old and the new replicas. For [1 2 3] -> [2 3 4]:
+//
+//	step         replicas   adding  removing  ISR
+//	started      [2 3 4 1]  [4]     [1]       [1 2 3]
+//	4 caught up  [2 3 4]    []      []        [2 3 4]
+//
+// No task watches the progress, and there is no timeout. The leader's ISR proposal completes the reassignment, so it
+// survives a controller failover. A change of order alone completes immediately.
 func AlterReassignments(img *fsm.Image, env *Env, req *controllerv1.AlterReassignmentsRequest) Decision[*controllerv1.AlterReassignmentsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.AlterReassignmentsResponse]{Refused: refused}
@@ -37,12 +42,12 @@ func AlterReassignments(img *fsm.Image, env *Env, req *controllerv1.AlterReassig
 	return Decision[*controllerv1.AlterReassignmentsResponse]{Batches: batches, Reply: reply}
 }
 
-// moving is one AlterReassignments request on its way to a decision.
+// moving holds the state of one AlterReassignments request.
 type moving struct {
 	*view
 	env        *Env
 	keepFactor bool
-	// started and cancelled count for the reason.
+	// started and cancelled are counted for the reason text.
 	started, cancelled int
 }
 
@@ -56,7 +61,7 @@ func (m *moving) reason() *metadatav1.Reason {
 	return reason("reassignment_started", "moves of %d partitions were asked for, of %d cancelled", m.started, m.cancelled)
 }
 
-// move judges one partition. The record is nil when nothing changes.
+// move starts or cancels the reassignment of one partition. The record is nil if nothing changes.
 func (m *moving) move(item *controllerv1.Reassignment) (*metadatav1.PartitionChange, *controllerv1.Error) {
 	topic, ok := m.img.TopicByName(item.GetTopic())
 	if !ok {
@@ -83,12 +88,12 @@ func (m *moving) move(item *controllerv1.Reassignment) (*metadatav1.PartitionCha
 	return rec, nil
 }
 
-// start makes the target replicas, beside those that leave.
+// start sets the replica list to the target, followed by the replicas to remove.
 func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 	if err := m.checkTarget(c.was, target); err != nil {
 		return err
 	}
-	// Who still arrives by a move that this one replaces has to be waited for as well.
+	// If this replaces a running reassignment, replicas that both add must still catch up.
 	adding := without(target, without(c.was.Replicas, c.was.Adding...)...)
 	c.removing = without(c.was.Replicas, target...)
 	slices.Sort(adding)
@@ -122,8 +127,8 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 	return nil
 }
 
-// cancel goes back to the replicas before the move (PartitionReassignmentRevert). If none of them is in the ISR, the
-// first of them begins anew with whatever it has, which only a topic with unclean elections allows.
+// cancel drops the replicas that are being added, like Kafka's PartitionReassignmentRevert. If no original replica is
+// in the ISR, the first one becomes the ISR. That can lose records, so it requires unclean.leader.election.enable.
 func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.was.Adding) == 0 && len(c.was.Removing) == 0 {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS, "no move of the partition is running")

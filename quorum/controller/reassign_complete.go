@@ -2,9 +2,11 @@ package controller
 
 import "slices"
 
-// maybeCompleteReassignment ends a running reassignment if the target ISR allows it (PartitionReassignmentReplicas): every replica that
-// is added is in the ISR and somebody stays in it. If more leave than come, all that stay must be in the ISR: fewer
-// replicas must not mean fewer copies of what is acknowledged.
+// maybeCompleteReassignment finishes a running reassignment once every added replica is in the target ISR, like Kafka's
+// PartitionReassignmentReplicas.
+//
+// If the replication factor shrinks, all remaining replicas must be in the ISR. For example, [1 2 3] -> [1 2] with ISR
+// [1 3] waits for broker 2. Finishing earlier would leave a single copy of the newest records.
 func (c *change) maybeCompleteReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return

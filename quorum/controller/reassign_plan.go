@@ -9,32 +9,40 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// PlanOptions say what a plan may use and what it is for.
+// PlanOptions configure a reassignment plan.
 type PlanOptions struct {
-	// Topics to place anew; none means all.
+	// Topics limits the plan to these topics. Empty means all topics.
 	Topics []string
-	// Exclude are brokers that no replica shall be on, for example because they are to be taken away.
+	// Exclude lists brokers to move all replicas off, for example before decommissioning them.
 	Exclude []int32
-	// Replicas that every partition shall have at least; one that has more keeps them.
+	// Replicas is the minimum replication factor. Partitions with more replicas keep them.
 	Replicas int
 }
 
-// Move is where the replicas of one partition shall be.
+// Move is the reassignment of one partition.
 type Move struct {
 	// Topic and Partition name the partition.
 	Topic     string
 	Partition int32
-	// From are the replicas now, To the replicas in order of preference.
+	// From is the current replica list and To the target. The first replica is the preferred leader.
 	From, To []int32
 }
 
-// Added are the replicas that have to be copied.
+// Added returns the brokers that must copy the partition.
 func (m Move) Added() []int32 { return without(m.To, m.From...) }
 
-// Plan finds moves after which the replicas of the named topics are spread evenly over brokers and racks, and so are
-// their preferred leaders. It moves as little as it can: what stands well stays. A move that is running already is taken
-// for what it leads to. Brokers that are fenced, shutting down, cordoned or drained get nothing more, and keep what they
-// have unless they are excluded.
+// Plan returns reassignments that spread replicas and preferred leaders evenly over brokers and racks.
+//
+// Copying data is the expensive part, so Plan improves the current assignment step by step. Running the placer again
+// would move nearly every replica. The steps are:
+//
+//  1. Move replicas off excluded brokers, and add missing replicas.
+//  2. Separate replicas that share a rack.
+//  3. Move replicas from the fullest brokers to the emptiest.
+//  4. Reorder replica lists to balance the preferred leaders.
+//
+// Plan counts replicas, not bytes. A running reassignment counts as finished. Brokers that are fenced, shutting down,
+// cordoned or drained receive no new replicas.
 func Plan(img *fsm.Image, o PlanOptions) ([]Move, error) {
 	p, err := newPlanner(img, o)
 	if err != nil {
@@ -62,21 +70,21 @@ func Plan(img *fsm.Image, o PlanOptions) ([]Move, error) {
 	return moves, nil
 }
 
-// planner is a plan in the making.
+// planner holds the state of one reassignment plan.
 type planner struct {
-	// usable brokers by id, each with its rack and what the plan gives it.
+	// usable lists the brokers that may receive replicas. load and led count each broker's planned replicas and
+	// preferred leaderships; out marks the excluded brokers.
 	usable []int32
 	rack   map[int32]string
 	load   map[int32]int
 	led    map[int32]int
 	out    map[int32]bool
 	parts  []*plannedPartition
-	// cursor is where the search for a replica to take off a broker goes on, so that a plan does not look at the same
-	// partitions again and again.
+	// cursor is, for each broker, the index in parts where shift continues. It avoids rescanning the same partitions.
 	cursor map[int32]int
-	// blocked are the ways on which no replica could be moved when that was tried last.
+	// blocked marks the broker pairs for which the last shift found no replica to move.
 	blocked map[pair]bool
-	// firsts are the partitions that a broker is preferred for, and some that it was.
+	// firsts lists the partitions that prefer each broker as leader. It may contain outdated entries.
 	firsts map[int32][]*plannedPartition
 }
 
@@ -127,14 +135,14 @@ func (p *planner) count(broker int32, first bool, n int) {
 	}
 }
 
-// replace puts another broker in the place of a replica.
+// replace moves the replica at the given index to another broker.
 func (p *planner) replace(part *plannedPartition, at int, broker int32) {
 	p.count(part.to[at], at == 0, -1)
 	part.to[at] = broker
 	p.count(broker, at == 0, 1)
 }
 
-// leaveExcluded takes replicas off excluded and unregistered brokers.
+// leaveExcluded moves replicas off excluded and unregistered brokers.
 func (p *planner) leaveExcluded(part *plannedPartition) error {
 	for at, id := range part.to {
 		_, registered := p.rack[id]
@@ -150,7 +158,7 @@ func (p *planner) leaveExcluded(part *plannedPartition) error {
 	return nil
 }
 
-// grow adds replicas until there are as many as wanted.
+// grow adds replicas until the partition has the given number.
 func (p *planner) grow(part *plannedPartition, replicas int) error {
 	for len(part.to) < replicas {
 		broker, ok := p.best(part, len(part.to))
@@ -163,8 +171,8 @@ func (p *planner) grow(part *plannedPartition, replicas int) error {
 	return nil
 }
 
-// best is the usable broker for the place at: in a rack that the other replicas leave free, if there is one, and of
-// those the one with the fewest replicas.
+// best picks a broker for the replica at the given index. It prefers the rack with the fewest other replicas of the
+// partition, then the broker with the lowest load.
 func (p *planner) best(part *plannedPartition, at int) (int32, bool) {
 	var candidates []int32
 	for _, id := range p.usable {
@@ -180,7 +188,7 @@ func (p *planner) best(part *plannedPartition, at int) (int32, bool) {
 	}), true
 }
 
-// sharing counts the other replicas in the rack of a broker.
+// sharing counts the partition's other replicas in the broker's rack.
 func (p *planner) sharing(part *plannedPartition, at int, broker int32) int {
 	n := 0
 	for i, id := range part.to {
@@ -191,9 +199,9 @@ func (p *planner) sharing(part *plannedPartition, at int, broker int32) int {
 	return n
 }
 
-// spreadRacks moves replicas that share a rack while another rack has fewer of them.
+// spreadRacks moves a replica out of a shared rack if another rack has fewer replicas of the partition.
 func (p *planner) spreadRacks(part *plannedPartition) {
-	for at := len(part.to) - 1; at >= 0; at-- { // the preferred leader last
+	for at := len(part.to) - 1; at >= 0; at-- { // move the preferred leader last
 		if p.sharing(part, at, part.to[at]) == 0 {
 			continue
 		}
@@ -203,24 +211,24 @@ func (p *planner) spreadRacks(part *plannedPartition) {
 	}
 }
 
-// levelReplicas moves replicas from the brokers that have most to those that have least, until they differ by one or
-// the racks forbid it.
+// levelReplicas moves replicas from the fullest brokers to the emptiest. It stops when loads differ by at most one, or
+// when every further move would worsen the rack spread.
 func (p *planner) levelReplicas() {
-	for range len(p.parts)*len(p.usable) + 1 { // each move levels, so that this many are never needed (I20)
+	for range len(p.parts)*len(p.usable) + 1 { // a safety bound (I20); every move reduces the imbalance
 		if p.levelOnce() {
 			continue
 		}
-		clear(p.blocked) // other moves may have made room
+		clear(p.blocked) // later moves may have unblocked a pair
 		if !p.levelOnce() {
 			return
 		}
 	}
 }
 
-// pair is two brokers, from the one to the other.
+// pair is the source and the destination broker of a move.
 type pair struct{ from, to int32 }
 
-// levelOnce makes the first move that levels, the fullest broker before others.
+// levelOnce moves one replica, trying the fullest broker first. It reports whether it found a move.
 func (p *planner) levelOnce() bool {
 	byLoad := slices.SortedFunc(slices.Values(p.usable), func(a, b int32) int {
 		return cmp.Or(cmp.Compare(p.load[a], p.load[b]), cmp.Compare(a, b))
@@ -243,7 +251,8 @@ func (p *planner) levelOnce() bool {
 	return false
 }
 
-// shift moves one replica between two brokers, a follower before a preferred leader, if no rack gets fuller by it.
+// shift moves one replica between two brokers without worsening the rack spread. It prefers followers, because clients
+// do not notice when they move.
 func (p *planner) shift(from, to int32) bool {
 	var led *plannedPartition
 	for k := range p.parts {
@@ -269,22 +278,23 @@ func (p *planner) shift(from, to int32) bool {
 	return true
 }
 
-// levelLeaders changes the order of replicas, which copies nothing, until every broker is preferred equally often, as far
-// as its replicas allow. A preference is passed on from broker to broker, so that also those are levelled that share no
-// partition.
+// levelLeaders reorders replica lists until all brokers are the preferred leader about equally often. No data is
+// copied.
+//
+// Single swaps are not enough if the busiest and the idlest broker share no partition. For example, changing [1 2] to
+// [2 1] and [2 3] to [3 2] moves one leadership from broker 1 to broker 3.
 func (p *planner) levelLeaders() {
 	for _, part := range p.parts {
 		p.firsts[part.to[0]] = append(p.firsts[part.to[0]], part)
 	}
-	for range len(p.parts)*len(p.usable) + 1 { // each change levels (I20)
+	for range len(p.parts)*len(p.usable) + 1 { // a safety bound (I20); every pass reduces the imbalance
 		if !p.passPreference() {
 			return
 		}
 	}
 }
 
-// levelPreferences changes the order of replicas in lists until each of the brokers stands first equally often, as far as
-// the lists allow. It changes no set.
+// levelPreferences applies levelLeaders to plain replica lists, in place.
 func levelPreferences(brokers []int32, lists [][]int32) {
 	p := &planner{usable: brokers, led: map[int32]int{}, firsts: map[int32][]*plannedPartition{}}
 	for _, list := range lists {
@@ -294,14 +304,14 @@ func levelPreferences(brokers []int32, lists [][]int32) {
 	p.levelLeaders()
 }
 
-// handover is a partition by which a broker passes a preference on.
+// handover is one step in a chain of swaps: broker from stops being the preferred leader of part.
 type handover struct {
 	part *plannedPartition
 	from int32
 }
 
-// passPreference passes one preference from the broker that has most to one that has at least two less, over as few
-// others as possible.
+// passPreference moves one preferred leadership to a broker that has at least two fewer. A breadth-first search finds
+// the shortest chain of swaps. It reports whether there was one.
 func (p *planner) passPreference() bool {
 	byLed := slices.SortedFunc(slices.Values(p.usable), func(a, b int32) int {
 		return cmp.Or(cmp.Compare(p.led[b], p.led[a]), cmp.Compare(a, b))
@@ -315,7 +325,7 @@ func (p *planner) passPreference() bool {
 		for queue := []int32{source}; len(queue) > 0; queue = queue[1:] {
 			for _, part := range p.firsts[queue[0]] {
 				if part.to[0] != queue[0] {
-					continue // it was passed on
+					continue // an outdated entry
 				}
 				for _, id := range part.to[1:] {
 					if _, seen := reached[id]; seen {
@@ -334,7 +344,7 @@ func (p *planner) passPreference() bool {
 	return false
 }
 
-// pass makes each broker on the way preferred in the place of the one before it.
+// pass applies the chain of swaps from source to target.
 func (p *planner) pass(source, target int32, reached map[int32]handover) {
 	p.led[source]--
 	p.led[target]++

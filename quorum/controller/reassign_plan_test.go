@@ -13,7 +13,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// planWorld has brokers in racks and a topic that was placed by hand.
+// planWorld builds brokers in racks and a topic with a manual assignment.
 func planWorld(t *testing.T, brokers, racks int, assignments [][]int32) *world {
 	t.Helper()
 	w := newWorld(t)
@@ -31,7 +31,7 @@ func planWorld(t *testing.T, brokers, racks int, assignments [][]int32) *world {
 	return w
 }
 
-// applied is where everything is once all moves are complete.
+// applied returns the assignment after all moves.
 func applied(t *testing.T, img *fsm.Image, moves []Move) map[string][]int32 {
 	t.Helper()
 	where := map[string][]int32{}
@@ -65,7 +65,7 @@ func spread(where map[string][]int32, brokers int) (replicas, leaders []int) {
 
 func level(list []int) bool { return slices.Max(list)-slices.Min(list) <= 1 }
 
-// TestPlanFillsANewBroker, and copies no more than what the newcomer gets.
+// Only the replicas for the new broker are copied.
 func TestPlanFillsANewBroker(t *testing.T) {
 	var at [][]int32
 	for i := range 40 {
@@ -89,7 +89,7 @@ func TestPlanFillsANewBroker(t *testing.T) {
 	}
 }
 
-// moved makes the moves and lets them complete.
+// moved starts the reassignments and completes them.
 func moved(t *testing.T, w *world, moves []Move) *fsm.Image {
 	t.Helper()
 	var records []*metadatav1.Record
@@ -105,7 +105,7 @@ func moved(t *testing.T, w *world, moves []Move) *fsm.Image {
 	return w.img
 }
 
-// TestPlanEmptiesAnExcludedBroker, and leaves alone what is not on it when all else stands well.
+// In a balanced cluster, replicas on other brokers do not move.
 func TestPlanEmptiesAnExcludedBroker(t *testing.T) {
 	w := planWorld(t, 4, 2, [][]int32{{1, 2}, {2, 3}, {3, 4}, {4, 1}})
 	moves, err := Plan(w.img, PlanOptions{Exclude: []int32{4}})
@@ -125,8 +125,7 @@ func TestPlanEmptiesAnExcludedBroker(t *testing.T) {
 	}
 }
 
-// TestPlansAreLevelAndSpread over random clusters: no broker has two replicas of a partition, no rack has more than its
-// share while another has none, and the load of usable brokers is level where there are no racks.
+// For random clusters, replicas are on distinct brokers and spread over the racks. Without racks, the load is even.
 func TestPlansAreLevelAndSpread(t *testing.T) {
 	dice := rand.New(rand.NewPCG(3, 4))
 	for range 200 {
@@ -173,8 +172,7 @@ func checkPlaced(t *testing.T, key string, ids []int32, factor, racks, brokers i
 	}
 }
 
-// TestPreferencesAreLevelled: whatever the lists of replicas, no exchange of two of them in one list makes the preferred
-// leaders more even, and no list gets other members. An undeleted topic is ordered by it.
+// After levelPreferences, no swap within a list improves the balance, and every list has its original members.
 func TestPreferencesAreLevelled(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		brokers := []int32{1, 2, 3, 4, 5}
@@ -202,7 +200,7 @@ func TestPreferencesAreLevelled(t *testing.T) {
 	})
 }
 
-// TestPlanGivesMoreReplicas to partitions that have fewer than wanted, in other racks, and takes none away.
+// New replicas go to other racks, and no partition loses a replica.
 func TestPlanGivesMoreReplicas(t *testing.T) {
 	w := planWorld(t, 6, 3, [][]int32{{1, 2}, {2, 3}, {3, 4}, {4, 5}})
 	img := moved(t, w, []Move{{Topic: "foo", Partition: 3, To: []int32{4, 5, 6, 1}}})

@@ -9,14 +9,15 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// reservedDirectories is how many of the lowest uuids Kafka keeps for itself (UNASSIGNED, LOST, MIGRATING among them).
+// reservedDirectories is the number of low UUIDs that Kafka's DirectoryId reserves, for example UNASSIGNED and LOST.
 const reservedDirectories = 100
 
 func refusal(code controllerv1.ErrorCode, format string, args ...any) *Refusal {
 	return &Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// checkRegistration runs Kafka's checks in Kafka's order (ClusterControlManager.registerBroker).
+// checkRegistration runs the checks of Kafka's ClusterControlManager.registerBroker, in the same order, and adds
+// Skiff's own checks against conflicts and data loss.
 func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	if id := req.GetClusterId(); id != "" && id != img.ClusterID() {
@@ -51,8 +52,8 @@ func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterReques
 	return e.checkOthersHeard(img, req, incarnation)
 }
 
-// checkOthersHeard has a broker that starts again ask once more while this controller is so new that others may not have found it
-// yet: whether they died with it decides what the partitions know of their replicas (see silentWith).
+// checkOthersHeard delays a restarted broker for up to failoverGrace after a controller failover. Until then,
+// silentWith cannot distinguish dead brokers from those that have not found this controller yet.
 func (e *Env) checkOthersHeard(img *fsm.Image, req *controllerv1.RegisterRequest, incarnation fsm.UUID) *Refusal {
 	was, ok := img.Broker(req.GetBrokerId())
 	if !ok || was.Fenced || was.IncarnationID == incarnation {
@@ -67,8 +68,10 @@ func (e *Env) checkOthersHeard(img *fsm.Image, req *controllerv1.RegisterRequest
 	return nil
 }
 
-// checkNotAlive refuses a second process under an id whose process lives. Two processes cannot hold the lock of one
-// directory, so a new incarnation on a directory of the old one proves that the old one is dead.
+// checkNotAlive refuses a process with other directories while the broker id has a session.
+//
+// Kafka makes every restarted broker wait for its old session to expire. Skiff skips the wait if the directories are
+// the same, because the directory lock shows that the old process has exited. See checkNotACopy for the exception.
 func (e *Env) checkNotAlive(img *fsm.Image, req *controllerv1.RegisterRequest, incarnation fsm.UUID) *Refusal {
 	was, ok := img.Broker(req.GetBrokerId())
 	if !ok || was.IncarnationID == incarnation || sharesDirectory(was, req.GetDirectories()) {
@@ -82,10 +85,11 @@ func (e *Env) checkNotAlive(img *fsm.Image, req *controllerv1.RegisterRequest, i
 		was.ID, atAddress(was), e.Liveness.SessionTimeout())
 }
 
-// checkRecordsKept refuses a broker that comes back without a directory that it had while it alone has all records of
-// partitions that may have been there, because nobody has said where they are. It would lead them with empty logs, and so
-// give up acknowledged records without anybody having decided that. A replica whose directory is known cannot lead before
-// that directory is back.
+// checkRecordsKept refuses a broker that returns without a directory that may hold the only complete log of a
+// partition. A typical cause is a disk that was not mounted. The broker would lead with an empty log, and the followers
+// would truncate theirs to match. An operator must accept that loss explicitly.
+//
+// Replicas with a recorded directory need no check, because they cannot lead while it is missing.
 func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest, incarnation fsm.UUID) *Refusal {
 	was, ok := img.Broker(req.GetBrokerId())
 	if !ok || was.IncarnationID == incarnation || (sharesDirectory(was, req.GetDirectories()) && len(droppedDirectories(was, req)) == 0) {
@@ -114,8 +118,8 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 		was.ID, n, first, was.ID, others)
 }
 
-// hasOnlyCompleteLog tells whether the partition would be left to the replica of a broker that goes: as the last ISR member or, with
-// eligible leader replicas, as the only one of them or the last known leader (KIP-966). Nobody else has all committed records.
+// hasOnlyCompleteLog reports whether the partition would wait for this broker alone if it were fenced: as the last
+// member of the ISR, the ELR or the last known ELR.
 func (e *Env) hasOnlyCompleteLog(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker int32) bool {
 	left := e.leaveISR(img, id, p, []int32{broker}, nil).after()
 	for _, list := range [][]int32{left.ISR, left.ELR, left.LastKnownELR} {
@@ -183,7 +187,7 @@ func isReserved(id fsm.UUID) bool {
 	return id[15] < reservedDirectories
 }
 
-// checkEndpoints sees to it that the broker can be reached, with a name that clients can choose by.
+// checkEndpoints requires at least one valid listener, with an address that no other process uses.
 func (e *Env) checkEndpoints(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	listeners, err := fsm.ListenersFromProto(req.GetListeners())
@@ -201,14 +205,14 @@ func (e *Env) checkEndpoints(img *fsm.Image, req *controllerv1.RegisterRequest) 
 	return e.checkAddressesFree(img, req.GetBrokerId(), listeners)
 }
 
-// FeatureName is the feature whose level says which records may be written, as Kafka's metadata.version does.
+// FeatureName is the feature that controls which records may be written, like Kafka's metadata.version.
 const FeatureName = fsm.FeatureVersion
 
-// FeatureLevel is the level that this controller writes at.
+// FeatureLevel is the level of FeatureName that this controller writes.
 const FeatureLevel = 1
 
-// checkFeatures sees to it that the broker can read what is written: it supports the level that the cluster is at of
-// every feature, also of those that it does not name. A broker that names no feature at all supports level 1 of the first.
+// checkFeatures refuses a broker that does not support the cluster's level of every feature, because it could not fold
+// the metadata. A broker that lists no features supports only level 1 of [FeatureName].
 func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	id := req.GetBrokerId()
 	features, err := fsm.FeaturesFromProto(req.GetFeatures())

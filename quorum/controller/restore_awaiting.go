@@ -11,10 +11,10 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// maxListed bounds the items of one kind in an answer (I20), so that it fits a message. The totals are told besides.
+// maxListed bounds each list in a reply, so that it fits into one gRPC message (I20).
 const maxListed = 10_000
 
-// recoveryWaitLeft is how long the operator is asked to wait for brokers that have not reported.
+// recoveryWaitLeft returns the remaining part of recovery.election.wait.ms.
 func (e *Env) recoveryWaitLeft() time.Duration {
 	if e.Inventories == nil {
 		return e.Limits.RecoveryElectionWait
@@ -22,8 +22,8 @@ func (e *Env) recoveryWaitLeft() time.Duration {
 	return max(0, e.Inventories.since.Add(e.Limits.RecoveryElectionWait).Sub(e.Now))
 }
 
-// ListAwaiting tells the operator which partitions have no leader for want of inventories, whom they wait for, and which
-// elections were made without all of them, at what cost.
+// ListAwaiting implements `skiff quorum awaiting`. It lists the partitions that wait for inventories, the brokers that
+// they wait for, and the elections that were held without some replicas.
 func ListAwaiting(img *fsm.Image, env *Env, _ *controllerv1.ListAwaitingRequest) Decision[*controllerv1.ListAwaitingResponse] {
 	reply := &controllerv1.ListAwaitingResponse{
 		Lineage:           img.Lineage().ID.Proto(),
@@ -36,7 +36,7 @@ func ListAwaiting(img *fsm.Image, env *Env, _ *controllerv1.ListAwaitingRequest)
 		topic, _ := img.Topic(id.Topic)
 		p, _ := topic.Partition(id.Partition)
 		if len(reply.GetPartitions()) == maxListed {
-			env.countUnreported(img, p.Replicas, missing) // there may be a million of them
+			env.countUnreported(img, p.Replicas, missing) // cheaper than a ballot, for up to a million partitions
 			continue
 		}
 		b := env.newBallot(img, id, p)
@@ -77,7 +77,7 @@ func ListAwaiting(img *fsm.Image, env *Env, _ *controllerv1.ListAwaitingRequest)
 	return Decision[*controllerv1.ListAwaitingResponse]{Reply: reply}
 }
 
-// countUnreported counts the replicas whose brokers have not reported at all.
+// countUnreported increments missing for each replica on a broker that has sent no inventory.
 func (e *Env) countUnreported(img *fsm.Image, replicas []int32, missing map[int32]int32) {
 	for _, broker := range replicas {
 		if e.Inventories.of(img, broker) == nil {
@@ -86,7 +86,7 @@ func (e *Env) countUnreported(img *fsm.Image, replicas []int32, missing map[int3
 	}
 }
 
-// awaiting is the partition as the operator sees it.
+// awaiting converts the ballot for a ListAwaiting reply.
 func (b *ballot) awaiting(topic *fsm.Topic) *controllerv1.AwaitingPartition {
 	out := &controllerv1.AwaitingPartition{
 		Topic: topic.Name(), TopicId: b.id.Topic.Bytes(), PartitionId: b.id.Partition,

@@ -6,8 +6,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// refuseUnconfirmed refuses what users ask for while the lineage is unconfirmed (I22): a restore may have been a mistake,
-// and until somebody has looked nothing is done that cannot be taken back. What brokers need to serve goes on.
+// refuseUnconfirmed refuses users' changes until an operator confirms a restore (I22). The wrong snapshot may have been
+// restored, so nothing irreversible may happen yet. Brokers' requests skip this check, so partitions stay available.
 func refuseUnconfirmed(img *fsm.Image) *Refusal {
 	if img.Confirmed() {
 		return nil
@@ -17,9 +17,10 @@ func refuseUnconfirmed(img *fsm.Image) *Refusal {
 		img.Lineage().ID)
 }
 
-// ConfirmLineage ends the time in which users' changes are refused. It names the lineage that its operator has looked
-// at; another one than the cluster's is refused. Repeating it changes nothing. If the snapshot was taken before there were
-// committed offsets, their topic comes back with it.
+// ConfirmLineage confirms a restore, so that users' changes are accepted again. Repeating it changes nothing.
+//
+// The request names the lineage that the operator has checked, so it cannot confirm a later restore by accident. If the
+// snapshot is older than __consumer_offsets, the same batch recovers that topic.
 func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRequest) Decision[*controllerv1.ConfirmLineageResponse] {
 	is := img.Lineage().ID
 	named, err := fsm.LineageIDFromProto(req.GetLineage())
@@ -51,13 +52,14 @@ func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRe
 	return Decision[*controllerv1.ConfirmLineageResponse]{Batches: batches, Reply: reply}
 }
 
-// lostOffsets brings the topic of committed offsets back from what the brokers have reported of it; nil if the metadata knows one, or
-// nobody has it. Nobody could do so later: with the confirmation the first consumer has the topic made anew, and empty.
+// lostOffsets undeletes __consumer_offsets from the brokers' strays. It returns nil if the topic exists or has no
+// strays. This cannot wait until after the confirmation, because the first consumer would then create an empty topic
+// with that name.
 func (e *Env) lostOffsets(img *fsm.Image) (*undeletion, *Refusal) {
 	if _, alive := img.TopicByName(consumerOffsetsTopic); alive {
 		return nil, nil
 	}
-	var last *strayTopic // of several the one that was there when the lineage before ended
+	var last *strayTopic // if several topics had the name, use the most recent
 	for _, t := range e.strays(img, nil) {
 		if t.name == consumerOffsetsTopic && t.known == 0 && (last == nil || t.namedSince > last.namedSince) {
 			last = t

@@ -10,13 +10,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// refusedWhile is what a decision function refuses.
+// refusedWhile adapts a decision so that it returns only its refusal.
 func refusedWhile[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) func(*fsm.Image, *Env) *Refusal {
 	return func(img *fsm.Image, env *Env) *Refusal { return decide(img, env, req).Refused }
 }
 
-// TestEveryMutationIsRefusedUntilConfirmed asks for everything that users and operators can ask for (I22). What is not in
-// the list of what goes on must be refused; a new request without a place here fails.
+// Every admin RPC must be refused unless it is explicitly allowed here (I22). A new RPC fails the test until it is
+// added.
 func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 	requests := map[string]func(*fsm.Image, *Env) *Refusal{
 		"CreateTopics":       refusedWhile(CreateTopics, &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 1, ReplicationFactor: 1}}}),

@@ -12,23 +12,26 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// ballot is what is known of the replicas of a partition that awaits inventories.
+// ballot collects the reported logs of a partition that awaits inventories.
+//
+// The leader and the ISR in a restored snapshot may be hours old. If that leader had fallen behind since, electing it
+// would make the other replicas truncate acknowledged records. A restore therefore clears both, and the logs decide.
 type ballot struct {
 	id fsm.PartitionID
 	p  fsm.Partition
-	// reports of the replicas that have reported, in replica order.
+	// reports holds the readable logs, in replica order.
 	reports []reportedReplica
-	// missing have not reported, in replica order. A replica that has the partition as a stray counts as missing: it
-	// reports again when it has taken it back. So does one that could not be opened, and is in unreadable as well.
+	// missing lists the replicas with unknown logs, in replica order. A stray counts as missing until its broker has
+	// reopened it. unreadable is the subset that could not be opened.
 	missing, unreadable []int32
-	// winner has the greatest log of the brokers that are up, nil when none of them has reported. Of equal logs the first
-	// in replica order wins: by the rules of replication their records are the same.
+	// winner is the longest log on an active broker, or nil. A tie goes to the first replica, because logs with the
+	// same last epoch and end offset are identical.
 	winner *reportedReplica
-	// epoch is the greatest leader epoch that anybody knows of.
+	// epoch is the highest leader epoch in the metadata or in any reported log.
 	epoch int32
 }
 
-// reportedReplica is what one replica reported.
+// reportedReplica is one replica's entry in an election.
 type reportedReplica struct {
 	broker  int32
 	present bool
@@ -36,7 +39,6 @@ type reportedReplica struct {
 	held    replicaLog
 }
 
-// newBallot collects what is known.
 func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ballot {
 	b := &ballot{id: id, p: p, epoch: p.LeaderEpoch}
 	up := active(img)
@@ -47,7 +49,7 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 			continue
 		}
 		h, present := r.replica(id)
-		// A directory that is not online hides what is in it, whether the broker knows of that or not.
+		// A broker that starts without a directory cannot list the logs in it, so they are unknown and not empty.
 		h.unreadable = h.unreadable || (!present && !hasOnline(img, &p, broker))
 		if h.unreadable {
 			b.unreadable = append(b.unreadable, broker)
@@ -67,20 +69,22 @@ func (e *Env) newBallot(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *ba
 	return b
 }
 
-// compare orders logs as an election does: by the last leader epoch, then by the length.
+// compare orders logs by last leader epoch, then by end offset, like the vote in Raft (section 5.4.1). "Longest" in
+// this package means this order. The epoch comes first, because a deposed leader can have many records that were never
+// committed.
 func (h *replicaLog) compare(o *replicaLog) int {
 	return cmp.Or(cmp.Compare(h.lastLeaderEpoch, o.lastLeaderEpoch), cmp.Compare(h.end, o.end))
 }
 
-// complete tells that nobody can have more than the winner: every replica has reported, and none that is down has more.
+// complete reports whether the election loses nothing: every replica has reported, and none is ahead of the winner.
 func (b *ballot) complete() bool {
 	return b.electable() && len(b.missing) == 0 && len(b.ahead()) == 0
 }
 
-// electable tells that somebody can be elected at all.
+// electable reports whether there is a winner and the leader epoch can still grow.
 func (b *ballot) electable() bool { return b.winner != nil && b.epoch < math.MaxInt32 }
 
-// ahead are the replicas that have reported more than the winner, and are down.
+// ahead returns the replicas that reported a longer log than the winner's but are not active.
 func (b *ballot) ahead() []reportedReplica {
 	var list []reportedReplica
 	for _, r := range b.reports {
@@ -91,7 +95,7 @@ func (b *ballot) ahead() []reportedReplica {
 	return list
 }
 
-// fenced are the replicas that have reported and are waited for, because nobody who serves has as much.
+// fenced returns the inactive replicas that have reported and that the election waits for.
 func (b *ballot) fenced() []reportedReplica {
 	if b.winner == nil {
 		return b.reports
@@ -99,8 +103,8 @@ func (b *ballot) fenced() []reportedReplica {
 	return b.ahead()
 }
 
-// elect makes the records of the election. One that not all replicas stand behind is a recovery election: the leader
-// recovers, and what may be lost is recorded.
+// elect returns the records that make the winner the leader and the only ISR member. If the ballot is incomplete, the
+// election is marked as unclean, and a second record lists the missing replicas.
 func (b *ballot) elect(img *fsm.Image) []*metadatav1.Record {
 	rec := &metadatav1.PartitionChange{
 		TopicId: b.id.Topic.Bytes(), PartitionId: b.id.Partition,
@@ -118,8 +122,8 @@ func (b *ballot) elect(img *fsm.Image) []*metadatav1.Record {
 	return []*metadatav1.Record{changeRecord(rec), recoveryRecord(b.id, e)}
 }
 
-// places are the directories of the replicas when the winner is not where the metadata has it: it has told of a log that it
-// can read, and so that is in another one. Otherwise nil.
+// places returns corrected directories if the metadata has the winner's log in an offline directory. The winner could
+// read the log, so it must be elsewhere. Otherwise places returns nil.
 func (b *ballot) places(img *fsm.Image) []fsm.UUID {
 	if hasOnline(img, &b.p, b.winner.broker) {
 		return nil
@@ -130,7 +134,7 @@ func (b *ballot) places(img *fsm.Image) []fsm.UUID {
 	return list
 }
 
-// recovery is what is recorded of an election that not all replicas stand behind, nil for one that they do.
+// recovery describes what an election with an incomplete ballot may lose. It returns nil for a complete ballot.
 func (b *ballot) recovery() *fsm.RecoveryElection {
 	if b.complete() {
 		return nil
@@ -148,9 +152,9 @@ func (b *ballot) recovery() *fsm.RecoveryElection {
 	return e
 }
 
-// ElectFromInventories elects leaders of the partitions of which every replica has reported its log: the one with the
-// greatest (last leader epoch, log end). Nothing can be lost by that which a replica still has. Where a broker that is no
-// replica has more, it becomes one first. The reply tells whether another run has more to do.
+// ElectFromInventories elects the longest log of each awaiting partition once all its replicas have reported. No
+// existing record is lost, so it needs no operator. If another broker has a longer stray, that broker becomes a replica
+// first. The reply is true if another run has more to do.
 func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 	var records, rejoined []*metadatav1.Record
 	more := false
@@ -177,7 +181,7 @@ func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 		env.batches(img, reason("replicas_rejoined", "brokers that are no replicas of %d partitions have more of them", len(rejoined)), rejoined)...)}
 }
 
-// allReported is a quick look before a ballot is made.
+// allReported is a cheap check that avoids building a ballot for most waiting partitions.
 func (e *Env) allReported(img *fsm.Image, replicas []int32) bool {
 	for _, broker := range replicas {
 		if e.Inventories.of(img, broker) == nil {
@@ -187,9 +191,12 @@ func (e *Env) allReported(img *fsm.Image, replicas []int32) bool {
 	return true
 }
 
-// ElectAwaiting elects leaders with the reports there are (the operator's go), after recovery.election.wait or at once.
-// Each partition is judged alone; with none named all that await inventories are meant. At most so many leaders are
-// elected as fit one batch, in which each election stands with the record of what it may cost.
+// ElectAwaiting implements `skiff elect --awaiting`: it elects leaders without the missing inventories, which may lose
+// records. It is refused during recovery.election.wait.ms unless the request sets Now. An empty partition list means
+// all awaiting partitions.
+//
+// It writes one batch, so that no election is committed without the record of its missing replicas. The reply counts
+// the partitions that did not fit.
 func ElectAwaiting(img *fsm.Image, env *Env, req *controllerv1.ElectAwaitingRequest) Decision[*controllerv1.ElectAwaitingResponse] {
 	if left := env.recoveryWaitLeft(); left > 0 && !req.GetNow() && img.NumAwaiting() > 0 {
 		return refuse[*controllerv1.ElectAwaitingResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
@@ -222,14 +229,14 @@ func forcedElectionReason() *metadatav1.Reason {
 	return reason("recovery_election_requested", "leaders were asked for with the inventories there are")
 }
 
-// forcedElection is one ElectAwaiting request on its way to a decision.
+// forcedElection holds the state of one ElectAwaiting request.
 type forcedElection struct {
 	img     *fsm.Image
 	env     *Env
 	reply   *controllerv1.ElectAwaitingResponse
 	records []*metadatav1.Record
 	size    int
-	// seen are the partitions that were named already.
+	// seen detects partitions that the request names twice.
 	seen map[fsm.PartitionID]bool
 }
 
@@ -257,7 +264,7 @@ func (g *forcedElection) electNamed(tp *controllerv1.TopicPartition) {
 	}
 }
 
-// elect elects a leader of a partition that awaits inventories, if anybody can lead.
+// elect holds the election for one partition, or adds an error to the reply.
 func (g *forcedElection) elect(id fsm.PartitionID) {
 	topic, _ := g.img.Topic(id.Topic)
 	p, _ := topic.Partition(id.Partition)
@@ -279,7 +286,7 @@ func (g *forcedElection) elect(id fsm.PartitionID) {
 	}
 }
 
-// add takes in the records of one partition, or counts it as one that remains if the batch has no room for them.
+// add appends one partition's records. If the batch is full, it counts the partition as remaining and returns false.
 func (g *forcedElection) add(records ...*metadatav1.Record) bool {
 	size := 0
 	for _, r := range records {
@@ -303,7 +310,7 @@ func (g *forcedElection) refuse(tp *controllerv1.TopicPartition, code controller
 	})
 }
 
-// toProto is the election as the operator sees it.
+// toProto converts the election for the reply.
 func (b *ballot) toProto(topic *fsm.Topic) *controllerv1.RecoveryElection {
 	if e := b.recovery(); e != nil {
 		return electionToProto(topic, b.id, e)

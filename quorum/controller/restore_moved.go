@@ -7,13 +7,15 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// After a restore the newest log of a partition may be on brokers that the snapshot does not have as its replicas: it was
-// moved to them later. They become replicas again while the partition awaits inventories, as ones that leave. So they take
-// back what they had and report it as any replica does, a log is elected only once it has been opened, and the move back to
-// the replicas of the snapshot is complete when those have caught up (ADR 0038).
+// A partition may have been reassigned after the restored snapshot was taken. Its newest log is then on brokers that
+// the metadata does not list as replicas.
+//
+// These brokers are added as replicas that a reassignment is removing. That reuses the normal mechanisms: they reopen
+// their logs and report them, the longest log leads, and they are dropped once the snapshot's replicas have caught up
+// (ADR 0038).
 
-// rejoin makes brokers replicas of a partition again; nil if all of them are. They come last, so that of equal logs one of
-// the snapshot's replicas is elected.
+// rejoin adds brokers to a partition as removing replicas. It returns nil if all are replicas already. They go last, so
+// that one of the snapshot's replicas wins a tie.
 func (e *Env) rejoin(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, brokers []int32) *metadatav1.Record {
 	c := e.change(img, id, p, active(img))
 	c.replicas, c.removing = slices.Clone(p.Replicas), slices.Clone(p.Removing)
@@ -29,9 +31,10 @@ func (e *Env) rejoin(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker
 	return nil
 }
 
-// movedSince are the records that a report leads to of partitions that were moved after the snapshot was taken. Every broker
-// follows the metadata, so that the replicas of the snapshot know whose logs may be newer than theirs. Nobody else is waited
-// for: a broker that is gone holds up only what it had.
+// movedSince returns rejoin records for the partitions that a report marks as reassigned since the snapshot.
+//
+// Every broker followed the old metadata, so it knows where its partitions went. The alternative is to wait for reports
+// from all brokers, but then one lost broker would block every partition.
 func (e *Env) movedSince(img *fsm.Image, r *InventoryReport) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	for _, h := range r.replicas {
@@ -47,8 +50,8 @@ func (e *Env) movedSince(img *fsm.Image, r *InventoryReport) []*metadatav1.Recor
 	return records
 }
 
-// longerStrays are the brokers that are no replicas and have reported a stray that is greater than the winner's log. A broker that
-// was started again since the restore does not know any more to whom a partition was moved, but still has its log.
+// longerStrays returns the brokers that are not replicas but hold a stray longer than the winner's log. It covers the
+// case that movedSince misses: a broker that restarts after the restore forgets where partitions went.
 func (e *Env) longerStrays(img *fsm.Image, b *ballot) []int32 {
 	var list []int32
 	for broker := range img.Brokers() {

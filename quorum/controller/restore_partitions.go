@@ -6,9 +6,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// recoverPartitions are those of a topic's new partitions of which brokers still hold replicas, by number. The topic had them before: they
-// were added after the snapshot of a restore was taken. They come back as those of a topic that is undeleted: where their
-// replicas are, and the greatest log leads.
+// recoverPartitions returns records, by partition id, for requested partitions that brokers still hold as strays.
+//
+// Example: a topic grew from 2 to 4 partitions after a snapshot, and that snapshot was restored. When the operator
+// grows it again, partitions 2 and 3 are assigned to the brokers that have their logs, as in [UndeleteTopic]. Normal
+// placement would create them empty.
 func (g *growth) recoverPartitions(topic *fsm.Topic, t *controllerv1.GrowingTopic, factor int) (map[int32]*metadatav1.Record, *controllerv1.Error) {
 	if len(g.img.Lineage().Ancestors) > 0 {
 		if refused := g.env.refuseUnreported(g.img); refused != nil {

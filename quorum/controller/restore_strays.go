@@ -9,20 +9,20 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// strayTopic is what brokers have reported of a topic that the metadata does not know, or of which it knows fewer partitions:
-// they were added after the snapshot of a restore was taken.
+// strayTopic collects the reported strays of one topic. Either the topic is not in the metadata, or a restore has left
+// it with fewer partitions than it had.
 type strayTopic struct {
 	id fsm.UUID
-	// known is how many partitions the metadata knows, 0 if the topic is gone.
+	// known is the number of partitions in the metadata, or 0 if the topic does not exist.
 	known int32
-	// name, partitions, replication factor and configs are those of the youngest stray that knows them.
+	// name and configs come from the most recent stray. The two counts are the highest reported.
 	name              string
 	numPartitions     int32
 	replicationFactor int32
 	configs           []*controllerv1.StrayConfig
-	// namedSince is when the stray that told the name was taken away.
+	// namedSince is the time at which that replica became a stray, in milliseconds.
 	namedSince int64
-	// replicas by partition and broker.
+	// replicas is sorted by partition, then broker.
 	replicas []strayReplica
 }
 
@@ -31,7 +31,7 @@ type strayReplica struct {
 	held   replicaLog
 }
 
-// strays collects what the metadata does not know, by name and id of the topic; nil filters nothing.
+// strays groups the reported strays of unknown partitions by topic, sorted by name and id. The filter may be nil.
 func (e *Env) strays(img *fsm.Image, wanted func(*replicaLog) bool) []*strayTopic {
 	byID := map[fsm.UUID]*strayTopic{}
 	for b := range img.Brokers() {
@@ -67,7 +67,7 @@ func (e *Env) strays(img *fsm.Image, wanted func(*replicaLog) bool) []*strayTopi
 	return topics
 }
 
-// partitionsOf is how many partitions of a topic the metadata knows.
+// partitionsOf returns a topic's partition count, or 0 if it does not exist.
 func partitionsOf(img *fsm.Image, topic fsm.UUID) int32 {
 	if t, ok := img.Topic(topic); ok {
 		return t.NumPartitions()
@@ -84,7 +84,8 @@ func (t *strayTopic) add(broker int32, h replicaLog) {
 	}
 }
 
-// ListStrays lists the topics and the partitions that are gone and of which brokers still hold replicas.
+// ListStrays lists the deleted topics and partitions that can still be recovered from brokers. It also names the
+// brokers that have not reported, because the list may be incomplete without them.
 func ListStrays(img *fsm.Image, env *Env, _ *controllerv1.ListStraysRequest) Decision[*controllerv1.ListStraysResponse] {
 	reply := &controllerv1.ListStraysResponse{}
 	listed := 0

@@ -14,13 +14,14 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// undeletePartitionEpochs lie between the leader epoch and the partition epoch that an undeleted partition begins with: which
-// partition epoch was its last, nobody knows any more.
+// undeletePartitionEpochs is added to the leader epoch to get an undeleted partition's first partition epoch. Logs do
+// not record the old partition epoch, so the gap must be large enough to pass it (I9).
 const undeletePartitionEpochs = 1 << 20
 
-// UndeleteTopic brings a topic back from what brokers still hold of it, under its old id. Its partitions await the
-// inventories of their replicas like those of a new lineage: each broker takes its stray back and reports it, and the
-// greatest log leads. Partitions of which nobody reported a replica begin empty, and are told.
+// UndeleteTopic recreates a deleted topic from the brokers' strays, with its old id. Kafka has no such request.
+//
+// The old ISRs are unknown, so the partitions start without a leader, as after a restore. Each broker reopens its stray
+// and reports it, and the longest log leads. Partitions without any stray start empty and are listed in the reply.
 func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequest) Decision[*controllerv1.UndeleteTopicResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
@@ -52,8 +53,8 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 	return Decision[*controllerv1.UndeleteTopicResponse]{Batches: batches, Reply: u.reply}
 }
 
-// refuseUnreported refuses while a broker that is up has not told what it holds: the best replica may be there, or the topic
-// that was deleted a moment ago, of which an older one had the name.
+// refuseUnreported refuses until every unfenced broker has sent a current inventory. Otherwise an undelete could miss
+// the longest log, or pick an older topic with the same name. Clients retry this error.
 func (e *Env) refuseUnreported(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !b.Fenced && !e.Inventories.upToDate(img, b.ID) {
@@ -64,8 +65,8 @@ func (e *Env) refuseUnreported(img *fsm.Image) *Refusal {
 	return nil
 }
 
-// refuseIfBrokerDown refuses to bring anything back while a registered broker is away and has not told what it holds. It may have the
-// newest log of a partition, or the only one of another, which would begin empty and take its place.
+// refuseIfBrokerDown refuses if any registered broker has no current inventory. That broker may hold the only log of a
+// partition. The partition would start empty, and the broker would truncate its log on its return.
 func (e *Env) refuseIfBrokerDown(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !e.Inventories.upToDate(img, b.ID) {
@@ -76,7 +77,7 @@ func (e *Env) refuseIfBrokerDown(img *fsm.Image) *Refusal {
 	return nil
 }
 
-// findStray resolves the request to one stray topic, with the name that it shall have.
+// findStray resolves the request to one stray topic. A request with both an id and a name renames the topic.
 func (e *Env) findStray(img *fsm.Image, req *controllerv1.UndeleteTopicRequest) (*strayTopic, *Refusal) {
 	const unknown = controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION
 	if len(req.GetTopicId()) == 0 {
@@ -127,16 +128,16 @@ func (e *Env) findStrayByName(img *fsm.Image, name string) (*strayTopic, *Refusa
 		"%d topics had the name %.60q, %s and %s among them; name one by its id", len(found), name, found[0].id, found[1].id)
 }
 
-// undeletion is one UndeleteTopic request on its way to a decision.
+// undeletion holds the state of one UndeleteTopic request.
 type undeletion struct {
 	img     *fsm.Image
 	env     *Env
 	topic   *strayTopic
 	reply   *controllerv1.UndeleteTopicResponse
 	records []*metadatav1.Record
-	// placed are the partitions, each with its replicas; held ones first.
+	// placed holds the partitions decided so far.
 	placed []undeleted
-	// spare are the brokers that are up and take new replicas, those with fewest replicas first, for what is missing.
+	// spare lists the brokers that can replace missing replicas, least loaded first.
 	spare []int32
 }
 
@@ -176,10 +177,10 @@ func (u *undeletion) decide() *Refusal {
 	return nil
 }
 
-// undeleted is a partition on its way back.
+// undeleted is the initial state of a recovered partition.
 type undeleted struct {
 	replicas []int32
-	// leaderEpoch is above that of every log, also of one that nobody has reported (I9).
+	// leaderEpoch is higher than any epoch in the partition's logs, including unreported ones (I9).
 	leaderEpoch int32
 }
 
@@ -191,9 +192,8 @@ func (p *undeleted) record(img *fsm.Image, topic fsm.UUID, i int32) *metadatav1.
 	}}}
 }
 
-// spreadLeaders orders the replicas of each partition so that every broker is preferred equally often, as far as the
-// replicas allow. Who holds a log stays a replica, and the greatest log is elected wherever it stands; of equal ones the
-// preferred leader's.
+// spreadLeaders reorders the replica lists to balance the preferred leaders. The order is safe to change, because it
+// only breaks ties in the election.
 func (u *undeletion) spreadLeaders() {
 	brokers := map[int32]bool{}
 	lists := make([][]int32, len(u.placed))
@@ -206,7 +206,7 @@ func (u *undeletion) spreadLeaders() {
 	levelPreferences(slices.Sorted(maps.Keys(brokers)), lists)
 }
 
-// configs brings the topic's configs back, as far as they are accepted.
+// configs restores the topic's configs. Those that this build rejects are dropped and listed in the reply.
 func (u *undeletion) configs() {
 	configs := slices.Clone(u.topic.configs)
 	slices.SortFunc(configs, func(a, b *controllerv1.StrayConfig) int { return cmp.Compare(a.GetKey(), b.GetKey()) })
@@ -225,11 +225,11 @@ func (u *undeletion) configs() {
 	}
 }
 
-// partition brings one partition back. Its replicas are the brokers with the greatest logs of it, filled up to the
+// partition chooses the replicas of one partition: the brokers with the longest logs, then spare brokers up to the
 // replication factor.
 func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 	held = slices.Clone(held)
-	slices.SortStableFunc(held, func(a, b strayReplica) int { // one that cannot be read after those that can
+	slices.SortStableFunc(held, func(a, b strayReplica) int { // unreadable logs sort last
 		return cmp.Or(cmp.Compare(index(a.held.unreadable), index(b.held.unreadable)), b.held.compare(&a.held))
 	})
 	if len(held) == 0 {
@@ -260,8 +260,8 @@ func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 	return nil
 }
 
-// fill adds brokers that are up until there are as many replicas as wanted, or no more brokers. Each partition begins
-// with another one.
+// fill adds spare brokers until the list has factor replicas or none is left. Each partition starts with a different
+// spare broker, to spread the load.
 func (u *undeletion) fill(replicas []int32, factor, partition int) []int32 {
 	for i := range u.spare {
 		if len(replicas) >= factor {

@@ -8,8 +8,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestUndeleteNeverReusesALeaderEpoch: a partition of which no log is left to report begins empty, again and again. A broker
-// that was away may still have one of the earlier logs; it must not agree with a later one by its leader epoch (I9).
+// A partition without any reported log is undeleted repeatedly, and starts empty each time. An absent broker may still
+// have an old log. With a reused leader epoch, that log would appear to match the new one (I9).
 func TestUndeleteNeverReusesALeaderEpoch(t *testing.T) {
 	w := newWorld(t)
 	do := func(command, subject, input string) string {

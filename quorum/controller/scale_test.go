@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// processTime is what this process used of the processors: on a machine that others use too the clock says little.
+// processTime returns this process's CPU time. Wall time is unreliable on a shared machine.
 func processTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
@@ -31,7 +31,7 @@ func reportCPU(b *testing.B, begin time.Duration) {
 // follows 200,000 others.
 var millionShapes = []struct{ topics, partitions int }{{10_000, 100}, {1_000, 1_000}, {100_000, 10}}
 
-// claim makes the lineage begin as the active controller does, with the digest of today.
+// claim opens a claim with the current digest version, as the active controller does.
 func (w *world) claim() {
 	claimed := &metadatav1.ControllerClaimed{
 		NodeId: 101, DirectoryId: fsm.UUID{1}.Bytes(), IncarnationId: fsm.UUID{2}.Bytes(), Nonce: fsm.UUID{3}.Bytes(), DigestVersion: int32(fsm.NewestDigest),
@@ -46,7 +46,7 @@ func (w *world) claim() {
 	w.img = res.Image
 }
 
-// million makes such a cluster, in which broker 10 is not heard any more.
+// million builds a cluster of a million partitions in which broker 10 has stopped sending heartbeats.
 func million(b *testing.B, topics, partitions int) *world {
 	b.Helper()
 	w := newWorld(b)
@@ -77,8 +77,8 @@ func million(b *testing.B, topics, partitions int) *world {
 	return w
 }
 
-// BenchmarkLoseBroker decides the loss of a broker that leads 100,000 partitions and follows 200,000 others, and folds the
-// decision into the tip batch by batch, as the active controller does before it proposes anything.
+// BenchmarkLoseBroker fences a broker that leads 100,000 partitions and follows 200,000. It includes folding each batch
+// into the tip, as the active controller does before it proposes.
 func BenchmarkLoseBroker(b *testing.B) {
 	for _, shape := range millionShapes {
 		b.Run(fmt.Sprintf("topics=%d/partitions=%d", shape.topics, shape.partitions), func(b *testing.B) {
@@ -116,7 +116,7 @@ func BenchmarkLoseBroker(b *testing.B) {
 	}
 }
 
-// BenchmarkFollowLoss folds the same decision as every other node does, which asks what changed.
+// BenchmarkFollowLoss folds the same fencing with deltas, as every other node does.
 func BenchmarkFollowLoss(b *testing.B) {
 	for _, shape := range millionShapes {
 		b.Run(fmt.Sprintf("topics=%d/partitions=%d", shape.topics, shape.partitions), func(b *testing.B) {
@@ -140,8 +140,7 @@ func BenchmarkFollowLoss(b *testing.B) {
 	}
 }
 
-// BenchmarkElectFromInventories restores 600,000 partitions: six brokers report 300,000 logs each, and every partition
-// gets its leader, in runs as the active controller makes them.
+// BenchmarkElectFromInventories elects leaders for 600,000 restored partitions. Six brokers report 300,000 logs each.
 func BenchmarkElectFromInventories(b *testing.B) {
 	w := benchCluster(b, 600_000)
 	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 9}})
@@ -174,7 +173,7 @@ func BenchmarkElectFromInventories(b *testing.B) {
 	reportCPU(b, begin)
 }
 
-// fullReport has a log of every partition that a broker has a replica of.
+// fullReport returns an inventory with a log for each of the broker's replicas.
 func fullReport(b *testing.B, img *fsm.Image, broker *fsm.Broker) *InventoryReport {
 	b.Helper()
 	r := NewInventoryReport(broker.ID, broker.Epoch, img.NextOffset())

@@ -13,13 +13,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Iterations that a password may be salted with, as ScramMechanism and ScramControlManager have them.
+// The range of iteration counts that Kafka's ScramControlManager accepts.
 const (
 	scramIterationsMin = 4096
 	scramIterationsMax = 16384
 )
 
-// scramHash is the hash of a mechanism, nil for one that does not exist.
+// scramHash returns the hash function of a mechanism, or nil if the mechanism is unknown.
 func scramHash(m fsm.ScramMechanism) func() hash.Hash {
 	switch m {
 	case fsm.ScramSHA256:
@@ -30,9 +30,10 @@ func scramHash(m fsm.ScramMechanism) func() hash.Hash {
 	return nil
 }
 
-// AlterScramCredentials sets and removes what passwords are verified by (Kafka's AlterUserScramCredentials). Users are
-// judged alone, and one that is in the request twice, by whatever mechanisms, keeps what it has. Salted passwords are used
-// and forgotten.
+// AlterScramCredentials implements Kafka's AlterUserScramCredentials (KIP-554). Each user is validated separately. A
+// user who appears twice is refused, even with different mechanisms.
+//
+// Only the derived keys are stored. The salted password is enough to log in, so it never reaches the metadata log.
 func AlterScramCredentials(img *fsm.Image, env *Env, req *controllerv1.AlterScramCredentialsRequest) Decision[*controllerv1.AlterScramCredentialsResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.AlterScramCredentialsResponse]{Refused: refused}
@@ -63,21 +64,21 @@ func AlterScramCredentials(img *fsm.Image, env *Env, req *controllerv1.AlterScra
 	return Decision[*controllerv1.AlterScramCredentialsResponse]{Batches: batches, Reply: reply}
 }
 
-// scramAlteration is one request on its way to a decision.
+// scramAlteration holds the state of one AlterScramCredentials request.
 type scramAlteration struct {
 	img   *fsm.Image
 	users map[string]*scramUser
-	// added counts credentials that would be new; users that are refused are counted too.
+	// added counts the new credentials, including those of users who are refused later as duplicates.
 	added int
 }
 
-// scramUser is what the request wants of one user: a record, or why there is none.
+// scramUser is the result for one user: a record or an error.
 type scramUser struct {
 	record *metadatav1.Record
 	err    *controllerv1.Error
 }
 
-// user notes that a credential is asked for, and refuses a second wish of a user.
+// user returns the result for a user, with an error if the name or mechanism is invalid or the user is a duplicate.
 func (a *scramAlteration) user(id fsm.ScramID) *scramUser {
 	u := a.users[id.User]
 	twice := u != nil
@@ -138,10 +139,10 @@ func (a *scramAlteration) upsert(w *controllerv1.ScramUpsertion) {
 	}}}
 }
 
-// maxSaltBytes bounds what a client makes up (I20).
+// maxSaltBytes bounds the salt and the salted password, which the client chooses (I20).
 const maxSaltBytes = 1024
 
-// scramKeys are the keys of RFC 5802, section 3: what the server keeps, so that it need not keep the password.
+// scramKeys derives StoredKey and ServerKey (RFC 5802, section 3).
 func scramKeys(m fsm.ScramMechanism, saltedPassword []byte) (stored, server []byte) {
 	h := scramHash(m)
 	mac := func(text string) []byte {
@@ -154,7 +155,7 @@ func scramKeys(m fsm.ScramMechanism, saltedPassword []byte) (stored, server []by
 	return w.Sum(nil), mac("Server Key")
 }
 
-// ListScramCredentials lists who has which credentials, and nothing of what they are.
+// ListScramCredentials returns users, mechanisms and iteration counts. It never returns salts or keys.
 func ListScramCredentials(img *fsm.Image, _ *Env, req *controllerv1.ListScramCredentialsRequest) Decision[*controllerv1.ListScramCredentialsResponse] {
 	reply := &controllerv1.ListScramCredentialsResponse{}
 	for c := range img.ScramCredentials() {

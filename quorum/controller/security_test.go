@@ -31,7 +31,7 @@ func withACLs(t *testing.T, n int) *world {
 	return w
 }
 
-// TestTooManyACLDeletionsFailWhole (T84): 10,000 entries go in one request, and of 10,001 none.
+// One request can delete 10,000 entries. If it matches 10,001, it deletes none (T84).
 func TestTooManyACLDeletionsFailWhole(t *testing.T) {
 	everything := &controllerv1.DeleteAclsRequest{Filters: []*controllerv1.AclFilter{
 		{ResourceType: 3, PatternType: 1, Operation: 1, Permission: 1}, // matches nothing, and is refused with the rest
@@ -79,7 +79,7 @@ func TestScramKeysAreThoseOfTheRFC(t *testing.T) {
 	}
 }
 
-// TestSecurityHasBounds (I20): what the image has no room for is refused, and nothing panics or fails to fold.
+// Requests beyond the image's limits are refused before they reach the fold (I20).
 func TestSecurityHasBounds(t *testing.T) {
 	for what, limit := range map[string]int{"acls": fsm.MaxACLs, "tokens": fsm.MaxTokens} {
 		if r := refuseFull(what, limit, limit); r != nil {
@@ -106,7 +106,7 @@ func TestSecurityHasBounds(t *testing.T) {
 	}
 }
 
-// TestExpiredTokensGoInBoundedBatches: one run of the duty removes a thousand, and says that there are more.
+// One run removes 1,000 tokens and reports that more remain.
 func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 	w := newWorld(t)
 	w.env.Defaults.Tokens = TokenDefaults{SecretKey: "k", MaxLifetime: time.Hour}
@@ -126,7 +126,7 @@ func TestExpiredTokensGoInBoundedBatches(t *testing.T) {
 	}
 }
 
-// TestQuotaBucketsAreBounded (I20): a client that makes up client ids displaces the oldest bucket and no more.
+// At the limit, each new client id evicts only the oldest bucket (I20).
 func TestQuotaBucketsAreBounded(t *testing.T) {
 	q := NewMutationQuotas()
 	start := time.Unix(0, 0)
@@ -146,7 +146,7 @@ func TestQuotaBucketsAreBounded(t *testing.T) {
 	}
 }
 
-// securityRequests are those of SecurityService, for the test of what is refused while the lineage is unconfirmed.
+// securityRequests lists the RPCs of SecurityService for TestEveryMutationIsRefusedUntilConfirmed.
 func securityRequests() map[string]func(*fsm.Image, *Env) *Refusal {
 	return map[string]func(*fsm.Image, *Env) *Refusal{
 		"CreateAcls":            refusedWhile(CreateAcls, &controllerv1.CreateAclsRequest{}),

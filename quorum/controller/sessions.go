@@ -11,11 +11,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// maxNamedInReason bounds how many brokers a reason names (I20).
+// maxNamedInReason bounds the brokers, directories or partitions that a reason lists (I20).
 const maxNamedInReason = 8
 
-// ExpireSessions fences the brokers whose sessions are over, all decided together, none of them acceptable as leader.
-// The reply lists them.
+// ExpireSessions fences the brokers with expired sessions and returns their ids. They are fenced in one decision, so
+// leadership never moves from one dead broker to another.
 func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 	ids := env.Liveness.Expired(img, env.Now)
 	if len(ids) == 0 || env.othersExpireSoon(img) {
@@ -75,8 +75,7 @@ func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
 	return reason("session_expired", "%s", strings.Join(parts, ", "))
 }
 
-// FenceBroker fences one broker for a reason of the caller's, for example that its process was found dead. Fencing a
-// fenced broker changes nothing.
+// FenceBroker fences one broker, with the given reason. It does nothing if the broker is already fenced.
 func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Decision[struct{}] {
 	b, ok := img.Broker(id)
 	if !ok {
@@ -91,8 +90,8 @@ func FenceBroker(img *fsm.Image, env *Env, id int32, why *metadatav1.Reason) Dec
 	}
 }
 
-// FenceRefused fences the brokers whose processes a probe has shown to be gone, all decided together, none of them
-// acceptable as leader. One that has registered again or was heard since then is left alone. The reply lists the fenced.
+// FenceRefused fences the brokers that refused a probe and returns their ids. It skips a broker that has sent a
+// heartbeat or registered again while the result was queued.
 func FenceRefused(img *fsm.Image, env *Env, refused []RefusedProbe) Decision[[]int32] {
 	var brokers []*fsm.Broker
 	var ids []int32

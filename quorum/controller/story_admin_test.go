@@ -14,14 +14,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// withDryRun is a decision that was rehearsed first. Its dice are the story's own, so that a story places as it always did.
+// withDryRun runs a dry run and then the decision. It uses the script's random source, so placements stay stable.
 func withDryRun[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) Decision[Resp] {
 	mutate(w, decide, req)
 	return decide(w.img, w.env, req)
 }
 
-// mutate rehearses a request before it makes it, and holds the one against the other: the rehearsal changes nothing and
-// shows the records that are then written.
+// mutate runs a request as a dry run and then for real. The dry run must change nothing and show the same records.
 func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req) Decision[Resp], req Req) Decision[Resp] {
 	trial := proto.Clone(req)
 	trial.ProtoReflect().Set(trial.ProtoReflect().Descriptor().Fields().ByName("validate_only"), validateOnly)
@@ -29,7 +28,7 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 	rehearsed := WithDryRun(decide)(w.img, w.env, trial.(Req))
 	d := WithDryRun(decide)(w.img, w.env, req)
 	if proto.Equal(trial, req) {
-		return d // the story itself asks for a rehearsal
+		return d // the script itself requested a dry run
 	}
 	if len(rehearsed.Batches) > 0 || rehearsed.Update != nil || w.img.Digest() != before {
 		w.t.Errorf("a rehearsal changes something")
@@ -58,7 +57,7 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 
 var validateOnly = protoreflect.ValueOfBool(true)
 
-// dryRunOf is the rehearsal in a reply.
+// dryRunOf returns the dry run result in a reply.
 func dryRunOf(reply proto.Message) *controllerv1.Rehearsal {
 	m := reply.ProtoReflect()
 	r, _ := m.Get(m.Descriptor().Fields().ByName("rehearsal")).Message().Interface().(*controllerv1.Rehearsal)
@@ -66,7 +65,8 @@ func dryRunOf(reply proto.Message) *controllerv1.Rehearsal {
 }
 
 // cmdAlterConfig changes configs: "alter-config topic:foo set:retention.ms=5 delete:x append:cleanup.policy=delete
-// null:y", on "cluster" or "broker:1". With "replace" every other key goes away. More resources stand a line each.
+// null:y". The resource can also be "cluster" or "broker:1". "replace" deletes all other keys. Each input line adds a
+// resource.
 func (w *world) cmdAlterConfig(d *datadriven.TestData) string {
 	req := &controllerv1.AlterConfigsRequest{}
 	if len(d.CmdArgs) > 0 {
@@ -131,8 +131,8 @@ func (w *world) alteredResource(args []datadriven.CmdArg) *controllerv1.AlterCon
 	return r
 }
 
-// cmdGrow adds partitions: "grow foo count=5", or one topic a line, each with assign=1,2 for each new partition, or
-// "assigned" for none.
+// cmdGrow adds partitions: "grow foo count=5", or one topic per input line. Each assign=1,2 places one new partition;
+// "assigned" sends an empty assignment list.
 func (w *world) cmdGrow(d *datadriven.TestData) string {
 	req := &controllerv1.CreatePartitionsRequest{}
 	if len(d.CmdArgs) > 0 {

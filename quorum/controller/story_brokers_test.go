@@ -13,7 +13,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// cmdBrokers brings brokers up: registered, caught up and unfenced. It says nothing.
+// cmdBrokers registers and unfences brokers, without output.
 func (w *world) cmdBrokers(d *datadriven.TestData) string {
 	for _, arg := range d.CmdArgs {
 		id := toID(w.t, arg.Key)
@@ -42,8 +42,8 @@ func (w *world) registration(id int32) *controllerv1.RegisterRequest {
 	return req
 }
 
-// cmdRegister registers one broker: "register 1", with "same" for the same incarnation, "clean" after a clean stop and
-// the fields that a story wants to be wrong.
+// cmdRegister registers one broker: "register 1". "same" keeps the incarnation, and "clean" follows a clean shutdown.
+// Other arguments override fields of the request.
 func (w *world) cmdRegister(d *datadriven.TestData) string {
 	o := w.options(d)
 	id := toID(w.t, d.CmdArgs[0].Key)
@@ -74,8 +74,8 @@ func (w *world) cmdRegister(d *datadriven.TestData) string {
 	})
 }
 
-// spoilDirectories reads dirs=7,8: the directories that brokers 7 and 8 have in stories; "reserved", "short" and
-// "none" name bad ones.
+// spoilDirectories handles dirs=7,8, which selects directories by number. "reserved", "short" and "none" are invalid
+// values.
 func (w *world) spoilDirectories(o options, req *controllerv1.RegisterRequest) {
 	if !o.has("dirs") {
 		return
@@ -94,7 +94,7 @@ func (w *world) spoilDirectories(o options, req *controllerv1.RegisterRequest) {
 	}
 }
 
-// directories reads the numbers of directories; "lost" and "unassigned" are those that no broker has.
+// directories parses directory numbers and the special ids "lost" and "unassigned".
 func (w *world) directories(names []string) [][]byte {
 	var list [][]byte
 	for _, name := range names {
@@ -150,8 +150,8 @@ func (w *world) cmdHeartbeat(d *datadriven.TestData) string {
 	return w.heartbeat(req)
 }
 
-// heartbeat does what the active controller does: it touches the session when the heartbeat arrives, and decides if
-// that is needed. What needs no decision must not change anything and needs no soft state.
+// heartbeat renews the session and decides the heartbeat. If NeedsDecision is false, it checks that the heartbeat
+// changes nothing and uses no soft state.
 func (w *world) heartbeat(req *controllerv1.SessionRequest) string {
 	if b, ok := w.img.Broker(req.GetBrokerId()); ok && b.Epoch == req.GetBrokerEpoch() {
 		w.liveness.Touch(b.ID, b.Epoch, req.GetMetadataOffset(), w.env.Now)
@@ -182,7 +182,7 @@ func (w *world) heartbeat(req *controllerv1.SessionRequest) string {
 	})
 }
 
-// cmdAssignReplicas has a broker say where its replicas are: "assign-replicas 1 foo-0=11 bar-1=12 id:7-0=11".
+// cmdAssignReplicas reports the directories of a broker's replicas: "assign-replicas 1 foo-0=11 bar-1=12".
 func (w *world) cmdAssignReplicas(d *datadriven.TestData) string {
 	id := toID(w.t, d.CmdArgs[0].Key)
 	req := &controllerv1.AssignReplicasRequest{BrokerId: id}
@@ -212,8 +212,8 @@ func (w *world) cmdAssignReplicas(d *datadriven.TestData) string {
 	})
 }
 
-// cmdTick lets time pass: "tick 10s without=2,3". The brokers that are not left out send a heartbeat every second, and
-// the controller looks for expired sessions as often.
+// cmdTick advances the clock: "tick 10s without=2,3". Every second, the other brokers send a heartbeat and the
+// controller checks the sessions.
 func (w *world) cmdTick(d *datadriven.TestData) string {
 	o := w.options(d)
 	left, err := time.ParseDuration(d.CmdArgs[0].Key)
@@ -271,7 +271,7 @@ func (w *world) cmdHold(d *datadriven.TestData) string {
 	})
 }
 
-// cmdFailover makes another controller active: it knows the image and nothing else.
+// cmdFailover simulates a controller failover, which loses the soft state.
 func (w *world) cmdFailover(*datadriven.TestData) string {
 	w.liveness.Reset(w.img, w.env.Now)
 	w.env.Inventories.Reset(w.img.AppliedOffset(), w.env.Now)

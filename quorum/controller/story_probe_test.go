@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// cmdClose ends sessions without a goodbye, now: "close 1 2".
+// cmdClose closes sessions without a goodbye: "close 1 2".
 func (w *world) cmdClose(d *datadriven.TestData) string {
 	var out strings.Builder
 	for _, arg := range d.CmdArgs {
@@ -26,7 +26,8 @@ func (w *world) cmdClose(d *datadriven.TestData) string {
 	return out.String()
 }
 
-// cmdWait lets time pass in which nobody is heard, and shows which probes begin: "wait 50ms", "wait 1s heard=2".
+// cmdWait advances the clock without heartbeats and prints the probes that start: "wait 50ms". With "heard=2", broker 2
+// sends a heartbeat.
 func (w *world) cmdWait(d *datadriven.TestData) string {
 	o := w.options(d)
 	passes, err := time.ParseDuration(d.CmdArgs[0].Key)
@@ -41,7 +42,7 @@ func (w *world) cmdWait(d *datadriven.TestData) string {
 	return w.probes()
 }
 
-// probes begins what is due.
+// probes starts the probes that are due.
 func (w *world) probes() string {
 	w.watch.SyncBrokers(w.img)
 	var out strings.Builder
@@ -58,8 +59,7 @@ func (w *world) probes() string {
 	return out.String()
 }
 
-// cmdAnswer brings the results of probes: "answer 1=accepted 2=refused at=10.0.0.2:9092". The refused are fenced
-// together.
+// cmdAnswer delivers probe results and fences the dead brokers: "answer 1=accepted 2=refused at=10.0.0.2:9092".
 func (w *world) cmdAnswer(d *datadriven.TestData) string {
 	o := w.options(d)
 	var gone []RefusedProbe

@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// cmdRebirth restores the cluster from its present image: a new lineage, and a controller that knows nothing else.
+// cmdRebirth restores the cluster from its current image, with a new lineage and no soft state.
 func (w *world) cmdRebirth(d *datadriven.TestData) string {
 	w.rebirths++
 	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.rebirths}})
@@ -24,11 +24,13 @@ func (w *world) cmdRebirth(d *datadriven.TestData) string {
 	return fmt.Sprintf("lineage %d, %d partitions await inventories\n", born.Lineage().ID.Number, born.NumAwaiting())
 }
 
-// cmdReport reports a broker's logs, one a line: "foo-0 3/40" for 40 records up to leader epoch 3, "foo-0 3/40 from=10",
-// "foo-0 3/40 seen=5" when later leaders wrote nothing;
-// a stray has the word stray and what is known of its topic: "foo-0 3/40 stray name=foo of=2 rf=2 since=7 set=k:v". What the
-// broker knows of a move that the snapshot does not is "foo-0 3/40 moved=4,5".
-// Arguments: epoch, offset (what the broker had applied).
+// cmdReport sends a broker's inventory. The arguments epoch and offset override the broker's. Each input line is a log:
+//
+//	foo-0 3/40            last leader epoch 3, log end offset 40
+//	foo-0 3/40 from=10    log start offset 10
+//	foo-0 3/40 seen=5     has seen leader epoch 5, without a record
+//	foo-0 3/40 moved=4,5  reassigned after the snapshot
+//	foo-0 3/40 stray name=foo of=2 rf=2 since=7 set=k:v
 func (w *world) cmdReport(d *datadriven.TestData) string {
 	o := w.options(d)
 	id := toID(w.t, d.CmdArgs[0].Key)
@@ -88,7 +90,7 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	return p
 }
 
-// idOf is the id that a topic has or had; "id7" is one that nobody knows.
+// idOf returns the id of a current or deleted topic. Names like "id7" give an unknown id.
 func (w *world) idOf(name string) fsm.UUID {
 	if number, unknown := strings.CutPrefix(name, "id"); unknown {
 		return fsm.UUID{0x70, 15: byte(toInt(w.t, number))}
@@ -200,7 +202,7 @@ func (w *world) cmdStrays(*datadriven.TestData) string {
 	})
 }
 
-// cmdUndelete asks for a topic back: "undelete name=foo", "undelete id=foo name=bar" for the topic that was called foo.
+// cmdUndelete undeletes a topic: "undelete name=foo". "undelete id=foo name=bar" also renames it.
 func (w *world) cmdUndelete(d *datadriven.TestData) string {
 	o := w.options(d)
 	req := &controllerv1.UndeleteTopicRequest{Name: o.text("name", ""), ValidateOnly: o.has("dry-run")}
@@ -224,7 +226,7 @@ func recoveryElectedText(w *world, e *metadatav1.RecoveryElected) string {
 	return text
 }
 
-// offsetText is a metadata offset; those of later lineages are told from where their lineage begins.
+// offsetText formats a metadata offset. After a restore it prints lineage:offset, to keep the numbers short.
 func offsetText(offset int64) string {
 	if offset < 1<<44 {
 		return fmt.Sprint(offset)

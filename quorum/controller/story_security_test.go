@@ -15,7 +15,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// securityCommands are those of access control entries, credentials, tokens and the quota of mutations.
+// securityCommands returns the script commands for ACLs, credentials, tokens and the mutation quota.
 func (w *world) securityCommands() map[string]func(*datadriven.TestData) string {
 	return map[string]func(*datadriven.TestData) string{
 		"acl-create": w.cmdCreateACLs, "acl-delete": w.cmdDeleteACLs, "acls": w.cmdACLs,
@@ -26,7 +26,7 @@ func (w *world) securityCommands() map[string]func(*datadriven.TestData) string 
 	}
 }
 
-// words reads "type=topic name=foo" of a line.
+// words parses a line such as "type=topic name=foo".
 func words(line string) map[string]string {
 	m := map[string]string{}
 	for _, word := range strings.Fields(line) {
@@ -36,7 +36,7 @@ func words(line string) map[string]string {
 	return m
 }
 
-// number reads a word of an enumeration or its number.
+// number parses an enum value, by name or by number.
 func (w *world) aclNumber(m map[string]string, key, enumeration string, otherwise int32) int32 {
 	text, ok := m[key]
 	if !ok {
@@ -48,8 +48,8 @@ func (w *world) aclNumber(m map[string]string, key, enumeration string, otherwis
 	return toID(w.t, text)
 }
 
-// cmdCreateACLs adds entries, one a line: "type=topic name=foo pattern=literal principal=User:ann host=* operation=read
-// permission=allow", where what is left out is as in this example.
+// cmdCreateACLs adds one entry per line. The defaults are "type=topic name=foo pattern=literal principal=User:ann
+// host=* operation=read permission=allow".
 func (w *world) cmdCreateACLs(d *datadriven.TestData) string {
 	req := &controllerv1.CreateAclsRequest{}
 	for line := range strings.Lines(strings.TrimSpace(d.Input)) {
@@ -75,7 +75,7 @@ func (w *world) cmdCreateACLs(d *datadriven.TestData) string {
 	})
 }
 
-// filter reads the same words; what is left out is any.
+// filter parses an ACL filter. Omitted fields match anything.
 func (w *world) filter(line string) *controllerv1.AclFilter {
 	m := words(line)
 	f := &controllerv1.AclFilter{
@@ -168,7 +168,7 @@ func (w *world) cmdScrams(d *datadriven.TestData) string {
 	})
 }
 
-// as makes a request for the principal of "as=User:ann".
+// as sets the requesting principal from an argument such as "as=User:ann".
 func (w *world) as(o options, request func() string) string {
 	was := w.env.Cause
 	defer func() { w.env.Cause = was }()
@@ -209,7 +209,7 @@ func (w *world) cmdCreateToken(d *datadriven.TestData) string {
 	})
 }
 
-// token is the one of an owner; tokens of stories have each its own.
+// token returns an owner's token. In scripts, each owner has at most one.
 func (w *world) token(o options) *fsm.Token {
 	for t := range w.img.Tokens() {
 		if t.Owner == o.text("of", "") {
@@ -219,7 +219,7 @@ func (w *world) token(o options) *fsm.Token {
 	return &fsm.Token{ID: "unknown"}
 }
 
-// proof names the token by "by-id", or proves its possession.
+// proof identifies a token by its HMAC, or by its id if "by-id" is given.
 func (w *world) proof(o options) (hmac []byte, id string) {
 	if o.has("by-id") {
 		return nil, w.token(o).ID
@@ -265,7 +265,7 @@ func (w *world) cmdTokens(d *datadriven.TestData) string {
 		})
 }
 
-// instant is a time as what has passed since the story began.
+// instant formats a time relative to the start of the script.
 func (w *world) instant(ms int64) string { return "+" + time.UnixMilli(ms).Sub(w.start).String() }
 
 func (w *world) tokenText(t *metadatav1.DelegationToken) string {
@@ -273,7 +273,7 @@ func (w *world) tokenText(t *metadatav1.DelegationToken) string {
 		w.instant(t.GetIssueTimeMs()), w.instant(t.GetExpiryTimeMs()), w.instant(t.GetMaxTimeMs()))
 }
 
-// securityText is a record in a line, empty for one of another kind.
+// securityText formats a security record. It returns "" for other records.
 func (w *world) securityText(r *metadatav1.Record) string {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_AccessControlEntry:
@@ -307,7 +307,7 @@ func (w *world) removedACL(r *metadatav1.RemoveAccessControlEntry) string {
 	return when(ok, ": "+a.String())
 }
 
-// failingPolicy refuses one name and fails at another.
+// failingPolicy refuses one topic name and returns an internal error for another.
 type failingPolicy struct{}
 
 func (failingPolicy) Validate(t NewTopic) error {
@@ -333,13 +333,13 @@ func (w *world) cmdPolicy(d *datadriven.TestData) string {
 	return ""
 }
 
-// spender reads who asks: "user=ann client=app lenient"; what stands on other arguments are topics.
+// spender parses the client: "user=ann client=app lenient".
 func (w *world) spender(o options) *controllerv1.RequestContext {
 	w.env.Cause = &metadatav1.Cause{Principal: "User:" + o.text("user", "ANONYMOUS")}
 	return &controllerv1.RequestContext{ClientId: o.text("client", ""), Lenient: o.has("lenient")}
 }
 
-// topicCounts reads "foo:3 bar:2", one word a topic.
+// topicCounts parses topics with partition counts: "foo:3 bar:2".
 func (w *world) topicCounts(d *datadriven.TestData, each func(name string, n int32)) {
 	for _, word := range strings.Fields(d.Input) {
 		name, count, _ := strings.Cut(word, ":")
@@ -389,7 +389,7 @@ func (w *world) cmdSpendGrow(d *datadriven.TestData) string {
 	}))
 }
 
-// spent leaves the batches out: other stories are about them.
+// spent prints a decision without its batches, which other scripts cover.
 func spent(text string) string {
 	before, _, _ := strings.Cut("\n"+text, "\nbatch ")
 	return strings.Trim(before, "\n") + "\n"

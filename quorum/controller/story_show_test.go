@@ -10,7 +10,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// cmdShow tells the state: "show", "show brokers", "show foo".
+// cmdShow prints the state: "show", "show brokers", "show foo".
 func (w *world) cmdShow(d *datadriven.TestData) string {
 	var b strings.Builder
 	only := ""
@@ -51,7 +51,7 @@ func brokerText(b *fsm.Broker) string {
 	return "active"
 }
 
-// recordText is a record in a line.
+// recordText formats a record as one line.
 func (w *world) recordText(r *metadatav1.Record) string {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_PartitionChange:
@@ -158,7 +158,7 @@ func holdText(h metadatav1.BrokerHold) string {
 	return "hold " + strings.ToLower(strings.TrimPrefix(h.String(), "BROKER_HOLD_"))
 }
 
-// directoriesText names directories as stories do.
+// directoriesText formats directory ids as the numbers that scripts use.
 func directoriesText(list []fsm.UUID) string {
 	names := make([]string, len(list))
 	for i, d := range list {

@@ -19,8 +19,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestStories runs every script in testdata. Each batch that a command leads to is folded alone and the image checked
-// after it, so every prefix of a decision is seen to be legal.
+// TestStories runs every script in testdata; -rewrite updates the expected output. The image is checked after each
+// batch, so every prefix of a decision must be valid.
 func TestStories(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
@@ -37,13 +37,13 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// tester is what stories and models need of a test; rapid's is not a testing.TB.
+// tester is the common subset of testing.T and rapid.T.
 type tester interface {
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// world is a cluster without a network: an image, a clock, and what the controller knows of its brokers.
+// world is a cluster without a network: an image, a clock and the soft state.
 type world struct {
 	t        tester
 	img      *fsm.Image
@@ -53,11 +53,11 @@ type world struct {
 	start    time.Time
 	// probing are the probes in flight.
 	probing map[int32]Probe
-	// incarnations counts the starts of each broker's process; goodbye brokers send no heartbeats.
+	// incarnations counts each broker's starts. Brokers in stopped send no heartbeats.
 	incarnations map[int32]byte
 	stopped      map[int32]bool
 	racks        map[int32]string
-	// gone are the ids of topics that there were, by name; rebirths counts the restores.
+	// gone maps the names of past topics to their ids. rebirths counts the restores.
 	gone     map[string]fsm.UUID
 	rebirths byte
 }
@@ -111,7 +111,7 @@ func (w *world) run(d *datadriven.TestData) string {
 	return command(d)
 }
 
-// told is a decision without its type: what a story shows of it.
+// commit applies a decision to the world and returns the script output for it.
 func commit[R any](w *world, d Decision[R], reply func(R) string) string {
 	if d.Refused != nil {
 		if len(d.Batches) != 0 || d.Update != nil {

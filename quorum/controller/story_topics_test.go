@@ -147,8 +147,8 @@ func (w *world) cmdConfig(d *datadriven.TestData) string {
 	return ""
 }
 
-// cmdAlter proposes an ISR as the leader would: "alter foo-0 isr=1,2". by, broker-epoch, leader-epoch, partition-epoch,
-// recovering and member-epoch=broker,epoch make it wrong.
+// cmdAlter proposes an ISR as the leader: "alter foo-0 isr=1,2". The arguments by, broker-epoch, leader-epoch,
+// partition-epoch, recovering and member-epoch=broker,epoch override fields of the request.
 func (w *world) cmdAlter(d *datadriven.TestData) string {
 	o := w.options(d)
 	name, index := w.partition(d.CmdArgs[0].Key)
@@ -199,7 +199,7 @@ func (w *world) alterReply(r *controllerv1.AlterPartitionsResponse) string {
 	return b.String()
 }
 
-// checkAnswers holds the last answer for each partition against the image: an answer is the state after the change.
+// checkAnswers checks that the last result for each partition matches the image.
 func (w *world) checkAnswers(answers []*controllerv1.AlterPartitionResult) {
 	for _, a := range answers {
 		topic, err := fsm.UUIDFromBytes(a.GetTopicId())

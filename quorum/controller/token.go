@@ -14,11 +14,11 @@ import (
 
 // TokenDefaults is the static configuration of delegation tokens.
 type TokenDefaults struct {
-	// SecretKey is delegation.token.secret.key; without one there are no tokens. All quorum nodes need the same.
+	// SecretKey is delegation.token.secret.key. It must be the same on all quorum nodes. If empty, tokens are disabled.
 	SecretKey fsm.Secret
-	// MaxLifetime is delegation.token.max.lifetime.ms, from which on a token cannot be renewed; 0 for a week.
+	// MaxLifetime is delegation.token.max.lifetime.ms, the limit for renewals. Zero selects one week.
 	MaxLifetime time.Duration
-	// Expiry is delegation.token.expiry.time.ms, for which a token is valid until it is renewed; 0 for a day.
+	// Expiry is delegation.token.expiry.time.ms: how long a token is valid without renewal. Zero selects one day.
 	Expiry time.Duration
 }
 
@@ -41,7 +41,8 @@ func orElse(d, otherwise time.Duration) time.Duration {
 	return d
 }
 
-// TokenHMAC proves the possession of a token: HMAC-SHA-512 of its id. It is in no record.
+// TokenHMAC returns a token's secret, the HMAC-SHA-512 of its id. It is computed on demand and never stored, so
+// snapshots and the history do not reveal it.
 func TokenHMAC(secret fsm.Secret, tokenID string) []byte {
 	mac := hmac.New(sha512.New, []byte(secret))
 	mac.Write([]byte(tokenID))
@@ -53,7 +54,7 @@ const (
 	userPrincipal  = "User:"
 )
 
-// refuseTokens refuses what can change a token.
+// refuseTokens runs the checks shared by all requests that change tokens.
 func refuseTokens(img *fsm.Image, env *Env) *Refusal {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return refused
@@ -64,8 +65,8 @@ func refuseTokens(img *fsm.Image, env *Env) *Refusal {
 	return nil
 }
 
-// CreateDelegationToken makes a token (Kafka's CreateDelegationToken). Its proof is not in the reply: who sends the
-// answer computes it.
+// CreateDelegationToken implements Kafka's CreateDelegationToken (KIP-48). The reply lacks the HMAC, because
+// [Idempotent] stores replies in the metadata. Package rpc adds it.
 func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDelegationTokenRequest) Decision[*controllerv1.CreateDelegationTokenResponse] {
 	if refused := refuseTokens(img, env); refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
@@ -110,8 +111,8 @@ func tokenRecord(t *metadatav1.DelegationToken) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: t}}
 }
 
-// namedToken finds the token of a request. Who proves its possession must own it or be a renewer; an operator names it,
-// and is not asked.
+// namedToken finds a token by id or by HMAC. Kafka clients send the HMAC and must be the owner or a renewer. Operators
+// send the id and skip that check.
 func (e *Env) namedToken(img *fsm.Image, proof []byte, id string) (*fsm.Token, *Refusal) {
 	if id != "" {
 		if t, ok := img.Token(id); ok {
@@ -131,7 +132,7 @@ func (e *Env) namedToken(img *fsm.Image, proof []byte, id string) (*fsm.Token, *
 	return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_NOT_FOUND, "no delegation token has this HMAC")
 }
 
-// RenewDelegationToken makes a token valid for longer (Kafka's RenewDelegationToken), never beyond its maximum.
+// RenewDelegationToken implements Kafka's RenewDelegationToken. It extends a token up to its maximum lifetime.
 func RenewDelegationToken(img *fsm.Image, env *Env, req *controllerv1.RenewDelegationTokenRequest) Decision[*controllerv1.RenewDelegationTokenResponse] {
 	refused := refuseTokens(img, env)
 	if refused != nil {
@@ -155,7 +156,7 @@ func RenewDelegationToken(img *fsm.Image, env *Env, req *controllerv1.RenewDeleg
 	return Decision[*controllerv1.RenewDelegationTokenResponse]{Batches: batches, Reply: &controllerv1.RenewDelegationTokenResponse{ExpiryTimeMs: expiry}}
 }
 
-// ExpireDelegationToken changes when a token ends (Kafka's ExpireDelegationToken). A negative period ends it at once.
+// ExpireDelegationToken implements Kafka's ExpireDelegationToken. A negative period removes the token immediately.
 func ExpireDelegationToken(img *fsm.Image, env *Env, req *controllerv1.ExpireDelegationTokenRequest) Decision[*controllerv1.ExpireDelegationTokenResponse] {
 	refused := refuseTokens(img, env)
 	if refused != nil {
@@ -183,7 +184,8 @@ func removedToken(id string) *metadatav1.Record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: id}}}
 }
 
-// expireAt has a token end in so many milliseconds, or at its maximum. A period that is too long to add is one beyond it.
+// expireAt sets a token to expire after periodMs, or at its maximum time if that is earlier. It compares before it
+// adds, because now + periodMs can overflow.
 func (e *Env) expireAt(img *fsm.Image, t *fsm.Token, periodMs int64) ([]*metadatav1.Batch, int64, *Refusal) {
 	now, expiry := e.Now.UnixMilli(), t.MaxTimeMs
 	if periodMs < t.MaxTimeMs-now {
@@ -209,11 +211,11 @@ func (e *Env) refuseExpired(t *fsm.Token) *Refusal {
 	return nil
 }
 
-// maxTokensPerRun bounds the tokens that one run of the duty removes; the next run follows at once (I20).
+// maxTokensPerRun bounds the work of one RemoveExpiredTokens run (I20).
 const maxTokensPerRun = 1_000
 
-// RemoveExpiredTokens is the duty that forgets tokens that have ended. It answers whether there are more. While the
-// lineage is unconfirmed nothing is forgotten (I22).
+// RemoveExpiredTokens is the periodic task that deletes expired tokens. The reply is true if more remain. It does
+// nothing while a restore is unconfirmed (I22).
 func RemoveExpiredTokens(img *fsm.Image, env *Env) Decision[bool] {
 	if !img.Confirmed() {
 		return Decision[bool]{}
@@ -233,7 +235,7 @@ func RemoveExpiredTokens(img *fsm.Image, env *Env) Decision[bool] {
 	return Decision[bool]{Batches: batches, Reply: more, Refused: refused}
 }
 
-// ListDelegationTokens lists tokens, all without an owner.
+// ListDelegationTokens returns the tokens of the given owners, or all tokens if the request names no owner.
 func ListDelegationTokens(img *fsm.Image, env *Env, req *controllerv1.ListDelegationTokensRequest) Decision[*controllerv1.ListDelegationTokensResponse] {
 	if env.Defaults.Tokens.SecretKey == "" {
 		return refuse[*controllerv1.ListDelegationTokensResponse](tokensDisabled, "delegation tokens need delegation.token.secret.key in the configuration of every quorum node")

@@ -8,31 +8,31 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// CreateTopicPolicy has a say in which topics may be created (Kafka's CreateTopicPolicy). It is pure: the same topic gets
-// the same answer, whoever decides.
+// CreateTopicPolicy restricts which topics may be created, like Kafka's interface of that name (KIP-108). It runs
+// inside a decision, so it must be deterministic and must not block.
 type CreateTopicPolicy interface {
-	// Validate returns nil for a topic that may be created, and a *PolicyViolation for one that may not. Any other
-	// error is a fault of the policy, and refuses the topic too.
+	// Validate returns nil to allow the topic, or a *PolicyViolation to refuse it. Any other error refuses the topic
+	// with UNKNOWN_SERVER_ERROR.
 	Validate(t NewTopic) error
 }
 
-// NewTopic is a topic that is good but for the policy.
+// NewTopic describes a requested topic that has passed validation.
 type NewTopic struct {
-	// Name of the topic.
 	Name string
-	// NumPartitions and ReplicationFactor as they will be, defaults filled in.
+	// NumPartitions and ReplicationFactor are the final values, with defaults applied.
 	NumPartitions, ReplicationFactor int
-	// Configs that were asked for, by key.
+	// Configs holds only the configs in the request.
 	Configs map[string]string
 }
 
-// PolicyViolation says why a policy refuses.
+// PolicyViolation is the error with which a policy refuses a topic.
 type PolicyViolation struct{ Message string }
 
 // Error returns the message.
 func (v *PolicyViolation) Error() string { return v.Message }
 
-// TopicRules is the policy that a configuration can say: bounds and a pattern. A zero value of a rule is no rule.
+// TopicRules is the policy defined by the create.topic.policy.* keys. It replaces Kafka's Java plugins (ADR 0037). A
+// zero field disables its rule.
 type TopicRules struct {
 	// MaxPartitions is create.topic.policy.max.partitions.
 	MaxPartitions int
@@ -40,7 +40,7 @@ type TopicRules struct {
 	MinReplicationFactor int
 	// MaxReplicationFactor is create.topic.policy.max.replication.factor.
 	MaxReplicationFactor int
-	// NamePattern is create.topic.policy.name.pattern, which a name must match; anchored at both ends.
+	// NamePattern is create.topic.policy.name.pattern. It must match the whole name.
 	NamePattern *regexp.Regexp
 }
 
@@ -62,7 +62,7 @@ func (r TopicRules) Validate(t NewTopic) error {
 	return nil
 }
 
-// checkPolicy asks the policy, if there is one.
+// checkPolicy runs the configured policy, if any.
 func (e *Env) checkPolicy(t NewTopic) *controllerv1.Error {
 	if e.Defaults.CreateTopicPolicy == nil {
 		return nil

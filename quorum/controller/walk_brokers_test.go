@@ -15,8 +15,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestDirectoriesAndHoldsAreObeyed walks at random through everything that moves leaders while directories fail, come back
-// and are cordoned, and brokers are held. After every step each sentence of judge holds.
+// This test moves leaders at random while directories fail, return and are cordoned, and brokers are held. It checks
+// for violations after every step.
 func TestDirectoriesAndHoldsAreObeyed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newBrokerWalk(t, func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "choice") }, map[string]int{})
@@ -24,7 +24,7 @@ func TestDirectoriesAndHoldsAreObeyed(t *testing.T) {
 	})
 }
 
-// TestBrokerWalkCoverage, on seeds that do not change.
+// With fixed seeds, the walks must reach every situation of interest.
 func TestBrokerWalkCoverage(t *testing.T) {
 	met := map[string]int{}
 	for seed := range uint64(60) {
@@ -37,7 +37,7 @@ func TestBrokerWalkCoverage(t *testing.T) {
 	}
 }
 
-// TestBrokerWalkFindsPlantedFaults spoils the image between two steps, each time in one way, and the judge says so.
+// Each case corrupts the image in one way, and the checker must notice.
 func TestBrokerWalkFindsPlantedFaults(t *testing.T) {
 	for name, spoil := range map[string]func(*fsm.Broker) *metadatav1.BrokerRegistrationChange{
 		"a directory fails and nobody moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
@@ -75,7 +75,7 @@ type brokerWalk struct {
 	pick func(n int) int
 	// before is the image before the last step.
 	before *fsm.Image
-	// met counts what the walks are to meet.
+	// met counts how often each situation of interest occurred.
 	met    map[string]int
 	topics int
 }
@@ -146,7 +146,7 @@ func (w *brokerWalk) step() {
 	}
 }
 
-// register starts a process, or has it register again, with both directories or one of them, of which some are cordoned.
+// register registers a new or the same incarnation, with one or both directories. Some may be cordoned.
 func (w *brokerWalk) register(id int32, anew bool) {
 	req := w.registration(id)
 	if was, ok := w.img.Broker(id); ok && !anew {
@@ -167,7 +167,7 @@ func (w *brokerWalk) register(id int32, anew bool) {
 	commit(w.world, d, nil)
 }
 
-// beat sends a heartbeat that says of directories what the metadata has.
+// beat sends a heartbeat that starts from the directory state in the metadata.
 func (w *brokerWalk) beat(id int32, say func(*controllerv1.SessionRequest)) {
 	b, ok := w.img.Broker(id)
 	if !ok {
@@ -181,7 +181,7 @@ func (w *brokerWalk) beat(id int32, say func(*controllerv1.SessionRequest)) {
 	if req.GetGoodbye() || req.GetWantFence() || req.GetWantShutDown() {
 		return
 	}
-	// What it said is known now: said again it says nothing of directories.
+	// Repeating the heartbeat must not change the directories again.
 	if now, ok := w.img.Broker(id); ok && now.Epoch == b.Epoch && reportsDirectoryChange(now, req) {
 		w.t.Fatalf("broker %d says %v again, and it is news", id, req)
 	}
@@ -232,7 +232,7 @@ func (w *brokerWalk) assign(id int32) {
 	commit(w.world, d, nil)
 }
 
-// alter has leaders take replicas into their ISRs, and out of them.
+// alter makes leaders expand and shrink their ISRs.
 func (w *brokerWalk) alter() {
 	for topic := range w.img.Topics() {
 		for i, p := range topic.Partitions() {
@@ -268,7 +268,7 @@ func (w *brokerWalk) hold(id int32) {
 	}
 }
 
-// create makes a topic, by placement or by hand, and sees that nobody got a replica that takes none.
+// create creates a topic, and checks that only brokers that accept new replicas got one.
 func (w *brokerWalk) create() {
 	if w.topics == 6 {
 		return
@@ -302,7 +302,7 @@ func (w *brokerWalk) takes(ids []int32) {
 	}
 }
 
-// move reassigns a partition, and now and then cancels.
+// move reassigns a partition, and sometimes cancels a reassignment.
 func (w *brokerWalk) move() {
 	req := &controllerv1.AlterReassignmentsRequest{}
 	for topic := range w.img.Topics() {
@@ -322,7 +322,7 @@ func (w *brokerWalk) move() {
 	}
 }
 
-// violation says what is wrong, nothing if all is well.
+// violation describes a broken rule, or returns "".
 func (w *brokerWalk) violation() string {
 	for b := range w.img.Brokers() {
 		if b.HeldFenced() {

@@ -8,7 +8,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// voidEpoch is the broker epoch of a registration that a restore made void.
+// voidEpoch is the epoch of a broker that has not registered since a restore.
 const voidEpoch = -1
 
 // directoryFailed is the controller's reason for fencing a broker that lost its last log directory.
@@ -49,8 +49,8 @@ func Broker(f Facts, id int32) Explanation {
 	return e
 }
 
-// soleCopies names the records that only this broker has. The controller refuses its registration without the log directories that
-// have them, and the refusal is not in the history.
+// soleCopies reports the partitions that have their only complete log on this broker. The controller refuses the broker
+// if it starts without those logs.
 func (e *Explanation) soleCopies(f Facts, id int32) {
 	n, first := 0, ""
 	for at := range f.Image.PartitionsOf(id) {
@@ -70,13 +70,13 @@ func (e *Explanation) soleCopies(f Facts, id int32) {
 	e.needs("start it with its log directories; if they are lost, `skiff broker unregister %d` gives these records up, and it can start with empty ones", id)
 }
 
-// heldFenced says that an operator keeps the broker fenced, and how that ends.
+// heldFenced explains a broker that an operator has fenced.
 func (e *Explanation) heldFenced(f Facts, b *fsm.Broker) {
 	e.because("an operator holds it fenced, whatever its process says%s", since(f, b.ID))
 	e.needs("skiff broker resume %d; it is unfenced with the next heartbeat after that, if it runs and has caught up", b.ID)
 }
 
-// since is when the broker was fenced and why, nothing if that is not in the history any more.
+// since describes when and why the broker was fenced. It returns "" if the history no longer has the event.
 func since(f Facts, id int32) string {
 	last := lastFencing(f.Fencings, id)
 	if last == nil {
@@ -85,7 +85,7 @@ func since(f Facts, id int32) string {
 	return fmt.Sprintf("; it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
 }
 
-// restrictions says what keeps an able broker from leading or from new replicas.
+// restrictions reports a drain, and failed or cordoned directories.
 func (e *Explanation) restrictions(f Facts, b *fsm.Broker) {
 	if b.Drained() {
 		e.because("an operator drained it: it leads only what nobody else can, and gets no new replicas")
@@ -109,8 +109,7 @@ func stateOf(b *fsm.Broker) string {
 	return "active"
 }
 
-// fenced says why, and what an unfencing waits for (KIP-631: a broker is unfenced when it has caught up with the metadata
-// and asks for it).
+// fenced explains a fenced broker. It is unfenced once a heartbeat shows that it has caught up (KIP-631).
 func (e *Explanation) fenced(f Facts, b *fsm.Broker) {
 	if last := lastFencing(f.Fencings, b.ID); last != nil {
 		e.because("it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
@@ -130,7 +129,7 @@ func orUnknown(text string) string {
 	return text
 }
 
-// lastFencing is the newest event in which the broker was fenced, if no registration came after it.
+// lastFencing returns the event that last fenced the broker, or nil if it has registered again since.
 func lastFencing(events []*quorumv1.HistoryEvent, id int32) *quorumv1.HistoryEvent {
 	fencing := lastChange(events, id, "was fenced")
 	registered := lastChange(events, id, "registered")
@@ -140,7 +139,7 @@ func lastFencing(events []*quorumv1.HistoryEvent, id int32) *quorumv1.HistoryEve
 	return fencing
 }
 
-// lastChange is the newest event with a change of the broker whose text has the word.
+// lastChange returns the broker's newest event that contains word. The texts come from package quorum/history.
 func lastChange(events []*quorumv1.HistoryEvent, id int32, word string) *quorumv1.HistoryEvent {
 	for i := len(events) - 1; i >= 0; i-- {
 		for _, c := range events[i].GetChanges() {

@@ -1,5 +1,5 @@
-// Package explain says in words why a partition or a broker is in the state that it is in, from an image and from what the
-// quorum's history has on it. It asks nobody and is pure.
+// Package explain describes why a partition or a broker is in its current state, and what would fix it. It does no I/O;
+// `skiff explain` fetches the [Facts].
 package explain
 
 import (
@@ -11,19 +11,19 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Explanation is what is so, why, and what would change it.
+// Explanation is the output for one partition, broker or topic.
 type Explanation struct {
-	// Subject is what is explained.
+	// Subject is, for example, "orders-0" or "broker 2".
 	Subject string `json:"subject"`
-	// State in a sentence.
+	// State is a one-line summary.
 	State string `json:"state"`
-	// Healthy says that there is nothing to be explained.
+	// Healthy is true if no problem was found.
 	Healthy bool `json:"healthy"`
-	// Because are the causes, most important first.
+	// Because lists the causes, most important first.
 	Because []string `json:"because"`
-	// Needs is what must happen before the state gets better, and who can make it happen.
+	// Needs lists the events or commands that would fix the problems.
 	Needs []string `json:"needs"`
-	// Story are the decisions that led here, oldest first.
+	// Story lists the related changes from the history, oldest first.
 	Story []string `json:"story"`
 }
 
@@ -36,20 +36,20 @@ func (e *Explanation) needs(format string, args ...any) {
 	e.Needs = append(e.Needs, fmt.Sprintf(format, args...))
 }
 
-// Facts are what an explanation is made of.
+// Facts is the input of an explanation.
 type Facts struct {
-	// Image is the metadata at the moment that is explained.
+	// Image is the metadata at the time to explain.
 	Image *fsm.Image
-	// Events of the history that concern the subject, oldest first, up to that moment.
+	// Events is the subject's history up to Image, oldest first.
 	Events []*quorumv1.HistoryEvent
-	// Fencings are the events of brokers' registrations, oldest first, up to that moment.
+	// Fencings is the history of broker registrations up to Image, oldest first.
 	Fencings []*quorumv1.HistoryEvent
 	// Live is what the active controller holds in memory about the subject. It is nil for a moment in the past, or if no
 	// controller is active.
 	Live *controllerv1.DiagnoseResponse
 }
 
-// formatEvent words an event in one line.
+// formatEvent describes one change of an event in one line.
 func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) string {
 	line := fmt.Sprintf("%s at %d, controller epoch %d: %s", formatTime(e.GetTimeMs()), e.GetMetadataOffset(), e.GetControllerEpoch(), change.GetText())
 	if why := reason(e); why != "" {
@@ -58,7 +58,7 @@ func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) strin
 	return line
 }
 
-// reason of an event: the controller's, or who asked for it.
+// reason returns the controller's reason for an event. If there is none, it names the request.
 func reason(e *quorumv1.HistoryEvent) string {
 	if text := e.GetReason().GetText(); text != "" {
 		return text
@@ -77,7 +77,7 @@ func reason(e *quorumv1.HistoryEvent) string {
 
 func formatTime(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z") }
 
-// story are the changes of one subject.
+// story formats the changes that affect one subject.
 func story(events []*quorumv1.HistoryEvent, kind, subject string) []string {
 	lines := []string{}
 	for _, e := range events {
@@ -90,7 +90,7 @@ func story(events []*quorumv1.HistoryEvent, kind, subject string) []string {
 	return lines
 }
 
-// Topic tells the events of a topic as a whole.
+// Topic formats the changes of a topic itself, such as its creation and deletion.
 func Topic(events []*quorumv1.HistoryEvent, name string) []string {
 	return story(events, "topic", name)
 }

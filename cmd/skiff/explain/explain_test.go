@@ -50,7 +50,7 @@ func newCluster(t *testing.T) *cluster {
 
 func topicID() []byte { return slices.Repeat([]byte{9}, 16) }
 
-// fold applies a batch and keeps what the history would have of it.
+// fold applies a batch and records its history event.
 func (c *cluster) fold(why string, records ...*metadatav1.Record) {
 	c.t.Helper()
 	c.now += 1000
@@ -103,7 +103,7 @@ func (c *cluster) partition() Explanation {
 	return Partition(c.f, t, 0, p)
 }
 
-// want compares the parts of an explanation with sentences that must be in them.
+// want checks that each line of an explanation contains the expected text.
 func want(t *testing.T, e Explanation, healthy bool, because, needs []string) {
 	t.Helper()
 	if e.Healthy != healthy {
@@ -178,8 +178,7 @@ func TestAStuckReassignment(t *testing.T) {
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
 }
 
-// TestAMoveOfASingleReplicaMayRefuseWrites: min.insync.replicas asks for the new replica before it has caught up. With 1 nobody
-// waits for it.
+// With min.insync.replicas=2, writes need the new replica before it has caught up. With 1 they do not.
 func TestAMoveOfASingleReplicaMayRefuseWrites(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Replicas, p.Isr = idList(1), idList(1) }))
@@ -196,7 +195,7 @@ func TestAMoveOfASingleReplicaMayRefuseWrites(t *testing.T) {
 		append([]string{"skiff config set topic orders min.insync.replicas=1"}, needs...))
 }
 
-// TestAReassignmentToFewerReplicas waits for all that stay, not only for those that are added.
+// Such a reassignment waits for all remaining replicas.
 func TestAReassignmentToFewerReplicas(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1, 3) }))
@@ -218,7 +217,7 @@ func TestAnUnregisteredBroker(t *testing.T) {
 	want(t, Broker(c.f, 9), false, []string{"no broker has registered with this id"}, []string{"node.id=9"})
 }
 
-// TestABrokerThatAloneHasRecords is refused with an empty disk. The explanation has the command that gives the records up.
+// The broker would be refused with an empty disk. The explanation must name the command that accepts the loss.
 func TestABrokerThatAloneHasRecords(t *testing.T) {
 	c := newCluster(t)
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))

@@ -9,7 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// hold states the hold of a broker.
+// hold sets a broker's hold.
 func (c *cluster) hold(id int32, h metadatav1.BrokerHold, fenced *bool, why string) {
 	c.t.Helper()
 	b, _ := c.img.Broker(id)
@@ -18,7 +18,7 @@ func (c *cluster) hold(id int32, h metadatav1.BrokerHold, fenced *bool, why stri
 	}}})
 }
 
-// TestABrokerThatIsHeldFenced names the command that ends it, and nothing that the process could do.
+// The only advice is `skiff broker resume`, because nothing that the process does can help.
 func TestABrokerThatIsHeldFenced(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_FENCED, proto.Bool(true), "broker 4 was fenced by request")
@@ -35,7 +35,7 @@ func TestABrokerThatIsDrained(t *testing.T) {
 	want(t, Broker(c.f, 4), false, []string{"an operator drained it: it leads only what nobody else can"}, []string{"skiff broker resume 4 ends the drain"})
 }
 
-// TestABrokerWithoutDirectories was fenced for it, and waits for another process.
+// A broker that lost all its directories must be restarted.
 func TestABrokerWithoutDirectories(t *testing.T) {
 	c := newCluster(t)
 	c.fence(4, true, "all log directories of broker 4 failed")
@@ -44,7 +44,6 @@ func TestABrokerWithoutDirectories(t *testing.T) {
 		[]string{"send heartbeats", "applied the metadata", "it must start again with a log directory that works"})
 }
 
-// TestAPartitionThatADrainedBrokerDoesNotLead waits for nothing but the operator.
 func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {
 	c := newCluster(t)
 	c.hold(1, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, nil, "broker 1 was drained by request")
@@ -53,7 +52,7 @@ func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {
 		[]string{"broker 1 is drained by an operator and leads only what nobody else can; skiff broker resume 1 ends that"})
 }
 
-// TestAPartitionInAFailedDirectory names the directory, although its broker is alive.
+// The broker is alive, so the explanation must name the directory.
 func TestAPartitionInAFailedDirectory(t *testing.T) {
 	c := newCluster(t)
 	lost := fsm.UUID{0xd0, 15: 1}

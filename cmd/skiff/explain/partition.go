@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// noLeader is the leader of a partition that has none.
+// noLeader is the leader id of a leaderless partition.
 const noLeader = -1
 
 // Partition explains a partition. The topic must be in the image.
@@ -57,7 +57,7 @@ func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 	e.needs("or an operator decides without the missing ones: skiff quorum awaiting, then skiff elect --awaiting %s", e.Subject)
 }
 
-// leaderless says who could lead and why nobody does (Kafka: only a member of the ISR, or of the eligible leader replicas).
+// leaderless lists the replicas that could lead, and why each is unavailable.
 func (e *Explanation) leaderless(f Facts, p fsm.Partition) {
 	may := p.ISR
 	if len(may) == 0 {
@@ -111,9 +111,10 @@ func (e *Explanation) fewOffsetsReplicas(f Facts, topic string, p fsm.Partition)
 	}
 }
 
-// underMinISR says when the ISR is too small for acks=all (KIP-966). A replica that a move adds counts as one of the replicas from
-// the start of the move on, so that min.insync.replicas may ask for it before it has caught up. What brokers have in their files
-// is not known here.
+// underMinISR reports an ISR that is too small for acks=all. It cannot see values in the brokers' config files.
+//
+// min.insync.replicas is capped at the number of replicas, and a reassignment raises that number immediately. So with
+// min.insync.replicas=2, moving a single replica blocks writes until the new one has caught up.
 func (e *Explanation) underMinISR(f Facts, topic string, p fsm.Partition) {
 	wanted := int(topicconfig.Of(f.Image, nil, topic).MinInSyncReplicas)
 	needed := min(wanted, len(p.Replicas))
@@ -159,7 +160,7 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 	}
 }
 
-// whyUnavailable says why a broker cannot hold a place in an ISR; empty if it can.
+// whyUnavailable explains why a broker cannot be in an ISR. It returns "" if it can.
 func whyUnavailable(f Facts, id int32) string {
 	b, ok := f.Image.Broker(id)
 	switch {
@@ -180,7 +181,7 @@ func whyUnavailable(f Facts, id int32) string {
 	return ""
 }
 
-// whyReplicaUnavailable is absent for the broker of a replica, which must also serve the directory that the replica is in.
+// whyReplicaUnavailable is like whyUnavailable, and also checks the replica's log directory.
 func whyReplicaUnavailable(f Facts, p fsm.Partition, id int32) string {
 	why := whyUnavailable(f, id)
 	if b, ok := f.Image.Broker(id); ok && why == "" && !b.Online(p.DirectoryOf(id)) {
@@ -189,7 +190,7 @@ func whyReplicaUnavailable(f Facts, p fsm.Partition, id int32) string {
 	return why
 }
 
-// alive are the replicas whose brokers are up and serve the directory that the replica is in.
+// alive returns the replicas that are on an active broker and in an online directory.
 func alive(img *fsm.Image, p fsm.Partition) []int32 {
 	list := []int32{}
 	for _, id := range p.Replicas {

@@ -7,8 +7,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Waits says what a running reassignment of a partition waits for, replica by replica, and why. There is nothing that it waits for
-// when none is running.
+// Waits lists what a partition's reassignment is waiting for. The list is empty if no reassignment is running.
 func Waits(f Facts, p fsm.Partition) []string {
 	waits := []string{}
 	if !moving(p) {
@@ -32,8 +31,8 @@ func Waits(f Facts, p fsm.Partition) []string {
 
 func moving(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
 
-// awaited are the replicas that must join the ISR before a reassignment is complete: those that are added, and all of the target if
-// there will be fewer replicas than there were (Kafka's PartitionReassignmentReplicas).
+// awaited returns the replicas that must join the ISR to complete a reassignment. These are the added replicas, or all
+// target replicas if the replication factor shrinks. The controller applies the same rule.
 func awaited(p fsm.Partition) []int32 {
 	required := p.Adding
 	if len(p.Adding) < len(p.Removing) {
@@ -42,7 +41,7 @@ func awaited(p fsm.Partition) []int32 {
 	return slices.DeleteFunc(slices.Clone(required), func(id int32) bool { return slices.Contains(p.ISR, id) })
 }
 
-// reassigned says what a reassignment waits for, and what would end the wait.
+// reassigned explains a running reassignment.
 func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
 	if !moving(p) {
 		return
