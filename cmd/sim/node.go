@@ -136,7 +136,7 @@ func (n *node) step(events ...active.Event) {
 
 func (n *node) note(e active.LogLine) {
 	n.s.tracef("%s: %s %v", n.name, e.Message, e.Args)
-	if strings.HasPrefix(e.Message, "claim opened") {
+	if strings.HasPrefix(e.Message, "became the active controller") {
 		n.openedAt = n.s.agenda.now
 	}
 }

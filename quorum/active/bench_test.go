@@ -9,8 +9,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// BenchmarkRequest is what one request costs when some share an entry: decide, fold into the tip, encode, fold into the
-// image and answer.
+// BenchmarkRequest measures one request of a batch: decide, fold into the tip, encode, apply and respond.
 func BenchmarkRequest(b *testing.B) {
 	set := func(img *fsm.Image, env *controller.Env, key string) controller.Decision[string] {
 		return controller.Decision[string]{Batches: []*metadatav1.Batch{setBatch(img, env, key)}}

@@ -13,23 +13,34 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// claimAttempt is a claim in flight.
+// Winning a Raft election is not enough to start deciding. The new leader may not have applied its predecessor's last
+// entries yet, and hashicorp/raft reports leadership through a channel that can lag or skip values. So the leader first
+// appends a ControllerClaimed record. When that entry is applied, every earlier entry is too, and the resulting image
+// is a safe base for decisions.
+//
+// Every later entry names the offset of its claim, and the guard (I2) drops entries of any other claim. Checking only
+// the Raft term would not be enough (ADR 0003): a proposal can time out, wait in Raft's queue, and be appended in the
+// same term after the controller has started over.
+
+// claimAttempt is a claim that is proposed but not yet applied.
 type claimAttempt struct {
 	id    uint64
 	nonce fsm.UUID
-	// renews is the tip of the open claim that is claimed again, nil if there was none. Nothing is on its way in it.
+	// renews is the tip of the claim that is being renewed, or nil for a new claim. It has no staged or in-flight
+	// batches.
 	renews *tip
-	// barriers arrived before the claim was proposed; its image answers them.
+	// barriers arrived before the claim was proposed. They receive the image after the claim.
 	barriers []*Op
 }
 
-// continues tells whether a claim at that offset follows the tip that it renews: then nobody else decided between.
+// continues reports whether a claim at claimOffset directly follows the tip that it renews. If so, no other controller
+// wrote in between, and the soft state is still valid.
 func (a *claimAttempt) continues(claimOffset int64) bool {
 	return a.renews != nil && claimOffset == a.renews.image.NextOffset()
 }
 
-// onLeadershipHint begins a claim, or ends it. A second "leading" in another term means that leadership was lost and won again
-// between two hints.
+// onLeadershipHint starts or ends a claim. Two "leading" hints with different terms mean that the node lost leadership
+// and won it again in between, so the old claim ends.
 func (c *Core) onLeadershipHint(now time.Time, h LeadershipHint) {
 	if c.leading && (!h.Leading || h.Term != c.term) {
 		c.endClaim(now, "leadership was lost")
@@ -44,7 +55,7 @@ func (c *Core) onLeadershipHint(now time.Time, h LeadershipHint) {
 	}
 }
 
-// beginClaim proposes a ControllerClaimed alone in its entry.
+// beginClaim proposes an entry that contains only a ControllerClaimed record.
 func (c *Core) beginClaim(now time.Time) {
 	img := c.cfg.Image()
 	if img == nil { // not initialised, or not yet restored
@@ -54,7 +65,7 @@ func (c *Core) beginClaim(now time.Time) {
 	c.proposeClaim(now, img, nil)
 }
 
-// renewClaim claims again from the open claim, so that barriers and held answers have an entry to wait for.
+// renewClaim repeats the open claim, so that barriers and held responses have an entry to wait for (ADR 0022).
 func (c *Core) renewClaim(now time.Time) {
 	t := c.tip
 	c.tip = nil
@@ -65,7 +76,7 @@ func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 	nonce := c.nonce()
 	entry, err := fsm.EncodeEnvelope(c.claimEnvelope(now, img, nonce))
 	if err != nil {
-		c.retryClaim(now, fmt.Sprintf("the claim cannot be encoded: %v", err))
+		c.retryClaim(now, fmt.Sprintf("encode the claim: %v", err))
 		return
 	}
 	c.nextID++
@@ -75,7 +86,8 @@ func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 	c.emit(Propose{ID: c.claim.id, Claim: true, Entry: entry, Timeout: c.cfg.ProposeTimeout})
 }
 
-// claimEnvelope leaves out what the claimant cannot know: where its entry lands.
+// claimEnvelope builds the entry of a claim. It has no offsets and no epoch, because the node cannot know where in the
+// log, or in which term, Raft will append it.
 func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *metadatav1.Envelope {
 	var digest fsm.DigestVersion
 	if img.ClaimOffset() < 0 {
@@ -103,7 +115,7 @@ func (c *Core) claimEnvelope(now time.Time, img *fsm.Image, nonce fsm.UUID) *met
 	}
 }
 
-// nonce draws 16 bytes from the environment's dice.
+// nonce returns 16 random bytes that distinguish this claim from earlier attempts of the same process.
 func (c *Core) nonce() fsm.UUID {
 	rnd := c.cfg.Env().Rand
 	var u fsm.UUID
@@ -112,10 +124,10 @@ func (c *Core) nonce() fsm.UUID {
 	return u
 }
 
-// onClaimResult opens the claim, or tries again.
+// onClaimResult opens the claim if it was applied, and schedules a retry otherwise.
 func (c *Core) onClaimResult(now time.Time, ev ClaimAnswered) {
 	if c.phase != Claiming || c.claim.id != ev.ID {
-		return // an attempt that was given up
+		return // the result of an abandoned attempt
 	}
 	res := ev.Answer.Result
 	switch {
@@ -124,18 +136,18 @@ func (c *Core) onClaimResult(now time.Time, ev ClaimAnswered) {
 	case res.Outcome == fsm.Dropped:
 		c.retryClaim(now, "the claim was dropped: "+mismatch(res.Mismatch))
 	case res.Outcome == fsm.Broken:
-		c.retryClaim(now, "the claim does not fold: "+errorText(res.Err))
+		c.retryClaim(now, "the claim cannot be applied: "+errorText(res.Err))
 		c.emit(Halt{Err: brokenError(res.Err)})
 	default:
 		c.openClaim(now, res.Image)
 	}
 }
 
-// openClaim begins to decide on the image that the claim was folded into.
+// openClaim starts deciding on img, the image right after the claim.
 func (c *Core) openClaim(now time.Time, img *fsm.Image) {
 	claim, ok := img.Claim()
 	if !ok || claim.Nonce != c.claim.nonce {
-		c.retryClaim(now, "the answer is about another claim")
+		c.retryClaim(now, "the result belongs to a different claim")
 		return
 	}
 	attempt := c.claim
@@ -151,13 +163,13 @@ func (c *Core) openClaim(now time.Time, img *fsm.Image) {
 		}
 		return
 	}
-	c.abortRenewal(attempt, "another node decided before the claim was renewed")
+	c.abortRenewal(attempt, "another node became the active controller")
 	c.counts.Claims++
-	c.log(hclog.Info, "claim opened: this node is the active controller", "controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
+	c.log(hclog.Info, "became the active controller", "controller_epoch", c.tip.epoch, "metadata_offset", img.AppliedOffset())
 	c.startTasks(now, img)
 }
 
-// abortRenewal lets go of what was to continue over a renewal.
+// abortRenewal drops the state that a successful renewal would have kept: the retry cache and the held decisions.
 func (c *Core) abortRenewal(attempt *claimAttempt, why string) {
 	c.retries.clear()
 	if attempt.renews == nil {
@@ -168,17 +180,17 @@ func (c *Core) abortRenewal(attempt *claimAttempt, why string) {
 	}
 }
 
-// retryClaim gives up the claim in flight and plans the next.
+// retryClaim abandons the claim in flight and schedules the next attempt.
 func (c *Core) retryClaim(now time.Time, why string) {
 	if c.claim != nil {
-		c.failClaim("the claim failed")
+		c.failClaim("this node could not confirm its leadership")
 	}
 	c.claim, c.phase = nil, Idle
 	c.scheduleClaim(now)
-	c.log(hclog.Warn, "claim failed", "why", why, "retry_in", c.claimAt.Sub(now))
+	c.log(hclog.Warn, "failed to become the active controller", "reason", why, "retry_in", c.claimAt.Sub(now))
 }
 
-// failClaim answers those who wait for the claim in flight.
+// failClaim fails the requests that wait for the claim in flight.
 func (c *Core) failClaim(why string) {
 	for _, op := range c.claim.barriers {
 		c.complete(op, Outcome{Err: notDone(op.kind, why)})
@@ -186,7 +198,7 @@ func (c *Core) failClaim(why string) {
 	c.abortRenewal(c.claim, why)
 }
 
-// scheduleClaim sets when to claim again: at once after a claim that worked, later and later when claims fail.
+// scheduleClaim sets the time of the next claim. The first attempt is immediate; later ones back off exponentially.
 func (c *Core) scheduleClaim(now time.Time) {
 	pause := time.Duration(0)
 	if c.failures > 0 {
@@ -196,8 +208,11 @@ func (c *Core) scheduleClaim(now time.Time) {
 	c.claimAt = now.Add(pause)
 }
 
-// endClaim stops deciding and throws the tip away. What was proposed is kept until its outcome is known; everybody else
-// is told that nothing was done.
+// endClaim stops deciding and discards the tip. Proposed entries are tracked until their outcome is known. Decisions
+// that were not proposed fail, and their callers can retry.
+//
+// Nothing has to be rolled back, because images are immutable. Kafka's QuorumController reverts its timeline data
+// structures at this point.
 func (c *Core) endClaim(now time.Time, why string) {
 	switch c.phase {
 	case Idle:
@@ -210,14 +225,14 @@ func (c *Core) endClaim(now time.Time, why string) {
 	t := c.tip
 	c.tip, c.phase = nil, Idle
 	c.retries.clear()
-	c.log(hclog.Warn, "claim ended", "why", why, "controller_epoch", t.epoch, "in_flight", len(t.inFlight))
+	c.log(hclog.Warn, "stopped being the active controller", "reason", why, "controller_epoch", t.epoch, "in_flight", len(t.inFlight))
 	c.discardTip(t)
 	c.scheduleClaim(now)
 }
 
-// discardTip lets go of a tip: what was not proposed is given up, what was becomes an orphan.
+// discardTip fails the decisions that were not proposed and marks the proposed entries as in doubt.
 func (c *Core) discardTip(t *tip) {
-	const why = "the claim ended before it was proposed"
+	const why = "the controller stepped down before it proposed the change"
 	for _, s := range t.staged {
 		if s.last {
 			c.abandon(s.owner, why)
@@ -234,11 +249,12 @@ func (c *Core) discardTip(t *tip) {
 	}
 }
 
-// abandon answers a decision that will never be proposed as a whole.
+// abandon fails a decision that will never be fully proposed. A large decision spans several entries; if one of them
+// has already gone to Raft, the outcome is unknown.
 func (c *Core) abandon(d *decided, why string) {
 	for _, op := range d.ops {
 		if d.begun || d.unknown > 0 {
-			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "the claim ended when a part of it was decided")})
+			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "the controller stepped down after it proposed a part of the change")})
 		} else {
 			c.complete(op, Outcome{Err: notDone(op.kind, why)})
 		}
@@ -246,7 +262,8 @@ func (c *Core) abandon(d *decided, why string) {
 	d.ops = nil
 }
 
-// markInDoubt keeps an entry of the claim that has just ended. Those who only rode on it changed nothing and may ask again.
+// markInDoubt tracks an entry of the claim that has just ended. The next leader may still commit it, so its writers
+// keep waiting. Requests that wrote nothing fail at once, because they are safe to retry.
 func (c *Core) markInDoubt(f *proposal) {
 	var kept []*decided
 	for _, d := range f.waiters {
@@ -254,17 +271,17 @@ func (c *Core) markInDoubt(f *proposal) {
 			kept = append(kept, d)
 			continue
 		}
-		c.abandon(d, "the claim ended")
+		c.abandon(d, "the controller stepped down")
 	}
 	f.waiters = kept
 	for _, op := range f.barriers {
-		c.complete(op, Outcome{Err: notDone(op.kind, "the claim ended")})
+		c.complete(op, Outcome{Err: notDone(op.kind, "the controller stepped down")})
 	}
 	f.barriers = nil
 	c.inDoubt = append(c.inDoubt, f)
 }
 
-// onObserved learns from an entry of the log what became of ours.
+// onObserved uses an entry applied on this node to resolve proposals in doubt and to notice another node's claim.
 func (c *Core) onObserved(now time.Time, o Observed) {
 	if !o.Claim {
 		c.observeInDoubt(o)
@@ -279,9 +296,10 @@ func (c *Core) onObserved(now time.Time, o Observed) {
 		c.endClaim(now, another)
 	case c.phase == Claiming && o.Nonce != c.claim.nonce:
 		c.abortRenewal(c.claim, another)
-		c.claim.renews = nil // what comes of it is a new claim
+		c.claim.renews = nil // if it is applied, it counts as a new claim
 	}
-	// From here on no entry of an earlier claim passes the guard, and those that did pass were seen before.
+	// After this claim, the guard drops every entry of an earlier one. Entries that took effect were observed before
+	// it, so the remaining ones never will.
 	for i := len(c.inDoubt) - 1; i >= 0; i-- {
 		if f := c.inDoubt[i]; f.claimOffset < o.ClaimOffset {
 			c.removeInDoubt(i)
@@ -290,7 +308,7 @@ func (c *Core) onObserved(now time.Time, o Observed) {
 	}
 }
 
-// observeInDoubt resolves an orphan whose entry was seen in the log.
+// observeInDoubt resolves the proposal in doubt that o describes, if there is one.
 func (c *Core) observeInDoubt(o Observed) {
 	i := slices.IndexFunc(c.inDoubt, func(f *proposal) bool { return f.claimOffset == o.ClaimOffset && f.first == o.FirstOffset })
 	if i < 0 {
@@ -301,7 +319,7 @@ func (c *Core) observeInDoubt(o Observed) {
 	c.resolve(f, o.Applied)
 }
 
-// onRestored ends the claim: a snapshot hides which entries took effect.
+// onRestored ends the claim. A snapshot does not show which entries took effect, so proposals in doubt stay unknown.
 func (c *Core) onRestored(now time.Time) {
 	c.brokersChanged = true
 	c.endClaim(now, "the image was restored from a snapshot")
@@ -313,7 +331,7 @@ func (c *Core) onRestored(now time.Time) {
 
 func (c *Core) removeInDoubt(i int) { c.inDoubt = slices.Delete(c.inDoubt, i, i+1) }
 
-// pruneInDoubt forgets the entries that nobody waits for any longer.
+// pruneInDoubt drops the proposals whose callers have all gone.
 func (c *Core) pruneInDoubt() {
 	c.inDoubt = slices.DeleteFunc(c.inDoubt, func(f *proposal) bool {
 		return !slices.ContainsFunc(f.owners, func(d *decided) bool { return len(d.ops) > 0 })

@@ -10,28 +10,33 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// probeTimeout is how long a probe may take. A host that has not answered by then decides nothing.
+// Kafka notices a killed broker only when its session expires, after 9 s by default. But the operating system closes
+// the connections of a killed process and refuses new ones. So when a session stream closes unexpectedly, the
+// controller dials the broker, and fences it at once if the connection is refused (ADR 0021). Any other result is left
+// to the session timeout.
+
+// probeTimeout bounds the dial of a probe.
 const probeTimeout = time.Second
 
-// onDisconnects notes the sessions that brokers closed without a goodbye.
+// onDisconnects schedules probes for brokers whose sessions closed unexpectedly.
 func (c *Core) onDisconnects(closings []Disconnect) {
 	img := c.cfg.Image()
 	if !c.active() || img == nil {
 		return
 	}
 	for _, n := range closings {
-		herds := c.watch.MassDisconnects()
+		before := c.watch.MassDisconnects()
 		c.liveness.Closed(n.BrokerID, n.BrokerEpoch, n.At)
 		c.watch.Closed(img, c.liveness, n.BrokerID, n.BrokerEpoch, n.At)
-		if c.watch.MassDisconnects() > herds {
-			c.log(hclog.Warn, "many brokers closed their sessions at once; their sessions decide", "broker", n.BrokerID)
+		if c.watch.MassDisconnects() > before {
+			c.log(hclog.Warn, "many brokers disconnected at once, waiting for session timeouts", "broker", n.BrokerID)
 		} else {
-			c.log(hclog.Info, "a broker closed its session without a goodbye", "broker", n.BrokerID, "broker_epoch", n.BrokerEpoch)
+			c.log(hclog.Info, "broker disconnected unexpectedly", "broker", n.BrokerID, "broker_epoch", n.BrokerEpoch)
 		}
 	}
 }
 
-// onProbeResult keeps the brokers that are proved to be gone for the next decision.
+// onProbeResult collects the brokers that a probe found dead, for fenceRefused.
 func (c *Core) onProbeResult(ev ProbeAnswered) {
 	if ev.Result >= 0 && ev.Result < controller.NumProbeResults {
 		c.counts.Probes[ev.Result]++
@@ -41,11 +46,11 @@ func (c *Core) onProbeResult(ev ProbeAnswered) {
 	case gone:
 		c.refused = append(c.refused, r)
 	case r.Address != "":
-		c.log(hclog.Info, "a broker that may be gone is left to its session", "broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
+		c.log(hclog.Info, "broker probe inconclusive, waiting for the session timeout", "broker", ev.BrokerID, "address", r.Address, "probe", ev.Result)
 	}
 }
 
-// fenceRefused has those fenced together.
+// fenceRefused fences the dead brokers in one decision, so that leadership does not move from one of them to another.
 func (c *Core) fenceRefused() {
 	refused := c.refused
 	if c.refused = nil; len(refused) == 0 || !c.active() {
@@ -56,8 +61,8 @@ func (c *Core) fenceRefused() {
 	}, nil)
 }
 
-// probe begins the probes that are due. It knows the brokers from the applied image, also while nothing is decided: a
-// node that becomes active must have connected to them before they died.
+// probe starts the probes that are due. It also runs on standby nodes: a refused connection counts only if this node
+// has reached the same address before, and after a failover it may be too late for that.
 func (c *Core) probe(now time.Time) {
 	if !c.active() {
 		c.watch.Deactivate()
@@ -76,30 +81,30 @@ func (c *Core) probe(now time.Time) {
 	c.counts.MassDisconnects = c.watch.MassDisconnects()
 }
 
-// Fencing is why a broker was fenced.
+// Fencing is the reason why a broker was fenced.
 type Fencing int
 
-// The reasons, by their codes in the metadata.
+// The reasons for fencing. fencingCodes maps them to the codes in the metadata.
 const (
 	FencedOther Fencing = iota
 	FencedSessionExpired
 	FencedProbeRefused
 	FencedGoodbye
-	FencedWish
+	FencedOnRequest
 	FencedStopped
 	FencedRegistered
 
-	// NumFencings is their number.
+	// NumFencings is the number of reasons.
 	NumFencings = iota
 )
 
 // fencingCodes are the reason codes of package controller.
 var fencingCodes = [NumFencings]string{
 	FencedOther: "other", FencedSessionExpired: "session_expired", FencedProbeRefused: "probe_refused", FencedGoodbye: "broker_goodbye",
-	FencedWish: "broker_wants_fence", FencedStopped: "broker_stopped", FencedRegistered: "broker_registered",
+	FencedOnRequest: "broker_wants_fence", FencedStopped: "broker_stopped", FencedRegistered: "broker_registered",
 }
 
-// String is the reason's code in the metadata.
+// String returns the reason code that is stored in the metadata.
 func (f Fencing) String() string {
 	if f < 0 || f >= NumFencings {
 		return "other"
@@ -107,7 +112,7 @@ func (f Fencing) String() string {
 	return fencingCodes[f]
 }
 
-// countFencings counts the brokers that a batch takes out of service.
+// countFencings counts the brokers that a batch fences.
 func (c *Core) countFencings(before *fsm.Image, b *metadatav1.Batch) {
 	for _, r := range b.GetRecords() {
 		change, fence := r.GetBrokerRegistrationChange(), false

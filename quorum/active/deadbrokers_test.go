@@ -26,7 +26,7 @@ func (n *node) answerProbes(result controller.ProbeResult) (answered int) {
 	return answered
 }
 
-// pass lets time pass until the Core wants a tick, at most d.
+// pass advances the clock to the next tick, but by at most d.
 func (n *node) pass(d time.Duration) {
 	n.t.Helper()
 	end := n.now.Add(d)
@@ -47,7 +47,7 @@ func (n *node) fenced(id int32) bool {
 	return ok && b.Fenced
 }
 
-// watched is an active node that has connected to three brokers.
+// watched returns an active node that has probed three brokers successfully.
 func watched(t *testing.T) (*node, []*fsm.Broker) {
 	n := newNode(t)
 	n.claimed(1)
@@ -64,7 +64,7 @@ func TestAClosedSessionIsProbedAndARefusalFences(t *testing.T) {
 	n.now = n.now.Add(time.Millisecond)
 	n.closes(brokers[1])
 	if len(n.probes) != 0 {
-		t.Fatal("the probe did not wait for the others of a herd")
+		t.Fatal("the probe did not wait for further disconnects")
 	}
 	n.pass(100 * time.Millisecond)
 	if len(n.probes) != 1 || n.probes[0].BrokerID != 2 || n.probes[0].Timeout != probeTimeout {
@@ -110,7 +110,7 @@ func TestAFollowerConnectsToBrokersSoThatItKnowsThemWhenItClaims(t *testing.T) {
 	}
 }
 
-func TestABarrierLosesNoClosing(t *testing.T) {
+func TestARenewalLosesNoDisconnect(t *testing.T) {
 	n, brokers := watched(t)
 	n.now = n.now.Add(time.Millisecond)
 	n.step(Submitted{NewBarrier()})
@@ -129,7 +129,7 @@ func TestABarrierLosesNoClosing(t *testing.T) {
 	}
 }
 
-func TestALostClaimSuspectsNobody(t *testing.T) {
+func TestALostClaimStopsProbing(t *testing.T) {
 	n, brokers := watched(t)
 	n.now = n.now.Add(time.Millisecond)
 	n.closes(brokers[1])

@@ -17,7 +17,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// decideQueued decides requests in the order of their arrival, until an entry is full or nobody waits.
+// decideQueued decides requests in arrival order until the queue is empty or an entry is full. There is no batching
+// timer: an idle controller proposes at once, and a busy one batches what arrived during the previous commit.
 func (c *Core) decideQueued(now time.Time) {
 	if len(c.queue) == 0 {
 		return
@@ -36,19 +37,20 @@ func (c *Core) decideQueued(now time.Time) {
 	c.queue = append([]*Op(nil), c.queue[n:]...)
 }
 
-// yieldsPerDecision is how often the loop gives way between two decisions. The runtime comes back to it after some sixty others each
-// time, and while garbage is collected hundreds wait. If nobody does, it costs a few microseconds.
+// yieldsPerDecision is the number of runtime.Gosched calls between two decisions. Each call lets about sixty goroutines
+// run, and hundreds can be waiting during garbage collection. If none is waiting, the calls cost a few microseconds.
 const yieldsPerDecision = 16
 
-// yield lets others have this processor. Heartbeats wait for nothing else, and who never waits would keep it for 10 ms at a
-// time.
+// yield lets heartbeat goroutines run between decisions. The loop never blocks, so it could otherwise keep its
+// processor for 10 ms at a time.
 func yield() {
 	for range yieldsPerDecision {
 		runtime.Gosched()
 	}
 }
 
-// decide decides one request on the tip. Its answer waits for everything that it rests on.
+// decide decides one request on the tip. The response is deferred until everything that the decision saw is committed.
+// For example, TOPIC_ALREADY_EXISTS must not be sent for a topic whose creation can still be lost.
 func (c *Core) decide(op *Op, env *controller.Env) {
 	if d := c.retries.find(op.key); d != nil {
 		c.attachRetry(op, d)
@@ -60,7 +62,7 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 	switch {
 	case err != nil:
 		c.counts.FoldFailures++
-		c.log(hclog.Error, "a decision was refused because it is wrong", "request", op.kind, "error", err)
+		c.log(hclog.Error, "request failed because of a controller bug", "request", op.kind, "error", err)
 		d.outcome.Err = refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "%s: %v", op.kind, err)
 	case v.refused != nil:
 		d.outcome.Err = v.refused
@@ -89,9 +91,9 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 	c.deferResponse(op, d)
 }
 
-// deferResponse has a decision wait for what its answer needs: what it was decided on, and if it wrote nothing, an entry of this
-// claim that is proposed from now on. Once that is applied nobody else led in between, and what was decided is true at
-// the entry's place in the log; until then a node that was deposed long ago could not tell.
+// deferResponse chooses what the response waits for. A write waits for its own entry. A request that allows a stale
+// response waits for the batches that it saw. Any other request also needs proof that this node is still the leader;
+// see verify.go.
 func (c *Core) deferResponse(op *Op, d *decided) {
 	switch {
 	case d.writes:
@@ -104,7 +106,7 @@ func (c *Core) deferResponse(op *Op, d *decided) {
 	}
 }
 
-// attachRetry gives a retry the answer of the first attempt.
+// attachRetry gives a retry the response of the first attempt, now or when that attempt completes.
 func (c *Core) attachRetry(op *Op, d *decided) {
 	if d.done {
 		c.complete(op, d.outcome)
@@ -113,8 +115,11 @@ func (c *Core) attachRetry(op *Op, d *decided) {
 	d.ops = append(d.ops, op)
 }
 
-// decideAndFold makes the decision and folds it. An error says that the decision is wrong, by a bug of ours: the request is
-// refused, the tip stays, and nothing reaches the log.
+// decideAndFold runs the decision and folds its batches, without changing the tip. An error means a bug in the
+// controller.
+//
+// Folding before proposing limits such a bug to one failed request (ADR 0004). A committed batch that does not fold
+// would freeze every node, and freeze it again after each restart.
 func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, parts []staged, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -131,11 +136,11 @@ func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, pa
 		size := proto.Size(b)
 		if size+batchOverhead > c.entryBytes {
 			return untypedDecision{refused: refuse(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-				"%s needs a batch of %d bytes; an entry holds %d", op.kind, size, c.entryBytes)}, nil, nil
+				"%s needs a batch of %d bytes; the limit is %d, so split the request", op.kind, size, c.entryBytes)}, nil, nil
 		}
 		after, err := fsm.Advance(img, []*metadatav1.Batch{b}, c.tip.epoch)
 		if err != nil {
-			return untypedDecision{}, nil, fmt.Errorf("does not fold: %w", err)
+			return untypedDecision{}, nil, fmt.Errorf("the controller produced invalid records: %w", err)
 		}
 		parts = append(parts, staged{batch: b, size: size, before: img, after: after})
 		img = after
@@ -143,7 +148,7 @@ func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, pa
 	return v, parts, nil
 }
 
-// propose hands the staged batches to the log, as many as one entry holds. The barriers share the entry.
+// propose proposes as many staged batches as fit in one entry. Barriers and held decisions wait for the same entry.
 func (c *Core) propose(now time.Time) {
 	before := c.tip.staged[0].before
 	c.nextID++
@@ -161,8 +166,8 @@ func (c *Core) propose(now time.Time) {
 		Batches:             batches,
 	})
 	if err != nil {
-		c.log(hclog.Error, "an entry cannot be encoded", "error", err)
-		c.endClaim(now, "an entry cannot be encoded")
+		c.log(hclog.Error, "failed to encode a metadata entry", "error", err)
+		c.endClaim(now, "failed to encode a metadata entry")
 		c.completeInDoubt(slices.Index(c.inDoubt, f), Answer{Err: ErrNotAppended})
 		return
 	}
@@ -171,7 +176,7 @@ func (c *Core) propose(now time.Time) {
 	c.emit(Propose{ID: f.id, Entry: entry, Timeout: c.cfg.ProposeTimeout})
 }
 
-// resolve answers everybody who waits for an entry that certainly took effect, or certainly never will.
+// resolve completes the requests that wait for an entry whose outcome is now certain.
 func (c *Core) resolve(f *proposal, applied bool) {
 	for _, d := range f.owners {
 		d.unknown--
@@ -193,19 +198,19 @@ func (c *Core) resolve(f *proposal, applied bool) {
 	}
 }
 
-// respondLost answers a decision that never will take effect as a whole.
+// respondLost fails a decision of which at least one entry will never take effect.
 func (c *Core) respondLost(d *decided) {
 	for _, op := range d.ops {
 		if d.begun {
-			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "a part of it took effect before the claim ended")})
+			c.complete(op, Outcome{Err: unknownOutcome(op.kind, "only a part of the change was applied before the controller stepped down")})
 		} else {
-			c.complete(op, Outcome{Err: notDone(op.kind, "the claim that decided it ended")})
+			c.complete(op, Outcome{Err: notDone(op.kind, "the controller stepped down before the change was committed")})
 		}
 	}
 	d.ops = nil
 }
 
-// respondUnknown answers everybody who waits for an entry of which it will never be known whether it took effect.
+// respondUnknown sends OUTCOME_UNKNOWN to the writers of an entry whose outcome this node can no longer learn.
 func (c *Core) respondUnknown(f *proposal, why string) {
 	for _, d := range f.owners {
 		for _, op := range d.ops {
@@ -215,7 +220,7 @@ func (c *Core) respondUnknown(f *proposal, why string) {
 	}
 }
 
-// respond gives a decision to everybody who asked for it.
+// respond sends the outcome of a decision to the request and its retries.
 func (c *Core) respond(d *decided) {
 	for _, op := range d.ops {
 		c.complete(op, d.outcome)
@@ -223,7 +228,7 @@ func (c *Core) respond(d *decided) {
 	d.ops = nil
 }
 
-// refuseQueued answers everybody who was not decided yet.
+// refuseQueued fails all requests that have not been decided yet.
 func (c *Core) refuseQueued(why string) {
 	for _, op := range slices.Concat(c.queue, c.barriers) {
 		c.complete(op, Outcome{Err: notDone(op.kind, why)})
@@ -231,7 +236,7 @@ func (c *Core) refuseQueued(why string) {
 	c.queue, c.queuedBytes, c.barriers = nil, 0, nil
 }
 
-// onOpDeadline lets go of a request whose caller is gone.
+// onOpDeadline releases a request whose caller has stopped waiting.
 func (c *Core) onOpDeadline(op *Op) {
 	if i := slices.Index(c.queue, op); i >= 0 {
 		c.queue = slices.Delete(c.queue, i, i+1)
@@ -242,14 +247,14 @@ func (c *Core) onOpDeadline(op *Op) {
 		for _, d := range f.owners {
 			if i := slices.Index(d.ops, op); i >= 0 {
 				d.ops = slices.Delete(d.ops, i, i+1)
-				c.complete(op, Outcome{Err: unknownOutcome(op.kind, "its deadline passed")})
+				c.complete(op, Outcome{Err: unknownOutcome(op.kind, "the request timed out")})
 			}
 		}
 	}
 	c.pruneInDoubt()
 }
 
-// outcomeOf says whether an answer tells that the entry took effect, and whether it tells anything.
+// outcomeOf reports whether the entry took effect. If known is false, the answer leaves that open.
 func outcomeOf(f *proposal, a Answer) (applied, known bool) {
 	switch {
 	case errors.Is(a.Err, ErrNotAppended):

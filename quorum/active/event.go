@@ -10,26 +10,25 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Event is something that happened to the Core. The kinds are in this file.
+// Event is an input of [Core.Step]. All event types are defined in this file.
 type Event interface{ event() }
 
-// LeadershipHint says that this node believes to lead, or not to lead, in a Raft term. It may be late or wrong: only the
-// answer to a claim proves anything.
+// LeadershipHint reports the local Raft state. It may be late or wrong; only an applied claim proves leadership.
 type LeadershipHint struct {
 	Leading bool
 	Term    uint64
 }
 
-// Submitted brings a request.
+// Submitted carries a new request.
 type Submitted struct{ Op *Op }
 
-// ProposalAnswered brings the answer to the entry with this id.
+// ProposalAnswered carries the outcome of the entry with this id.
 type ProposalAnswered struct {
 	ID     uint64
 	Answer Answer
 }
 
-// ClaimAnswered brings the answer to the claim with this id.
+// ClaimAnswered carries the outcome of the claim with this id.
 type ClaimAnswered struct {
 	ID     uint64
 	Answer Answer
@@ -41,7 +40,7 @@ type LeaderVerified struct {
 	Err error
 }
 
-// Contacts brings the broker heartbeats that arrived since the last step, each with the time of its arrival.
+// Contacts carries the broker heartbeats that arrived since the last step.
 type Contacts struct{ Contacts []Contact }
 
 // Contact is the arrival of a broker's heartbeat.
@@ -52,49 +51,49 @@ type Contact struct {
 	At             time.Time
 }
 
-// Disconnects brings the sessions that brokers closed without a goodbye since the last step.
+// Disconnects carries the sessions that brokers closed unexpectedly since the last step.
 type Disconnects struct{ Disconnects []Disconnect }
 
-// Disconnect is the end of a broker's last session, at the time at which it was noticed.
+// Disconnect records when a broker's last session stream closed without a goodbye heartbeat.
 type Disconnect struct {
 	BrokerID    int32
 	BrokerEpoch int64
 	At          time.Time
 }
 
-// BrokersChanged says that brokers may have been unfenced, or registered other listeners, in the image of this node.
+// BrokersChanged reports that the unfenced brokers or their listeners may have changed in the applied image.
 type BrokersChanged struct{}
 
-// ProbeAnswered brings the result of a probe.
+// ProbeAnswered carries the result of a Probe.
 type ProbeAnswered struct {
 	ID       uint64
 	BrokerID int32
 	Result   controller.ProbeResult
-	// Remote is the host:port that accepted.
+	// Remote is the resolved host:port, if the connection succeeded.
 	Remote string
 }
 
-// Tick says that the time given by Core.NextTick has come.
+// Tick reports that the time returned by Core.NextTick has been reached.
 type Tick struct{}
 
-// Restored says that the image of this node was replaced by a snapshot.
+// Restored reports that Raft replaced this node's image with a snapshot.
 type Restored struct{}
 
-// Observed says what the fold on this node made of an entry of the log.
+// Observed describes a committed entry after this node has applied or dropped it.
 type Observed struct {
 	// Applied is true if the entry took effect, false if it was dropped.
 	Applied bool
 	// Claim is true for the entry of a ControllerClaimed.
 	Claim bool
-	// ClaimOffset is the claim that the entry was decided in; for a claim it is the offset of that claim itself.
+	// ClaimOffset is the offset of the claim that the entry belongs to. For a claim it is the claim's own offset.
 	ClaimOffset int64
-	// FirstOffset is the metadata offset that the entry asked for.
+	// FirstOffset is the metadata offset at which the entry expected to be applied.
 	FirstOffset int64
-	// Nonce of a claim.
+	// Nonce is set only for a claim.
 	Nonce fsm.UUID
 }
 
-// OpDeadline says that the caller of a request does not wait any longer.
+// OpDeadline reports that the caller of a request has stopped waiting.
 type OpDeadline struct{ Op *Op }
 
 func (LeadershipHint) event()   {}
@@ -111,7 +110,7 @@ func (Restored) event()         {}
 func (Observed) event()         {}
 func (OpDeadline) event()       {}
 
-// NewObserved describes an entry as the fold left it. Result must be Applied or Dropped.
+// NewObserved builds the event for an entry. The outcome in res must be Applied or Dropped.
 func NewObserved(res fsm.Result, env *metadatav1.Envelope) Observed {
 	if isForeign(res) {
 		return Observed{ClaimOffset: -1, FirstOffset: -1}
@@ -131,8 +130,8 @@ func NewObserved(res fsm.Result, env *metadatav1.Envelope) Observed {
 	return o
 }
 
-// isForeign tells whether an entry is of another cluster or lineage. Its claim and offset say nothing about ours, even if
-// they are the same numbers.
+// isForeign reports whether an entry belongs to another cluster or lineage. Its offsets can equal those of a local
+// proposal by coincidence, so they must not be compared.
 func isForeign(res fsm.Result) bool {
 	m := res.Mismatch
 	return res.Outcome == fsm.Dropped && m != nil && (m.Check == "cluster_id" || m.Check == "lineage")
@@ -146,10 +145,10 @@ func claimRecord(env *metadatav1.Envelope) *metadatav1.ControllerClaimed {
 	return env.GetBatches()[0].GetRecords()[0].GetControllerClaimed()
 }
 
-// Effect is something that the Core wants done. The kinds are in this file.
+// Effect is an action that the caller of [Core.Step] must carry out. All effect types are defined in this file.
 type Effect interface{ effect() }
 
-// Propose wants an entry to be handed to the Log. Its answer comes back as ClaimAnswered or ProposalAnswered.
+// Propose submits an entry to the Log. The outcome comes back as ClaimAnswered or ProposalAnswered.
 type Propose struct {
 	ID      uint64
 	Claim   bool
@@ -163,26 +162,26 @@ type VerifyLeader struct {
 	Term uint64
 }
 
-// Respond answers a request.
+// Respond delivers the outcome of a request.
 type Respond struct {
 	Op      *Op
 	Outcome Outcome
 }
 
-// Probe wants a connection to be attempted, and closed without a byte. Its result comes back as ProbeAnswered.
+// Probe connects to a broker and closes the connection without sending data. The result comes back as ProbeAnswered.
 type Probe struct {
 	controller.Probe
 	Timeout time.Duration
 }
 
-// LogLine wants a line in the log of the process.
+// LogLine writes a line to the process log.
 type LogLine struct {
 	Level   hclog.Level
 	Message string
 	Args    []any
 }
 
-// Halt ends the loop: the node must not lead any longer.
+// Halt stops the loop, because the node is unfit to lead.
 type Halt struct{ Err error }
 
 func (Propose) effect()      {}

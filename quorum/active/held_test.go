@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// withKey makes a node that leads and whose image has a key.
+// withKey returns an active node whose image contains key.
 func withKey(t *testing.T, key string, mutate ...func(*Config)) *node {
 	t.Helper()
 	n := newNode(t, mutate...)
@@ -22,7 +22,7 @@ func withKey(t *testing.T, key string, mutate ...func(*Config)) *node {
 	return n
 }
 
-// TestRefusalsOfAnIdleControllerShareOneRenewal: nothing is written, so one claim is repeated for all of them.
+// Without Config.VerifyLeader, one renewal proves leadership for all waiting rejections.
 func TestRefusalsOfAnIdleControllerShareOneRenewal(t *testing.T) {
 	n := withKey(t, "a")
 	refused, read := putOp("a"), getOp("b")
@@ -44,8 +44,8 @@ func TestRefusalsOfAnIdleControllerShareOneRenewal(t *testing.T) {
 	}
 }
 
-// TestARefusalSharesTheNextEntry: where something is written there is no entry for the refusals. The one in flight is
-// not enough, it may have been committed before they were asked.
+// Under load, a rejection waits for the next write. The entry in flight is not enough, because it may have been
+// committed before the request arrived.
 func TestARefusalSharesTheNextEntry(t *testing.T) {
 	for _, depth := range []int{1, 2} {
 		t.Run(fmt.Sprintf("depth %d", depth), func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestARefusalSharesTheNextEntry(t *testing.T) {
 			n.want(refused, exists)
 			n.want(second, done)
 			if len(n.proposals) != 0 {
-				t.Fatal("an entry was made for nobody")
+				t.Fatal("an unnecessary entry was proposed")
 			}
 		})
 	}
@@ -80,11 +80,11 @@ func TestARefusalBehindAWriteOfTheSameStepWaitsForItsEntryOnly(t *testing.T) {
 	n.want(write, done)
 	n.want(refused, exists)
 	if len(n.proposals) != 0 {
-		t.Fatal("an entry was made for nobody")
+		t.Fatal("an unnecessary entry was proposed")
 	}
 }
 
-func TestAPromptAnswerWaitsOnlyForWhatItWasDecidedOn(t *testing.T) {
+func TestAllowStaleSkipsTheLeadershipProof(t *testing.T) {
 	n := withKey(t, "a")
 	idle := putOp("a").AllowStale()
 	n.step(Submitted{idle})
@@ -96,12 +96,11 @@ func TestAPromptAnswerWaitsOnlyForWhatItWasDecidedOn(t *testing.T) {
 	n.commit(n.takeProposal())
 	n.want(busy, exists)
 	if len(n.proposals) != 0 {
-		t.Fatal("an entry was made for nobody")
+		t.Fatal("an unnecessary entry was proposed")
 	}
 }
 
-// TestADeposedControllerRefusesNothing: it was frozen, another node led and wrote, and now it answers what waited at its
-// port (I21).
+// A controller wakes from a pause after another node has led. It must not respond from its old state (I21).
 func TestADeposedControllerRefusesNothing(t *testing.T) {
 	n := withKey(t, "a")
 	refused := putOp("a")
@@ -123,7 +122,7 @@ func TestADeposedControllerRefusesNothing(t *testing.T) {
 	})
 }
 
-// TestARenewalThatLandsBehindAnotherClaimIsANewClaim: its answer comes before the other claim was seen to be applied.
+// The result of the renewal arrives before the Core has observed the other claim.
 func TestARenewalThatLandsBehindAnotherClaimIsANewClaim(t *testing.T) {
 	n := withKey(t, "a")
 	b := n.registerBroker(1)
@@ -146,14 +145,14 @@ func TestARenewalThatLandsBehindAnotherClaimIsANewClaim(t *testing.T) {
 	retry := NewOp(put, "b", nil, id)
 	n.step(Submitted{retry})
 	n.commit(n.takeProposal())
-	n.want(retry, exists) // what it knew of the first attempt ended with the claim
+	n.want(retry, exists) // the retry cache was cleared with the claim
 	n.run(8*time.Second, b)
 	if now, _ := n.img.Broker(1); now.Fenced {
 		t.Fatal("a broker was fenced for silence before the claim")
 	}
 }
 
-// TestARetryOverARenewalGetsTheFirstAnswer: what others ask must not make a retry look like a second request.
+// A renewal caused by another request must not clear the retry cache.
 func TestARetryOverARenewalGetsTheFirstAnswer(t *testing.T) {
 	n := newNode(t)
 	n.claimed(1)
@@ -207,8 +206,8 @@ func TestHeldAnswersOfAClaimThatEnds(t *testing.T) {
 	}
 }
 
-// TestDutiesAreDoneBetweenRenewals: refusals without end must not keep the controller from its clock.
-func TestDutiesAreDoneBetweenRenewals(t *testing.T) {
+// A continuous stream of rejections must not delay fencing.
+func TestPeriodicTasksRunBetweenRenewals(t *testing.T) {
 	n := withKey(t, "a")
 	b := n.registerBroker(1)
 	refused := putOp("a")
@@ -216,7 +215,7 @@ func TestDutiesAreDoneBetweenRenewals(t *testing.T) {
 	for range 200 {
 		n.now = n.now.Add(100 * time.Millisecond)
 		next := putOp("a")
-		n.step(Submitted{next}) // it waits for the claim in flight, and then has it renewed
+		n.step(Submitted{next}) // waits for the renewal in flight, then causes the next one
 		if at := n.core.NextTick(); at.IsZero() {
 			t.Fatal("no tick is wanted while the claim is renewed")
 		} else if !n.now.Before(at) {
@@ -231,7 +230,7 @@ func TestDutiesAreDoneBetweenRenewals(t *testing.T) {
 	}
 }
 
-// TestHeldAnswersCountAsQueued: the queue's bound holds for them too (I20).
+// Held responses count toward the queue limit (I20).
 func TestHeldAnswersCountAsQueued(t *testing.T) {
 	n := withKey(t, "a", withDepth(2))
 	n.step(Submitted{putOp("b")})

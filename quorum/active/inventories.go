@@ -6,15 +6,16 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// recovery is the Core's part in the elections from inventories.
+// recovery schedules elections from inventories. After a restore the ISRs in the metadata are outdated, so a partition
+// has no leader until its brokers have reported how far their logs go.
 type recovery struct {
 	// inventories are written only between decisions.
 	inventories *controller.Inventories
-	// due tells that an election may have become possible, running that the last run is on its way.
+	// due is set when an election may have become possible. running is set until the current run completes.
 	due, running bool
 }
 
-// begin forgets what the last controller may have known: brokers report again at a new claim.
+// begin discards the inventories of earlier claims. Brokers report again when they see a new claim.
 func (r *recovery) begin(claimed int64, now time.Time) {
 	r.inventories.Reset(claimed, now)
 	r.due, r.running = false, false
@@ -29,8 +30,8 @@ func (c *Core) updateSoftState(update func(*controller.SoftState), env *controll
 	}
 }
 
-// electFromInventories has leaders elected of the partitions whose replicas have all reported, run after run until none is
-// left. A run follows a report, and a change of the brokers, which may be up now.
+// electFromInventories queues elections for partitions whose replicas have all reported. It is triggered by a new
+// inventory or a change of the brokers, and repeats until no such partition is left.
 func (c *Core) electFromInventories() {
 	r := &c.recovery
 	img := c.cfg.Image()

@@ -8,7 +8,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// reportOp is the report of a broker that holds these logs of the topic, by partition.
+// reportOp returns a broker's inventory with the given log end offsets, one for each partition.
 func (n *node) reportOp(b *fsm.Broker, topic fsm.UUID, ends ...int64) *Op {
 	n.t.Helper()
 	r := controller.NewInventoryReport(b.ID, b.Epoch, n.img.NextOffset())
@@ -22,7 +22,7 @@ func (n *node) reportOp(b *fsm.Broker, topic fsm.UUID, ends ...int64) *Op {
 	return NewOp(controller.ReportInventory, r, nil, fsm.UUID{}).AllowStale()
 }
 
-// restoredNode is a node whose image was just born again, with a topic of two partitions on the brokers 1 and 2.
+// restoredNode returns a node just after a restore. It has a topic with two partitions on brokers 1 and 2.
 func restoredNode(t *testing.T) (*node, fsm.UUID) {
 	t.Helper()
 	n := newNode(t)
@@ -45,7 +45,7 @@ func restoredNode(t *testing.T) (*node, fsm.UUID) {
 	return again, topic.ID()
 }
 
-// TestReportsElectAtOnce has a leader as soon as the last replica has reported: no tick passes.
+// The election follows the last inventory without waiting for a tick.
 func TestReportsElectAtOnce(t *testing.T) {
 	n, topic := restoredNode(t)
 	b1, b2 := n.registerBroker(1), n.registerBroker(2)
@@ -64,7 +64,7 @@ func TestReportsElectAtOnce(t *testing.T) {
 	}
 }
 
-// TestUnfencingElects has a leader when the broker that has reported the greatest log is up.
+// The election happens when the broker with the longest log is unfenced.
 func TestUnfencingElects(t *testing.T) {
 	n, topic := restoredNode(t)
 	b1 := n.registerBroker(1)
@@ -75,14 +75,13 @@ func TestUnfencingElects(t *testing.T) {
 		t.Fatal("a fenced broker, or one with less, was elected")
 	}
 	n.unfenceBroker(b2)
-	n.step(BrokersChanged{}) // as the loop says when it sees the entry
+	n.step(BrokersChanged{}) // the Loop sends this when it observes the entry
 	n.commit(n.takeProposal())
 	if n.img.NumLedBy(2) != 2 {
 		t.Fatal(fsm.Describe(n.img))
 	}
 }
 
-// TestNewClaimForgetsInventories: what another controller was told is not known here.
 func TestNewClaimForgetsInventories(t *testing.T) {
 	n, topic := restoredNode(t)
 	b1, b2 := n.registerBroker(1), n.registerBroker(2)

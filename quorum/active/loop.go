@@ -14,8 +14,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// answerGrace is how much longer than the timeout of its entry an answer is awaited: the Log answers by then, and if it
-// does not, nobody may hang for it.
+// answerGrace is how long the loop waits beyond an entry's timeout. It keeps requests from hanging if the Log breaks
+// its promise to respond in time.
 const answerGrace = time.Second
 
 // Loop drives a Core. Its methods may be called from any goroutine, before, during and after Run.
@@ -53,8 +53,8 @@ func New(cfg Config) *Loop {
 	return l
 }
 
-// Run decides until ctx ends, which is not an error, or until an entry does not fold (ErrBroken). Then everybody who
-// still waits is answered. It is called once.
+// Run processes events until ctx is done, and then returns nil. It returns ErrBroken if a committed entry fails to
+// fold. In both cases all pending requests are failed. Run must be called only once.
 func (l *Loop) Run(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -86,8 +86,8 @@ func (l *Loop) arm(timer *time.Timer) {
 	timer.Reset(wait)
 }
 
-// step drives the Core. The clock is read before the contacts are taken, so no contact can seem to be missing that
-// arrived before now.
+// step runs the Core once and carries out its effects. It reads the clock before it drains the heartbeats. In the other
+// order, a pause between the two would make live brokers look expired.
 func (l *Loop) step(ctx context.Context, events []Event) error {
 	now := l.cfg.Env().Now
 	contacts, closings := l.sessions.drain()
@@ -119,7 +119,8 @@ func (l *Loop) step(ctx context.Context, events []Event) error {
 	return err
 }
 
-// publish makes the Core's state visible before its effects are, so that an entry of a claim is never seen without it.
+// publish exposes the Core's state. It runs before the effects, because Observe needs ownClaim by the time the first
+// entry of a claim is applied.
 func (l *Loop) publish() {
 	s := l.core.Status()
 	l.status.Store(&s)
@@ -140,8 +141,8 @@ func (l *Loop) setActive(active bool) {
 	l.changed = make(chan struct{})
 }
 
-// propose hands an entry to the log. One goroutine waits for each answer, so that the answer to a new claim need not
-// wait behind that of a lost one; there are at most as many as entries in flight.
+// propose submits an entry to the log. Each entry has its own waiting goroutine, so that the result of a new claim is
+// not delayed by a hanging entry of the previous one.
 func (l *Loop) propose(ctx context.Context, p Propose) {
 	answers := l.cfg.Log.Propose(p.Entry, p.Timeout)
 	go func() {
@@ -154,7 +155,7 @@ func (l *Loop) propose(ctx context.Context, p Propose) {
 	}()
 }
 
-// awaitAnswer waits for an answer, but neither longer than timeout nor after the end of ctx.
+// awaitAnswer returns the Log's answer, or ErrUnknown after timeout or when ctx is done.
 func awaitAnswer(ctx context.Context, answers <-chan Answer, timeout time.Duration) Answer {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -167,7 +168,7 @@ func awaitAnswer(ctx context.Context, answers <-chan Answer, timeout time.Durati
 	return Answer{Err: ErrUnknown}
 }
 
-// stop answers everybody who waits, now and later.
+// stop fails all pending requests and rejects new ones.
 func (l *Loop) stop() {
 	for _, ev := range l.box.close() {
 		if s, ok := ev.(Submitted); ok {
@@ -184,28 +185,28 @@ func (l *Loop) stop() {
 
 func stopping(op *Op) error { return notDone(op.kind, "this node is stopping") }
 
-// submit hands a request to the loop.
+// submit queues a request, unless the queue is full or the loop has stopped.
 func (l *Loop) submit(op *Op) error {
 	err := l.box.submit(op)
 	switch {
 	case errors.Is(err, errFull):
-		return refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s was not done: %d requests wait already", op.kind, MaxQueuedOps)
+		return refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s was not applied: the controller's queue is full (at most %d requests); retry later", op.kind, MaxQueuedOps)
 	case errors.Is(err, errClosed):
 		return stopping(op)
 	}
 	return nil
 }
 
-// Leadership tells whether this node leads, in which term. It may be late, early or wrong, and never blocks.
+// Leadership passes a [LeadershipHint] to the loop. It never blocks.
 func (l *Loop) Leadership(leading bool, term uint64) {
 	l.box.post(LeadershipHint{Leading: leading, Term: term})
 }
 
-// Observe tells what the fold on this node made of an entry of the log. The goroutine that folds calls it for every
-// entry that was applied or dropped, in the order of the log, before it answers the entry's proposer. It never blocks.
+// Observe passes the result of a committed entry to the loop. The state machine must call it for every applied or
+// dropped entry, in log order, before it completes the entry's proposal. It never blocks.
 func (l *Loop) Observe(res fsm.Result, env *metadatav1.Envelope) {
 	if res.Outcome == fsm.Broken {
-		return // its proposer hears of it
+		return // reported through the proposal's Answer
 	}
 	if ChangesBrokers(res) {
 		l.box.brokersChanged()
@@ -216,11 +217,10 @@ func (l *Loop) Observe(res fsm.Result, env *metadatav1.Envelope) {
 	}
 }
 
-// Restored tells that the image of this node was replaced by a snapshot: what became of entries that were in flight
-// cannot be told any longer. It never blocks.
+// Restored notifies the loop that a snapshot replaced this node's image. It never blocks.
 func (l *Loop) Restored() { l.box.post(Restored{}) }
 
-// Active tells whether this node holds an open claim.
+// Active reports whether this node is the active controller.
 func (l *Loop) Active() bool { return l.active.Load() }
 
 // Changed returns a channel that is closed when Active changes.
@@ -230,11 +230,11 @@ func (l *Loop) Changed() <-chan struct{} {
 	return l.changed
 }
 
-// Status describes the loop.
+// Status returns the state of the Core after its latest step.
 func (l *Loop) Status() Status { return *l.status.Load() }
 
-// Sessions is where the heartbeats of brokers are noted.
+// Sessions returns the place where RPC handlers record broker heartbeats.
 func (l *Loop) Sessions() *Sessions { return l.sessions }
 
-// Logger is where the loop writes.
+// Logger returns the loop's logger.
 func (l *Loop) Logger() hclog.Logger { return l.cfg.Logger }

@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// modelLog is a Log that commits in order after a while, as the only node of its quorum does.
+// modelLog is a Log that commits entries in order after a delay, like a single-node quorum.
 type modelLog struct {
 	t       *testing.T
 	loop    *Loop
@@ -27,7 +27,7 @@ type modelLog struct {
 	mu   sync.Mutex
 	img  *fsm.Image
 	term uint64
-	// hang keeps answers back for ever.
+	// hang makes proposals wait for ever.
 	hang bool
 }
 
@@ -134,8 +134,8 @@ func TestDoAnswersWithTheOffset(t *testing.T) {
 	})
 }
 
-// A decision that takes a minute must not cost a broker its session: heartbeats count when they arrive. The grace after
-// a stall is switched off, so that nothing but the stamps can keep the sessions alive.
+// A slow decision must not expire sessions, because heartbeats count when they arrive. The extension after a stall is
+// disabled, so only the arrival times keep the sessions alive.
 func TestDecisionOfAMinuteLeavesAHundredSessionsAlive(t *testing.T) {
 	inLoop(t, nil, func(t *testing.T, l *Loop, m *modelLog) {
 		l.core.stallMax = time.Hour
@@ -221,7 +221,7 @@ func TestCallersReturnByTheirDeadlineWhateverTheLogDoes(t *testing.T) {
 			t.Fatalf("callers returned after %s", took)
 		}
 		m.setHang(false)
-		// The loop notices by itself that the entry will not be answered, and claims anew.
+		// The loop times out on its own and claims again.
 		time.Sleep(DefaultProposeTimeout + 2*answerGrace)
 		if _, _, err := Do(t.Context(), l, put, "b", nil, fsm.UUID{}); err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// The guard's check of the epoch: what was proposed in one term and lands in a later one changes nothing.
+// The guard drops an entry that is proposed in one term and appended in a later one.
 func TestLateProposalIsDropped(t *testing.T) {
 	n := newNode(t)
 	n.claimed(5)
@@ -51,9 +51,8 @@ func TestLateProposalBeforeTheNewClaimIsDroppedByItsEpoch(t *testing.T) {
 	}
 }
 
-// The guard's check of the claim: the entry that is second in a lost claim has exactly the first offset that the image
-// expects after a new claim in the same term, so nothing but claim_offset can tell that it is stale. This test fails
-// when that check is taken out of fsm.Apply.
+// After a new claim in the same term, the second entry of the old claim has the right epoch and first offset. Only
+// claim_offset shows that it is stale, so this test fails if fsm.Apply does not check that field.
 func TestClaimOffsetAloneFencesAnOlderClaimOfTheSameTerm(t *testing.T) {
 	n := newNode(t, withDepth(4))
 	n.claimed(1)
@@ -74,23 +73,22 @@ func TestClaimOffsetAloneFencesAnOlderClaimOfTheSameTerm(t *testing.T) {
 	if n.has("b") {
 		t.Fatal("a deposed claim's decision is visible (I21)")
 	}
-	// The claim goes on: nothing that it decides rests on the dropped entry.
+	// The new claim stays open, because none of its decisions depends on the dropped entry.
 	c := putOp("c")
 	n.step(Submitted{c})
 	n.commit(n.takeProposal())
 	n.want(c, done)
 }
 
-// The guard's check of the first offset: of two entries of one claim the first is lost, so the second was decided on
-// what never came to be. Epoch and claim are right. This test fails when the check of first_metadata_offset is taken
-// out of fsm.Apply.
+// The first of two entries is lost, so the second depends on state that never existed. Its epoch and claim are right,
+// so this test fails if fsm.Apply does not check first_metadata_offset.
 func TestFirstOffsetAloneFencesWhatWasDecidedOnALostEntry(t *testing.T) {
 	n := newNode(t, withDepth(4))
 	n.claimed(1)
 	a, b := putOp("a"), putOp("b")
 	n.step(Submitted{a})
 	n.step(Submitted{b})
-	n.takeProposal() // lost on its way; its answer is late, too
+	n.takeProposal() // lost, and its result has not arrived yet
 	second := n.takeProposal()
 	if res := n.commit(second); res.Outcome != fsm.Dropped || res.Mismatch.Check != "first_metadata_offset" {
 		t.Fatalf("the entry was %s by %v", res.Outcome, res.Mismatch)
@@ -99,7 +97,7 @@ func TestFirstOffsetAloneFencesWhatWasDecidedOnALostEntry(t *testing.T) {
 	if n.has("b") {
 		t.Fatal("an entry took effect that was decided on a lost one (I2)")
 	}
-	n.wantUnanswered(a) // it may still come
+	n.wantUnanswered(a) // it may still be applied
 	n.commit(n.takeProposal())
 	n.want(a, tryAgain)
 }
@@ -112,8 +110,8 @@ func TestEntryThatCommitsAfterAnErrorCounts(t *testing.T) {
 	p := n.takeProposal()
 	n.answer(p, Answer{Err: fmt.Errorf("leadership lost: %w", ErrUnknown)})
 	n.wantUnanswered(op)
-	n.want(read, tryAgain) // it changed nothing and may be asked again
-	n.apply(p)             // committed all the same, before the new claim
+	n.want(read, tryAgain) // it wrote nothing and can be retried
+	n.apply(p)             // committed anyway, before the new claim
 	out := n.want(op, done)
 	if out.MetadataOffset != n.img.AppliedOffset() {
 		t.Fatalf("offset %d, applied %d", out.MetadataOffset, n.img.AppliedOffset())
@@ -168,7 +166,7 @@ func TestRestoreAnswersOutcomeUnknown(t *testing.T) {
 	n.step(Submitted{late})
 	n.step(Restored{})
 	n.want(late, unknown)
-	n.anotherClaims(4) // nobody is answered twice
+	n.anotherClaims(4) // must not cause a second response
 }
 
 func TestDeadlineOfACallerOfALostClaim(t *testing.T) {
@@ -180,7 +178,7 @@ func TestDeadlineOfACallerOfALostClaim(t *testing.T) {
 	n.step(OpDeadline{op})
 	n.want(op, unknown)
 	if len(n.core.inDoubt) != 0 {
-		t.Fatal("an entry is kept that nobody waits for")
+		t.Fatal("a proposal without waiters is still tracked")
 	}
 }
 
@@ -191,7 +189,7 @@ func TestClaimThatDiesHalfWay(t *testing.T) {
 		many := NewOp(func(img *fsm.Image, env *controller.Env, keys []string) controller.Decision[string] {
 			d := putMany(img, env, keys)
 			for _, b := range d.Batches {
-				b.Reason.Text = strings.Repeat("x", 700<<10) // one to an entry
+				b.Reason.Text = strings.Repeat("x", 700<<10) // only one batch fits in an entry
 			}
 			return d
 		}, []string{"a", "b"}, nil, fsm.UUID{})
@@ -238,7 +236,7 @@ func TestEntryThatDoesNotFoldStopsTheLeader(t *testing.T) {
 	n.claimed(1)
 	op := putOp("a")
 	n.step(Submitted{op})
-	n.answer(n.takeProposal(), Answer{Result: fsm.Result{Outcome: fsm.Broken, Image: n.img, Err: errors.New("a misfit")}})
+	n.answer(n.takeProposal(), Answer{Result: fsm.Result{Outcome: fsm.Broken, Image: n.img, Err: errors.New("fold failure")}})
 	if !errors.Is(n.halted, ErrBroken) {
 		t.Fatalf("halted by %v", n.halted)
 	}
@@ -254,8 +252,8 @@ func TestDifferentResultEndsTheClaim(t *testing.T) {
 	res := n.apply(p)
 	res.Image = genesis(t)
 	n.answer(p, Answer{Result: res})
-	n.want(op, done) // it is committed, whatever else is wrong
+	n.want(op, done) // it is committed despite the mismatch
 	if n.core.phase == Open {
-		t.Fatal("it goes on deciding on a tip that nobody else has")
+		t.Fatal("the claim stays open although the tip has diverged")
 	}
 }

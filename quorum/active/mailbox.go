@@ -10,11 +10,14 @@ var (
 	errClosed = errors.New("mailbox is closed")
 )
 
-// mailbox brings events to the goroutine of Loop.Run. Nobody waits to put one in.
+// mailbox carries events to the goroutine of Loop.Run. It is not a channel, because senders must never block: one of
+// them is Raft's state machine goroutine.
 //
-// It is bounded (I20) although post refuses nothing: requests are counted; answers and deadlines belong to requests and
-// entries in flight, which are, and so are probes; hints and observed claims replace each other; observed entries are
-// those of the one claim that is open here, of which Depth are in flight.
+// It is bounded (I20) although post accepts every event:
+//   - submit limits the requests, and each request has at most one deadline.
+//   - The Core limits the entries and probes in flight, and each has one result.
+//   - Leadership hints and consecutive claims are merged.
+//   - Other entries are observed only if this node proposed them.
 type mailbox struct {
 	// wake holds one token while there may be events.
 	wake chan struct{}
@@ -22,18 +25,18 @@ type mailbox struct {
 	// mu guards the following.
 	mu     sync.Mutex
 	events []Event
-	// ops and bytes count the requests in events, queued and queuedBytes those that the Core has and did not decide.
+	// ops and bytes count the requests in events. queued and queuedBytes count those that wait in the Core.
 	ops, bytes          int
 	queued, queuedBytes int
-	// hint is the latest, nil if there is none; lost tells that one of those since take was "not leading".
+	// hint is the latest leadership hint, or nil. lost is set if any hint since the last drain was "not leading".
 	hint *LeadershipHint
 	lost bool
-	// brokers tells that brokers changed since take.
+	// brokers is set if the brokers changed since the last drain.
 	brokers bool
 	closed  bool
 }
 
-// submit puts a request in, or returns errFull or errClosed.
+// submit adds a request, or returns errFull or errClosed.
 func (m *mailbox) submit(op *Op) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -50,7 +53,7 @@ func (m *mailbox) submit(op *Op) error {
 	return nil
 }
 
-// post puts another event in.
+// post adds an event that is not a request.
 func (m *mailbox) post(ev Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -63,7 +66,7 @@ func (m *mailbox) post(ev Event) {
 	m.signal()
 }
 
-// merge adds ev to what is there where nothing is lost by it.
+// merge combines ev with a pending event if that loses no information, and reports whether it did.
 func (m *mailbox) merge(ev Event) bool {
 	if hint, ok := ev.(LeadershipHint); ok {
 		m.lost = m.lost || !hint.Leading
@@ -79,7 +82,7 @@ func (m *mailbox) merge(ev Event) bool {
 		_, same := (*last).(Restored)
 		return same
 	case Observed:
-		// A later claim says all that an earlier one did.
+		// A later claim invalidates everything that an earlier claim invalidates.
 		before, ok := (*last).(Observed)
 		if ok && before.Claim && before.Applied && ev.Claim && ev.Applied {
 			*last = ev
@@ -89,7 +92,7 @@ func (m *mailbox) merge(ev Event) bool {
 	return false
 }
 
-// brokersChanged puts in one BrokersChanged, however often it is called.
+// brokersChanged makes the next drain return one BrokersChanged event.
 func (m *mailbox) brokersChanged() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -104,7 +107,7 @@ func (m *mailbox) signal() {
 	}
 }
 
-// drain empties the mailbox.
+// drain removes and returns all events.
 func (m *mailbox) drain() []Event {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,14 +116,14 @@ func (m *mailbox) drain() []Event {
 		events = append(events, BrokersChanged{})
 	}
 	m.events, m.hint, m.lost, m.brokers = nil, nil, false, false
-	m.queued += m.ops // until setQueued knows better
+	m.queued += m.ops // an estimate until the next setQueued
 	m.queuedBytes += m.bytes
 	m.ops, m.bytes = 0, 0
 	return events
 }
 
-// hints returns the hints that say what all of them did. They come before everything else: to lose a claim early is
-// always safe.
+// hints condenses the leadership hints since the last drain into at most two. They are delivered before all other
+// events, because ending a claim early is always safe.
 func (m *mailbox) hints() []Event {
 	var events []Event
 	if m.lost && m.hint.Leading {
@@ -132,14 +135,14 @@ func (m *mailbox) hints() []Event {
 	return events
 }
 
-// setQueued says how many requests wait in the Core.
+// setQueued records the number and size of the requests that wait in the Core.
 func (m *mailbox) setQueued(ops, bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.queued, m.queuedBytes = ops, bytes
 }
 
-// close refuses what comes from now on, and returns what is left.
+// close rejects further events and returns the pending ones.
 func (m *mailbox) close() []Event {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -36,9 +36,9 @@ type node struct {
 	now  time.Time
 	term uint64
 	img  *fsm.Image
-	// proposals were handed over by the Core and are not answered yet, in order.
+	// proposals holds the Propose effects without a result, oldest first.
 	proposals []Propose
-	// probes were asked for and are not answered yet, in order.
+	// probes holds the Probe effects without a result, oldest first.
 	probes  []Probe
 	answers map[*Op]Outcome
 	notes   []LogLine
@@ -91,7 +91,7 @@ func (n *node) step(events ...Event) {
 	}
 }
 
-// lead tells the Core that it leads in a term.
+// lead sends the hint that the node is the leader of term.
 func (n *node) lead(term uint64) {
 	n.t.Helper()
 	n.term = term
@@ -128,7 +128,7 @@ func (n *node) envelope(p Propose) *metadatav1.Envelope {
 	return env
 }
 
-// apply folds an entry in the present term and tells the Core that it was seen, but answers nobody.
+// apply folds an entry in the current term and sends Observed, but not the proposal's result.
 func (n *node) apply(p Propose) fsm.Result {
 	n.t.Helper()
 	return n.applyEnvelope(n.envelope(p))
@@ -148,7 +148,7 @@ func (n *node) applyEnvelope(env *metadatav1.Envelope) fsm.Result {
 	return res
 }
 
-// commit folds an entry and answers its proposer.
+// commit applies an entry and sends the proposal's result.
 func (n *node) commit(p Propose) fsm.Result {
 	n.t.Helper()
 	res := n.apply(p)
@@ -221,7 +221,7 @@ const (
 // brokerDefaults is the resource that the tests' requests write to: it needs neither topics nor brokers.
 var brokerDefaults = fsm.BrokerResource("")
 
-// put sets a key that must not be there yet, so that a request done twice, or on an old image, shows.
+// put sets a key and fails if it exists. That exposes requests that run twice or on a stale image.
 func put(img *fsm.Image, env *controller.Env, key string) controller.Decision[string] {
 	if _, ok := img.ConfigValue(brokerDefaults, key); ok {
 		return controller.Decision[string]{Refused: &controller.Refusal{Code: exists, Message: key + " is there already"}}
@@ -229,13 +229,13 @@ func put(img *fsm.Image, env *controller.Env, key string) controller.Decision[st
 	return controller.Decision[string]{Batches: []*metadatav1.Batch{setBatch(img, env, key)}, Reply: "put " + key}
 }
 
-// get answers whether a key is there.
+// get reports whether a key exists.
 func get(img *fsm.Image, _ *controller.Env, key string) controller.Decision[bool] {
 	_, ok := img.ConfigValue(brokerDefaults, key)
 	return controller.Decision[bool]{Reply: ok}
 }
 
-// putMany sets keys in a batch each.
+// putMany sets each key in a separate batch.
 func putMany(img *fsm.Image, env *controller.Env, keys []string) controller.Decision[string] {
 	var d controller.Decision[string]
 	for _, key := range keys {

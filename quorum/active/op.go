@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Op is one request on its way to an answer. It is answered exactly once.
+// Op is a request to the active controller. It receives exactly one Outcome.
 type Op struct {
 	// kind names the request in logs.
 	kind string
@@ -27,15 +27,16 @@ type Op struct {
 	requestID fsm.UUID
 	// decide is nil for a barrier.
 	decide func(*fsm.Image, *controller.Env) untypedDecision
-	// size in bytes, for the bound of the queue.
+	// size is the encoded size of the request. It counts toward MaxQueuedBytes.
 	size int
-	// internal marks one of the Core's own requests; duty, if set, is called with its outcome.
+	// internal marks a request that the Core made itself. Its outcome goes to callback, which may be nil.
 	internal bool
 	callback func(Outcome)
-	// allowStale lets an answer that wrote nothing go out without proof that this node still led when it was asked.
+	// allowStale is set by AllowStale.
 	allowStale bool
 
-	// state moves from opQueued to opTaken by the Core, or to opWithdrawn by the caller; whoever comes first.
+	// state resolves the race between the Core, which acquires the request, and a caller that times out and withdraws
+	// it. Only a caller that wins this race knows that the request had no effect.
 	state atomic.Int32
 	// done receives the outcome. Invariant: capacity 1, one send.
 	done chan Outcome
@@ -48,25 +49,26 @@ const (
 	opWithdrawn
 )
 
-// opKey is what two attempts at one request have in common.
+// opKey identifies a request across retries.
 type opKey struct {
 	id  fsm.UUID
 	req reflect.Type
 }
 
-// Outcome is the answer to a request.
+// Outcome is the result of a request.
 type Outcome struct {
-	// Reply of the decision, nil if Err is set.
+	// Reply is the decision's response, or nil if Err is set.
 	Reply any
-	// Image at the barrier; only a barrier has it.
+	// Image is set only for a barrier.
 	Image *fsm.Image
-	// MetadataOffset at which the reply is true: the last offset that the decision saw or made.
+	// MetadataOffset is the last offset that the decision read or wrote. A broker waits for this offset before it
+	// responds, so that its client can read its own write.
 	MetadataOffset int64
 	// Err is a *controller.Refusal.
 	Err error
 }
 
-// untypedDecision is a decision whose reply has lost its type.
+// untypedDecision is a controller.Decision without the type parameter, so that one queue can hold all kinds of request.
 type untypedDecision struct {
 	batches []*metadatav1.Batch
 	reply   any
@@ -75,12 +77,11 @@ type untypedDecision struct {
 	update func(*controller.SoftState)
 }
 
-// untyped takes the type off a decision.
 func untyped[Resp any](d controller.Decision[Resp]) untypedDecision {
 	return untypedDecision{batches: d.Batches, reply: d.Reply, refused: d.Refused, update: d.Update}
 }
 
-// NewOp makes a request of a decision. The request must not be changed afterwards.
+// NewOp returns an Op that calls decide with req. The caller must not modify req afterwards.
 func NewOp[Req, Resp any](
 	decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp],
 	req Req, cause *metadatav1.Cause, requestID fsm.UUID,
@@ -106,29 +107,29 @@ func NewOp[Req, Resp any](
 	return op
 }
 
-// AllowStale makes the answer of a request that writes nothing go out as soon as what it was decided on is applied here. A
-// node that was deposed and does not know it yet then answers from its old state: such requests are those whose askers
-// ask again soon, or hold the answer against epochs of their own.
+// AllowStale skips the leadership proof if the request writes nothing. A deposed controller may then respond from
+// outdated state. That is acceptable if the caller repeats the request soon or checks the response against its own
+// epochs, as brokers do for heartbeats and ISR changes.
 func (op *Op) AllowStale() *Op {
 	op.allowStale = true
 	return op
 }
 
-// NewBarrier makes a request that is answered with the image of an instant after its arrival.
+// NewBarrier returns a request for a linearizable read; see [Loop.Barrier].
 func NewBarrier() *Op {
 	return &Op{kind: "barrier", done: make(chan Outcome, 1)}
 }
 
-// acquire makes the request the Core's: from now on its effect can no longer be excluded.
+// acquire reserves the request for a decision. It returns false if the caller has withdrawn it.
 func (op *Op) acquire() bool { return op.state.CompareAndSwap(opQueued, opAcquired) }
 
-// withdraw takes the request back before it was decided.
+// withdraw cancels the request. It returns false if the Core has already acquired it.
 func (op *Op) withdraw() bool { return op.state.CompareAndSwap(opQueued, opWithdrawn) }
 
-// Done delivers the outcome.
+// Done returns the channel that receives the outcome.
 func (op *Op) Done() <-chan Outcome { return op.done }
 
-// Deliver carries out a Settle: it answers the request, if it was not answered yet.
+// Deliver carries out a [Respond] effect. It never blocks.
 func (op *Op) Deliver(out Outcome) {
 	select {
 	case op.done <- out:
@@ -136,13 +137,13 @@ func (op *Op) Deliver(out Outcome) {
 	}
 }
 
-// Do decides a request on the active controller's tip, and returns its reply when everything that it rests on is
-// committed and applied on this node. The second result is the metadata offset at which the reply is true. A reply that
-// changed nothing, a refusal among them, was so at an instant between the call and its return.
+// Do decides a request on the tip. It returns the response and its metadata offset once everything that the decision
+// read or wrote is committed and applied on this node (I4). Do is linearizable, also for requests that are rejected or
+// change nothing.
 //
-// An error is a *controller.Refusal. NOT_CONTROLLER and OVERLOADED say that nothing was done and a retry is safe;
-// OUTCOME_UNKNOWN says that the decision may take effect, or may have. A retry with the same request id gets the first
-// attempt's answer as long as the claim lasts.
+// Errors have the type *controller.Refusal. After NOT_CONTROLLER or OVERLOADED the request had no effect and can be
+// retried. After OUTCOME_UNKNOWN it may have taken effect, or may do so later. Within one claim, a retry with the same
+// request id receives the response of the first attempt.
 func Do[Req, Resp any](
 	ctx context.Context, l *Loop,
 	decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp],
@@ -151,7 +152,7 @@ func Do[Req, Resp any](
 	return await[Resp](ctx, l, NewOp(decide, req, cause, requestID))
 }
 
-// DoAllowStale is Do for a request whose answer may be an old one when it changed nothing; see [Op.Prompt].
+// DoAllowStale is like Do, but a response that changes nothing may be outdated; see [Op.AllowStale].
 func DoAllowStale[Req, Resp any](
 	ctx context.Context, l *Loop,
 	decide func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp],
@@ -160,7 +161,7 @@ func DoAllowStale[Req, Resp any](
 	return await[Resp](ctx, l, NewOp(decide, req, cause, requestID).AllowStale())
 }
 
-// await runs a request and gives its reply a type.
+// await runs a request and converts its reply to Resp.
 func await[Resp any](ctx context.Context, l *Loop, op *Op) (Resp, int64, error) {
 	var none Resp
 	out := l.run(ctx, op)
@@ -169,7 +170,7 @@ func await[Resp any](ctx context.Context, l *Loop, op *Op) (Resp, int64, error) 
 	}
 	reply, ok := out.Reply.(Resp)
 	if !ok {
-		return none, 0, refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "reply is a %T", out.Reply)
+		return none, 0, refuse(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "unexpected response type %T", out.Reply)
 	}
 	return reply, out.MetadataOffset, nil
 }
@@ -195,17 +196,17 @@ func (l *Loop) run(ctx context.Context, op *Op) Outcome {
 	}
 	l.box.post(OpDeadline{Op: op})
 	if op.withdraw() {
-		return Outcome{Err: refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s was not decided in time; nothing was done", op.kind)}
+		return Outcome{Err: refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%s timed out in the controller's queue and was not applied", op.kind)}
 	}
 	select {
 	case out := <-op.done:
 		return out
 	default:
-		return Outcome{Err: unknownOutcome(op.kind, "its deadline passed before it was committed and applied here")}
+		return Outcome{Err: unknownOutcome(op.kind, "the request timed out while waiting for the commit")}
 	}
 }
 
-// withMetadataOffset fills in the reply's own field of that name, if it has one and the decision left it empty.
+// withMetadataOffset sets the field metadata_offset of reply, if it has that field and the decision left it empty.
 func withMetadataOffset(reply any, offset int64) {
 	m, ok := reply.(proto.Message)
 	if !ok || !m.ProtoReflect().IsValid() {
@@ -218,17 +219,16 @@ func withMetadataOffset(reply any, offset int64) {
 	m.ProtoReflect().Set(f, protoreflect.ValueOfInt64(offset))
 }
 
-// refuse makes a refusal.
 func refuse(code controllerv1.ErrorCode, format string, args ...any) *controller.Refusal {
 	return &controller.Refusal{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// notDone says that nothing was done and why; the caller may retry.
+// notDone returns the error for a request that had no effect and is safe to retry.
 func notDone(kind, why string) *controller.Refusal {
-	return refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "%s was not done: %s", kind, why)
+	return refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "%s was not applied: %s", kind, why)
 }
 
-// unknownOutcome says that it cannot be told whether anything was done.
+// unknownOutcome returns the error for a request that may or may not take effect.
 func unknownOutcome(kind, why string) *controller.Refusal {
 	return refuse(controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN, "outcome of %s is unknown: %s", kind, why)
 }

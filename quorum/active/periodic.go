@@ -11,24 +11,24 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// periodicTask is a request that the clock makes, again and again. It is decided like any other request.
+// periodicTask is an internal request that runs on a timer, like a task of Kafka's PeriodicTaskControlManager. A task
+// limits the work of one run and replies true if work remains, so that it cannot starve other requests.
 type periodicTask struct {
 	kind  string
 	every time.Duration
-	// runAtClaim asks for a run at the first tick of a claim.
+	// runAtClaim makes the task run at the first tick of a claim.
 	runAtClaim bool
-	// continueAfter is how long a run that left something to do waits for the next one; 0 is until the next tick.
+	// continueAfter is the delay after a run that left work undone. With 0 the task continues at the next tick.
 	continueAfter time.Duration
 	decide        func(*fsm.Image, *controller.Env) untypedDecision
-	// at is when it is due next; running is set while the last one is on its way.
+	// at is the time of the next run. running is set until the current run completes.
 	at      time.Time
 	running bool
 }
 
-// balancePause keeps the leaders that are moved for balance to so many a second as one run moves, which clients can follow.
+// balancePause spaces out runs of preferred leader elections, so that clients can keep up with the leader changes.
 const balancePause = time.Second
 
-// newPeriodicTasks are the Core's: sessions at every tick, elections at Kafka's intervals.
 func newPeriodicTasks(cfg Config) []*periodicTask {
 	return []*periodicTask{
 		{kind: "ExpireSessions", every: cfg.tick(), decide: withoutRequest(controller.ExpireSessions)},
@@ -39,12 +39,13 @@ func newPeriodicTasks(cfg Config) []*periodicTask {
 	}
 }
 
-// withoutRequest takes the type off a decision that needs no request.
+// withoutRequest adapts a decision function that has no request parameter.
 func withoutRequest[Resp any](decide func(*fsm.Image, *controller.Env) controller.Decision[Resp]) func(*fsm.Image, *controller.Env) untypedDecision {
 	return func(img *fsm.Image, env *controller.Env) untypedDecision { return untyped(decide(img, env)) }
 }
 
-// startTasks begins with a full session for every unfenced broker: what the last controller heard is not known here.
+// startTasks resets the soft state and the timers for a new claim. Every unfenced broker gets a full session timeout,
+// because this node does not know when the previous controller last received a heartbeat from it.
 func (c *Core) startTasks(now time.Time, img *fsm.Image) {
 	c.liveness.Reset(img, now)
 	c.recovery.begin(img.ClaimOffset(), now)
@@ -66,7 +67,7 @@ func (c *Core) startTasks(now time.Time, img *fsm.Image) {
 	}
 }
 
-// registration describes this node, nil if there is nothing to record.
+// registration returns this node's registration, or nil if there is nothing to record.
 func (c *Core) registration() *metadatav1.ControllerRegistered {
 	if c.cfg.Registration == nil {
 		return nil
@@ -74,8 +75,8 @@ func (c *Core) registration() *metadatav1.ControllerRegistered {
 	return c.cfg.Registration()
 }
 
-// onTick does what the clock asks for. While the claim is renewed it is put into the queue: one renewal may follow the
-// other for as long as barriers or refusals are asked for.
+// onTick queues the tasks that are due. It does so during a renewal too, because renewals can follow each other without
+// a gap and must not delay fencing.
 func (c *Core) onTick(now time.Time) {
 	if !c.active() || now.Before(c.nextTick) {
 		return
@@ -97,23 +98,23 @@ func (c *Core) onTick(now time.Time) {
 	}
 }
 
-// extendSessionsAfterStall gives every broker a full session when this process itself did not run for a while: their heartbeats
-// may be waiting in our sockets.
+// extendSessionsAfterStall gives every broker a full session timeout if this process was paused. The brokers'
+// heartbeats may still be in the socket buffers, and fencing all brokers would take every partition offline.
 func (c *Core) extendSessionsAfterStall(now time.Time) {
 	if stalled := now.Sub(c.nextTick); stalled > c.stallMax {
-		c.log(hclog.Warn, "this process stalled; every broker gets a full session", "stalled", stalled)
+		c.log(hclog.Warn, "controller process stalled, extending all broker sessions", "duration", stalled)
 		c.liveness.Grant(now)
 	}
 }
 
-// onContacts notes the heartbeats. The time of each is that of its arrival, however long it waited here.
+// onContacts records heartbeats with their arrival times, so that a busy loop does not shorten or extend sessions.
 func (c *Core) onContacts(contacts []Contact) {
 	for _, n := range contacts {
 		c.liveness.Touch(n.BrokerID, n.BrokerEpoch, n.MetadataOffset, n.At)
 	}
 }
 
-// submitInternal puts a request of the Core's own before all others.
+// submitInternal puts an internal request at the front of the queue, so that client requests cannot delay fencing.
 func (c *Core) submitInternal(kind string, decide func(*fsm.Image, *controller.Env) untypedDecision, done func(Outcome)) {
 	op := &Op{
 		kind:     kind,

@@ -29,7 +29,7 @@ func TestPreferredLeadersComeBack(t *testing.T) {
 	beat := NewOp(controller.Heartbeat, &controllerv1.SessionRequest{BrokerId: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset()}, nil, fsm.UUID{})
 	n.step(Contacts{[]Contact{{BrokerID: 2, BrokerEpoch: brokers[1].Epoch, MetadataOffset: n.img.AppliedOffset(), At: n.now}}}, Submitted{beat})
 	n.commit(n.takeProposal())
-	for p := range n.img.PartitionsOf(2) { // its leaders take it back into their ISRs
+	for p := range n.img.PartitionsOf(2) { // the leaders add it back to the ISRs
 		part, _ := n.img.Partition(p)
 		alter := NewOp(controller.AlterPartitions, &controllerv1.AlterPartitionsRequest{
 			BrokerId: 1, BrokerEpoch: brokers[0].Epoch, Partitions: []*controllerv1.AlterPartition{{
@@ -63,13 +63,13 @@ func TestBarrierKeepsTheNodeActive(t *testing.T) {
 	}
 }
 
-// registerBroker makes broker id known and unfenced, by the controller's own decisions.
+// registerBroker registers and unfences a broker.
 func (n *node) registerBroker(id int32) *fsm.Broker {
 	n.t.Helper()
 	return n.unfenceBroker(n.registerOnly(id))
 }
 
-// registerOnly leaves it fenced.
+// registerOnly registers a broker and leaves it fenced.
 func (n *node) registerOnly(id int32) *fsm.Broker {
 	n.t.Helper()
 	reg := NewOp(controller.RegisterBroker, &controllerv1.RegisterRequest{
@@ -84,7 +84,6 @@ func (n *node) registerOnly(id int32) *fsm.Broker {
 	return b
 }
 
-// unfenceBroker takes a registered broker into service.
 func (n *node) unfenceBroker(b *fsm.Broker) *fsm.Broker {
 	n.t.Helper()
 	id := b.ID
@@ -100,7 +99,7 @@ func (n *node) unfenceBroker(b *fsm.Broker) *fsm.Broker {
 	return b
 }
 
-// run lets time pass in ticks; brokers that live heartbeat at each.
+// run advances the clock by d. The given brokers send a heartbeat at every tick.
 func (n *node) run(d time.Duration, alive ...*fsm.Broker) {
 	n.t.Helper()
 	for end := n.now.Add(d); n.now.Before(end); {
@@ -190,7 +189,7 @@ func TestClaimRegistersItsNode(t *testing.T) {
 	}
 }
 
-// counted gives the Core one more duty, and counts its runs.
+// counted adds a periodic task and counts its runs.
 func (n *node) counted(every time.Duration, reply func(run int) untypedDecision) *int {
 	runs := new(int)
 	n.core.tasks = append(n.core.tasks, &periodicTask{kind: "Counted", every: every, decide: func(*fsm.Image, *controller.Env) untypedDecision {
@@ -200,8 +199,8 @@ func (n *node) counted(every time.Duration, reply func(run int) untypedDecision)
 	return runs
 }
 
-// TestDutiesBeginWithTheClaimAndEndWithIt: no node that does not lead decides anything of its own accord.
-func TestDutiesBeginWithTheClaimAndEndWithIt(t *testing.T) {
+// Only the active controller runs periodic tasks.
+func TestPeriodicTasksRunOnlyDuringAClaim(t *testing.T) {
 	n := newNode(t)
 	runs := n.counted(10*time.Second, func(int) untypedDecision { return untypedDecision{reply: false} })
 	idle := func(d time.Duration) {
@@ -235,8 +234,8 @@ func TestDutiesBeginWithTheClaimAndEndWithIt(t *testing.T) {
 	}
 }
 
-// TestADutyThatHasMoreRunsAgainAtOnce, and one that was refused when it is due next.
-func TestADutyThatHasMoreRunsAgainAtOnce(t *testing.T) {
+// A task with remaining work runs again at the next tick. A rejected task waits for its normal interval.
+func TestTaskWithRemainingWorkRunsAgain(t *testing.T) {
 	n := newNode(t)
 	runs := n.counted(time.Minute, func(run int) untypedDecision {
 		if run == 4 {
@@ -259,7 +258,7 @@ func TestADutyThatHasMoreRunsAgainAtOnce(t *testing.T) {
 	}
 }
 
-// TestAReadBeforeTheCommitSeesTheOldValue: what is decided is not so before it is committed, whoever reads.
+// A decision is invisible to every reader until it is committed.
 func TestAReadBeforeTheCommitSeesTheOldValue(t *testing.T) {
 	n := withKey(t, "a")
 	write := putOp("b")
@@ -274,7 +273,7 @@ func TestAReadBeforeTheCommitSeesTheOldValue(t *testing.T) {
 	n.answer(p, Answer{Err: ErrNotAppended})
 	n.want(write, tryAgain)
 	n.wantUnanswered(read)
-	n.commit(n.takeProposal()) // the claim anew
+	n.commit(n.takeProposal()) // the new claim
 	if len(n.proposals) > 0 {
 		n.commit(n.takeProposal())
 	}

@@ -11,8 +11,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// probe attempts a connection in a goroutine of its own. The Core bounds how many there are, and Timeout how long each
-// lives.
+// probe dials a broker in a new goroutine. The Core limits the number of concurrent probes.
 func (l *Loop) probe(ctx context.Context, p Probe) {
 	if l.cfg.Dial == nil {
 		l.box.post(ProbeAnswered{ID: p.ID, BrokerID: p.BrokerID, Result: controller.ProbeFailed})
@@ -31,7 +30,8 @@ func (l *Loop) probe(ctx context.Context, p Probe) {
 	}()
 }
 
-// probeResult reads the error of a dial. Only the host's own answer that nobody listens counts as refused.
+// probeResult classifies the error of a dial. Only ECONNREFUSED shows that the process is gone. A timeout can also mean
+// a slow network.
 func probeResult(err error) controller.ProbeResult {
 	var timeout net.Error
 	switch {
@@ -45,8 +45,8 @@ func probeResult(err error) controller.ProbeResult {
 	return controller.ProbeFailed
 }
 
-// ChangesBrokers tells whether an entry may have given the node a broker to connect to: then the Core wants to hear of
-// it by a BrokersChanged.
+// ChangesBrokers reports whether an entry changed a broker that is or was unfenced. If so, the Core needs a
+// BrokersChanged event.
 func ChangesBrokers(res fsm.Result) bool {
 	if res.Delta == nil {
 		return false

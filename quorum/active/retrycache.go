@@ -1,15 +1,16 @@
 package active
 
-// retryCache matches retries with the requests of the open claim that wrote something. It is bounded; the oldest is
-// forgotten first. The zero value is empty.
+// retryCache maps request ids to the recent writes of the open claim. Without it, a retried CreateTopics could fail
+// with TOPIC_ALREADY_EXISTS because of its own first attempt. Retries across a failover use the responses stored in the
+// metadata instead (ADR 0029). The oldest element is evicted first. The zero value is an empty cache.
 type retryCache struct {
 	byKey map[opKey]*decided
-	// order is a ring of the keys in byKey, oldest at next once it is full.
+	// order is a ring of the keys in byKey. When it is full, next is the index of the oldest key.
 	order []opKey
 	next  int
 }
 
-// find returns the decision that a request with this key led to.
+// find returns the decision for key, or nil.
 func (m *retryCache) find(key opKey) *decided {
 	if key == (opKey{}) {
 		return nil
@@ -17,7 +18,7 @@ func (m *retryCache) find(key opKey) *decided {
 	return m.byKey[key]
 }
 
-// add remembers a decision.
+// add stores a decision, unless its request has no id.
 func (m *retryCache) add(key opKey, d *decided) {
 	if key == (opKey{}) {
 		return

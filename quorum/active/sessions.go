@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// Sessions notes when brokers were heard. A heartbeat is stamped when it arrives, by the goroutine that received it,
-// and waits for nothing: neither a decision nor the loop holds the lock for longer than a map takes.
+// Sessions records the arrival times of broker heartbeats outside the Core. If heartbeats queued behind requests, a
+// slow decision could expire the sessions of healthy brokers. The lock is held only for map operations.
 type Sessions struct {
 	now func() time.Time
-	// wake has the Core take what was noted, at once.
+	// wake triggers a step of the loop.
 	wake func()
 
 	// mu guards news and closings.
 	mu sync.Mutex
-	// news holds the last contact of each broker since the Core last took them. Invariant: the callers put in registered
-	// brokers only, so it has no more keys than there are brokers.
+	// news holds each broker's latest heartbeat since the last drain. It is bounded, because callers pass only
+	// registered brokers.
 	news map[int32]Contact
-	// closings holds the last closing of each broker since then. The same invariant.
+	// closings holds each broker's latest disconnect since the last drain.
 	closings map[int32]Disconnect
 }
 
@@ -28,8 +28,7 @@ func newSessions(now func() time.Time, wake func()) *Sessions {
 	return &Sessions{now: now, wake: wake, news: map[int32]Contact{}, closings: map[int32]Disconnect{}}
 }
 
-// Touch notes that a registered broker was heard now, in this broker epoch, with this metadata offset applied. It returns
-// the time that counts.
+// Touch records a heartbeat of a registered broker and returns the recorded time.
 func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time {
 	at := s.now()
 	s.mu.Lock()
@@ -40,7 +39,7 @@ func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time 
 	return at
 }
 
-// Closed notes that a registered broker, in this broker epoch, has just closed its last session without a goodbye.
+// Closed records that a registered broker has closed its last session without a goodbye heartbeat.
 func (s *Sessions) Closed(id int32, brokerEpoch int64) {
 	at := s.now()
 	s.mu.Lock()
@@ -49,7 +48,7 @@ func (s *Sessions) Closed(id int32, brokerEpoch int64) {
 	s.wake()
 }
 
-// drain returns what was noted since the last call: contacts by broker id, closings by time.
+// drain removes and returns the heartbeats, sorted by broker id, and the disconnects, sorted by time.
 func (s *Sessions) drain() ([]Contact, []Disconnect) {
 	s.mu.Lock()
 	news, closed := s.news, s.closings

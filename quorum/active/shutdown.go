@@ -1,6 +1,6 @@
 package active
 
-// Shutdown ends the Core: it answers everybody who waits. Nothing but Settle comes out of it.
+// Shutdown stops the Core and fails all pending requests. It returns only Respond effects.
 func (c *Core) Shutdown() []Effect {
 	c.effects = nil
 	c.leading = false
@@ -12,7 +12,7 @@ func (c *Core) Shutdown() []Effect {
 		c.discardTip(c.tip)
 	}
 	for _, f := range c.inDoubt {
-		c.respondUnknown(f, "this node stopped before it was known")
+		c.respondUnknown(f, "this node stopped while waiting for the commit")
 	}
 	c.claim, c.tip, c.inDoubt, c.phase = nil, nil, nil, Idle
 	return c.effects

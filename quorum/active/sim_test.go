@@ -20,14 +20,14 @@ var (
 	simSeeds = flag.Int("active.seeds", 60, "number of seeds of the simulation")
 )
 
-// TestSimulation runs three Cores on a model of Raft that does everything Raft may do to a proposal: it refuses, loses,
-// delays, commits after it has answered with an error, commits in a later term than the entry was proposed in, deposes
-// with and without telling, and replaces images by snapshots. A run is a function of its seed.
+// TestSimulation runs three Cores on a hostile model of Raft. The model rejects, loses and delays proposals, commits
+// them after reporting an error or in a later term, deposes leaders with or without a hint, and installs snapshots.
+// Each run is determined by its seed. The test checks that:
 //
-// What must hold whatever happens: every request is answered at most once, and truly. Success means that it is in the
-// log, was applied on the answering node before the answer, and has the answer's offset (I4); "not done" means that it is
-// not in the log and never will be (I21); a question that writes nothing sees all that was acknowledged before it was
-// asked; all nodes agree (I1).
+//   - A successful write is in the log at the returned offset, and was applied locally before the response (I4).
+//   - A request that is reported as not applied never appears in the log (I21).
+//   - A read sees every write that was acknowledged before it was submitted.
+//   - All nodes end with the same image (I1).
 func TestSimulation(t *testing.T) {
 	if *simSeed != 0 {
 		simulate(t, *simSeed)
@@ -52,36 +52,36 @@ type sim struct {
 	now    time.Time
 	nodes  []*simNode
 	leader int
-	// cut serves its clients and hears nothing of the others, -1 if nobody is cut off.
+	// cut is the node that serves clients but is isolated from its peers, or -1.
 	cut  int
 	term uint64
 	log  []*simEntry
 	ops  []*simOp
-	// acked are the keys whose success was answered.
+	// acked holds the keys of acknowledged writes.
 	acked []string
 	next  int
 }
 
-// simEntry is committed.
+// simEntry is a committed entry.
 type simEntry struct {
 	term   uint64
 	env    *metadatav1.Envelope
 	origin *simProposal
 }
 
-// simProposal was handed to a node's Raft.
+// simProposal is an entry that a Core has proposed.
 type simProposal struct {
 	Propose
 	node     *simNode
 	answered bool
 }
 
-// simOp is a request and what is known of it.
+// simOp is a request and its outcome.
 type simOp struct {
 	op      *Op
 	keys    []string
 	barrier bool
-	asks    string   // a key that was acked when it was asked for
+	asks    string   // the key to read; it was acknowledged before the request
 	before  []string // acked before it was submitted
 	out     *Outcome
 }
@@ -92,7 +92,7 @@ type simNode struct {
 	core    *Core
 	img     *fsm.Image
 	applied int
-	// queue holds what Raft has not taken yet, hints what the Core was not told yet.
+	// queue holds proposals that Raft has not processed yet. hints holds undelivered leadership hints.
 	queue []*simProposal
 	hints []LeadershipHint
 	// verified holds results of heartbeat rounds that the Core has not received yet.
@@ -171,14 +171,14 @@ func (s *sim) act() {
 	}
 }
 
-// submit brings a request to a node: a write of one or of several batches, a question or a barrier; sometimes a burst.
+// submit sends up to three random requests to a node: writes, reads or barriers.
 func (s *sim) submit(n *simNode) {
 	var events []Event
 	for range 1 + s.rnd.IntN(3) {
 		o := &simOp{before: slices.Clone(s.acked)}
 		kind := s.rnd.IntN(10)
 		if n.id == s.cut {
-			kind = 1 // behind a write it could decide nothing
+			kind = 1 // only reads, because a write would block the isolated node
 		}
 		switch kind {
 		case 0:
@@ -207,7 +207,7 @@ func (s *sim) key() string {
 	return fmt.Sprintf("k%d", s.next)
 }
 
-// elect gives leadership to somebody else, to the same node in a new term, or to nobody. Who hears of it is open.
+// elect starts a new term with a random leader, or without one. The old leader does not always get a hint.
 func (s *sim) elect() {
 	s.term++
 	old := s.leader
@@ -224,7 +224,7 @@ func (s *sim) elect() {
 	}
 }
 
-// expire lets a caller's patience end.
+// expire makes a random request time out.
 func (s *sim) expire() {
 	if len(s.ops) == 0 {
 		return
@@ -262,12 +262,12 @@ func (n *simNode) step(events ...Event) {
 	}
 }
 
-// settled notes an answer, and checks what must be true already.
+// settled records a response and checks it against the node's image.
 func (n *simNode) settled(e Respond) {
 	i := slices.IndexFunc(n.s.ops, func(o *simOp) bool { return o.op == e.Op })
 	o := n.s.ops[i]
 	if o.out != nil {
-		return // its caller is gone; the answer goes nowhere
+		return // the caller has timed out
 	}
 	o.out = &e.Outcome
 	if e.Outcome.Err != nil {
@@ -288,7 +288,7 @@ func (n *simNode) settled(e Respond) {
 	n.s.acked = append(n.s.acked, o.keys...)
 }
 
-// handOver lets Raft deal with the proposal that was handed to the node first.
+// handOver lets the Raft model process the node's oldest proposal.
 func (n *simNode) handOver() {
 	if len(n.queue) == 0 {
 		return
@@ -303,9 +303,9 @@ func (n *simNode) handOver() {
 		n.answer(p, Answer{Err: ErrNotAppended})
 	case !leads, leads && r == 1:
 		n.queue = n.queue[1:]
-		n.answer(p, Answer{Err: ErrUnknown}) // lost, but who can tell
+		n.answer(p, Answer{Err: ErrUnknown}) // lost, but the Core cannot know that
 	case r == 2:
-		n.answer(p, Answer{Err: ErrUnknown}) // and it stays: it may be committed all the same
+		n.answer(p, Answer{Err: ErrUnknown}) // stays queued and may still be committed
 	default:
 		n.queue = n.queue[1:]
 		env, err := fsm.DecodeEnvelope(p.Entry)
@@ -378,7 +378,7 @@ func (n *simNode) restore() {
 	}
 }
 
-// heal ends the faults and lets everything land.
+// heal stops the faults and lets all requests complete.
 func (s *sim) heal() {
 	s.term++
 	s.leader = 0
@@ -412,7 +412,7 @@ func (s *sim) heal() {
 	}
 }
 
-// check compares what was answered with what is in the log.
+// check compares the responses with the log.
 func (s *sim) check() {
 	first := s.nodes[0]
 	for _, n := range s.nodes[1:] {

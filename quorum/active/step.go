@@ -11,20 +11,20 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// Phase tells how far the Core is on its way to deciding.
+// Phase is the state of the Core's claim.
 type Phase int
 
-// The phases; doc.go draws them.
+// The package documentation has a diagram of the phases.
 const (
-	// Idle: the node does not lead, or waits before it claims again.
+	// Idle means that the node is not the leader, or is backing off after a failed claim.
 	Idle Phase = iota
-	// Claiming: a claim is in flight.
+	// Claiming means that a claim is proposed but not yet applied.
 	Claiming
-	// Open: the claim was applied; requests are decided.
+	// Open means that the claim is applied and the Core decides requests.
 	Open
 )
 
-// String names the phase.
+// String returns the name of the phase.
 func (p Phase) String() string {
 	switch p {
 	case Idle:
@@ -37,21 +37,21 @@ func (p Phase) String() string {
 	return "unknown"
 }
 
-// Core is the step function that decides while its node holds a claim. One goroutine owns it.
+// Core is the deterministic state machine of the active controller. It is not safe for concurrent use.
 type Core struct {
 	cfg Config
 
-	// leading and term are the last hint.
+	// leading and term come from the latest LeadershipHint.
 	leading bool
 	term    uint64
 	phase   Phase
-	// entryBytes bounds the batches of one entry.
+	// entryBytes is the maximum total size of the batches in one entry.
 	entryBytes int
 	// claim is the claim in flight, nil unless phase is Claiming.
 	claim *claimAttempt
-	// failures counts claims since an entry was last applied in one of ours; it sets the pause before the next.
+	// failures counts the claims that failed or ended since the last successful write. It determines the backoff.
 	failures int
-	// claimAt is when to claim while leading and idle.
+	// claimAt is the time of the next claim, if the node is the leader and Idle.
 	claimAt time.Time
 	// tip exists only while phase is Open.
 	tip *tip
@@ -61,24 +61,25 @@ type Core struct {
 	queuedBytes int
 	// barriers wait for an entry that is proposed after their arrival.
 	barriers []*Op
-	// inDoubt are entries of lost claims of which it is not known whether they took effect.
+	// inDoubt holds the proposals of ended claims whose outcome is not known yet.
 	inDoubt []*proposal
 	// retries matches retries with requests that were decided in the open claim.
 	retries retryCache
 
-	// liveness is written only between decisions.
+	// liveness holds the brokers' sessions. Heartbeats are too frequent for the log, so this state is lost in a
+	// failover, as in Kafka's BrokerHeartbeatManager. It changes only between decisions.
 	liveness *controller.Liveness
-	// watch finds dead brokers before their sessions end; brokersChanged tells that it has to look at the image, and
-	// refused are those that were found and not decided yet.
+	// watch detects dead brokers before their sessions expire. brokersChanged is set when it must read the brokers from
+	// the image again. refused holds the dead brokers that are not fenced yet.
 	watch          *controller.Watch
 	brokersChanged bool
 	refused        []controller.RefusedProbe
-	// mutations is what clients have used of their quotas; a new claim begins with full ones.
+	// mutations tracks the use of controller_mutation_rate quotas (KIP-599). A new claim resets it.
 	mutations *controller.MutationQuotas
-	// recovery elects from inventories.
+	// recovery schedules the elections after a restore.
 	recovery recovery
 	unclean  uncleanElections
-	// tasks are done at ticks, the next of which is due at nextTick.
+	// tasks are checked at every tick.
 	tasks    []*periodicTask
 	nextTick time.Time
 	// stallMax is how late a tick may come before the process counts as having stalled.
@@ -89,20 +90,20 @@ type Core struct {
 	counts  Counts
 }
 
-// Counts are what the Core did since it was made.
+// Counts holds the counters of a Core since its creation.
 type Counts struct {
 	Claims          uint64 // claims that were opened
-	Renewals        uint64 // claims that were repeated for barriers and held answers
-	Entries         uint64 // entries that were proposed, claims left out
-	Batches         uint64 // batches in them
-	Dropped         uint64 // entries of ours that failed the guard
-	Unknown         uint64 // entries of ours whose outcome was not answered
+	Renewals        uint64 // claims repeated to prove leadership
+	Entries         uint64 // proposed entries, excluding claims
+	Batches         uint64 // batches in those entries
+	Dropped         uint64 // proposed entries that failed the guard
+	Unknown         uint64 // proposed entries for which the Log reported no outcome
 	FoldFailures    uint64 // decisions that did not fold, or panicked
-	Answered        uint64 // requests that were answered
-	MassDisconnects uint64 // sessions that were closed in a herd, so that no probe decided
-	// Probes that were answered, by result.
+	Answered        uint64 // completed requests
+	MassDisconnects uint64 // disconnects that were not probed because many happened at once
+	// Probes counts the completed probes by result.
 	Probes [controller.NumProbeResults]uint64
-	// Fencings are the brokers that this node decided to fence, by reason.
+	// Fencings counts the brokers that this node fenced, by reason.
 	Fencings [NumFencings]uint64
 	// UncleanElections counts the unclean elections that this node decided.
 	UncleanElections uint64
@@ -123,8 +124,8 @@ func NewCore(cfg Config) *Core {
 	}
 }
 
-// Step takes events that happened up to now, in their order, and returns what is to be done, in the order to do it.
-// What arrives in one step is decided together.
+// Step processes events in order and returns the effects, which the caller must carry out in order. Requests that
+// arrive in the same step share an entry if they fit.
 func (c *Core) Step(now time.Time, events ...Event) []Effect {
 	c.effects = nil
 	for _, ev := range events {
@@ -133,7 +134,7 @@ func (c *Core) Step(now time.Time, events ...Event) []Effect {
 	c.fenceRefused()
 	c.electFromInventories()
 	c.advance(now)
-	if c.recovery.due { // by a report that was decided just now
+	if c.recovery.due { // advance has just stored an inventory
 		c.electFromInventories()
 		c.advance(now)
 	}
@@ -179,8 +180,8 @@ func (c *Core) handle(now time.Time, ev Event) {
 	}
 }
 
-// onSubmitted queues a request, or refuses it where nothing can be decided. While a claim is on its way requests wait for
-// it: that is sooner than the caller's next attempt.
+// onSubmitted queues a request, or rejects it if this node is not the leader. Requests also queue while a claim is in
+// flight, because the claim usually completes sooner than the caller would retry.
 func (c *Core) onSubmitted(op *Op) {
 	if !c.leading {
 		c.complete(op, Outcome{Err: notDone(op.kind, "this node is not the active controller")})
@@ -194,7 +195,8 @@ func (c *Core) onSubmitted(op *Op) {
 	c.queuedBytes += op.size
 }
 
-// onProposalResult completes an entry. Anything but "applied" ends the claim that it belongs to.
+// onProposalResult handles the outcome of an entry. Any outcome other than Applied ends the claim, because the tip
+// already contains the entry and later decisions may depend on it.
 func (c *Core) onProposalResult(now time.Time, ev ProposalAnswered) {
 	if c.phase == Open {
 		if i := slices.IndexFunc(c.tip.inFlight, func(f *proposal) bool { return f.id == ev.ID }); i >= 0 {
@@ -216,21 +218,21 @@ func (c *Core) completeInFlight(now time.Time, i int, a Answer) {
 		c.completeInDoubt(slices.Index(c.inDoubt, f), a)
 		return
 	}
-	// Offsets are dense and one claim follows no other: what stands before an applied entry was applied too.
+	// The guard checks each entry's first offset, so all earlier entries of this claim were applied too.
 	for _, done := range c.tip.popApplied(i + 1) {
 		c.resolve(done, true)
 	}
 	c.failures = 0
 	if a.Result.Image.Digest() != f.after.Digest() {
-		c.endClaim(now, "the applied image differs from the tip")
-		c.log(hclog.Error, "an entry was applied here with another result than it was decided with",
+		c.endClaim(now, "the applied image differs from the speculative image")
+		c.log(hclog.Error, "applied image differs from the speculative image",
 			"metadata_offset", f.after.AppliedOffset(), "want_digest", f.after.Digest(), "got_digest", a.Result.Image.Digest())
 		return
 	}
 	c.tip.rebase(a.Result.Image)
 }
 
-// failureReason says why an answer ends the claim, "" if it does not.
+// failureReason returns why an answer ends the claim, or "" if the entry was applied as proposed.
 func (c *Core) failureReason(f *proposal, a Answer) string {
 	switch {
 	case a.Err != nil:
@@ -238,21 +240,22 @@ func (c *Core) failureReason(f *proposal, a Answer) string {
 	case a.Result.Outcome == fsm.Dropped:
 		return "an entry was dropped: " + mismatch(a.Result.Mismatch)
 	case a.Result.Outcome == fsm.Broken:
-		return "an entry did not fold: " + errorText(a.Result.Err)
+		return "an entry cannot be applied: " + errorText(a.Result.Err)
 	case a.Result.FirstOffset != f.first || a.Result.ControllerEpoch != f.epoch:
-		return "the answer is about another entry"
+		return "the result belongs to a different entry"
 	}
 	return ""
 }
 
-// completeInDoubt resolves the i-th orphan as far as the answer to its entry allows.
+// completeInDoubt resolves the i-th proposal in doubt if the answer is definite. Otherwise onObserved resolves it
+// later.
 func (c *Core) completeInDoubt(i int, a Answer) {
 	f := c.inDoubt[i]
 	applied, known := outcomeOf(f, a)
 	switch {
 	case a.Err == nil && a.Result.Outcome == fsm.Broken:
 		c.removeInDoubt(i)
-		c.respondUnknown(f, "its committed entry does not fold here: "+errorText(a.Result.Err))
+		c.respondUnknown(f, "the change is committed, but this node cannot apply it: "+errorText(a.Result.Err))
 		c.emit(Halt{Err: brokenError(a.Result.Err)})
 	case !known:
 		c.counts.Unknown++
@@ -266,7 +269,7 @@ func (c *Core) completeInDoubt(i int, a Answer) {
 	c.pruneInDoubt()
 }
 
-// advance decides and proposes as much as the open claim allows.
+// advance starts a claim if one is due, and then decides and proposes until the limit on entries in flight is reached.
 func (c *Core) advance(now time.Time) {
 	if c.phase == Idle && c.leading && !now.Before(c.claimAt) {
 		c.beginClaim(now)
@@ -283,7 +286,7 @@ func (c *Core) advance(now time.Time) {
 	}
 }
 
-// complete answers a request, one of the Core's own at once.
+// complete emits the response to a request. For an internal request it runs the callback instead.
 func (c *Core) complete(op *Op, out Outcome) {
 	if op.internal {
 		if op.callback != nil {
@@ -301,7 +304,7 @@ func (c *Core) log(level hclog.Level, msg string, args ...any) {
 	c.emit(LogLine{Level: level, Message: msg, Args: args})
 }
 
-// NextTick returns when the Core wants its next Tick; the zero time if it wants none.
+// NextTick returns the time at which the Core needs a Tick, or the zero time if it needs none.
 func (c *Core) NextTick() time.Time {
 	switch {
 	case c.active():
@@ -315,7 +318,7 @@ func (c *Core) NextTick() time.Time {
 	return time.Time{}
 }
 
-// QueueLen returns the number and the size of the requests that wait to be decided, or for an entry to be proposed.
+// QueueLen returns the number and total size of the requests that wait for a decision or a leadership proof.
 func (c *Core) QueueLen() (ops, bytes int) {
 	ops, bytes = len(c.queue)+len(c.barriers), c.queuedBytes
 	t := c.tip
@@ -329,7 +332,7 @@ func (c *Core) QueueLen() (ops, bytes int) {
 	return ops, bytes
 }
 
-// Status describes the Core.
+// Status returns a copy of the Core's state.
 func (c *Core) Status() Status {
 	s := Status{Phase: c.phase, Active: c.active(), Leading: c.leading, Term: c.term, Queued: len(c.queue), InDoubt: len(c.inDoubt), Counts: c.counts}
 	if c.tip != nil {
@@ -338,22 +341,24 @@ func (c *Core) Status() Status {
 	return s
 }
 
-// active tells that the node decides, or will again as soon as its renewed claim is applied.
+// active reports whether the claim is open or being renewed. A renewal counts, so that it does not close broker
+// sessions.
 func (c *Core) active() bool {
 	return c.phase == Open || c.phase == Claiming && c.claim.renews != nil
 }
 
-// Status is what a Core looks like from outside.
+// Status is the state of a Core, for metrics and status pages.
 type Status struct {
 	Phase Phase
-	// Active tells that the node decides, or will again as soon as its renewed claim is applied.
+	// Active is true while the claim is open or being renewed.
 	Active  bool
 	Leading bool
 	Term    uint64
-	// ControllerEpoch and ClaimOffset of the open claim, 0 if there is none.
+	// ControllerEpoch and ClaimOffset identify the open claim. They are 0 without one.
 	ControllerEpoch int64
 	ClaimOffset     int64
-	// Queued requests, entries InFlight, and Orphans: entries of lost claims whose outcome is not known yet.
+	// Queued counts undecided requests. InFlight and InDoubt count unresolved entries of the open claim and of ended
+	// claims.
 	Queued   int
 	InFlight int
 	InDoubt  int

@@ -23,7 +23,7 @@ func TestClaimStandsAloneAndItsImageIsTheFirstTip(t *testing.T) {
 	op := getOp("x")
 	n.step(Submitted{op})
 	n.wantUnanswered(op) // it waits for the claim
-	// Somebody else's entry is applied before the claim: the first tip must have it.
+	// Another controller's entry is applied before the claim, so the tip must contain it.
 	before := n.img
 	n.anotherClaims(4)
 	n.term = 5
@@ -32,7 +32,7 @@ func TestClaimStandsAloneAndItsImageIsTheFirstTip(t *testing.T) {
 	if tip.claimOffset != n.img.ClaimOffset() || n.img.ClaimOffset() <= before.ClaimOffset()+1 {
 		t.Fatalf("claim offset %d, image %d", tip.claimOffset, n.img.ClaimOffset())
 	}
-	n.wantUnanswered(op) // the claim was proposed before it was asked
+	n.wantUnanswered(op) // the claim was proposed before the request arrived
 	n.commit(n.takeProposal())
 	n.want(op, done)
 }
@@ -55,7 +55,7 @@ func TestNothingIsAnsweredBeforeItIsAppliedHere(t *testing.T) {
 	if n.want(read, done).Reply != true {
 		t.Fatal("the read did not see the write that was decided before it")
 	}
-	n.wantUnanswered(refused) // it was asked when the entry was proposed already
+	n.wantUnanswered(refused) // it arrived after the entry was proposed
 	n.commit(n.takeProposal())
 	n.want(refused, exists)
 }
@@ -161,26 +161,26 @@ func TestBytesInFlightAreBounded(t *testing.T) {
 func TestWrongDecisionFailsOneRequestOnly(t *testing.T) {
 	n := newNode(t)
 	n.claimed(1)
-	misfit := NewOp(func(img *fsm.Image, env *controller.Env, _ int) controller.Decision[string] {
+	unfoldable := NewOp(func(img *fsm.Image, env *controller.Env, _ int) controller.Decision[string] {
 		b := setBatch(img, env, "")
 		return controller.Decision[string]{Batches: []*metadatav1.Batch{setBatch(img, env, "half"), b}}
 	}, 0, nil, fsm.UUID{})
 	panics := NewOp(func(*fsm.Image, *controller.Env, int) controller.Decision[string] { panic("a bug") }, 0, nil, fsm.UUID{})
 	good := putOp("good")
-	n.step(Submitted{misfit}, Submitted{panics}, Submitted{good})
+	n.step(Submitted{unfoldable}, Submitted{panics}, Submitted{good})
 	env := n.envelope(n.proposals[0])
 	if len(env.GetBatches()) != 1 {
 		t.Fatalf("%d batches were proposed, want the good one", len(env.GetBatches()))
 	}
 	n.commit(n.takeProposal())
-	n.want(misfit, ourFault)
+	n.want(unfoldable, ourFault)
 	n.want(panics, ourFault)
 	n.want(good, done)
 	if n.has("half") {
-		t.Fatal("half of the misfit took effect")
+		t.Fatal("half of the invalid decision took effect")
 	}
 	if n.core.counts.FoldFailures != 2 || len(n.notes) < 3 {
-		t.Fatalf("misfits %d, notes %v", n.core.counts.FoldFailures, n.notes)
+		t.Fatalf("fold failures %d, log lines %v", n.core.counts.FoldFailures, n.notes)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestAnswersMayArriveOutOfOrder(t *testing.T) {
 		results = append(results, n.apply(p))
 	}
 	n.answer(taken[2], Answer{Result: results[2]})
-	for _, op := range ops { // what stands before an applied entry was applied
+	for _, op := range ops { // an applied entry implies that the earlier ones were applied
 		n.want(op, done)
 	}
 	n.answer(taken[0], Answer{Result: results[0]})
@@ -357,7 +357,7 @@ func TestFailedClaimsAreSpaced(t *testing.T) {
 	}
 }
 
-func TestShutdownAnswersEverybody(t *testing.T) {
+func TestShutdownCompletesAllRequests(t *testing.T) {
 	n := newNode(t)
 	n.claimed(1)
 	inFlight, queued, barrier := putOp("a"), putOp("b"), NewBarrier()
@@ -372,9 +372,8 @@ func TestShutdownAnswersEverybody(t *testing.T) {
 	n.want(barrier, tryAgain)
 }
 
-// TestAnEntryOfAnotherLineageIsNobodys: a dropped entry that happens to have the claim and the offset of one of ours does
-// not tell what became of ours (I21).
-func TestAnEntryOfAnotherLineageIsNobodys(t *testing.T) {
+// A dropped entry of another lineage must not resolve a local proposal that has the same offsets (I21).
+func TestEntryOfAnotherLineageResolvesNoProposal(t *testing.T) {
 	n := newNode(t)
 	n.claimed(5)
 	op := putOp("a")

@@ -5,56 +5,59 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// tip is the image that the next decision sees: what was applied when the claim was opened, and everything that was
-// decided since. It lives as long as the claim.
+// tip is the speculative state of an open claim: the image at the claim plus every batch decided since then. It lets
+// the controller decide a request before the previous one is committed. For example, the second of two CreateTopics
+// requests for the same name sees the first one's topic, although both go into one entry.
+//
+//	applied image | inFlight (in Raft) | staged (not yet proposed) | tip.image
 type tip struct {
 	epoch       int64
 	claimOffset int64
-	// image is never published: it may hold what is never committed.
+	// image must never be published, because it may contain batches that are never committed.
 	image *fsm.Image
 
-	// staged batches are folded into image and not proposed yet, in order.
+	// staged holds the batches that are folded into image but not yet proposed, oldest first.
 	staged      []staged
 	stagedBytes int
-	// inFlight are proposed and not answered yet, in order.
+	// inFlight holds the proposed entries without an outcome, oldest first.
 	inFlight      []*proposal
 	inFlightBytes int
-	// held were decided on image and wait for the next entry, whatever is in it. Invariant: nothing is staged.
+	// held receives decisions only while nothing is staged; see hold.
 	held held
 }
 
-// held are decisions that wrote nothing and whose answers wait for an entry that is proposed after them.
+// held holds the decisions that wrote nothing and wait for a leadership proof; see verify.go.
 type held struct {
 	decisions []*decided
-	// bytes is the size of their requests.
+	// bytes is the total size of their requests.
 	bytes int
 	// verifying is the round of heartbeats in flight, or nil. verifyFailed is set if the last one failed.
 	verifying    *verification
 	verifyFailed bool
 }
 
-// drain empties it.
+// drain removes and returns all decisions. The result of a verification in flight will be ignored.
 func (h *held) drain() []*decided {
 	all := h.decisions
 	*h = held{}
 	return all
 }
 
-// staged is a batch that waits for its entry.
+// staged is a batch that is decided but not yet proposed.
 type staged struct {
 	batch *metadatav1.Batch
 	size  int
-	// before and after are the tip around the batch.
+	// before and after are the tip's image without and with the batch.
 	before *fsm.Image
 	after  *fsm.Image
-	// owner made the batch; last says that it is the owner's last one.
+	// owner is the decision that produced the batch. last is set on its final batch.
 	owner *decided
 	last  bool
-	// waiters changed nothing themselves, and were decided when this was the newest batch.
+	// waiters are decisions that wrote nothing and were made while this was the newest batch.
 	waiters []*decided
 }
 
-// proposal is an entry that was proposed.
+// proposal is an entry that was submitted to the Log.
 type proposal struct {
 	id          uint64
 	epoch       int64
@@ -63,34 +66,36 @@ type proposal struct {
 	bytes       int
 	// after is the tip after the entry.
 	after *fsm.Image
-	// owners have batches in the entry, each once; those in waiters have their last one here, or rode on it.
+	// owners are the decisions with a batch in this entry. waiters are the decisions that complete when it is applied:
+	// owners whose final batch it contains, and decisions that wrote nothing.
 	owners  []*decided
 	waiters []*decided
-	// barriers are answered with the image after the entry.
+	// barriers receive the image after the entry.
 	barriers []*Op
 }
 
-// decided is a request whose decision was made in the open claim.
+// decided tracks a decision until its response is sent. A decision can span several entries, for example the fencing of
+// a broker with 100,000 partitions, so a failover can leave it partly applied.
 type decided struct {
-	// ops are answered with the decision: the request and its retries.
+	// ops are the request and its retries.
 	ops     []*Op
 	outcome Outcome
-	// writes tells that the decision made batches; begun that one took effect, lost that one never will, done that all
-	// of them did.
+	// writes is set if the decision has batches. begun is set once one of them is applied, and done once all are. lost
+	// is set once one of them can no longer be applied.
 	writes bool
 	begun  bool
 	lost   bool
 	done   bool
-	// unknown counts the entries with its batches that were handed to the log and whose outcome is not known yet.
+	// unknown counts the decision's proposed entries that have no outcome yet.
 	unknown int
 }
 
-// canPropose tells whether another entry may be proposed.
+// canPropose reports whether the limits allow another entry in flight.
 func (t *tip) canPropose(depth int) bool {
 	return len(t.inFlight) < depth && t.inFlightBytes+fsm.MaxEntryBytes <= MaxInFlightBytes
 }
 
-// stage adds a decision's batches.
+// stage adds a decision's batches and advances the image.
 func (t *tip) stage(parts []staged) {
 	for _, p := range parts {
 		t.stagedBytes += p.size + batchOverhead
@@ -99,7 +104,8 @@ func (t *tip) stage(parts []staged) {
 	t.image = parts[len(parts)-1].after
 }
 
-// waitForPending makes d wait for everything that it was decided on. It returns false when all of that is applied already.
+// waitForPending makes d wait for the newest batch that is not yet applied. It returns false if all batches are
+// applied.
 func (t *tip) waitForPending(d *decided) bool {
 	switch {
 	case len(t.staged) > 0:
@@ -114,7 +120,8 @@ func (t *tip) waitForPending(d *decided) bool {
 	return true
 }
 
-// hold makes d wait for an entry that is yet to be proposed.
+// hold makes d wait for a leadership proof. An entry that is already in flight is no proof: it may have been committed
+// before the process was paused and another leader elected.
 func (t *tip) hold(d *decided, size int) {
 	if len(t.staged) > 0 {
 		t.waitForPending(d)
@@ -124,7 +131,7 @@ func (t *tip) hold(d *decided, size int) {
 	t.held.bytes += size
 }
 
-// nextProposal takes as many staged batches as fit an entry of that many bytes, at least one, and makes a flight of them.
+// nextProposal moves staged batches into a new proposal: as many as fit in entryBytes, and at least one.
 func (t *tip) nextProposal(id uint64, entryBytes int) (*proposal, []*metadatav1.Batch) {
 	f := &proposal{id: id, epoch: t.epoch, claimOffset: t.claimOffset, first: t.staged[0].before.NextOffset()}
 	var batches []*metadatav1.Batch
@@ -161,8 +168,8 @@ func (t *tip) popApplied(n int) []*proposal {
 	return landed
 }
 
-// rebase replaces the tip by the equal image that was applied, once nothing else is on its way: the two share less
-// memory with every entry.
+// rebase replaces the tip's image with the equal applied image when nothing is pending. The two are folded separately,
+// so they would otherwise share less memory with every entry.
 func (t *tip) rebase(applied *fsm.Image) {
 	if len(t.inFlight) == 0 && len(t.staged) == 0 {
 		t.image = applied

@@ -7,19 +7,20 @@ import (
 )
 
 const (
-	// backoffMin and pauseMax bound the pause between two attempts.
+	// backoffMin and backoffMax bound the delay between two attempts, before jitter.
 	backoffMin = 20 * time.Millisecond
 	backoffMax = time.Second
-	// backoffDivisor is the part of the time since the first failure that is waited before the next attempt.
+	// The delay is the time since the first failure divided by backoffDivisor.
 	backoffDivisor = 10
 )
 
-// backoff spaces attempts: the longer the trouble, the longer the pause.
+// backoff computes retry delays that are proportional to the length of the outage. Doubling the delay could make a
+// client wait as long again as the outage lasted; this way it waits a tenth of that.
 type backoff struct {
 	since time.Time
 }
 
-// next returns the pause before the next attempt, with jitter.
+// next returns the delay before the next attempt, with jitter.
 func (p *backoff) next() time.Duration {
 	if p.since.IsZero() {
 		p.since = time.Now()
@@ -28,7 +29,7 @@ func (p *backoff) next() time.Duration {
 	return d/2 + rand.N(d) //nolint:gosec // jitter needs no secret
 }
 
-// wait waits for the next pause, or less if wake is closed or receives. It returns false when ctx ends.
+// wait sleeps for the next delay, or until wake fires. It returns false if ctx is done.
 func (p *backoff) wait(ctx context.Context, wake <-chan struct{}) bool {
 	timer := time.NewTimer(p.next())
 	defer timer.Stop()
@@ -41,5 +42,5 @@ func (p *backoff) wait(ctx context.Context, wake <-chan struct{}) bool {
 	return true
 }
 
-// reset begins anew, after a success.
+// reset is called after a success.
 func (p *backoff) reset() { p.since = time.Time{} }

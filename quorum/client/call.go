@@ -11,16 +11,15 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// maxHops is how many hints in a row are followed before all nodes are asked: two nodes that take each other for the
-// active controller must not keep a caller busy.
+// maxHops limits consecutive redirects. Two nodes with stale state could otherwise redirect to each other for ever.
 const maxHops = 2
 
-// attemptTimeout bounds one attempt at a repeatable request: a node that is paused or cut off neither answers nor
-// refuses, and another may be active by now. A request that may not be repeated waits as long as its caller does.
+// attemptTimeout bounds one attempt of a repeatable request, because a paused or unreachable node never responds. Other
+// requests wait until the caller's deadline.
 const attemptTimeout = 3 * time.Second
 
-// call has a request answered by the active controller. What was certainly not done is repeated until ctx ends; what
-// may have been done is repeated only if the request is repeatable.
+// call sends a request to the active controller and retries until ctx is done. If an attempt may have taken effect, it
+// retries only if repeatable is set.
 func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Context, *grpc.ClientConn) error) error {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
@@ -41,7 +40,7 @@ func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Co
 			return err
 		}
 		if e.Code == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
-			c.clearActive(addr) // the next request must not be lost in the same hole
+			c.clearActive(addr) // do not send the next request to an unresponsive node
 		}
 		if !e.mayRepeat(repeatable) {
 			return err
@@ -61,8 +60,8 @@ func (c *Client) call(ctx context.Context, repeatable bool, send func(context.Co
 	}
 }
 
-// followHint draws the consequence of a refusal for who is believed to be active. It returns true when somebody else is
-// worth a try at once.
+// followHint updates the cached active controller after an error. It reports whether the error names another node to
+// try at once.
 func (c *Client) followHint(addr string, e *Error, hops int) bool {
 	if !e.wrongNode() && e.Code != controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
 		return false
@@ -77,7 +76,8 @@ func (c *Client) followHint(addr string, e *Error, hops int) bool {
 	return true
 }
 
-// contextError is the error of a call whose context has ended.
+// contextError returns the error for a call that ran out of time or could not find a controller. last is the error of
+// its latest attempt.
 func (c *Client) contextError(ctx context.Context, err, last error) error {
 	if errors.Is(err, ErrClosed) || c.life.Err() != nil {
 		return ErrClosed
@@ -102,25 +102,26 @@ func (c *Client) send(ctx context.Context, addr string, repeatable bool, send fu
 		ctx, cancel = context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 	}
-	ctx, trusted := c.cancelOnFailover(ctx, addr)
-	defer trusted()
+	ctx, release := c.cancelOnFailover(ctx, addr)
+	defer release()
 	ctx, a := withAttempt(ctx)
 	return c.attemptError(send(ctx, conn), a)
 }
 
-// suspectAfter is how long an attempt may go unanswered before the other nodes are asked who is active. A commit takes
-// milliseconds; the pause doubles with every time that the node proves to be active all the same.
+// suspectAfter is how long an attempt waits before the client checks for a failover. A commit normally takes
+// milliseconds. The interval doubles, up to suspectAfterMax, each time the node is still active.
 const (
 	suspectAfter    = 500 * time.Millisecond
 	suspectAfterMax = 4 * time.Second
 )
 
-// errMoved ends an attempt at a node that does not answer while another is active.
+// errMoved is the cause when cancelOnFailover cancels an attempt.
 var errMoved = errors.New("another node has become the active controller")
 
-// cancelOnFailover returns a context for one attempt at addr. It ends when the attempt is not answered and another node says that
-// it is active: a frozen process and a cut cable neither answer nor refuse, and the caller's deadline may be far away.
-func (c *Client) cancelOnFailover(parent context.Context, addr string) (ctx context.Context, trusted func()) {
+// cancelOnFailover returns a context for one attempt at addr. The context is cancelled if the attempt is slow and
+// another node reports that it is active. Without this, a request to a paused controller would hang until the caller's
+// deadline.
+func (c *Client) cancelOnFailover(parent context.Context, addr string) (ctx context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	timer := time.AfterFunc(suspectAfter, func() {
 		for wait := 2 * suspectAfter; ; wait = min(2*wait, suspectAfterMax) {
@@ -145,7 +146,7 @@ func (c *Client) cancelOnFailover(parent context.Context, addr string) (ctx cont
 	}
 }
 
-// attemptError turns the error of an attempt into an *Error.
+// attemptError converts err to an *Error. A transport error means an unknown outcome only if the request was sent.
 func (c *Client) attemptError(err error, a *attempt) error {
 	if err == nil {
 		return nil
@@ -156,10 +157,10 @@ func (c *Client) attemptError(err error, a *attempt) error {
 	if a.sent.Load() {
 		return outcomeUnknown(err)
 	}
-	return &Error{Code: controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, Message: "not reached: " + err.Error()}
+	return &Error{Code: controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, Message: "cannot reach the node: " + err.Error()}
 }
 
-// withLifetime returns a context that ends with the caller's or with the client.
+// withLifetime returns a child of ctx that is also cancelled by Close.
 func (c *Client) withLifetime(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(c.life, cancel)

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Keys of the gRPC metadata; package rpc has the same.
+// Keys of the gRPC metadata. They must match those in package rpc, which brokers may not import.
 const (
 	clusterIDKey = "skiff-cluster-id"
 	lineageKey   = "skiff-lineage"
@@ -23,45 +23,45 @@ const (
 	sessionKey = "skiff-session"
 )
 
-// maxAddresses bounds the addresses that a client knows (I20): those it was given and those it has learned.
+// maxAddresses limits the configured and discovered addresses of a client (I20).
 const maxAddresses = 64
 
-// Config is what a client starts from.
+// Config configures a Client.
 type Config struct {
-	// Controllers are the host:port of some quorum nodes, at least one.
+	// Controllers holds host:port of at least one quorum node.
 	Controllers []string
-	// ClusterID that the caller belongs to; empty if it does not know it yet. Then the first answer sets it.
+	// ClusterID is the caller's cluster. If it is empty, the first response sets it.
 	ClusterID string
-	// Lineage returns that of the caller's metadata, zero if it has none; nil for a caller that keeps no metadata.
+	// Lineage returns the lineage of the caller's metadata, or zero if it has none yet. It may be nil.
 	Lineage func() fsm.LineageID
 	// Dial connects to an address; nil means TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Logger; nil discards.
+	// Logger may be nil.
 	Logger hclog.Logger
 }
 
-// Client speaks to the quorum. Its methods may be called from any goroutine.
+// Client is a client of the quorum. It is safe for concurrent use.
 type Client struct {
 	cfg  Config
 	pool *pool
-	// life ends when the client is closed.
+	// life is cancelled by Close.
 	life context.Context //nolint:containedctx // the client's searches outlive the calls that begin them
 	stop context.CancelFunc
 
 	// mu guards the following.
 	mu        sync.Mutex
 	clusterID string
-	// active is who is believed to be the active controller, "" if nobody.
+	// active is the cached address of the active controller, or "".
 	active string
-	// known addresses, those of the configuration first.
+	// known holds the configured addresses, followed by the discovered ones.
 	known []string
 	// searching is the search in progress, nil if there is none.
 	searching *search
-	// reasons says by address why a node that a search asked is not the active controller; bounded by note.
+	// reasons records for each address why it is not the active controller. setReason bounds its size.
 	reasons map[string]string
 }
 
-// New makes a client. It connects when it is used.
+// New returns a client. It connects on first use.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Controllers) == 0 || len(cfg.Controllers) > maxAddresses {
 		return nil, fmt.Errorf("client: %d controllers given, want 1 to %d", len(cfg.Controllers), maxAddresses)
@@ -80,34 +80,35 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends every call, session and follow.
+// Close cancels all calls and streams.
 func (c *Client) Close() error {
 	c.stop()
 	return c.pool.close()
 }
 
-// ClusterID returns the cluster's id, "" before anybody has told it.
+// ClusterID returns the cluster id, or "" if it is not known yet.
 func (c *Client) ClusterID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.clusterID
 }
 
-// ActiveController returns who is believed to be the active controller, "" if nobody is.
+// ActiveController returns the cached address of the active controller, or "".
 func (c *Client) ActiveController() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.active
 }
 
-// addresses returns those that are known.
+// addresses returns a copy of the known addresses.
 func (c *Client) addresses() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.known)
 }
 
-// addAddress adds an address, and tells a search of it. An address beyond the bound takes the place of the oldest learned.
+// addAddress adds a discovered address and passes it to a running search. At the limit it evicts the oldest discovered
+// address.
 func (c *Client) addAddress(addr string) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return
@@ -143,7 +144,7 @@ func (c *Client) callMetadata() []string {
 	return pairs
 }
 
-// checkHeader compares the answering node's cluster with ours, and takes it over if we had none.
+// checkHeader returns an error if the node belongs to another cluster. A client without a cluster id adopts the node's.
 func (c *Client) checkHeader(addr string, header metadata.MD) error {
 	values := header.Get(clusterIDKey)
 	if len(values) == 0 || values[0] == "" {
@@ -160,7 +161,7 @@ func (c *Client) checkHeader(addr string, header metadata.MD) error {
 	return nil
 }
 
-// unary adds who we are to a call and looks at who answered.
+// unary is the interceptor that sends the cluster id and lineage and checks the response header.
 func (c *Client) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	var header metadata.MD
 	err := invoke(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), method, req, reply, conn, append(opts, grpc.Header(&header))...)
@@ -170,7 +171,7 @@ func (c *Client) unary(ctx context.Context, method string, req, reply any, conn 
 	return err
 }
 
-// stream adds who we are to a stream; its opener looks at the header.
+// stream is the interceptor that sends the cluster id and lineage. The code that opens a stream must call checkHeader.
 func (c *Client) stream(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	return open(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), desc, conn, method, opts...)
 }

@@ -33,7 +33,7 @@ func TestFindsTheActiveControllerWhicheverItIs(t *testing.T) {
 	}
 }
 
-// TestOneAddressIsEnoughToFindTheNextController: the node that the client is configured with is gone by then.
+// The only configured node dies, so the client needs the addresses that it has discovered.
 func TestOneAddressIsEnoughToFindTheNextController(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, _ *client.Client) {
 		c, err := client.New(client.Config{Controllers: []string{q.Node(0).Addr}, Dial: q.Dial})
@@ -49,7 +49,7 @@ func TestOneAddressIsEnoughToFindTheNextController(t *testing.T) {
 	})
 }
 
-// TestStatusIsThatOfTheActiveController: of the one that is active now, also when the last one does not answer any more.
+// ActiveStatus finds the new controller although the previous one no longer responds.
 func TestStatusIsThatOfTheActiveController(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		for i := range 3 {
@@ -62,7 +62,7 @@ func TestStatusIsThatOfTheActiveController(t *testing.T) {
 		}
 		q.Lead(-1)
 		if status, err := c.ActiveStatus(within(t, time.Second)); err == nil {
-			t.Errorf("nobody leads, and the status is %v", status)
+			t.Errorf("without a leader the status is %v", status)
 		}
 	})
 }
@@ -79,7 +79,7 @@ func TestFailoverIsFoundInTensOfMilliseconds(t *testing.T) {
 				b := register(t, c, 1)
 				end(q)
 				q.Lead(-1)
-				time.Sleep(300 * time.Millisecond) // nobody leads
+				time.Sleep(300 * time.Millisecond) // no leader
 				asked := make(chan error, 1)
 				begin := time.Now()
 				go func() {
@@ -95,7 +95,7 @@ func TestFailoverIsFoundInTensOfMilliseconds(t *testing.T) {
 				took := time.Since(led)
 				t.Logf("found %s after the claim, %s after the request", took, time.Since(begin))
 				if name == "blackholed" {
-					return // the request itself is lost in the hole; see TestRequestInABlackholeIsRepeatedElsewhere
+					return // the request is dropped; see TestRequestInABlackholeIsRepeatedElsewhere
 				}
 				if took > 100*time.Millisecond {
 					t.Fatalf("found %s after the claim", took)
@@ -125,13 +125,13 @@ func TestRequestInABlackholeIsRepeatedElsewhere(t *testing.T) {
 	})
 }
 
-// anonymous takes a request's id away, by which a retry is known.
+// anonymous removes the request id.
 func anonymous(req *controllerv1.CreateTopicsRequest) *controllerv1.CreateTopicsRequest {
 	req.Context = nil
 	return req
 }
 
-// TestAnIdentifiedRequestIsRepeatedElsewhere after its outcome is unknown: whoever decides it again gives the first answer.
+// A request with an id is retried after OUTCOME_UNKNOWN and gets the response of the first attempt.
 func TestAnIdentifiedRequestIsRepeatedElsewhere(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
@@ -166,8 +166,8 @@ func TestAnIdentifiedRequestIsRepeatedElsewhere(t *testing.T) {
 	})
 }
 
-// TestRequestToAFrozenControllerEndsWhenAnotherIsActive: its caller has a deadline far away, and is told within a second
-// that the outcome is unknown; its next request goes to the new active controller at once.
+// Despite a distant deadline, the caller gets OUTCOME_UNKNOWN within a second of the failover. Its next request goes
+// straight to the new controller.
 func TestRequestToAFrozenControllerEndsWhenAnotherIsActive(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
@@ -178,7 +178,7 @@ func TestRequestToAFrozenControllerEndsWhenAnotherIsActive(t *testing.T) {
 			_, err := c.CreateTopics(within(t, time.Minute), anonymous(topicsRequest("t")))
 			asked <- err
 		}()
-		time.Sleep(2 * time.Second) // nobody else is active yet: the caller waits
+		time.Sleep(2 * time.Second) // no other node is active yet, so the caller waits
 		select {
 		case err := <-asked:
 			t.Fatalf("answered with %v while no other node was active", err)
@@ -190,7 +190,7 @@ func TestRequestToAFrozenControllerEndsWhenAnotherIsActive(t *testing.T) {
 			t.Fatalf("got %v", e)
 		}
 		if took := time.Since(led); took > 1500*time.Millisecond {
-			t.Fatalf("told %s after another was active", took)
+			t.Fatalf("the call returned %s after the failover", took)
 		}
 		begin := time.Now()
 		if _, err := c.CreateTopics(within(t, time.Minute), topicsRequest("u")); err != nil && client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
@@ -202,9 +202,9 @@ func TestRequestToAFrozenControllerEndsWhenAnotherIsActive(t *testing.T) {
 	})
 }
 
-// TestSlowAnswerOfTheActiveControllerIsWaitedFor: suspicion alone ends nothing.
+// A slow response does not cancel the attempt while the node is still active.
 func TestSlowAnswerOfTheActiveControllerIsWaitedFor(t *testing.T) {
-	const delay = 2 * time.Second // less than an attempt may take, more than arouses suspicion
+	const delay = 2 * time.Second // between suspectAfter and attemptTimeout
 	bubble(t, rpctest.Options{LogDelay: delay}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
 		begin := time.Now()
@@ -311,12 +311,11 @@ func TestSessionEndsWhenTheNodeIsDeposedAndTheNextOpensElsewhere(t *testing.T) {
 	})
 }
 
-// TestSessionIsNotOpenedAtAFrozenControllerWhenAnotherIsActive: a broker that believes in a controller that was frozen has
-// a session with the next one well before a local cluster's grace of 3 s is over.
+// A broker whose cached controller is paused must reach the new one well within 3 s, the session timeout of `skiff up`.
 func TestSessionIsNotOpenedAtAFrozenControllerWhenAnotherIsActive(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
-		b := register(t, c, 1) // now it believes in node 0
+		b := register(t, c, 1) // caches node 0
 		q.Node(0).Blackhole(true)
 		q.Lead(1)
 		begin := time.Now()

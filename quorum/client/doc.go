@@ -1,20 +1,19 @@
-// Package client is how brokers and tools speak to the quorum.
+// Package client is the quorum client of brokers and tools. It keeps one connection for each quorum node.
 //
-// It finds the active controller among the addresses it was given and those it learns, repeats what was certainly not
-// done until the caller's context ends, and says so when it cannot be told whether something was done. It keeps one
-// connection for each address.
+// # Retries
+//
+// A request that had no effect is retried until the caller's context is done. If the outcome of an attempt is unknown,
+// the client retries only requests that are idempotent or have a request id. Otherwise it returns OUTCOME_UNKNOWN, and
+// the caller must check the metadata before it repeats the request.
 //
 // # Finding the active controller
 //
-// The client remembers who answered last. When that node is gone or says that it is not active any longer, its hint is
-// tried at once; after that one search, shared by everybody who waits, asks all known addresses side by side. The pause
-// between two questions to one address grows with the outage: it is a tenth of the time since the search began, at least
-// 20 ms and at most 1 s, with jitter. So an active controller is found within a tenth of the outage it ended, and many
-// clients do not ask in step.
+// The client caches the address of the active controller and follows redirects. If that fails, all waiting calls share
+// one search, which polls every known address in parallel. The polling interval is a tenth of the time since the search
+// began, between 20 ms and 1 s, with jitter.
 //
-// # Following
+// # Following the metadata
 //
-// [Client.Follow] keeps the caller's metadata up to date from one source at a time, the active controller by preference.
-// It leaves a source that is silent, cut off from the quorum's leader, behind the caller, or not the active controller
-// while that one can be reached.
+// [Client.Follow] streams the metadata from one quorum node, called the source, and prefers the active controller. It
+// switches to another node if the source is silent, has lost contact with the leader, or is behind the caller.
 package client

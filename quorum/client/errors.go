@@ -10,14 +10,14 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Error is a refusal by the quorum, or what is left to say when the caller's context has ended.
+// Error is a rejection by the quorum, or the result of a request that timed out.
 type Error struct {
-	// Code says why. OUTCOME_UNKNOWN: it may take effect, or may have. REQUEST_TIMED_OUT: the context ended, and nothing
-	// was done.
+	// Code classifies the error. After REQUEST_TIMED_OUT the request had no effect. After OUTCOME_UNKNOWN it may have
+	// taken effect, or may do so later.
 	Code controllerv1.ErrorCode
-	// Message is a sentence with the values that differ.
+	// Message describes the error for a user.
 	Message string
-	// ActiveController is the host:port that the refusing node took for the active controller, if it named one.
+	// ActiveController is host:port of the active controller according to the rejecting node. It may be empty.
 	ActiveController string
 }
 
@@ -36,7 +36,7 @@ func CodeOf(err error) controllerv1.ErrorCode {
 // ErrClosed is returned when the client was closed.
 var ErrClosed = errors.New("the client is closed")
 
-// refusalOf returns the refusal that a node attached to a status, nil if no node did.
+// refusalOf returns the detail of a gRPC status as an *Error, or nil if there is no such detail.
 func refusalOf(err error) *Error {
 	s, ok := status.FromError(err)
 	if !ok {
@@ -50,7 +50,7 @@ func refusalOf(err error) *Error {
 	return nil
 }
 
-// refusalIn returns the refusal in err, nil if there is none.
+// refusalIn is like refusalOf, but also finds an *Error in err's chain.
 func refusalIn(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
@@ -59,7 +59,7 @@ func refusalIn(err error) *Error {
 	return refusalOf(err)
 }
 
-// notDoneCodes say that nothing was done and that the same request may succeed later or elsewhere.
+// notDoneCodes are the codes of requests that had no effect and may succeed later or on another node.
 var notDoneCodes = map[controllerv1.ErrorCode]bool{
 	controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER:    true,
 	controllerv1.ErrorCode_ERROR_CODE_OVERLOADED:        true,
@@ -70,19 +70,17 @@ var notDoneCodes = map[controllerv1.ErrorCode]bool{
 
 func (e *Error) notDone() bool { return notDoneCodes[e.Code] }
 
-// mayRepeat tells whether a request that was refused so may be sent again: certainly if it was not done, and else if
-// doing it twice is as good as once.
+// mayRepeat reports whether the request can be retried after this error.
 func (e *Error) mayRepeat(repeatable bool) bool {
 	return e.notDone() || repeatable && e.Code == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN
 }
 
-// wrongNode tells whether another node may be the one to ask.
+// wrongNode reports whether the retry should go to another node.
 func (e *Error) wrongNode() bool {
 	return e.notDone() && e.Code != controllerv1.ErrorCode_ERROR_CODE_OVERLOADED && e.Code != controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED
 }
 
-// timedOut is the error of a request that was certainly not done when its context ended. The reasons say why no node is
-// the active controller, as reasonsText gives them.
+// timedOut returns the error for a request that timed out without any effect. reasons is the result of reasonsText.
 func timedOut(ctx context.Context, last error, reasons string) error {
 	e := &Error{Code: controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT}
 	switch {
@@ -91,23 +89,23 @@ func timedOut(ctx context.Context, last error, reasons string) error {
 	case last == nil:
 		e.Message = fmt.Sprintf("no active controller was found: %v", context.Cause(ctx))
 	default:
-		e.Message = fmt.Sprintf("nothing was done before the deadline; the last attempt: %v", last)
+		e.Message = fmt.Sprintf("the request timed out and was not applied; last error: %v", last)
 	}
 	return e
 }
 
-// outcomeUnknown is the error of a request that was sent and not answered.
+// outcomeUnknown returns the error for a request that was sent but got no response.
 func outcomeUnknown(last error) *Error {
 	return &Error{
 		Code:    controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN,
-		Message: fmt.Sprintf("the request was sent and its answer did not arrive: %v", last),
+		Message: fmt.Sprintf("the request was sent but got no response, so it may have been applied: %v", last),
 	}
 }
 
-// otherCluster is the error of an answer that comes from another cluster.
+// otherCluster returns the error for a response from another cluster.
 func otherCluster(addr, own, theirs string) *Error {
 	return &Error{
 		Code:    controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
-		Message: fmt.Sprintf("%s belongs to cluster %q, this client to cluster %q", addr, theirs, own),
+		Message: fmt.Sprintf("%s belongs to cluster %q, but this client belongs to cluster %q", addr, theirs, own),
 	}
 }

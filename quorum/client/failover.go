@@ -7,25 +7,24 @@ import (
 	"sync/atomic"
 )
 
-// Claimed tells the client which address belongs to the newest claim that its caller has seen in the metadata. It is
-// taken for the active controller's until it proves otherwise, which is sooner than any search: the metadata may come
-// from another node while the last active controller neither answers nor refuses.
+// Claimed sets the active controller's address. A broker calls it when it sees a new claim in the metadata, which is
+// faster than waiting for requests to the old controller to time out.
 func (c *Client) Claimed(addr string) {
 	c.addAddress(addr)
 	c.setActive(addr)
 }
 
-// movedError ends a stream because another source is to be preferred, which was found by somebody else than the
-// stream's own goroutine.
+// movedError is an errMove that carries the new source. The seeker uses it, because it runs on another goroutine and
+// must not write followState.want.
 type movedError struct{ to string }
 
 // Error names the other source.
 func (e *movedError) Error() string { return fmt.Sprintf("%v: %s", errMove, e.to) }
 
-// Is makes it an errMove.
+// Is makes the error match errMove.
 func (e *movedError) Is(target error) bool { return target == errMove }
 
-// preferMoveTarget takes the source that a stream was left for.
+// preferMoveTarget selects the source that a movedError names for the next stream.
 func (f *followState) preferMoveTarget(err error) {
 	var moved *movedError
 	if errors.As(err, &moved) {
@@ -33,15 +32,15 @@ func (f *followState) preferMoveTarget(err error) {
 	}
 }
 
-// seeker looks for another active controller while a source is silent. A process that is frozen, or a cable that was
-// cut, is found only by its silence, and the next controller need not wait until that has lasted long enough to leave.
+// seeker searches for a new active controller while the source is silent. After a failover the client can then switch
+// without waiting for idleTimeout.
 type seeker struct {
 	client *Client
 	addr   string
 	busy   atomic.Bool
 }
 
-// seek ends the stream if another node is active, or becomes active before the stream ends.
+// seek cancels the stream if the search finds that another node is active.
 func (s *seeker) seek(ctx context.Context, leave context.CancelCauseFunc) {
 	if !s.busy.CompareAndSwap(false, true) {
 		return

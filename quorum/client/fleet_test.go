@@ -26,9 +26,8 @@ import (
 // upTimeout is how long it may take from the last registration until every broker of a fleet is unfenced.
 const upTimeout = time.Minute
 
-// fleet is brokers that beat once a second, each at its own moment of it and from its registration on. They share the process
-// with the controller, which brokers do not: so each is one goroutine that leaves no garbage, and the frames on its connection
-// are those of a broker.
+// fleet simulates brokers that each send one heartbeat a second, spread over the second. They run in the controller's
+// process, so they write raw HTTP/2 frames without allocating, to keep their own cost out of the measurement.
 type fleet struct {
 	tb      testing.TB
 	node    *rpctest.Node
@@ -36,7 +35,7 @@ type fleet struct {
 	size    int
 	begin   time.Time
 	brokers []*beater
-	// ctx ends with the first error, which is its cause.
+	// ctx is cancelled with the first error.
 	ctx  context.Context //nolint:containedctx // it is the life of the fleet
 	fail context.CancelCauseFunc
 	wg   sync.WaitGroup
@@ -54,8 +53,8 @@ type beater struct {
 	times []beatTimes
 }
 
-// beatTimes are what one heartbeat took from the moment at which its broker began to write it: until it was stamped, and
-// until its answer was read. Late is how long after its time it was written.
+// beatTimes holds the latencies of one heartbeat. stamped and answered run from the start of the write until the server
+// recorded it and until the response arrived. late is the delay of the write itself.
 type beatTimes struct{ stamped, answered, late time.Duration }
 
 func newFleet(tb testing.TB, node *rpctest.Node, size int, dial func(context.Context) (net.Conn, error)) *fleet {
@@ -63,7 +62,7 @@ func newFleet(tb testing.TB, node *rpctest.Node, size int, dial func(context.Con
 	return &fleet{tb: tb, node: node, dial: dial, size: size, begin: time.Now(), ctx: ctx, fail: fail, up: make(chan struct{})}
 }
 
-// start has every broker register and beat, and returns when all are unfenced.
+// start registers all brokers, starts their heartbeats, and waits until all are unfenced.
 func (f *fleet) start() {
 	f.tb.Helper()
 	c, err := client.New(client.Config{Controllers: []string{f.node.Addr}, Dial: func(ctx context.Context, _ string) (net.Conn, error) { return f.dial(ctx) }})
@@ -82,7 +81,7 @@ func (f *fleet) start() {
 		if err != nil {
 			f.tb.Fatal(err)
 		}
-		context.AfterFunc(f.ctx, func() { _ = conn.Close() }) // who reads from it gets the error
+		context.AfterFunc(f.ctx, func() { _ = conn.Close() }) // the reader reports the error
 		phase := time.Second * time.Duration(id) / time.Duration(f.size)
 		first := f.begin.Add(phase + time.Since(f.begin).Truncate(time.Second) + time.Second)
 		f.wg.Go(func() {
@@ -100,7 +99,7 @@ func (f *fleet) start() {
 	}
 }
 
-// measure returns when so many heartbeats of every broker were measured.
+// measure waits until the given number of heartbeats has been measured for every broker.
 func (f *fleet) measure(beats int) {
 	f.tb.Helper()
 	f.beats.Store(int64(beats))
@@ -158,17 +157,17 @@ func (f *fleet) beat(br *beater, conn net.Conn, due time.Time) error {
 	}
 }
 
-// rawSession is a BrokerService.Session in HTTP/2 frames. What a broker receives in the life of a benchmark fits the windows
-// that it begins with.
+// rawSession is a BrokerService.Session in raw HTTP/2 frames. It sends no window updates, because the initial windows
+// are large enough for a benchmark.
 type rawSession struct {
 	frames  *http2.Framer
 	message []byte
 }
 
-// grpcPrefix is the length of what stands before a message: a byte for compression and its length.
+// grpcPrefix is the size of gRPC's message header: a compression flag and a length.
 const grpcPrefix = 5
 
-// openRawSession returns when the node has sent its header. A gRPC server speaks first.
+// openRawSession opens a session and waits for the response header.
 func openRawSession(conn net.Conn) (*rawSession, error) {
 	s := &rawSession{frames: http2.NewFramer(conn, bufio.NewReaderSize(conn, 512))}
 	s.frames.SetReuseFrames()

@@ -13,35 +13,35 @@ import (
 )
 
 const (
-	// idleTimeout is how long a source may say nothing. Beats come every 500 ms.
+	// idleTimeout closes a stream without messages. A healthy source sends a beat every 500 ms.
 	idleTimeout = 3 * time.Second
-	// suspectSourceAfter is the silence after which others are asked who is active: a beat is late. The quorum's members take
-	// about as long to notice.
+	// suspectSourceAfter is the idle time after which the client checks for a failover. Raft needs about as long to
+	// notice a silent leader.
 	suspectSourceAfter = 700 * time.Millisecond
-	// contactMax is how old the source's contact with the quorum's leader may be before a better source is looked for.
+	// contactMax is how long the source can be without leader contact before the client looks for a better one.
 	contactMax = 3 * time.Second
-	// reviewEvery is how often the choice of the source is thought over.
+	// reviewEvery is the minimum interval between checks for a better source.
 	reviewEvery = time.Second
 )
 
-// FollowConfig is how a caller is kept up to date. The functions are called by one goroutine, one at a time.
+// FollowConfig holds the callbacks of Follow. They are never called concurrently.
 type FollowConfig struct {
-	// Name of the caller in the logs of its source, for example "broker 2".
+	// Name identifies the caller in the quorum's logs, for example "broker 2".
 	Name string
-	// Position returns where the caller stands: its lineage, zero for none, and the metadata offset that it needs next.
-	// It is asked at the beginning of each stream.
+	// Position returns the caller's lineage, or zero if it has none, and the next metadata offset that it needs. Each
+	// stream starts there.
 	Position func() (fsm.LineageID, int64)
 	// Snapshot replaces the caller's image.
 	Snapshot func(*fsm.Image) error
-	// Entry folds one entry. Entries come in order and without a gap, but for a snapshot between.
+	// Entry applies one entry. Each entry directly follows the previous entry or snapshot.
 	Entry func(*controllerv1.EntryApplied) error
-	// Beat says that the source lives; nil if the caller does not care. It is also called with Behind set.
+	// Beat receives every keepalive, also from a source that is behind the caller. It may be nil.
 	Beat func(*controllerv1.Beat)
 }
 
-// Follow keeps the caller up to date until ctx ends, and returns its error. It returns an *Error before that only where
-// no source can help: INCONSISTENT_CLUSTER_ID, or LINEAGE_BEHIND when every known node says so. An error of Snapshot or
-// Entry ends the stream; the next one begins at the caller's Position.
+// Follow streams the metadata to the callbacks until ctx is done, and returns the context's error. It returns an *Error
+// earlier if no node can serve the caller: INCONSISTENT_CLUSTER_ID or LINEAGE_BEHIND. If Snapshot or Entry fails,
+// Follow opens a new stream at the caller's Position.
 func (c *Client) Follow(ctx context.Context, cfg FollowConfig) error {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
@@ -67,29 +67,29 @@ func (c *Client) Follow(ctx context.Context, cfg FollowConfig) error {
 	return context.Cause(ctx)
 }
 
-// errMove ends a stream because another source is to be preferred.
-var errMove = errors.New("another source is better")
+// errMove ends a stream in order to switch to a better source.
+var errMove = errors.New("switching to a better quorum node")
 
-// followState is a caller of Follow. One goroutine owns it.
+// followState is the state of one call of Follow, across streams. Only the goroutine of that call uses it.
 type followState struct {
 	client  *Client
 	cfg     FollowConfig
 	backoff backoff
 
-	// want is the source to take next, "" for the usual choice.
+	// want overrides the choice of the next source if it is not empty.
 	want string
-	// turn counts the choices, so that each known source has its turn when none is believed to be active.
+	// turn is the round-robin position, used while the active controller is unknown.
 	turn int
-	// refused holds the nodes that do not know the caller's lineage, since a stream last worked.
+	// refused holds the nodes that have rejected the caller's identity since the last healthy stream.
 	refused map[string]error
-	// retryAfter are the sources that failed, until when.
+	// retryAfter holds, for each failed source, the time until which it is avoided.
 	retryAfter map[string]time.Time
 }
 
-// sourceRetryDelay is how long a source that failed is not preferred.
+// sourceRetryDelay is how long a failed source is avoided.
 const sourceRetryDelay = 2 * time.Second
 
-// choose picks the next source: the one that is wanted, the active controller, or the next that did not just fail.
+// choose returns the next source: want, else the active controller, else the next node that has not failed recently.
 func (f *followState) choose() string {
 	if addr := f.want; addr != "" {
 		f.want = ""
@@ -118,9 +118,9 @@ func (f *followState) failedRecently(addr string) bool {
 	return ok
 }
 
-// onStreamEnd draws the consequences of the end of a stream. It returns an error if no source can help.
+// onStreamEnd records why a stream ended. It returns an error if no node can serve the caller.
 func (f *followState) onStreamEnd(addr string, err error) error {
-	f.client.cfg.Logger.Debug("left a source of the metadata", "address", addr, "reason", err)
+	f.client.cfg.Logger.Debug("metadata stream closed", "address", addr, "reason", err)
 	if !errors.Is(err, errMove) {
 		f.client.clearActive(addr)
 		if len(f.retryAfter) < maxAddresses {
@@ -143,13 +143,13 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 	f.refused[addr] = e
 	for _, known := range f.client.addresses() {
 		if f.refused[known] == nil {
-			return nil // this one may be behind itself
+			return nil // this node may still accept the caller
 		}
 	}
 	return e
 }
 
-// follow takes one stream from one source until it ends. The error says why.
+// follow reads one stream from addr and returns the error that ended it.
 func (f *followState) follow(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -210,7 +210,7 @@ func causeOr(ctx context.Context, err error) error {
 	return err
 }
 
-// idleTimers ends a stream whose source says nothing while it is listened to.
+// idleTimers run while the client waits for the next message of a stream.
 type idleTimers struct {
 	timeout, suspect *time.Timer
 }
@@ -218,7 +218,7 @@ type idleTimers struct {
 func newIdleTimers(ctx context.Context, leave context.CancelCauseFunc, other *seeker) idleTimers {
 	return idleTimers{
 		timeout: time.AfterFunc(idleTimeout, func() {
-			leave(fmt.Errorf("the source said nothing for %s", idleTimeout))
+			leave(fmt.Errorf("no message from the quorum node for %s", idleTimeout))
 		}),
 		suspect: time.AfterFunc(suspectSourceAfter, func() { other.seek(ctx, leave) }),
 	}

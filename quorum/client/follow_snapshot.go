@@ -9,18 +9,18 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// maxSnapshotBytes bounds the snapshot that is accepted (I20). It is read as it arrives, so this is not memory.
+// maxSnapshotBytes is the largest accepted snapshot (I20). The encoded bytes are streamed, not buffered.
 const maxSnapshotBytes = 4 << 30
 
-// errAborted is the end of a snapshot that did not arrive as a whole.
+// errAborted stops the decoder of an incomplete snapshot.
 var errAborted = errors.New("the snapshot was interrupted")
 
-// snapshotReceiver reads a snapshot while it arrives: a goroutine decodes what add writes into a pipe.
+// snapshotReceiver decodes a snapshot while it arrives. add writes to a pipe, and a goroutine reads from it.
 type snapshotReceiver struct {
 	begin   *controllerv1.SnapshotBegin
 	arrived int64
 	pipe    *io.PipeWriter
-	// read receives the image, or why there is none. Invariant: capacity 1, one send.
+	// read receives the decoder's result. It has capacity 1.
 	read chan readResult
 }
 
@@ -31,7 +31,7 @@ type readResult struct {
 
 func newSnapshotReceiver(begin *controllerv1.SnapshotBegin) (*snapshotReceiver, error) {
 	if size := begin.GetSizeBytes(); size <= 0 || size > maxSnapshotBytes {
-		return nil, fmt.Errorf("a snapshot of %d bytes was announced, want 1 to %d", size, int64(maxSnapshotBytes))
+		return nil, fmt.Errorf("invalid snapshot size of %d bytes, want 1 to %d", size, int64(maxSnapshotBytes))
 	}
 	r, w := io.Pipe()
 	a := &snapshotReceiver{begin: begin, pipe: w, read: make(chan readResult, 1)}
@@ -40,7 +40,7 @@ func newSnapshotReceiver(begin *controllerv1.SnapshotBegin) (*snapshotReceiver, 
 		if err == nil {
 			err = checkEOF(r)
 		}
-		_ = r.CloseWithError(err) // fails every later write; it returns nil by its contract
+		_ = r.CloseWithError(err) // makes later writes fail; always returns nil
 		a.read <- readResult{img, err}
 	}()
 	return a, nil
@@ -50,12 +50,12 @@ func newSnapshotReceiver(begin *controllerv1.SnapshotBegin) (*snapshotReceiver, 
 func checkEOF(r io.Reader) error {
 	n, err := io.Copy(io.Discard, io.LimitReader(r, 1))
 	if err == nil && n > 0 {
-		err = errors.New("bytes follow the snapshot's trailer")
+		err = errors.New("unexpected data after the snapshot's trailer")
 	}
 	return err
 }
 
-// add takes the next piece.
+// add passes the next chunk to the decoder.
 func (a *snapshotReceiver) add(piece []byte) error {
 	a.arrived += int64(len(piece))
 	if a.arrived > a.begin.GetSizeBytes() {
@@ -67,11 +67,11 @@ func (a *snapshotReceiver) add(piece []byte) error {
 	return nil
 }
 
-// finish returns the image, if it is the one that was announced.
+// finish returns the image after checking it against the SnapshotBegin message.
 func (a *snapshotReceiver) finish() (*fsm.Image, error) {
 	if a.arrived != a.begin.GetSizeBytes() {
 		a.abort()
-		return nil, fmt.Errorf("the snapshot has %d bytes, %d were announced", a.arrived, a.begin.GetSizeBytes())
+		return nil, fmt.Errorf("received %d bytes of the snapshot, expected %d", a.arrived, a.begin.GetSizeBytes())
 	}
 	if err := a.pipe.Close(); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
@@ -82,13 +82,13 @@ func (a *snapshotReceiver) finish() (*fsm.Image, error) {
 	}
 	announced := fsm.LineageID{Number: a.begin.GetLineage().GetNumber(), UUID: fsm.UUID(padded(a.begin.GetLineage().GetUuid()))}
 	if res.img.Lineage().ID != announced || res.img.NextOffset() != a.begin.GetNextMetadataOffset() {
-		return nil, fmt.Errorf("the snapshot is of lineage %s at %d, announced was lineage %s at %d",
+		return nil, fmt.Errorf("the snapshot has lineage %s and offset %d, expected lineage %s and offset %d",
 			res.img.Lineage().ID, res.img.NextOffset(), announced, a.begin.GetNextMetadataOffset())
 	}
 	return res.img, nil
 }
 
-// padded returns the first 16 bytes of b, with zeros if there are less: a malformed uuid equals none.
+// padded truncates or zero-pads b to 16 bytes, so that a malformed UUID can be compared and printed.
 func padded(b []byte) (u [16]byte) {
 	if len(b) == len(u) {
 		copy(u[:], b)
@@ -96,5 +96,5 @@ func padded(b []byte) (u [16]byte) {
 	return u
 }
 
-// abort ends an assembly whose snapshot will not be complete.
+// abort stops the decoder.
 func (a *snapshotReceiver) abort() { a.pipe.CloseWithError(errAborted) }

@@ -101,7 +101,7 @@ func TestSnapshotThatIsNotWhatWasAnnouncedIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzAssembly feeds a snapshot that a source has made up, cut anywhere. What is accepted must be the announced image.
+// Any bytes in any chunk size must either be rejected or decode to the announced image.
 func FuzzAssembly(f *testing.F) {
 	img, data := encodedImage(f)
 	f.Add(data, uint16(100))

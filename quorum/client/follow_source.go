@@ -12,19 +12,19 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// source is one stream, and what it has shown of the node that serves it.
+// source is the state of one Follow stream.
 type source struct {
 	*followState
 	addr  string
 	since time.Time
 	idle  idleTimers
-	// snapshot is a snapshot that is arriving, nil if there is none.
+	// snapshot is not nil while a snapshot is being received.
 	snapshot *snapshotReceiver
-	// reviewed is when the choice of this source was last thought over.
+	// reviewed is the time of the last check for a better source.
 	reviewed time.Time
 }
 
-// recv waits for the next message. Only then the silence counts: while the caller works the source cannot be heard.
+// recv waits for the next message. The idle timers run only here, so that a slow callback is not blamed on the source.
 func (s *source) recv(_ context.Context, stream grpc.ServerStreamingClient[controllerv1.FollowResponse]) (*controllerv1.FollowResponse, error) {
 	s.idle.start()
 	msg, err := stream.Recv()
@@ -35,15 +35,15 @@ func (s *source) recv(_ context.Context, stream grpc.ServerStreamingClient[contr
 	return msg, nil
 }
 
-// handle hands a message to the caller.
+// handle passes a message to the matching callback.
 func (s *source) handle(ctx context.Context, msg *controllerv1.FollowResponse) error {
 	switch kind := msg.GetKind().(type) {
 	case *controllerv1.FollowResponse_Entry:
 		if s.snapshot != nil {
-			return errors.New("an entry came within a snapshot")
+			return errors.New("protocol error: received an entry during a snapshot")
 		}
 		if err := s.cfg.Entry(kind.Entry); err != nil {
-			return fmt.Errorf("take entry at metadata offset %d: %w", kind.Entry.GetFirstMetadataOffset(), err)
+			return fmt.Errorf("apply entry at metadata offset %d: %w", kind.Entry.GetFirstMetadataOffset(), err)
 		}
 		s.markHealthy()
 		return nil
@@ -53,17 +53,17 @@ func (s *source) handle(ctx context.Context, msg *controllerv1.FollowResponse) e
 		return s.beginSnapshot(kind.SnapshotBegin)
 	case *controllerv1.FollowResponse_SnapshotBytes:
 		if s.snapshot == nil {
-			return errors.New("a piece of a snapshot came without its beginning")
+			return errors.New("protocol error: received snapshot data before SnapshotBegin")
 		}
 		return s.snapshot.add(kind.SnapshotBytes.GetData())
 	case *controllerv1.FollowResponse_SnapshotEnd:
 		return s.endSnapshot()
 	default:
-		return nil // a newer source may say more than this client knows
+		return nil // ignore message types of newer versions
 	}
 }
 
-// markHealthy notes that the stream does what it is for.
+// markHealthy clears the failure state after the stream has made progress.
 func (s *source) markHealthy() {
 	s.backoff.reset()
 	clear(s.refused)
@@ -72,7 +72,7 @@ func (s *source) markHealthy() {
 
 func (s *source) beginSnapshot(begin *controllerv1.SnapshotBegin) error {
 	if s.snapshot != nil {
-		return errors.New("a snapshot began within a snapshot")
+		return errors.New("protocol error: received SnapshotBegin during a snapshot")
 	}
 	a, err := newSnapshotReceiver(begin)
 	s.snapshot = a
@@ -82,7 +82,7 @@ func (s *source) beginSnapshot(begin *controllerv1.SnapshotBegin) error {
 func (s *source) endSnapshot() error {
 	a := s.snapshot
 	if a == nil {
-		return errors.New("a snapshot ended that had not begun")
+		return errors.New("protocol error: received SnapshotEnd before SnapshotBegin")
 	}
 	s.snapshot = nil
 	img, err := a.finish()
@@ -90,13 +90,13 @@ func (s *source) endSnapshot() error {
 		return err
 	}
 	if err := s.cfg.Snapshot(img); err != nil {
-		return fmt.Errorf("take snapshot at metadata offset %d: %w", img.NextOffset(), err)
+		return fmt.Errorf("load snapshot at metadata offset %d: %w", img.NextOffset(), err)
 	}
 	s.markHealthy()
 	return nil
 }
 
-// handleBeat tells the caller, and thinks over whether to stay.
+// handleBeat passes a beat to the caller and periodically checks for a better source.
 func (s *source) handleBeat(ctx context.Context, beat *controllerv1.Beat) error {
 	active := beat.GetActiveController()
 	if active != "" {
@@ -137,7 +137,7 @@ func (s *source) move(to string) error {
 	return errMove
 }
 
-// isActive asks a node whether it is active: a hint may be old, or name an address that cannot be reached from here.
+// isActive checks that addr is the active controller. The address in a beat may be outdated or unreachable from here.
 func (s *source) isActive(ctx context.Context, addr string) bool {
 	st, err := s.client.probeOnce(ctx, addr)
 	if err != nil || !st.GetActive() {
@@ -147,7 +147,7 @@ func (s *source) isActive(ctx context.Context, addr string) bool {
 	return true
 }
 
-// findBetter looks among the other nodes for one that hears the leader and has what the caller needs.
+// findBetter queries the other nodes in parallel and returns the first better source, or "".
 func (s *source) findBetter(ctx context.Context, beat *controllerv1.Beat) string {
 	_, next := s.cfg.Position()
 	others := s.client.addresses()
@@ -174,7 +174,8 @@ func (s *source) findBetter(ctx context.Context, beat *controllerv1.Beat) string
 	return ""
 }
 
-// isBetterSource tells whether a node is a better source than the one that sent beat, for a caller that needs next.
+// isBetterSource reports whether the node with status st is better than the sender of beat, for a caller at offset
+// next.
 func isBetterSource(st *quorumv1.StatusResponse, next int64, beat *controllerv1.Beat) bool {
 	if st.GetFrozen() != "" || st.GetNextMetadataOffset() < next {
 		return false

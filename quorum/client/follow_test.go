@@ -28,7 +28,7 @@ func TestFollowThroughSnapshotAndSuffix(t *testing.T) {
 			t.Fatal(err)
 		}
 		reserve(t, c, b, 5)
-		stop = follow(c, f.config("broker 1")) // goes on where it was
+		stop = follow(c, f.config("broker 1")) // resumes at its position
 		eventually(t, 3*time.Second, "caught up", func() bool { return f.image().NextOffset() == q.Node(0).Image().NextOffset() })
 		f.wantSame(q.Node(0))
 		if snapshots, entries := f.counts(); snapshots != 1 || entries != 10 {
@@ -112,7 +112,7 @@ func TestFollowLeavesASourceThatIsBehind(t *testing.T) {
 		_ = stop()
 		before := f.image().NextOffset()
 
-		// A client that knows nobody else but a node that is behind: it holds, and never takes the old snapshot.
+		// A client that knows only a lagging node must wait instead of loading that node's older snapshot.
 		behind, err := client.New(client.Config{Controllers: []string{q.Node(1).Addr}, Dial: q.Dial})
 		if err != nil {
 			t.Fatal(err)
@@ -124,7 +124,7 @@ func TestFollowLeavesASourceThatIsBehind(t *testing.T) {
 		if got := f.image().NextOffset(); got != before {
 			t.Fatalf("it went from %d to %d", before, got)
 		}
-		// Now the node with everything leads, and the beats of the one behind name it.
+		// The up-to-date node becomes the leader, and the lagging node's beats carry its address.
 		q.Lead(0)
 		eventually(t, 5*time.Second, "found the one that has everything", func() bool {
 			return f.image().NextOffset() == q.Node(0).Image().NextOffset() && !f.lastBeat().GetBehind()
@@ -187,7 +187,7 @@ func TestUnclaimedAndFaultyNodesServeNoMetadata(t *testing.T) {
 	})
 }
 
-func TestForeignLineageIsRefusedByEverybody(t *testing.T) {
+func TestForeignLineageIsRefusedByAllNodes(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
 		f := &follower{t: t}

@@ -10,8 +10,8 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// History asks the quorum node at addr for events of its history, oldest first; each is told of events and of the gaps
-// between them. An error says that the answer is not whole. A refusal is an *Error.
+// History reads the history of the quorum node at addr and calls each for the events and gaps, oldest first. After an
+// error the result is incomplete. A rejection is an *Error.
 func (c *Client) History(ctx context.Context, addr string, req *quorumv1.HistoryRequest, each func(*quorumv1.HistoryResponse) error) (*quorumv1.HistoryEnd, error) {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
@@ -37,7 +37,7 @@ func (c *Client) History(ctx context.Context, addr string, req *quorumv1.History
 	}
 }
 
-// historyFailed words the end of an answer that was not whole.
+// historyFailed returns the error for a history stream that ended early.
 func historyFailed(addr string, err error) error {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
@@ -48,13 +48,13 @@ func historyFailed(addr string, err error) error {
 	return fmt.Errorf("history from %s: %w", addr, err)
 }
 
-// ImageAsOf asks the quorum node at addr for the metadata of an earlier moment. It is verified.
+// ImageAsOf fetches and verifies the metadata as of an earlier time or offset from the quorum node at addr.
 func (c *Client) ImageAsOf(ctx context.Context, addr string, at *quorumv1.AsOf) (*fsm.Image, error) {
 	r, w := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
 		_, err := c.saveSnapshot(ctx, addr, &quorumv1.SaveSnapshotRequest{AsOf: at}, w, nil)
-		w.CloseWithError(err) // nil is the end of the stream
+		w.CloseWithError(err) // with a nil error the reader gets io.EOF
 		received <- err
 	}()
 	img, err := fsm.ReadSnapshot(r)

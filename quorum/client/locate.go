@@ -11,31 +11,31 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// probeTimeout bounds one question to one node.
+// probeTimeout bounds one status request.
 const probeTimeout = time.Second
 
-// search asks all known addresses who is active, until one is. Everybody who needs the active controller shares it.
+// search polls all known addresses until it finds the active controller. Concurrent calls share one search.
 type search struct {
-	// done is closed at its end; then err is set if no node can help.
+	// done is closed when the search ends. err is then set if all nodes belong to another cluster.
 	done chan struct{}
 	err  error
-	// waiters is guarded by Client.mu; without any the search ends.
+	// waiters is guarded by Client.mu. The search is cancelled when it drops to 0.
 	waiters int
 	cancel  context.CancelFunc
-	// hints brings addresses that are worth a question now. Invariant: buffered, and never waited for.
+	// hints carries addresses to probe immediately. Senders never block on it.
 	hints chan string
 }
 
-// hint tells the search of an address.
+// hint makes the search probe addr now.
 func (s *search) hint(addr string) {
 	select {
 	case s.hints <- addr:
-	default: // it will be asked in its turn
+	default: // hints are only an optimization
 	}
 }
 
-// locate returns the active controller's address, and searches for it if need be. It returns the error of ctx,
-// ErrClosed, or an *Error if every known node belongs to another cluster.
+// locate returns the active controller's address, searching for it if necessary. It fails with the error of ctx, with
+// ErrClosed, or with an *Error if every known node belongs to another cluster.
 func (c *Client) locate(ctx context.Context) (string, error) {
 	for {
 		addr, s := c.joinSearch()
@@ -58,7 +58,7 @@ func (c *Client) locate(ctx context.Context) (string, error) {
 	}
 }
 
-// joinSearch returns who is believed to be active, or else the search for it.
+// joinSearch returns the cached address if there is one. Otherwise it joins or starts a search.
 func (c *Client) joinSearch() (string, *search) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +83,7 @@ func (c *Client) leaveSearch(s *search) {
 	}
 }
 
-// search runs one prober for each address and takes the first that finds an active controller.
+// search runs one probe goroutine for each address until one of them finds the active controller.
 func (c *Client) search(ctx context.Context, s *search) {
 	defer s.cancel()
 	found := make(chan probeResult, 1)
@@ -104,13 +104,13 @@ func (c *Client) search(ctx context.Context, s *search) {
 	}
 	began, report := time.Now(), time.NewTimer(reportAfter)
 	defer report.Stop()
-	active, strangers := "", 0
-	for active == "" && strangers < len(wakes) && ctx.Err() == nil {
+	active, foreign := "", 0
+	for active == "" && foreign < len(wakes) && ctx.Err() == nil {
 		select {
 		case f := <-found:
 			active = f.active
 			if f.wrongCluster != nil {
-				strangers++
+				foreign++
 				s.err = f.wrongCluster
 			}
 		case addr := <-s.hints:
@@ -118,7 +118,7 @@ func (c *Client) search(ctx context.Context, s *search) {
 				start(addr)
 			}
 		case <-report.C:
-			c.cfg.Logger.Warn("cannot reach the active controller, trying again", "waited", time.Since(began).Round(time.Second), "reasons", c.reasonsText())
+			c.cfg.Logger.Warn("cannot reach the active controller, trying again", "duration", time.Since(began).Round(time.Second), "reasons", c.reasonsText())
 			report.Reset(reportEvery)
 		case <-ctx.Done():
 		}
@@ -128,22 +128,22 @@ func (c *Client) search(ctx context.Context, s *search) {
 	if active != "" {
 		c.active = active
 	}
-	if strangers < len(wakes) {
+	if foreign < len(wakes) {
 		s.err = nil
 	}
 	c.searching = nil
 	close(s.done)
 }
 
-// probeResult ends a prober: its node is active, or of another cluster.
+// probeResult is the final result of probe: the node is active, or it belongs to another cluster.
 type probeResult struct {
 	active       string
 	wrongCluster *Error
 }
 
-// probe asks one node again and again whether it is active.
+// probe polls one node until it has a probeResult or ctx is done.
 func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, found chan<- probeResult) {
-	tell := func(f probeResult) {
+	deliver := func(f probeResult) {
 		select {
 		case found <- f:
 		case <-ctx.Done():
@@ -155,17 +155,17 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 		switch e := refusalIn(err); {
 		case e != nil && e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 			c.setReason(addr, e.Message)
-			tell(probeResult{wrongCluster: e})
+			deliver(probeResult{wrongCluster: e})
 			return
 		case err != nil && ctx.Err() != nil:
 			return
 		case err != nil:
 			c.setReason(addr, Reason(err))
-			c.cfg.Logger.Trace("no answer to the search for the active controller", "address", addr, "error", err)
+			c.cfg.Logger.Trace("status request failed", "address", addr, "error", err)
 		case st.GetActive():
 			c.setReason(addr, "")
 			c.addVoters(st)
-			tell(probeResult{active: addr})
+			deliver(probeResult{active: addr})
 			return
 		default:
 			c.setReason(addr, inactiveReason(st))
@@ -180,12 +180,12 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 	}
 }
 
-// addVoters adds the quorum nodes that a node names. A client that is configured with one address finds the next controller by them
-// when that node is gone.
+// addVoters adds the voters in a node's status. A client that is configured with a single address can then survive the
+// loss of that node.
 func (c *Client) addVoters(st *quorumv1.StatusResponse) {
 	known := c.addresses()
 	for _, v := range st.GetVoters() {
-		if !slices.Contains(known, v.GetAddress()) { // one that is known is being asked, at its own pace
+		if !slices.Contains(known, v.GetAddress()) { // a hint for a known address would cut its backoff short
 			c.addAddress(v.GetAddress())
 		}
 	}
@@ -200,19 +200,19 @@ func (c *Client) probeOnce(ctx context.Context, addr string) (*quorumv1.StatusRe
 		return nil, err
 	}
 	if conn.GetState() == connectivity.TransientFailure {
-		conn.ResetConnectBackoff() // the pause between two probes is ours
+		conn.ResetConnectBackoff() // probe has its own backoff
 	}
 	return quorumv1.NewQuorumServiceClient(conn).Status(ctx, &quorumv1.StatusRequest{})
 }
 
-// setActive takes addr for the active controller until it proves otherwise.
+// setActive caches addr as the active controller.
 func (c *Client) setActive(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.active = addr
 }
 
-// clearActive forgets addr as the active controller, if it still is believed to be.
+// clearActive clears the cached address if it is still addr.
 func (c *Client) clearActive(addr string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,10 +18,10 @@ import (
 
 // Settings of the connections.
 const (
-	// maxMessageBytes bounds what a node may send in one message: an entry, or a piece of a snapshot, fits many times.
+	// maxMessageBytes is the largest message that the client receives. Entries and snapshot chunks are much smaller.
 	maxMessageBytes = 16 << 20
-	// receiveWindow is how much a node may send before it hears that it arrived: it is fixed for the reason that package rpc
-	// gives. With more of it a slow follower is noticed later, with less a distant one is slow.
+	// receiveWindow is the HTTP/2 flow control window; package rpc explains why it is fixed. A larger window hides a
+	// slow follower for longer, and a smaller one limits throughput over long distances.
 	receiveWindow = 128 << 10
 	// connectTimeout bounds one attempt to connect.
 	connectTimeout = 2 * time.Second
@@ -30,11 +30,11 @@ const (
 	keepaliveTimeout = 5 * time.Second
 )
 
-// pool keeps one connection for each address. Its bound is that of the addresses a client knows.
+// pool keeps one connection for each address.
 type pool struct {
 	options []grpc.DialOption
 
-	// mu guards conns; nil after close.
+	// mu guards conns, which is nil after close.
 	mu    sync.Mutex
 	conns map[string]*grpc.ClientConn
 }
@@ -101,27 +101,27 @@ func (p *pool) close() error {
 
 // attempt is one call to one node.
 type attempt struct {
-	// sent is set when the request was handed to a connection: from then on the node may have got it.
+	// sent is set once the request is written to a connection. From then on the node may have received it.
 	sent atomic.Bool
 }
 
 type attemptKey struct{}
 
-// withAttempt returns a context whose calls note in the attempt that they were sent.
+// withAttempt returns a context through which sentMarker finds the attempt.
 func withAttempt(ctx context.Context) (context.Context, *attempt) {
 	a := &attempt{}
 	return context.WithValue(ctx, attemptKey{}, a), a
 }
 
-// sentMarker notes that requests were sent. It is a stats.Handler because only gRPC itself knows.
+// sentMarker sets attempt.sent. It is a stats.Handler, because gRPC's errors do not say whether the request was sent.
 type sentMarker struct{}
 
 var _ stats.Handler = sentMarker{}
 
-// TagRPC leaves the context as it is.
+// TagRPC implements stats.Handler.
 func (sentMarker) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
 
-// HandleRPC notes that a request was handed to a connection.
+// HandleRPC implements stats.Handler.
 func (sentMarker) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	if _, ok := s.(*stats.OutPayload); !ok {
 		return
@@ -131,8 +131,8 @@ func (sentMarker) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	}
 }
 
-// TagConn leaves the context as it is.
+// TagConn implements stats.Handler.
 func (sentMarker) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
 
-// HandleConn does nothing.
+// HandleConn implements stats.Handler.
 func (sentMarker) HandleConn(context.Context, stats.ConnStats) {}

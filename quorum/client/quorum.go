@@ -9,7 +9,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// RegisterController records where a quorum node is reached. It is repeated even when its outcome is unknown.
+// RegisterController records the address of a quorum node. It is idempotent.
 func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
 	return invoke(ctx, c, services.RegisterController, req, idempotent)
 }
@@ -19,27 +19,27 @@ func (c *Client) QuorumStatus(ctx context.Context, addr string) (*quorumv1.Statu
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{}, quorumv1.QuorumServiceClient.Status)
 }
 
-// QuorumObservers is QuorumStatus with the brokers that the node hears, if it is the active controller.
+// QuorumObservers is like QuorumStatus, but the active controller also reports the progress of the brokers.
 func (c *Client) QuorumObservers(ctx context.Context, addr string) (*quorumv1.StatusResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{Observers: true}, quorumv1.QuorumServiceClient.Status)
 }
 
-// Prepare has the node at addr write a plan of init.
+// Prepare stores an init or restore plan on the node at addr.
 func (c *Client) Prepare(ctx context.Context, addr string, plan *quorumv1.Plan) (*quorumv1.PrepareResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.PrepareRequest{Plan: plan}, quorumv1.QuorumServiceClient.Prepare)
 }
 
-// Commit has the node at addr take on the plan that it prepared.
+// Commit makes the node at addr carry out its prepared plan.
 func (c *Client) Commit(ctx context.Context, addr string, planID []byte) (*quorumv1.CommitResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.CommitRequest{PlanId: planID}, quorumv1.QuorumServiceClient.Commit)
 }
 
-// TransferLeadership asks the node at addr, which must lead, to hand over to another; -1 lets it choose.
+// TransferLeadership asks the leader at addr to transfer leadership to nodeID. With -1 the leader chooses the target.
 func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int32) (*quorumv1.TransferLeadershipResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.TransferLeadership)
 }
 
-// callNode asks one node, once. A refusal is an *Error; another error says that the node was not reached, or not in time.
+// callNode calls one node without retries. A rejection with an error code is returned as an *Error.
 func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Req, method func(quorumv1.QuorumServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error)) (Resp, error) {
 	var none Resp
 	ctx, cancel := c.withLifetime(ctx)
@@ -55,10 +55,10 @@ func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Re
 	if e := refusalOf(err); e != nil {
 		return none, e
 	}
-	return none, fmt.Errorf("ask %s: %w", addr, err)
+	return none, fmt.Errorf("request to %s: %w", addr, err)
 }
 
-// ActiveStatus asks the active controller for its status, with the brokers that it hears. It looks for one until ctx ends.
+// ActiveStatus returns the result of QuorumObservers on the active controller. It retries until ctx is done.
 func (c *Client) ActiveStatus(ctx context.Context) (*quorumv1.StatusResponse, error) {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()

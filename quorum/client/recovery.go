@@ -9,21 +9,22 @@ import (
 )
 
 const (
-	// maxInventoryPart is the number of replicas in one part of a report, so that a part fits a message.
+	// maxInventoryPart is the number of replicas in one message of a report. It keeps messages below the server's
+	// limit.
 	maxInventoryPart = 10_000
-	// maxQuickInventory is the number of replicas that a report must get across within the time of one attempt.
+	// maxQuickInventory is the largest report, in replicas, to which attemptTimeout applies.
 	maxQuickInventory = 20_000
 )
 
-// ReportInventory tells the active controller which logs a broker holds, all of them: the report replaces the broker's
-// earlier one. brokerEpoch is the one that the broker is registered with, and metadataOffset is next after what it had
-// applied before it looked, which must be behind its registration: what it looked at before that it may still have
-// written to. Replicas of which the metadata says nothing carry what is known of their topic as a stray.
+// ReportInventory sends the complete list of a broker's logs, including strays, and replaces its previous report.
+// metadataOffset is the broker's next metadata offset at the time when it listed the logs. It must be after the
+// broker's registration, because until then the broker may still have appended to them.
 //
-// The report is soft state of the controller that took it, so a broker reports again when it sees a new claim. STALE_BROKER_EPOCH says that the broker must register again,
-// INVALID_REQUEST that it looked too early or that the report is malformed.
+// The controller keeps the report only in memory, so the broker must report again after each new claim.
+// STALE_BROKER_EPOCH means that the broker must register again. INVALID_REQUEST means that the report is malformed or
+// was made too early.
 func (c *Client) ReportInventory(ctx context.Context, brokerID int32, brokerEpoch, metadataOffset int64, replicas []*controllerv1.ReplicaInventory) error {
-	// A large report may take longer than a repeatable attempt is given; the caller repeats it then.
+	// A large report can take longer than attemptTimeout, so it is sent without that timeout and the caller retries it.
 	return c.call(ctx, len(replicas) <= maxQuickInventory, func(ctx context.Context, conn *grpc.ClientConn) error {
 		stream, err := controllerv1.NewBrokerServiceClient(conn).ReportInventory(ctx)
 		if err != nil {
@@ -45,31 +46,28 @@ func (c *Client) ReportInventory(ctx context.Context, brokerID int32, brokerEpoc
 	})
 }
 
-// ConfirmLineage ends the time in which a restored or recovered cluster refuses its users' changes. It is repeated even
-// when its outcome is unknown: it can be confirmed only once.
+// ConfirmLineage ends the read-only phase after a restore. It is idempotent.
 func (c *Client) ConfirmLineage(ctx context.Context, req *controllerv1.ConfirmLineageRequest) (*controllerv1.ConfirmLineageResponse, error) {
 	return invoke(ctx, c, services.ConfirmLineage, req, idempotent)
 }
 
-// ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of
+// ListAwaiting lists the partitions whose election waits for inventories, and the elections that were forced without
 // them.
 func (c *Client) ListAwaiting(ctx context.Context, req *controllerv1.ListAwaitingRequest) (*controllerv1.ListAwaitingResponse, error) {
 	return invoke(ctx, c, services.ListAwaiting, req, idempotent)
 }
 
-// ElectAwaiting elects leaders without waiting for the inventories that are still missing. After OUTCOME_UNKNOWN the
-// caller must look before it repeats the request.
+// ElectAwaiting elects leaders without waiting for missing inventories. It is not retried after OUTCOME_UNKNOWN.
 func (c *Client) ElectAwaiting(ctx context.Context, req *controllerv1.ElectAwaitingRequest) (*controllerv1.ElectAwaitingResponse, error) {
 	return invoke(ctx, c, services.ElectAwaiting, req, notIdempotent)
 }
 
-// ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
+// ListStrays lists the topics that have stray replicas on brokers.
 func (c *Client) ListStrays(ctx context.Context, req *controllerv1.ListStraysRequest) (*controllerv1.ListStraysResponse, error) {
 	return invoke(ctx, c, services.ListStrays, req, idempotent)
 }
 
-// UndeleteTopic brings a topic back from the strays of the brokers. After OUTCOME_UNKNOWN the caller must look before it
-// repeats the request.
+// UndeleteTopic recreates a topic from its stray replicas. It is not retried after OUTCOME_UNKNOWN.
 func (c *Client) UndeleteTopic(ctx context.Context, req *controllerv1.UndeleteTopicRequest) (*controllerv1.UndeleteTopicResponse, error) {
 	return invoke(ctx, c, services.UndeleteTopic, req, notIdempotent)
 }

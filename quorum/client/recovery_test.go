@@ -13,7 +13,7 @@ import (
 
 var recoveredTopic = fsm.UUID{0x70, 1}
 
-// restored is what a quorum begins from after a restore: a topic of two partitions on the brokers 1 and 2.
+// restored returns the image after a restore, with a topic of two partitions on brokers 1 and 2.
 func restored(t *testing.T) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -43,7 +43,7 @@ func held(partition, epoch int32, end int64) *controllerv1.ReplicaInventory {
 	return &controllerv1.ReplicaInventory{TopicId: recoveredTopic.Bytes(), PartitionId: partition, LastLeaderEpoch: epoch, LogEndOffset: end}
 }
 
-// unfence has a broker heartbeat until it is in service.
+// unfence sends heartbeats until the broker is unfenced.
 func (b broker) unfence(t *testing.T, c *client.Client) client.Session {
 	t.Helper()
 	s, err := c.OpenSession(t.Context())
@@ -63,13 +63,13 @@ func (b broker) unfence(t *testing.T, c *client.Client) client.Session {
 	return s
 }
 
-// report sends what a broker has, as of its registration.
+// report sends an inventory that was made right after the broker's registration.
 func (b broker) report(t *testing.T, c *client.Client, replicas ...*controllerv1.ReplicaInventory) error {
 	t.Helper()
 	return c.ReportInventory(within(t, 10*time.Second), b.id, b.epoch, b.epoch+1, replicas)
 }
 
-// TestRestoredQuorumElectsFromInventories goes over the wire from the first report to the first change of a user.
+// The test covers a restore over gRPC, from the first inventory to the first change by a user.
 func TestRestoredQuorumElectsFromInventories(t *testing.T) {
 	bubble(t, rpctest.Options{Image: restored(t)}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
@@ -90,7 +90,7 @@ func TestRestoredQuorumElectsFromInventories(t *testing.T) {
 		if err := b2.report(t, c, held(0, 5, 11), held(1, 4, 99)); err != nil {
 			t.Fatal(err)
 		}
-		// The report's answer does not wait for the elections; what is asked after it is decided after them or finds them due.
+		// ReportInventory returns before the elections, so poll for them.
 		for list.GetAwaiting() > 0 {
 			if list, err = c.ListAwaiting(within(t, time.Minute), &controllerv1.ListAwaitingRequest{}); err != nil {
 				t.Fatal(err)
@@ -111,8 +111,8 @@ func TestRestoredQuorumElectsFromInventories(t *testing.T) {
 	})
 }
 
-// TestInventoryGoesInParts reports more than one message holds, strays among it, and has a topic back from them. Another
-// controller knows nothing of it.
+// An inventory with strays spans several messages, and a topic is undeleted from it. The inventory is lost in a
+// failover.
 func TestInventoryGoesInParts(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
@@ -149,8 +149,7 @@ func TestInventoryGoesInParts(t *testing.T) {
 	})
 }
 
-// TestInventoryIsJudged has the reports that must not count.
-func TestInventoryIsJudged(t *testing.T) {
+func TestInvalidInventoryIsRejected(t *testing.T) {
 	bubble(t, rpctest.Options{Image: restored(t)}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)
 		b := register(t, c, 1)

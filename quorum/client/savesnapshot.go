@@ -9,12 +9,11 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// SavedSnapshot is what the node said of a snapshot that it sends.
+// SavedSnapshot describes a snapshot that a node sends.
 type SavedSnapshot = quorumv1.SaveSnapshotBegin
 
-// SaveSnapshot has the node at addr, any quorum node, send a snapshot of its metadata and writes the stream to w. begun is
-// called once, before the first byte; it may be nil. The stream is as the node made it and not verified here; an error
-// says that it is not whole. A refusal is an *Error.
+// SaveSnapshot downloads a snapshot from any quorum node and writes it to w without verifying it. If begun is not nil,
+// it is called before the first write. After an error the output is incomplete. A rejection is an *Error.
 func (c *Client) SaveSnapshot(ctx context.Context, addr string, w io.Writer, begun func(*SavedSnapshot)) (*SavedSnapshot, error) {
 	return c.saveSnapshot(ctx, addr, &quorumv1.SaveSnapshotRequest{}, w, begun)
 }
@@ -36,7 +35,7 @@ func (c *Client) saveSnapshot(ctx context.Context, addr string, req *quorumv1.Sa
 	}
 	begin := first.GetBegin()
 	if begin == nil {
-		return nil, fmt.Errorf("%s: the stream does not say first what it sends", addr)
+		return nil, fmt.Errorf("%s: protocol error: the snapshot stream does not start with a header", addr)
 	}
 	if begun != nil {
 		begun(begin)
@@ -44,7 +43,7 @@ func (c *Client) saveSnapshot(ctx context.Context, addr string, req *quorumv1.Sa
 	return begin, receivePieces(addr, stream.Recv, w)
 }
 
-// receivePieces writes the pieces until the stream says that it is whole.
+// receivePieces copies the chunks until the end message arrives.
 func receivePieces(addr string, next func() (*quorumv1.SaveSnapshotResponse, error), w io.Writer) error {
 	var arrived int64
 	for {
@@ -54,13 +53,13 @@ func receivePieces(addr string, next func() (*quorumv1.SaveSnapshotResponse, err
 		}
 		if end := part.GetEnd(); end != nil {
 			if end.GetSizeBytes() != arrived {
-				return fmt.Errorf("%s: the snapshot has %d bytes, %d arrived", addr, end.GetSizeBytes(), arrived)
+				return fmt.Errorf("%s: expected a snapshot of %d bytes, received %d", addr, end.GetSizeBytes(), arrived)
 			}
 			return nil
 		}
 		data := part.GetData()
 		if len(data) == 0 {
-			return fmt.Errorf("%s: a part of the snapshot is neither data nor its end", addr)
+			return fmt.Errorf("%s: protocol error: unexpected message in the snapshot stream", addr)
 		}
 		if arrived += int64(len(data)); arrived > maxSnapshotBytes {
 			return fmt.Errorf("%s: the snapshot has more than %d bytes", addr, int64(maxSnapshotBytes))
@@ -71,10 +70,10 @@ func receivePieces(addr string, next func() (*quorumv1.SaveSnapshotResponse, err
 	}
 }
 
-// saveFailed words the end of a stream that was not whole.
+// saveFailed returns the error for a snapshot stream that ended early.
 func saveFailed(addr string, err error) error {
 	if errors.Is(err, io.EOF) {
-		err = io.ErrUnexpectedEOF // the node ended it without its last part
+		err = io.ErrUnexpectedEOF // the end message is missing
 	}
 	if e := refusalOf(err); e != nil {
 		return e

@@ -19,11 +19,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc/rpctest"
 )
 
-// BenchmarkHeartbeats has 5,000 brokers beat once a second, each over a TCP connection of its own, while nobody asks the
-// controller for anything, or 64 callers do without a pause. All of it is one process. One op is a second: -benchtime 60x is
-// a minute. A heartbeat is "stamped" so long after its broker began to write it to its socket: that is its way through the
-// kernel, the server's connection and the front desk, with every wait for a processor. "Answered" is how long its broker
-// waited, "late" how late it was sent. Whoever is fenced is fenced wrongly.
+// BenchmarkHeartbeats runs 5,000 brokers that each send one heartbeat a second over their own TCP connection. The
+// controller is either idle or saturated by 64 callers. One op is one second, so -benchtime 60x runs for a minute. See
+// beatTimes for the reported latencies. No broker may be fenced.
 func BenchmarkHeartbeats(b *testing.B) {
 	for _, callers := range []int{0, 64} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) { benchmarkHeartbeats(b, 5_000, callers) })
@@ -62,7 +60,7 @@ func benchmarkHeartbeats(b *testing.B, brokers, callers int) {
 	reportHeartbeats(b, f)
 }
 
-// processTime is what this process used of the processors, at both ends of the connections.
+// processTime returns the CPU time of this process, which includes both clients and server.
 func processTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
@@ -72,7 +70,7 @@ func processTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// decideUntil has a topic created and deleted, one request after the other, and counts them.
+// decideUntil creates and deletes a topic in a loop and counts the requests.
 func decideUntil(ctx context.Context, loop *active.Loop, topic string, done *atomic.Int64) error {
 	create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: topic, NumPartitions: 100, ReplicationFactor: 3}}}
 	remove := &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: topic}}}
@@ -124,8 +122,7 @@ func reportHeartbeats(b *testing.B, f *fleet) {
 	}
 }
 
-// TestHeartbeatsAreStampedWhileADecisionLasts, and the benchmark's figure would tell if they were not: with a clock that
-// waits for the decision the same measure finds them late.
+// The test also checks the measurement: with a clock that blocks during a decision, it must report late heartbeats.
 func TestHeartbeatsAreStampedWhileADecisionLasts(t *testing.T) {
 	const decision = 3 * time.Second
 	for name, waits := range map[string]bool{"stamped on arrival": false, "stamped after the decision": true} {

@@ -6,12 +6,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// CreateAcls adds access control entries. See [identified].
+// CreateAcls adds access control entries.
 func (c *Client) CreateAcls(ctx context.Context, req *controllerv1.CreateAclsRequest) (*controllerv1.CreateAclsResponse, error) {
 	return invoke(ctx, c, services.CreateAcls, req, hasRequestID(req))
 }
 
-// DeleteAcls removes access control entries. See [identified].
+// DeleteAcls removes access control entries.
 func (c *Client) DeleteAcls(ctx context.Context, req *controllerv1.DeleteAclsRequest) (*controllerv1.DeleteAclsResponse, error) {
 	return invoke(ctx, c, services.DeleteAcls, req, hasRequestID(req))
 }
@@ -21,27 +21,27 @@ func (c *Client) ListAcls(ctx context.Context, req *controllerv1.ListAclsRequest
 	return invoke(ctx, c, services.ListAcls, req, idempotent)
 }
 
-// AlterScramCredentials sets and removes SCRAM credentials. See [identified].
+// AlterScramCredentials sets and removes SCRAM credentials.
 func (c *Client) AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
 	return invoke(ctx, c, services.AlterScramCredentials, req, hasRequestID(req))
 }
 
-// ListScramCredentials lists who has which SCRAM credentials.
+// ListScramCredentials lists the SCRAM credentials of users.
 func (c *Client) ListScramCredentials(ctx context.Context, req *controllerv1.ListScramCredentialsRequest) (*controllerv1.ListScramCredentialsResponse, error) {
 	return invoke(ctx, c, services.ListScramCredentials, req, idempotent)
 }
 
-// CreateDelegationToken makes a delegation token, and proves its possession in the answer. See [identified].
+// CreateDelegationToken creates a delegation token. The response contains its HMAC.
 func (c *Client) CreateDelegationToken(ctx context.Context, req *controllerv1.CreateDelegationTokenRequest) (*controllerv1.CreateDelegationTokenResponse, error) {
 	return invoke(ctx, c, services.CreateDelegationToken, req, hasRequestID(req))
 }
 
-// RenewDelegationToken makes a delegation token valid for longer. See [identified].
+// RenewDelegationToken extends the lifetime of a delegation token.
 func (c *Client) RenewDelegationToken(ctx context.Context, req *controllerv1.RenewDelegationTokenRequest) (*controllerv1.RenewDelegationTokenResponse, error) {
 	return invoke(ctx, c, services.RenewDelegationToken, req, hasRequestID(req))
 }
 
-// ExpireDelegationToken changes when a delegation token ends. See [identified].
+// ExpireDelegationToken changes the expiry time of a delegation token.
 func (c *Client) ExpireDelegationToken(ctx context.Context, req *controllerv1.ExpireDelegationTokenRequest) (*controllerv1.ExpireDelegationTokenResponse, error) {
 	return invoke(ctx, c, services.ExpireDelegationToken, req, hasRequestID(req))
 }

@@ -15,14 +15,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc/rpctest"
 )
 
-// asking is the context of a request of a user.
+// asking returns a request context for the given principal.
 func asking(id byte, principal string) *controllerv1.RequestContext {
 	return &controllerv1.RequestContext{RequestId: fsm.UUID{id}.Bytes(), Cause: &metadatav1.Cause{Principal: principal}}
 }
 
-// TestProofsOfTokensAreNotInTheMetadata: the answer to a request and to its repetition, also by another controller, has
-// the HMAC of the token; nothing that is folded has it.
-func TestProofsOfTokensAreNotInTheMetadata(t *testing.T) {
+// The response has the token's HMAC, also after a retry on another controller. The metadata never has it.
+func TestTokenHMACIsNotInTheMetadata(t *testing.T) {
 	defaults := controller.KafkaDefaults()
 	defaults.Tokens.SecretKey = "secret"
 	bubble(t, rpctest.Options{Defaults: &defaults}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
@@ -72,7 +71,7 @@ func TestProofsOfTokensAreNotInTheMetadata(t *testing.T) {
 	})
 }
 
-// TestExpiredTokensAreForgotten by the duty of the active controller, whoever it is.
+// A periodic task of the active controller removes expired tokens.
 func TestExpiredTokensAreForgotten(t *testing.T) {
 	defaults := controller.KafkaDefaults()
 	defaults.Tokens = controller.TokenDefaults{SecretKey: "secret", MaxLifetime: time.Minute}
@@ -93,8 +92,7 @@ func TestExpiredTokensAreForgotten(t *testing.T) {
 	})
 }
 
-// TestQuotaIsChargedOnce: a repetition of a request with an id is answered and costs nothing, and another controller
-// begins with a full bucket.
+// A retry with the same request id uses no quota. A new controller starts with a full bucket.
 func TestQuotaIsChargedOnce(t *testing.T) {
 	bubble(t, rpctest.Options{}, func(t *testing.T, q *rpctest.Quorum, c *client.Client) {
 		q.Lead(0)

@@ -10,21 +10,21 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// closeTimeout is how long what was sent on a session that is closed may still arrive.
+// closeTimeout is how long a closed session stays open to deliver its last heartbeats.
 const closeTimeout = 3 * time.Second
 
 // Session is a broker's stream to the active controller. One goroutine may send while another receives.
 type Session interface {
 	// Send sends a heartbeat.
 	Send(*controllerv1.SessionRequest) error
-	// Recv waits for the next answer. Its error is an *Error if the node refused; after any error the session is over.
+	// Recv waits for the next response. Any error ends the session. A rejection is an *Error.
 	Recv() (*controllerv1.SessionResponse, error)
-	// Close ends the session; heartbeats that were sent still arrive.
+	// Close ends the session. Heartbeats that were already sent are still delivered.
 	Close() error
 }
 
-// OpenSession opens a session with the active controller. It tries until one is open or ctx ends; the session itself
-// ends with ctx, too.
+// OpenSession opens a session with the active controller, retrying until ctx is done. Cancelling ctx also closes the
+// session.
 func (c *Client) OpenSession(ctx context.Context) (Session, error) {
 	var opened *session
 	streamCtx, cancel := c.withLifetime(ctx)
@@ -41,8 +41,8 @@ func (c *Client) OpenSession(ctx context.Context) (Session, error) {
 	return opened, nil
 }
 
-// openSession makes one attempt, which ends with its own context: a frozen node must not be waited for when another is
-// active. The stream lives on with ctx. A node that accepts sends its header at once; one that refuses ends the stream.
+// openSession makes one attempt. The context attempt bounds only the wait for the response header, and ctx bounds the
+// stream.
 func (c *Client) openSession(ctx, attempt context.Context, conn *grpc.ClientConn) (*session, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	detach := context.AfterFunc(attempt, cancel)
@@ -56,8 +56,8 @@ func (c *Client) openSession(ctx, attempt context.Context, conn *grpc.ClientConn
 		err = c.checkHeader(conn.CanonicalTarget(), header)
 	}
 	if err == nil && len(header.Get(sessionKey)) == 0 {
-		if _, err = stream.Recv(); err == nil { // refused: the reason comes at the end
-			err = errors.New("the node answered a session that it did not open")
+		if _, err = stream.Recv(); err == nil { // rejected; Recv returns the reason
+			err = errors.New("protocol error: received a heartbeat response without the session header")
 		}
 	}
 	if !detach() && err == nil {
@@ -93,7 +93,7 @@ func (s *session) Recv() (*controllerv1.SessionResponse, error) {
 
 func (s *session) Close() error {
 	err := s.stream.CloseSend()
-	time.AfterFunc(closeTimeout, func() { // what was sent gets its chance to arrive
+	time.AfterFunc(closeTimeout, func() { // cancelling now could drop the goodbye
 		s.cancel()
 		s.cancelAll()
 	})

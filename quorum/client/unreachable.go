@@ -10,14 +10,13 @@ import (
 )
 
 const (
-	// reportAfter is how long a search for the active controller may take before the log says why it does not succeed. A
-	// failover is over long before.
+	// reportAfter is how long a search runs before it logs a warning. A normal failover is much faster.
 	reportAfter = 3 * time.Second
-	// reportEvery is how often the log repeats it.
+	// reportEvery is the interval at which the warning is repeated.
 	reportEvery = time.Minute
 )
 
-// setReason keeps why addr is not the active controller. An empty reason removes it.
+// setReason records why addr is not the active controller. An empty reason clears it.
 func (c *Client) setReason(addr, reason string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -44,7 +43,7 @@ func (c *Client) reasonsText() string {
 	return strings.Join(parts, "; ")
 }
 
-// inactiveReason says why a node that answered is not the active controller.
+// inactiveReason describes why a reachable node is not the active controller.
 func inactiveReason(st *quorumv1.StatusResponse) string {
 	switch {
 	case st.GetFrozen() != "":
@@ -54,11 +53,11 @@ func inactiveReason(st *quorumv1.StatusResponse) string {
 	case st.GetLeaderId() < 0:
 		return "the quorum has no leader"
 	default:
-		return fmt.Sprintf("not the active controller, node %d leads", st.GetLeaderId())
+		return fmt.Sprintf("not the active controller, the leader is node %d", st.GetLeaderId())
 	}
 }
 
-// Reason words why a quorum node did not answer, without the layers that gRPC puts around the cause.
+// Reason returns a short description of a failed call, without gRPC's prefixes.
 func Reason(err error) string {
 	var refused *Error
 	if errors.As(err, &refused) {
@@ -79,9 +78,9 @@ func Reason(err error) string {
 	}
 	switch {
 	case strings.Contains(text, "server preface"):
-		return "something other than a quorum node answers at this address; is it a broker's?"
+		return "this is not a quorum node; is it the address of a broker?"
 	case strings.Contains(text, "context deadline exceeded"):
-		return "no answer in time"
+		return "timed out"
 	}
 	return text
 }

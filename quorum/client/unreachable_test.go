@@ -34,8 +34,7 @@ func (l *logText) String() string {
 	return l.text.String()
 }
 
-// TestAnUnreachableQuorumIsLogged: a caller that waits for the active controller logs after 3 s why each address is not it, and repeats
-// it each minute. Its error at the deadline has the same reasons.
+// After 3 s, and then once a minute, the client logs why each address failed. The final error lists the same reasons.
 func TestAnUnreachableQuorumIsLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := rpctest.New(t, rpctest.Options{})

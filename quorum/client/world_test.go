@@ -70,13 +70,13 @@ func (b broker) beat(sequence int64) *controllerv1.SessionRequest {
 	return &controllerv1.SessionRequest{BrokerId: b.id, BrokerEpoch: b.epoch, MetadataOffset: 1 << 30, Sequence: sequence}
 }
 
-// follower is a caller of Follow that folds what it hears.
+// follower calls Follow and applies what it receives.
 type follower struct {
 	t    *testing.T
 	mu   sync.Mutex
 	img  *fsm.Image
-	all  int // entries that were taken
-	base int // snapshots that were taken
+	all  int // entries received
+	base int // snapshots received
 	beat *controllerv1.Beat
 	// slow, if set, is called before each entry.
 	slow func()

@@ -1,11 +1,9 @@
-// Package feed keeps the newest entries that took effect, for those who follow the metadata.
+// Package feed buffers recently applied metadata entries for the brokers and tools that follow them.
 //
-// The goroutine that folds publishes each entry together with the image after it, and never waits for a reader: what
-// falls out of the ring is gone, and a reader that still needed it takes a snapshot instead, or the node's history. Readers hold a [Cursor]
-// each. The feed holds no reader and no copy for a reader, so a slow one costs nothing but the entries it keeps alive
-// while it sends them.
+// The state machine publishes each entry to a bounded ring and never waits for a reader. Each reader has a [Cursor]. A
+// reader that falls behind the ring continues from a snapshot or from the node's history. The feed keeps no state per
+// reader, so a slow reader cannot slow down the quorum.
 //
-// A [Snapshot] is an image in its encoded form, shared by everybody who needs one while it exists. The entries that
-// follow it stay in the ring until the last of them has sent it, within a bound; otherwise a follower that is slower
-// than the ring would take snapshots for ever.
+// A [Snapshot] is an encoded image that concurrent readers share. While it is being sent, the ring may grow to keep the
+// entries after it. Otherwise a slow reader would fall behind again during each transfer and never catch up.
 package feed

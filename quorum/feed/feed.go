@@ -11,52 +11,52 @@ import (
 
 // Bounds of the ring (I20).
 const (
-	// DefaultMaxBytes is the size of the entries that are kept for readers.
+	// DefaultMaxBytes is the default limit on the total size of the entries in the ring.
 	DefaultMaxBytes = 32 << 20
-	// DefaultMaxEntries bounds their number.
+	// DefaultMaxEntries is the default limit on the number of entries in the ring.
 	DefaultMaxEntries = 16384
 	// pinnedFactor is how much larger the ring may grow while a snapshot is being sent.
 	pinnedFactor = 4
 )
 
 var (
-	// ErrTooOld is returned when the entry that a reader needs is not kept any longer, or the reader stands inside an
-	// entry: it must take a snapshot.
+	// ErrTooOld is returned when no entry in the ring starts at the cursor's offset. The reader needs a snapshot.
 	ErrTooOld = errors.New("feed: the next entry is no longer kept")
-	// ErrReset is returned when the image was replaced while the reader waited: the reader must be judged anew.
+	// ErrReset is returned when the image was replaced after the cursor was created. The reader's position must be
+	// checked again.
 	ErrReset = errors.New("feed: the image was replaced")
 )
 
-// Options bound a Feed; what is 0 takes its default.
+// Options sets the size of a Feed. Zero values select the defaults.
 type Options struct {
 	MaxBytes   int
 	MaxEntries int
 }
 
-// Feed is the ring. Its methods may be called from any goroutine; Publish and Reset come from one.
+// Feed is a ring of applied entries. It is safe for concurrent use, but only one goroutine may call Publish and Reset.
 type Feed struct {
 	maxBytes   int
 	maxEntries int
 
 	// mu guards the following. It is never held while an image is encoded.
 	mu sync.Mutex
-	// image is the one after the newest entry, nil before the first Reset.
+	// image is the image after the newest entry, or nil before the first Reset.
 	image *fsm.Image
-	// entries follow one another without a gap up to image, oldest first.
+	// entries is contiguous, oldest first, and ends at image.
 	entries []entry
 	bytes   int
 	// generation counts the resets.
 	generation uint64
 	// changed is closed, and replaced, by Publish and Reset.
 	changed chan struct{}
-	// snapshot is the one that new readers share, nil if there is none.
+	// snapshot is shared with new readers. It is nil while no reader uses one.
 	snapshot *Snapshot
 }
 
-// entry is one that took effect.
+// entry is an element of the ring.
 type entry struct {
 	applied *controllerv1.EntryApplied
-	// next is the metadata offset after it.
+	// next is the metadata offset after the entry.
 	next int64
 	size int
 }
@@ -73,13 +73,12 @@ func New(o Options) *Feed {
 	return f
 }
 
-// Publish adds an entry that took effect and the image after it. It does not wait for anybody. Neither may be changed
-// afterwards.
+// Publish adds an applied entry and the image after it, without waiting for readers. The caller must not modify either.
 func (f *Feed) Publish(applied *controllerv1.EntryApplied, img *fsm.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.image != nil && f.image.NextOffset() != applied.GetFirstMetadataOffset() {
-		f.forget() // a gap: nobody may read across it
+		f.forget() // readers must not skip the gap
 	}
 	e := entry{applied: applied, next: img.NextOffset(), size: len(applied.GetEnvelope())}
 	f.entries = append(f.entries, e)
@@ -89,7 +88,7 @@ func (f *Feed) Publish(applied *controllerv1.EntryApplied, img *fsm.Image) {
 	f.wake()
 }
 
-// Reset replaces the image, at the start and after a restore. Every cursor ends.
+// Reset replaces the image and invalidates all cursors. It is called at startup and after Raft installs a snapshot.
 func (f *Feed) Reset(img *fsm.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,14 +97,14 @@ func (f *Feed) Reset(img *fsm.Image) {
 	f.wake()
 }
 
-// forget drops everything that is kept and ends every cursor.
+// forget empties the ring and invalidates all cursors.
 func (f *Feed) forget() {
 	f.entries, f.bytes = nil, 0
 	f.generation++
-	f.snapshot = nil // those who hold it keep it
+	f.snapshot = nil // current users keep their reference
 }
 
-// trim drops the oldest entries beyond the bounds. What follows a snapshot that is being sent may stay longer.
+// trim drops the oldest entries until the ring is within its limits. It always keeps the newest entry.
 func (f *Feed) trim() {
 	n := 0
 	for n < len(f.entries)-1 && f.over(n) {
@@ -115,11 +114,12 @@ func (f *Feed) trim() {
 	if n == 0 {
 		return
 	}
-	clear(f.entries[:n]) // the array stays for a while, what it points to must not
+	clear(f.entries[:n]) // the backing array must not keep the entries alive
 	f.entries = f.entries[n:]
 }
 
-// over tells whether the entry at i, the oldest, must go.
+// over reports whether the entries from index i on exceed the limits. Entries after a snapshot in use have higher
+// limits.
 func (f *Feed) over(i int) bool {
 	factor := 1
 	if s := f.snapshot; s != nil && s.users > 0 && f.entries[i].next > s.Next {
@@ -147,14 +147,14 @@ func (f *Feed) Changed() <-chan struct{} {
 	return f.changed
 }
 
-// Cursor reads on from a metadata offset. One goroutine uses it.
+// Cursor reads consecutive entries. It is not safe for concurrent use.
 type Cursor struct {
 	feed       *Feed
 	next       int64
 	generation uint64
 }
 
-// Cursor returns a cursor whose first entry is the one at next.
+// Cursor returns a cursor that starts at the metadata offset next.
 func (f *Feed) Cursor(next int64) *Cursor {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -177,8 +177,8 @@ func (c *Cursor) Next(ctx context.Context) (*controllerv1.EntryApplied, error) {
 	}
 }
 
-// TryNext is Next without waiting: where there is no entry yet it returns nil and a channel that is closed when it is
-// worth to try again.
+// TryNext is like Next but does not block. If there is no entry yet, it returns a channel that is closed when the feed
+// changes.
 func (c *Cursor) TryNext() (*controllerv1.EntryApplied, <-chan struct{}, error) {
 	f := c.feed
 	f.mu.Lock()

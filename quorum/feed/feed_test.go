@@ -27,7 +27,7 @@ func genesis(t testing.TB) *fsm.Image {
 	return img
 }
 
-// publisher publishes entries of some records and some bytes.
+// publisher publishes entries with a given record count and size.
 type publisher struct {
 	t    testing.TB
 	feed *Feed
@@ -173,7 +173,7 @@ func TestSnapshotIsSharedAndItsSuffixIsKept(t *testing.T) {
 	if _, err := p.feed.Cursor(first.Next).Next(t.Context()); err != nil {
 		t.Fatalf("what follows the snapshot is gone: %v", err)
 	}
-	for range 30 { // beyond that, too: a reader that slow takes another one
+	for range 30 { // beyond that limit too, so the reader needs a new snapshot
 		p.publish(1, 10)
 	}
 	if got := len(p.feed.entries); got > 10*pinnedFactor {
@@ -197,9 +197,9 @@ func TestSnapshotOfNothing(t *testing.T) {
 	}
 }
 
-func TestPublishWaitsForNobody(t *testing.T) {
+func TestPublishDoesNotWaitForReaders(t *testing.T) {
 	p := newPublisher(t, Options{MaxEntries: 10})
-	for range 100 { // cursors that nobody reads
+	for range 100 { // cursors that are never read
 		p.feed.Cursor(1)
 	}
 	s, err := p.feed.Snapshot(t.Context())

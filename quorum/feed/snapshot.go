@@ -8,12 +8,12 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ChunkBytes is the size of the pieces that a snapshot is kept and sent in.
+// ChunkBytes is the maximum size of a snapshot chunk.
 const ChunkBytes = 256 << 10
 
-// Snapshot is an image in its encoded form. It is shared and never changed.
+// Snapshot is an encoded image. It is shared and immutable.
 type Snapshot struct {
-	// Lineage and Next say which image it is: the first entry after it begins at Next.
+	// Lineage and Next identify the image. Next is the offset of the first entry after it.
 	Lineage fsm.LineageID
 	Next    int64
 
@@ -22,15 +22,15 @@ type Snapshot struct {
 	// users is guarded by feed.mu.
 	users int
 
-	// encode runs once, by the first who needs it.
+	// encode ensures that only the first user encodes the image.
 	encode sync.Once
 	chunks [][]byte
 	size   int64
 	err    error
 }
 
-// Snapshot returns a snapshot from which the ring can be read on: the one that others are sending if its next entry is
-// still kept, else one of the present image. Release must be called when it is no longer needed.
+// Snapshot returns a snapshot from which a reader can continue in the ring. It reuses the snapshot of other readers if
+// possible. The caller must call Release.
 func (f *Feed) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s, err := f.acquire()
 	if err != nil {
@@ -54,7 +54,7 @@ func (f *Feed) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return s, nil
 }
 
-// acquire returns the shared snapshot, not encoded yet, and counts its new user.
+// acquire returns the shared snapshot, which may not be encoded yet, and adds a reference to it.
 func (f *Feed) acquire() (*Snapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -68,7 +68,7 @@ func (f *Feed) acquire() (*Snapshot, error) {
 	return f.snapshot, nil
 }
 
-// reaches tells whether a reader at next can read on.
+// reaches reports whether a reader at offset next can continue in the ring.
 func (f *Feed) reaches(next int64) bool {
 	if next == f.image.NextOffset() {
 		return true
@@ -77,7 +77,7 @@ func (f *Feed) reaches(next int64) bool {
 	return ok
 }
 
-// Release says that the caller needs the snapshot no longer. The last one frees it.
+// Release drops the caller's reference. The last release frees the snapshot.
 func (s *Snapshot) Release() {
 	f := s.feed
 	f.mu.Lock()
@@ -89,10 +89,10 @@ func (s *Snapshot) Release() {
 	}
 }
 
-// Size of the encoded form in bytes.
+// Size returns the encoded size in bytes.
 func (s *Snapshot) Size() int64 { return s.size }
 
-// Chunks are the encoded form in pieces of at most ChunkBytes.
+// Chunks returns the encoded image in chunks of at most ChunkBytes.
 func (s *Snapshot) Chunks() [][]byte { return s.chunks }
 
 func (s *Snapshot) write() {
@@ -104,7 +104,7 @@ func (s *Snapshot) write() {
 	s.chunks, s.size = w.chunks, w.size
 }
 
-// chunkWriter cuts what is written to it into chunks.
+// chunkWriter splits its input into chunks.
 type chunkWriter struct {
 	chunks [][]byte
 	size   int64
@@ -120,9 +120,9 @@ func (w *chunkWriter) Write(p []byte) (int, error) {
 			w.chunks = append(w.chunks, make([]byte, 0, ChunkBytes))
 			last++
 		}
-		room := min(ChunkBytes-len(w.chunks[last]), len(p))
-		w.chunks[last] = append(w.chunks[last], p[:room]...)
-		p = p[room:]
+		fits := min(ChunkBytes-len(w.chunks[last]), len(p))
+		w.chunks[last] = append(w.chunks[last], p[:fits]...)
+		p = p[fits:]
 	}
 	return n, nil
 }

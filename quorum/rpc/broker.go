@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// brokerService is what brokers ask for. See BrokerService in broker.proto; session.go has the sessions.
+// brokerService implements BrokerService of broker.proto. Heartbeats are handled in session.go.
 type brokerService struct {
 	controllerv1.UnimplementedBrokerServiceServer
 	Deps
@@ -18,34 +18,31 @@ type brokerService struct {
 	reports chan struct{}
 }
 
-// Register has package controller decide it.
 func (s *brokerService) Register(ctx context.Context, req *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error) {
 	by := byBroker(ctx, "RegisterBroker")
-	by.allowStale = false // a refusal ends the broker's process
+	by.allowStale = false // the broker exits if its registration is rejected
 	return do(ctx, s.Deps, controller.RegisterBroker, req, by)
 }
 
-// AlterPartitions has package controller decide it.
 func (s *brokerService) AlterPartitions(ctx context.Context, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 	return do(ctx, s.Deps, controller.AlterPartitions, req, byBroker(ctx, "AlterPartitions"))
 }
 
-// ReserveProducerIDs has package controller decide it.
 func (s *brokerService) ReserveProducerIDs(ctx context.Context, req *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 	return do(ctx, s.Deps, controller.ReserveProducerIDs, req, byBroker(ctx, "ReserveProducerIDs"))
 }
 
-// AssignReplicas has package controller decide it. A broker tells a place until it is taken, or of no use, and then never
-// again: a node that was deposed and does not know it must not say so of a topic that it has not heard of.
+// AssignReplicas does not allow a stale response, because a broker never repeats a rejected assignment. A deposed
+// controller could otherwise reject the assignment for a topic that it has not seen.
 func (s *brokerService) AssignReplicas(ctx context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error) {
 	by := byBroker(ctx, "AssignReplicas")
 	by.allowStale = false
 	return do(ctx, s.Deps, controller.AssignReplicas, req, by)
 }
 
-// lockedCoalescer is the Desk of all sessions.
+// lockedCoalescer is the HeartbeatCoalescer that all sessions share.
 type lockedCoalescer struct {
-	// mu guards desk.
+	// mu guards inner.
 	mu    sync.Mutex
 	inner *HeartbeatCoalescer[func()]
 }
@@ -72,7 +69,7 @@ func (f *lockedCoalescer) decided(broker int32) (func(), bool) {
 	return f.inner.Decided(broker)
 }
 
-// run decides a heartbeat, and then the goodbye that came meanwhile.
+// run calls decide, and then handles any goodbye that arrived in the meantime.
 func (f *lockedCoalescer) run(broker int32, decide func()) {
 	for more := true; more; {
 		decide()

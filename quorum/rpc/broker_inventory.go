@@ -11,18 +11,18 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// maxReports bounds the inventories that are being received at a time (I20): a large one takes many megabytes until it
-// is decided. The others wait.
+// maxReports limits the number of inventories that are received concurrently (I20), because each can use many
+// megabytes. Further reports wait.
 const maxReports = 8
 
 type inventoryStream = grpc.ClientStreamingServer[controllerv1.ReportInventoryRequest, controllerv1.ReportInventoryResponse]
 
-// ReportInventory gathers the parts of a report and has package controller take it in.
+// ReportInventory receives all parts of an inventory and passes it to the controller.
 func (s *brokerService) ReportInventory(stream inventoryStream) error {
 	if err := s.admit(); err != nil {
 		return err
 	}
-	// A report may be large: it is not read where it would be refused.
+	// Reject early, to avoid receiving a large report for nothing.
 	if !s.Loop.Active() {
 		return s.notActive()
 	}
@@ -32,7 +32,7 @@ func (s *brokerService) ReportInventory(stream inventoryStream) error {
 	case s.reports <- struct{}{}:
 		defer func() { <-s.reports }()
 	case <-ctx.Done():
-		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d inventories are being received; report again", maxReports)
+		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "the controller is already receiving %d inventories; retry later", maxReports)
 	}
 	report, err := s.receiveReport(stream)
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *brokerService) ReportInventory(stream inventoryStream) error {
 	return stream.SendAndClose(resp)
 }
 
-// receiveReport reads a report to its end. Every part must be of the same incarnation and of the same look.
+// receiveReport reads all parts of a report. They must agree on broker, broker epoch and metadata offset.
 func (s *brokerService) receiveReport(stream inventoryStream) (*controller.InventoryReport, error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST
 	var report *controller.InventoryReport
@@ -64,14 +64,14 @@ func (s *brokerService) receiveReport(stream inventoryStream) (*controller.Inven
 			report = controller.NewInventoryReport(part.GetBrokerId(), part.GetBrokerEpoch(), part.GetMetadataOffset())
 		}
 		if part.GetBrokerId() != first.GetBrokerId() || part.GetBrokerEpoch() != first.GetBrokerEpoch() || part.GetMetadataOffset() != first.GetMetadataOffset() {
-			return nil, s.refuse(invalid, "the parts of an inventory are of two brokers, broker epochs or metadata offsets")
+			return nil, s.refuse(invalid, "the messages of an inventory differ in broker id, broker epoch or metadata offset")
 		}
 		if err := report.Add(part.GetReplicas()); err != nil {
 			return nil, s.refuse(invalid, "%v", err)
 		}
 	}
 	if report == nil {
-		return nil, s.refuse(invalid, "an inventory without a part names no broker")
+		return nil, s.refuse(invalid, "the inventory stream contains no message")
 	}
 	report.Seal()
 	return report, nil

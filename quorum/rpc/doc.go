@@ -1,13 +1,11 @@
-// Package rpc is the gRPC edge of a quorum node: BrokerService, AdminService and MetadataService.
+// Package rpc implements the gRPC services through which brokers and tools use a quorum node.
 //
-// It judges who calls (cluster id and lineage), translates a request into a decision of package controller, has package
-// active make it so, and translates the answer back. It decides nothing itself, with one exception that is none: a
-// heartbeat that changes nothing is answered from the applied image by the session's own goroutines, so that a broker's
-// session never waits behind a decision.
+// A handler checks the caller's cluster id and lineage, passes the request and its decision function to package active,
+// and converts the result. Heartbeats that change nothing bypass that queue and get their response from the applied
+// image, so a slow decision cannot delay them.
 //
-// Goroutines: gRPC runs one for each call. A session has a second one that receives, so that heartbeats are noted when
-// they arrive whatever the first one does, and at most one that waits for a decision. A follower has a second one that
-// sends, so that the first can give up on a follower that does not read.
+// gRPC runs one goroutine for each call. A session adds one that receives heartbeats, and at most one that waits for a
+// decision. A Follow stream adds one that sends, so that the handler can time out on a follower that does not read.
 //
-// Every error is a gRPC status with a controller.v1.Error as its detail.
+// A rejection is a gRPC status with a controller.v1.Error as its detail.
 package rpc

@@ -12,17 +12,17 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// refuse makes the status of a refusal, with the address of the active controller in it.
+// refuse returns a gRPC error that includes the address of the active controller.
 func (d Deps) refuse(code controllerv1.ErrorCode, format string, args ...any) error {
 	return statusOf(&controllerv1.Error{Code: code, Message: fmt.Sprintf(format, args...), ActiveController: d.Node.ActiveController()})
 }
 
-// notActive is the answer to everything that only the active controller may answer.
+// notActive returns the error for a request that needs the active controller.
 func (d Deps) notActive() error {
 	return d.refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "this node is not the active controller")
 }
 
-// status makes the status of an error that package active returned.
+// status converts an error of package active to a gRPC error.
 func (d Deps) status(err error) error {
 	if err == nil {
 		return nil
@@ -46,7 +46,7 @@ func statusOf(e *controllerv1.Error) error {
 	return s.Err()
 }
 
-// grpcCodes are what tools that know gRPC only see of a refusal; the others are FailedPrecondition.
+// grpcCodes maps error codes for generic gRPC tools, which ignore the detail. The default is FailedPrecondition.
 var grpcCodes = map[controllerv1.ErrorCode]codes.Code{
 	controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER:       codes.Unavailable,
 	controllerv1.ErrorCode_ERROR_CODE_FROZEN:               codes.Unavailable,
@@ -66,7 +66,7 @@ func grpcCode(code controllerv1.ErrorCode) codes.Code {
 	return codes.FailedPrecondition
 }
 
-// Refusal is a gRPC status with the controller's error as its detail.
+// Refusal returns a gRPC error with a controller.v1.Error as its detail.
 func Refusal(code codes.Code, reason controllerv1.ErrorCode, message, activeController string) error {
 	s := status.New(code, message)
 	detailed, err := s.WithDetails(&controllerv1.Error{Code: reason, Message: message, ActiveController: activeController})

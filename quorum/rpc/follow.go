@@ -17,27 +17,28 @@ import (
 const (
 	// maxFollowers bounds the follow streams of a node.
 	maxFollowers = 1024
-	// beatEvery is the pause between beats.
+	// beatEvery is the interval between Beat messages, the keepalives of a Follow stream.
 	beatEvery = 500 * time.Millisecond
-	// maxFollowerName bounds the name in logs.
+	// maxFollowerName limits the length of a follower's name in log lines.
 	maxFollowerName = 128
 )
 
-// metadataService tells the metadata to those who follow. See MetadataService in follow.proto.
+// metadataService implements MetadataService of follow.proto. Here a follower is a broker or tool that streams the
+// metadata, not a Raft follower (ADR 0002).
 type metadataService struct {
 	controllerv1.UnimplementedMetadataServiceServer
 	Deps
-	// slots holds one token for each follower, pastReaders one for each that is told of the past.
+	// slots and historyReaders are semaphores for all followers and for those that are served from the history.
 	slots, historyReaders chan struct{}
 }
 
-// Follow judges where the follower stands, and then tells it everything from there on.
+// Follow streams the metadata from the follower's position onward.
 func (s *metadataService) Follow(req *controllerv1.FollowRequest, stream grpc.ServerStreamingServer[controllerv1.FollowResponse]) error {
 	select {
 	case s.slots <- struct{}{}:
 		defer func() { <-s.slots }()
 	default:
-		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d followers are served already", maxFollowers)
+		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "this node has reached its limit of %d metadata streams; use another quorum node", maxFollowers)
 	}
 	at, err := positionOf(req)
 	if err != nil {
@@ -49,17 +50,17 @@ func (s *metadataService) Follow(req *controllerv1.FollowRequest, stream grpc.Se
 	if len(name) > maxFollowerName {
 		name = name[:maxFollowerName]
 	}
-	s.Logger.Debug("follower connected", "follower", name, "lineage", at.lineage, "next", at.next)
+	s.Logger.Debug("metadata stream opened", "follower", name, "lineage", at.lineage, "metadata_offset", at.next)
 	err = f.run(stream.Context())
-	s.Logger.Debug("follower left", "follower", name, "next", f.next, "reason", err)
+	s.Logger.Debug("metadata stream closed", "follower", name, "metadata_offset", f.next, "reason", err)
 	return err
 }
 
-// position is where a follower stands.
+// position is a follower's position in the metadata log.
 type position struct {
 	// lineage is zero if the follower has none yet.
 	lineage fsm.LineageID
-	// next is the metadata offset that it needs.
+	// next is the first metadata offset that the follower does not have.
 	next int64
 }
 
@@ -79,7 +80,7 @@ func lineageOf(l *metadatav1.LineageID) (fsm.LineageID, error) {
 	return fsm.LineageID{Number: l.GetNumber(), UUID: uuid}, nil
 }
 
-// followMode is what is done for a follower next.
+// followMode is how a follower is served next.
 type followMode int
 
 const (
@@ -89,14 +90,15 @@ const (
 	modeReject
 )
 
-// chooseMode chooses the course for a follower at a position, by an image that has a claim.
+// chooseMode returns the mode for a follower at the given position. After a restore the follower's offsets no longer
+// apply, so it needs a snapshot.
 func chooseMode(img *fsm.Image, at position) followMode {
 	own := img.Lineage()
 	switch {
 	case at.lineage.IsZero():
 		return modeSnapshot
 	case at.lineage == own.ID && at.next > img.NextOffset():
-		return modeWait // it knows more of this lineage than this node does
+		return modeWait // the follower is ahead of this node
 	case at.lineage == own.ID:
 		return modeStream
 	case own.Descends(at.lineage):
@@ -129,7 +131,7 @@ func (f *follower) run(ctx context.Context) error {
 			err = f.waitWhileBehind(ctx)
 		case modeReject:
 			return f.refuse(controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
-				"the follower's lineage %s is no ancestor of this node's lineage %s", f.lineage, img.Lineage().ID)
+				"the caller's metadata (lineage %s) comes from a different restore than this node's (lineage %s)", f.lineage, img.Lineage().ID)
 		}
 		if errors.Is(err, feed.ErrTooOld) {
 			err = f.catchUp(ctx)
@@ -140,30 +142,31 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// catchUp brings a follower that is behind the feed to where the feed goes on, or nearer.
+// catchUp serves a follower that has fallen behind the feed, from the history if possible and otherwise with a
+// snapshot.
 func (f *follower) catchUp(ctx context.Context) error {
-	if told, err := f.sendFromHistory(ctx); told || err != nil {
+	if sent, err := f.sendFromHistory(ctx); sent || err != nil {
 		return err
 	}
 	return f.sendSnapshot(ctx)
 }
 
-// servableImage returns the image to serve, or why nobody is served here.
+// servableImage returns the current image, or an error if this node must not serve metadata.
 func (f *follower) servableImage() (*fsm.Image, error) {
 	if fault := f.Node.Fault(); fault != "" {
-		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN, "this node serves no metadata: %s", fault)
+		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN, "this node cannot serve metadata: %s", fault)
 	}
 	img := f.Feed.Image()
 	if img == nil {
 		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this node has no metadata yet")
 	}
 	if _, claimed := img.Claim(); !claimed {
-		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "no claim of lineage %s has been applied on this node yet", img.Lineage().ID)
+		return nil, f.refuse(controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER, "this node has not seen an active controller yet (lineage %s)", img.Lineage().ID)
 	}
 	return img, nil
 }
 
-// stream sends entries as they take effect, with beats between.
+// stream sends entries as they are applied, and periodic beats.
 func (f *follower) stream(ctx context.Context) error {
 	cursor := f.Feed.Cursor(f.next)
 	for {
@@ -183,7 +186,8 @@ func (f *follower) stream(ctx context.Context) error {
 	}
 }
 
-// sendEntry sends an entry, and a beat with it if it is a claim or a beat is due.
+// sendEntry sends an entry. A beat follows if one is due, or if the entry is a claim, because beats carry the address
+// of the active controller.
 func (f *follower) sendEntry(ctx context.Context, entry *controllerv1.EntryApplied) error {
 	err := f.out.send(ctx, &controllerv1.FollowResponse{Kind: &controllerv1.FollowResponse_Entry{Entry: entry}})
 	if err != nil {
@@ -195,7 +199,7 @@ func (f *follower) sendEntry(ctx context.Context, entry *controllerv1.EntryAppli
 	return nil
 }
 
-// wait waits for news, or for the time to beat.
+// wait blocks until the feed changes or a beat is due, and sends the beat.
 func (f *follower) wait(ctx context.Context, changed <-chan struct{}) error {
 	timer := time.NewTimer(max(f.untilNextBeat(), 0))
 	defer timer.Stop()
@@ -211,7 +215,8 @@ func (f *follower) wait(ctx context.Context, changed <-chan struct{}) error {
 
 func (f *follower) untilNextBeat() time.Duration { return beatEvery - time.Since(f.lastBeat) }
 
-// beat tells the follower that its source lives and how good it is. A source that is no longer sound says nothing more.
+// beat sends this node's position and leader contact, from which the follower decides whether to switch to another
+// node.
 func (f *follower) beat(ctx context.Context) error {
 	img, err := f.servableImage()
 	if err != nil {
@@ -231,7 +236,8 @@ func (f *follower) beat(ctx context.Context) error {
 	}}})
 }
 
-// waitWhileBehind waits until this node has caught up with the follower. The follower hears from the beats that it should go.
+// waitWhileBehind waits until this node has caught up with the follower. Meanwhile the beats have Behind set, so the
+// follower can switch to another node.
 func (f *follower) waitWhileBehind(ctx context.Context) error {
 	for {
 		changed := f.Feed.Changed()
@@ -244,7 +250,7 @@ func (f *follower) waitWhileBehind(ctx context.Context) error {
 	}
 }
 
-// sendSnapshot sends the shared snapshot. The feed keeps what follows it meanwhile.
+// sendSnapshot sends the shared snapshot. The feed retains the later entries until it is released.
 func (f *follower) sendSnapshot(ctx context.Context) error {
 	s, err := f.awaitSnapshot(ctx)
 	if err != nil {
@@ -268,7 +274,8 @@ func (f *follower) sendSnapshot(ctx context.Context) error {
 	return nil
 }
 
-// awaitSnapshot waits for the shared snapshot, and beats meanwhile: a large image takes its time.
+// awaitSnapshot waits until the snapshot is encoded. It keeps sending beats, because a large image can take longer than
+// the follower's idle timeout.
 func (f *follower) awaitSnapshot(ctx context.Context) (*feed.Snapshot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -285,7 +292,7 @@ func (f *follower) awaitSnapshot(ctx context.Context) (*feed.Snapshot, error) {
 		})
 		select {
 		case ready <- result{s, err}:
-		case <-ctx.Done(): // nobody waits for it any longer
+		case <-ctx.Done(): // awaitSnapshot has returned
 			if s != nil {
 				s.Release()
 			}

@@ -8,12 +8,12 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// pastReadersMax is how many followers are told of the past at a time (I20): each has one piece of the history in memory.
-// Further ones are given a snapshot, which they share.
-const pastReadersMax = 8
+// maxHistoryReaders limits the followers that are served from the history concurrently (I20), because each holds a piece
+// of it in memory. Further followers share a snapshot.
+const maxHistoryReaders = 8
 
-// sendFromHistory sends entries that the feed no longer has out of the node's history, as far as it reaches, and reports whether it sent
-// any. It sends none where the history has a hole, or where a snapshot is smaller.
+// sendFromHistory sends older entries from the history on disk (ADR 0033) and reports whether it sent any. It sends
+// none if the history has a gap or a snapshot would be smaller.
 func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 	if f.History == nil {
 		return false, nil
@@ -27,7 +27,7 @@ func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 	image := snapshotBytes(f.Feed.Image())
 	cost, ok, err := f.History.Cost(ctx, f.lineage, f.next, image)
 	if err != nil {
-		f.Logger.Warn("the history cannot be read for a follower, which is given a snapshot", "error", err)
+		f.Logger.Warn("failed to read the history, sending a snapshot instead", "error", err)
 		return false, nil
 	}
 	if !ok || cost >= image {
@@ -39,7 +39,7 @@ func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 		return err
 	})
 	if err == nil && failed != nil && ctx.Err() == nil {
-		f.Logger.Warn("the history cannot be read for a follower", "error", failed)
+		f.Logger.Warn("failed to read the history for a metadata stream", "error", failed)
 	}
 	if err == nil {
 		err = context.Cause(ctx)
@@ -47,17 +47,18 @@ func (f *follower) sendFromHistory(ctx context.Context) (bool, error) {
 	return f.next > begin, err
 }
 
-// Bytes of a snapshot, about: what is measured is a little less (docs/performance.md).
+// Approximate encoded sizes in a snapshot, rounded up from measurements.
 const (
 	bytesPerPartition = 36
-	bytesPerDirectory = 20 // of a replica, where the metadata say in which one it is
+	bytesPerDirectory = 20 // for each replica with an assigned log directory
 	bytesPerTopic     = 40
 	bytesPerBroker    = 100
-	// directorySamples is how many partitions are looked at for directories: mostly all say them, or none.
+	// directorySamples is the number of partitions that are sampled for directories. Usually all have them or none
+	// does.
 	directorySamples = 64
 )
 
-// snapshotBytes is about the size of an image's snapshot, known without encoding it.
+// snapshotBytes estimates the size of an image's snapshot without encoding it.
 func snapshotBytes(img *fsm.Image) int64 {
 	samples, directories := int64(0), int64(0)
 	for t := range img.Topics() {
@@ -76,8 +77,8 @@ func snapshotBytes(img *fsm.Image) int64 {
 	return bytes + partitions*directories*bytesPerDirectory/max(min(samples, directorySamples), 1)
 }
 
-// errAhead is returned for a piece that does not hold what the follower needs next.
-var errAhead = errors.New("the history has a gap within a piece")
+// errAhead is returned when a piece of the history skips the follower's next offset.
+var errAhead = errors.New("unexpected gap in the metadata history")
 
 // sendPiece sends the entries of a piece that the follower does not have.
 func (f *follower) sendPiece(ctx context.Context, p history.Piece) error {

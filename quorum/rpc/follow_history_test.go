@@ -13,8 +13,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// TestSnapshotIsReckonedAboutRight: the estimate decides between a snapshot and the history, and must not be far off.
-func TestSnapshotIsReckonedAboutRight(t *testing.T) {
+// The estimate chooses between a snapshot and the history, so it must be close to the real size.
+func TestSnapshotSizeEstimate(t *testing.T) {
 	for _, directories := range [][][]byte{nil, {make([]byte, 16), make([]byte, 16), make([]byte, 16)}} {
 		img := grown(t, 5, 1)
 		for topic := range 200 {
@@ -42,8 +42,8 @@ func TestSnapshotIsReckonedAboutRight(t *testing.T) {
 	}
 }
 
-// TestFewAreToldOfThePastAtATime (I20): one more than that is given a snapshot, as everybody is where there is no history.
-func TestFewAreToldOfThePastAtATime(t *testing.T) {
+// A follower beyond the limit gets a snapshot (I20), as does every follower of a node without a history.
+func TestHistoryReadersAreLimited(t *testing.T) {
 	l, err := history.Open(history.Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -51,20 +51,20 @@ func TestFewAreToldOfThePastAtATime(t *testing.T) {
 	defer l.Close()
 	f := feed.New(feed.Options{})
 	f.Reset(grown(t, 5, 1))
-	s := &metadataService{Deps: Deps{Feed: f, History: l, Logger: hclog.NewNullLogger()}, historyReaders: make(chan struct{}, pastReadersMax)}
-	for range pastReadersMax {
+	s := &metadataService{Deps: Deps{Feed: f, History: l, Logger: hclog.NewNullLogger()}, historyReaders: make(chan struct{}, maxHistoryReaders)}
+	for range maxHistoryReaders {
 		s.historyReaders <- struct{}{}
 	}
 	one := &follower{metadataService: s}
-	if told, err := one.sendFromHistory(t.Context()); told || err != nil {
-		t.Errorf("one more than %d: %t, %v", pastReadersMax, told, err)
+	if sent, err := one.sendFromHistory(t.Context()); sent || err != nil {
+		t.Errorf("one more than %d: %t, %v", maxHistoryReaders, sent, err)
 	}
 	<-s.historyReaders
-	if told, err := one.sendFromHistory(t.Context()); told || err != nil || len(s.historyReaders) != pastReadersMax-1 {
-		t.Errorf("an empty history: %t, %v, %d places taken", told, err, len(s.historyReaders))
+	if sent, err := one.sendFromHistory(t.Context()); sent || err != nil || len(s.historyReaders) != maxHistoryReaders-1 {
+		t.Errorf("an empty history: %t, %v, %d places taken", sent, err, len(s.historyReaders))
 	}
 	s.History = nil
-	if told, err := one.sendFromHistory(t.Context()); told || err != nil {
-		t.Errorf("no history: %t, %v", told, err)
+	if sent, err := one.sendFromHistory(t.Context()); sent || err != nil {
+		t.Errorf("no history: %t, %v", sent, err)
 	}
 }

@@ -11,70 +11,71 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// HeartbeatCoalescer is what the edge of an active controller knows of brokers: their open sessions, and whose heartbeat is being
-// decided. It says what becomes of each heartbeat. It has no lock, clock or goroutine: the server keeps it behind a
-// mutex, a simulator calls it as it is. T is what its owner needs to have a heartbeat decided.
+// HeartbeatCoalescer chooses how each broker heartbeat is handled, and tracks the brokers' open sessions.
 //
-// One heartbeat of each broker is decided at a time, whatever the number of its sessions: the next one asks again. A
-// goodbye is said only once, and waits.
+// Most heartbeats change nothing and get their response from the applied image. Of the others, only one per broker goes
+// to the controller at a time, so that heartbeats cannot fill its queue. Skipping one is safe, because the next
+// heartbeat repeats the request. The exception is the goodbye, a broker's final heartbeat, which waits for its turn.
+//
+// It has no lock, clock or goroutine, so the simulator can use it directly. T is whatever the caller needs to submit a
+// heartbeat to the controller.
 type HeartbeatCoalescer[T any] struct {
-	// deciding holds the brokers with a heartbeat that is being decided, each with the goodbye that waits behind it.
+	// deciding has an element for each broker with a heartbeat in the controller.
 	deciding map[int32]pendingGoodbye[T]
-	// open counts the sessions of each broker: only the end of the last one says something.
+	// open counts each broker's sessions. A broker counts as disconnected only when the last one closes.
 	open map[int32]int
 }
 
-// pendingGoodbye is a goodbye that is decided next, if there is one.
+// pendingGoodbye is an optional goodbye that waits for the current decision.
 type pendingGoodbye[T any] struct {
 	goodbye T
 	present bool
 }
 
-// NewHeartbeatCoalescer makes an empty Desk.
+// NewHeartbeatCoalescer returns a coalescer without sessions.
 func NewHeartbeatCoalescer[T any]() *HeartbeatCoalescer[T] {
 	return &HeartbeatCoalescer[T]{deciding: map[int32]pendingGoodbye[T]{}, open: map[int32]int{}}
 }
 
-// BrokerSession is what the Desk has to remember of one session.
+// BrokerSession is the coalescer's state for one session stream.
 type BrokerSession struct {
-	// broker is set by the first heartbeat. The epoch is that of the last one, which said goodbye if leaving is set.
+	// broker and begun are set by the first heartbeat. epoch and leaving come from the latest one.
 	broker  int32
 	begun   bool
 	epoch   int64
 	leaving bool
 }
 
-// Action is what becomes of a heartbeat.
+// Action is what the caller of Accept must do with a heartbeat.
 type Action int
 
-// The fates.
 const (
-	// Answered: Handling.Answer goes out.
+	// Respond means that the caller sends Handling.Response.
 	Respond Action = iota
-	// ToDecide: the owner has the heartbeat decided now, and after it whatever Decided returns.
+	// Decide means that the caller submits the heartbeat to the controller and then calls Decided.
 	Decide
-	// Waits: the heartbeat is a goodbye; Decided will return it.
+	// Wait means that the heartbeat is a goodbye that a later call of Decided will return.
 	Wait
-	// Refused: Handling.Refusal ends the session.
+	// Reject means that the caller closes the session with Handling.Refusal.
 	Reject
 )
 
-// Handling is what the Desk says of a heartbeat.
+// Handling is the result of Accept.
 type Handling struct {
 	Action Action
-	// RenewsSession tells that its arrival counts for the broker's session in liveness.
+	// RenewsSession is set if the heartbeat resets the broker's session timeout.
 	RenewsSession bool
 	Response      *controllerv1.SessionResponse
 	Refusal       *controller.Refusal
 }
 
-// Accept takes a heartbeat that arrived in a session; call is kept, or to be used, where it has to be decided.
+// Accept classifies a heartbeat that arrived on session s. If the action is Wait, it keeps call for Decided.
 func (d *HeartbeatCoalescer[T]) Accept(s *BrokerSession, img *fsm.Image, req *controllerv1.SessionRequest, call T) Handling {
 	id := req.GetBrokerId()
 	if s.begun && s.broker != id {
 		return Handling{Action: Reject, Refusal: &controller.Refusal{
 			Code:    controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			Message: fmt.Sprintf("a heartbeat of broker %d came on the session of broker %d", id, s.broker),
+			Message: fmt.Sprintf("received a heartbeat of broker %d on the session of broker %d", id, s.broker),
 		}}
 	}
 	if !s.begun {
@@ -100,7 +101,7 @@ func (d *HeartbeatCoalescer[T]) Accept(s *BrokerSession, img *fsm.Image, req *co
 	return h
 }
 
-// Decided ends the decision about a broker. It returns the goodbye that came meanwhile and is to be decided now.
+// Decided marks the broker's current decision as complete. If a goodbye is waiting, the caller must submit it next.
 func (d *HeartbeatCoalescer[T]) Decided(broker int32) (goodbye T, ok bool) {
 	next := d.deciding[broker]
 	if !next.present {
@@ -111,8 +112,8 @@ func (d *HeartbeatCoalescer[T]) Decided(broker int32) (goodbye T, ok bool) {
 	return next.goodbye, true
 }
 
-// End notes the end of a session; byPeer tells that its broker ended it. It returns the broker and the epoch that may be
-// gone: it ended its last session without a goodbye.
+// End records that a session has closed; byPeer is true if the broker closed it. gone is true if that was the broker's
+// last session and it sent no goodbye, which suggests that the broker has died.
 func (d *HeartbeatCoalescer[T]) End(s *BrokerSession, img *fsm.Image, byPeer bool) (broker int32, epoch int64, gone bool) {
 	if !s.begun {
 		return -1, -1, false
@@ -126,17 +127,17 @@ func (d *HeartbeatCoalescer[T]) End(s *BrokerSession, img *fsm.Image, byPeer boo
 	return s.broker, s.epoch, byPeer && others == 0 && !s.leaving && registered(img, s.broker, s.epoch)
 }
 
-// HeartbeatResult is what a decision about a heartbeat leads to.
+// HeartbeatResult describes what to do after the controller has processed a heartbeat.
 type HeartbeatResult struct {
 	Response *controllerv1.SessionResponse
-	// NotActive tells that this node is not active any more: there is no answer, and the session ends.
+	// NotActive is set if this node is no longer the active controller. The session must close without a response.
 	NotActive bool
-	// Gone tells that a goodbye was not decided: the broker is gone without one.
+	// Gone is set if a goodbye could not be processed. It must then be treated as an unexpected disconnect.
 	Gone bool
 }
 
-// NewHeartbeatResult makes an answer of what a decision returned. What could not be decided now is answered with the state as it is:
-// the next heartbeat asks again.
+// NewHeartbeatResult interprets the controller's result. After a temporary error the response carries the broker's
+// current state, and the next heartbeat retries.
 func NewHeartbeatResult(img *fsm.Image, req *controllerv1.SessionRequest, decided *controllerv1.SessionResponse, err error) HeartbeatResult {
 	switch {
 	case active.IsRefused(err, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER):
@@ -147,13 +148,14 @@ func NewHeartbeatResult(img *fsm.Image, req *controllerv1.SessionRequest, decide
 	return HeartbeatResult{Response: decided}
 }
 
-// registered tells whether the image has this broker in this broker epoch, which no earlier lineage gave it.
+// registered reports whether the broker is registered with this epoch. Registrations from before a restore do not
+// count.
 func registered(img *fsm.Image, id int32, epoch int64) bool {
 	b, ok := img.Broker(id)
 	return ok && b.Epoch == epoch && epoch != fsm.VoidEpoch
 }
 
-// unchangedResponse answers a heartbeat that changes nothing.
+// unchangedResponse returns the response to a heartbeat that changes nothing.
 func unchangedResponse(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 	env := &controller.Env{Now: time.UnixMilli(img.LastBatchTimeMs()), Limits: controller.DefaultLimits(), Cause: &metadatav1.Cause{}}
 	resp := controller.Heartbeat(img, env, req).Reply
@@ -163,7 +165,7 @@ func unchangedResponse(img *fsm.Image, req *controllerv1.SessionRequest) *contro
 	return resp
 }
 
-// currentStateResponse answers a heartbeat with the broker's state in the image.
+// currentStateResponse returns the broker's state in the image, ignoring what the heartbeat requests.
 func currentStateResponse(img *fsm.Image, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 	resp := &controllerv1.SessionResponse{
 		Sequence:        req.GetSequence(),

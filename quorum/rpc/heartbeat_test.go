@@ -47,9 +47,9 @@ func TestAGoodbyeWaitsBehindTheHeartbeatThatIsBeingDecided(t *testing.T) {
 		heard   bool
 	}{
 		{&first, ready, rpc.Decide, true},
-		{&first, ready, rpc.Respond, true}, // the next one asks again
+		{&first, ready, rpc.Respond, true}, // skipped; the next heartbeat retries
 		{&second, goodbye, rpc.Wait, false},
-		{&second, goodbye, rpc.Respond, false}, // one is enough
+		{&second, goodbye, rpc.Respond, false}, // a goodbye is already waiting
 	} {
 		if h := desk.Accept(c.session, img, c.req, "goodbye"); h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
 			t.Fatalf("heartbeat %d: %+v", i, h)
@@ -102,7 +102,7 @@ func TestOnlyTheLastSessionThatItsBrokerEndedWithoutAGoodbyeSaysSomething(t *tes
 	}
 	var silent rpc.BrokerSession
 	if _, _, gone := rpc.NewHeartbeatCoalescer[string]().End(&silent, img, true); gone {
-		t.Error("a session without a heartbeat is nobody's")
+		t.Error("a session without a heartbeat was attributed to a broker")
 	}
 }
 

@@ -12,23 +12,24 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Keys of the gRPC metadata. A caller may leave both out; every answer of an initialised node has both in its header.
+// Keys of the gRPC metadata. Cluster id and lineage are optional in requests. An initialised node sends both in every
+// response header.
 const (
 	// ClusterIDKey carries the cluster id.
 	ClusterIDKey = "skiff-cluster-id"
-	// LineageKey carries the lineage as fsm.LineageID writes itself: number/uuid.
+	// LineageKey carries the lineage as "number/uuid".
 	LineageKey = "skiff-lineage"
-	// SessionKey is in the header of a session that is open; a refused one has it not.
+	// SessionKey is in the response header only if the session was accepted.
 	SessionKey = "skiff-session"
 )
 
-// identity judges who calls (I19).
+// identity is the interceptor that rejects callers from another cluster or lineage (I19).
 type identity struct {
 	image func() *fsm.Image
 }
 
-// check compares what the caller says it belongs to with what this node does. Following is how a caller learns of
-// another lineage, so there the lineage is judged by the service itself; and a node's own status may be asked by anyone.
+// check compares the caller's cluster id and lineage with this node's, and returns the response header. The lineage is
+// not checked for Follow and Status, because callers need those to learn about a restore.
 func (i identity) check(ctx context.Context, method string) (metadata.MD, error) {
 	img := i.image()
 	if img == nil {
@@ -39,14 +40,14 @@ func (i identity) check(ctx context.Context, method string) (metadata.MD, error)
 	if id := first(said, ClusterIDKey); id != "" && id != img.ClusterID() {
 		return own, statusOf(&controllerv1.Error{
 			Code:    controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
-			Message: fmt.Sprintf("the caller belongs to cluster %q, this node to cluster %q", id, img.ClusterID()),
+			Message: fmt.Sprintf("the caller belongs to cluster %q, but this node belongs to cluster %q", id, img.ClusterID()),
 		})
 	}
 	lineage := first(said, LineageKey)
 	if lineage != "" && lineage != img.Lineage().ID.String() && checksLineage(method) {
 		return own, statusOf(&controllerv1.Error{
 			Code:    controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
-			Message: fmt.Sprintf("the caller's metadata is of lineage %s, this node's of lineage %s", lineage, img.Lineage().ID),
+			Message: fmt.Sprintf("the quorum was restored: the caller's metadata has lineage %s, but this node has lineage %s", lineage, img.Lineage().ID),
 		})
 	}
 	return own, nil

@@ -9,30 +9,29 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Observers notes how far the brokers follow the metadata, as their heartbeats tell the active controller. Nothing is decided
-// by it. Its methods may be called from any goroutine; those of nil do nothing.
+// Observers tracks how far each broker has applied the metadata, for DescribeQuorum. No decision depends on it. It is
+// safe for concurrent use, and a nil *Observers records nothing.
 type Observers struct {
 	// mu guards the following.
 	mu sync.Mutex
-	// seen by broker id. Invariant: of brokers that were registered when they were heard; what is no longer registered is
-	// dropped when somebody asks.
+	// seen is keyed by broker id. Only registered brokers are added, and List removes those that were unregistered.
 	seen map[int32]observed
 }
 
-// observed is what one incarnation of a broker last told.
+// observed is the latest progress of one broker incarnation.
 type observed struct {
 	brokerEpoch int64
-	next        int64 // metadata offset behind what it has applied
+	next        int64 // next metadata offset of the broker
 	heard       time.Time
 	caughtUp    time.Time // zero if never
-	nextThen    int64     // of the controller's image when it was heard
+	nextThen    int64     // next metadata offset of the controller at the latest heartbeat
 }
 
-// NewObservers makes an empty one.
+// NewObservers returns an empty tracker.
 func NewObservers() *Observers { return &Observers{seen: map[int32]observed{}} }
 
-// record notes a heartbeat of a registered broker that arrived while the controller's image was img. A broker that has what was
-// there at its last heartbeat was caught up then (KIP-836).
+// record stores a heartbeat of a registered broker; img is the controller's current image. If the broker has reached
+// the offset that the controller had at the previous heartbeat, it counts as caught up as of that time (KIP-836).
 func (o *Observers) record(req *controllerv1.SessionRequest, img *fsm.Image, now time.Time) {
 	if o == nil {
 		return
@@ -54,14 +53,14 @@ func (o *Observers) record(req *controllerv1.SessionRequest, img *fsm.Image, now
 	o.seen[req.GetBrokerId()] = s
 }
 
-// Heard tells when a broker's last heartbeat was stamped, by the clock that its session goes by; the zero time if none was.
+// Heard returns the arrival time of a broker's latest heartbeat, or the zero time.
 func (o *Observers) Heard(broker int32) time.Time {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.seen[broker].heard
 }
 
-// List gives every registered broker, by id.
+// List returns the progress of all registered brokers, sorted by id.
 func (o *Observers) List(img *fsm.Image) []*quorumv1.Observer {
 	var list []*quorumv1.Observer
 	if o == nil {

@@ -9,7 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// grown is an image with broker 1 registered and some more records behind it.
+// grown returns an image with the registration of broker 1, followed by further records.
 func grown(t *testing.T, brokerEpoch int64, records int) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -35,8 +35,8 @@ func grown(t *testing.T, brokerEpoch int64, records int) *fsm.Image {
 	return img
 }
 
-// TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard (KIP-836), and a new incarnation begins anew.
-func TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard(t *testing.T) {
+// The caught-up time follows KIP-836, and a new incarnation resets it.
+func TestObserverCaughtUpTime(t *testing.T) {
 	const epoch = 5
 	o := NewObservers()
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
@@ -68,7 +68,7 @@ func TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard(t *testing.T) {
 	want(img, 16, 2, 2)
 	more := grown(t, epoch, 20) // 26
 	beat(18, more, 3)
-	want(more, 19, 3, 2) // it has what was there when it was heard last
+	want(more, 19, 3, 2) // it has reached the controller's offset at the previous heartbeat
 	beat(20, more, 4)
 	want(more, 21, 4, 2)
 	beat(25, grown(t, epoch, 30), 5)
@@ -77,6 +77,6 @@ func TestObserverIsCaughtUpWithWhatWasThereWhenItWasHeard(t *testing.T) {
 	var none *Observers
 	none.record(&controllerv1.SessionRequest{}, img, at(1))
 	if none.List(img) != nil {
-		t.Error("nobody notes, and somebody is listed")
+		t.Error("a nil Observers lists brokers")
 	}
 }

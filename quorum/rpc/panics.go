@@ -10,7 +10,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// panicRecovery stands before every call: a panic of its handler costs the call and not the process.
+// panicRecovery is the interceptor that turns a handler's panic into an error. Without it, a client that retries one
+// bad request would crash one quorum node after another.
 type panicRecovery struct{ panics *loglimit.Panics }
 
 func (p panicRecovery) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
@@ -42,7 +43,8 @@ func bugStatus(err error) error {
 	return statusOf(&controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, Message: err.Error()})
 }
 
-// markConnUsed tells the connection of a call that it is in use: a server closes connections that never carry a call first.
+// markConnUsed marks the call's connection as in use. When the listener has too many connections, it closes unused ones
+// first.
 func markConnUsed(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
 		if conn, ok := p.Addr.(interface{ Called() }); ok {

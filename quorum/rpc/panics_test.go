@@ -29,7 +29,7 @@ func (faulty) SaveSnapshot(*quorumv1.SaveSnapshotRequest, grpc.ServerStreamingSe
 	panic("snapshot")
 }
 
-// TestAPanicOfAHandlerCostsItsCallOnly: every node runs the same code, so one request could end one process after the other.
+// Every node runs the same code, so one request could otherwise crash them all in turn.
 func TestAPanicOfAHandlerCostsItsCallOnly(t *testing.T) {
 	server := grpc.NewServer(ServerOptions(func() *fsm.Image { return nil }, loglimit.NewPanics(nil))...)
 	quorumv1.RegisterQuorumServiceServer(server, faulty{})
@@ -59,7 +59,7 @@ func TestAPanicOfAHandlerCostsItsCallOnly(t *testing.T) {
 	}
 }
 
-// TestAPanicInASessionEndsTheSessionOnly, on each of the goroutines that a session starts. Without a stream both panic.
+// The test covers both goroutines of a session. Both panic because the session has no stream.
 func TestAPanicInASessionEndsTheSessionOnly(t *testing.T) {
 	for name, run := range map[string]func(*session){
 		"receive": (*session).receive,

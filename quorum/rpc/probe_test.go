@@ -18,13 +18,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc/rpctest"
 )
 
-// port is where a broker of a test listens.
+// port simulates a broker's listener.
 type port struct {
 	closed atomic.Bool
 	dials  atomic.Int64
 }
 
-// dial connects, is refused, or fails the test when something is sent.
+// dial returns a dial function for the port. The test fails if a probe sends data.
 func (p *port) dial(t *testing.T) func(context.Context, string) (net.Conn, error) {
 	return func(_ context.Context, address string) (net.Conn, error) {
 		p.dials.Add(1)
@@ -55,7 +55,7 @@ type remote string
 func (remote) Network() string  { return "tcp" }
 func (r remote) String() string { return string(r) }
 
-// serving opens a session of broker 1 that is unfenced, on a connection of its own.
+// serving opens a session for broker 1 and unfences the broker.
 func serving(t *testing.T, conn *grpc.ClientConn, epoch int64) (stream, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -96,7 +96,7 @@ func TestTheEndOfABrokersLastSessionIsProbed(t *testing.T) {
 	})
 }
 
-// TestASessionThatThisSideEndsIsNotProbed: the broker broke a rule, or this node is no longer active.
+// The server closes a session after an invalid request or a failover. Neither suggests that the broker has died.
 func TestASessionThatThisSideEndsIsNotProbed(t *testing.T) {
 	p := &port{}
 	edge(t, rpctest.Options{Probe: p.dial(t)}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
@@ -124,7 +124,7 @@ func blocked(d time.Duration) func(*fsm.Image, *controller.Env, int) controller.
 	}
 }
 
-// TestAGoodbyeIsDecidedAlthoughAHeartbeatIsPending: a broker says it once.
+// A broker sends its goodbye only once, so it must not be skipped.
 func TestAGoodbyeIsDecidedAlthoughAHeartbeatIsPending(t *testing.T) {
 	p := &port{}
 	edge(t, rpctest.Options{Probe: p.dial(t)}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
@@ -133,7 +133,7 @@ func TestAGoodbyeIsDecidedAlthoughAHeartbeatIsPending(t *testing.T) {
 		time.Sleep(time.Second)
 		ctx, cancel := context.WithCancel(context.Background())
 		s := openSession(t, ctx, conn)
-		for _, goodbye := range []bool{false, true} { // to be unfenced, and at once to go
+		for _, goodbye := range []bool{false, true} { // a request to be unfenced, then the goodbye
 			if err := s.Send(&controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch, Goodbye: goodbye}); err != nil {
 				t.Fatal(err)
 			}
@@ -147,8 +147,8 @@ func TestAGoodbyeIsDecidedAlthoughAHeartbeatIsPending(t *testing.T) {
 	})
 }
 
-// TestAGoodbyeThatCannotBeDecidedIsAClosing: the broker is gone all the same.
-func TestAGoodbyeThatCannotBeDecidedIsAClosing(t *testing.T) {
+// The broker exits even if its goodbye fails, so it must be probed.
+func TestFailedGoodbyeCountsAsADisconnect(t *testing.T) {
 	p := &port{}
 	edge(t, rpctest.Options{Probe: p.dial(t), SessionTimeout: time.Minute}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
 		epoch := registerBroker(t, conn, 1)

@@ -11,14 +11,13 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// sendDeadline is how long a follower may take to make room for one message.
+// sendDeadline is how long one send may block on a follower that does not read.
 const sendDeadline = 10 * time.Second
 
-// sender sends messages in a goroutine of its own, so that a send can be given up: gRPC itself waits for a peer that
-// does not read as long as the connection lives.
+// sender sends on a separate goroutine so that a send can time out. gRPC's Send has no deadline of its own.
 type sender struct {
 	messages chan *controllerv1.FollowResponse
-	// sent receives the result of each send. Invariant: capacity 1, so the goroutine never waits to leave a result.
+	// sent receives the result of each send. It has capacity 1, so the goroutine does not block after a timeout.
 	sent chan error
 }
 
@@ -32,8 +31,8 @@ func newSender(stream grpc.ServerStreamingServer[controllerv1.FollowResponse]) *
 	return s
 }
 
-// send sends one message. After an error the sender must not be used again: a send may be under way. It ends with the
-// stream, which ends when the caller's handler returns.
+// send sends one message. It must not be called again after an error, because the goroutine may still be blocked in
+// Send until the handler returns.
 func (s *sender) send(ctx context.Context, m *controllerv1.FollowResponse) error {
 	timer := time.NewTimer(sendDeadline)
 	defer timer.Stop()
@@ -48,5 +47,5 @@ func (s *sender) send(ctx context.Context, m *controllerv1.FollowResponse) error
 	}
 }
 
-// close ends the goroutine, when its last send has ended.
+// close stops the goroutine after its current send.
 func (s *sender) close() { close(s.messages) }

@@ -16,61 +16,61 @@ import (
 	"github.com/skiffmq/skiff/quorum/history"
 )
 
-// Bounds of the edge (I20).
+// Limits of the gRPC server (I20).
 const (
-	// MaxRequestBytes bounds a message that is received: a registration with the inventory of many thousand partitions
-	// fits.
+	// MaxRequestBytes is the largest message that the server receives. It fits an inventory of many thousand
+	// partitions.
 	MaxRequestBytes = 8 << 20
-	// MaxResponseBytes bounds a message that is sent.
+	// MaxResponseBytes is the largest message that the server sends.
 	MaxResponseBytes = 16 << 20
-	// receiveWindow is how much a client may send before it hears that it arrived. gRPC would look for the best one by a ping
-	// with whatever arrives: with a fixed one a heartbeat and its answer are two packets instead of six.
+	// receiveWindow is the HTTP/2 flow control window. It is fixed, because gRPC's dynamic sizing sends pings, which
+	// turns the two packets of a heartbeat into six.
 	receiveWindow = 256 << 10
-	// maxStreams bounds the calls at a time on one connection.
+	// maxStreams limits the concurrent calls on one connection.
 	maxStreams = 1024
 	// maxHeaderBytes bounds the headers of a call.
 	maxHeaderBytes = 16 << 10
 	// handshakeTimeout bounds the HTTP/2 handshake of a connection.
 	handshakeTimeout = 3 * time.Second
-	// keepaliveAfter is how long a connection may be silent before it is pinged, keepaliveTimeout how long the answer
-	// may take: a peer that is cut off is noticed by then.
+	// An idle connection is pinged after keepaliveAfter, and closed if the ping takes longer than keepaliveTimeout.
 	keepaliveAfter   = 5 * time.Second
 	keepaliveTimeout = 5 * time.Second
-	// keepaliveMin is the shortest pause between the pings of a client.
+	// keepaliveMin is the shortest interval at which a client may ping.
 	keepaliveMin = time.Second
-	// defaultTimeout bounds a request whose caller names no deadline.
+	// defaultTimeout applies to requests without a timeout.
 	defaultTimeout = 30 * time.Second
 )
 
-// NodeView is what the edge needs to know of the node besides its image.
+// NodeView is the state of the quorum node that the services need besides the image.
 type NodeView interface {
-	// LeaderContactAge is the time since the node last heard from the Raft leader: 0 on the leader itself, negative if
-	// it never did.
+	// LeaderContactAge returns the time since the last message from the Raft leader. It is 0 on the leader and negative
+	// before the first message.
 	LeaderContactAge() time.Duration
 	// ActiveController is the host:port of the active controller, "" if it is not known.
 	ActiveController() string
-	// Fault tells why the image is frozen or alarmed, "" if it is sound.
+	// Fault returns why the image cannot be trusted, or "" if it can.
 	Fault() string
 }
 
-// Deps are the parts of the node that the edge stands on.
+// Deps are the dependencies of the services.
 type Deps struct {
 	Loop *active.Loop
 	Feed *feed.Feed
 	// Image returns the applied image, nil before the node has one.
 	Image func() *fsm.Image
 	Node  NodeView
-	// History of the node, for followers that are behind the feed; nil if it keeps none.
+	// History serves followers that have fallen behind the feed. It may be nil.
 	History *history.Log
-	// Observers is told of every heartbeat; nil if nobody asks.
+	// Observers records every heartbeat. It may be nil.
 	Observers *Observers
-	// DiskFullReason tells why nothing is taken that needs room on the disk, "" if it is; nil if it always is.
+	// DiskFullReason returns an error message while the quorum's disks are nearly full, and "" otherwise. It may be
+	// nil.
 	DiskFullReason func() string
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
-	// Logger; nil discards.
+	// Logger may be nil.
 	Logger hclog.Logger
-	// Panics of the goroutines that a call starts; nil logs them with Logger.
+	// Panics receives panics of the goroutines that handlers start. If it is nil, they go to Logger.
 	Panics *loglimit.Panics
 }
 
@@ -88,11 +88,11 @@ func RegisterServices(s *grpc.Server, d Deps) {
 	})
 	controllerv1.RegisterAdminServiceServer(s, &adminService{Deps: d})
 	controllerv1.RegisterSecurityServiceServer(s, &securityService{Deps: d})
-	controllerv1.RegisterMetadataServiceServer(s, &metadataService{Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, pastReadersMax)})
+	controllerv1.RegisterMetadataServiceServer(s, &metadataService{Deps: d, slots: make(chan struct{}, maxFollowers), historyReaders: make(chan struct{}, maxHistoryReaders)})
 }
 
-// ServerOptions are the bounds of the edge, the recovery from panics, and the check of the caller's cluster. They suit every
-// service of a quorum node: image returns nil on a node that is not initialised, and then no caller is checked.
+// ServerOptions returns the limits and interceptors for every gRPC server of a quorum node. While image returns nil,
+// the node is not initialised and the caller's cluster id is not checked.
 func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.ServerOption {
 	id, protect := identity{image: image}, panicRecovery{panics: reporter}
 	return []grpc.ServerOption{
@@ -110,19 +110,19 @@ func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.Se
 	}
 }
 
-// admit says whether requests for the active controller are served here now.
+// admit returns an error if this node is frozen or not initialised.
 func (d Deps) admit() error {
 	if fault := d.Node.Fault(); fault != "" {
-		return d.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN, "this node serves nobody: %s", fault)
+		return d.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN, "this node cannot serve requests: %s", fault)
 	}
-	// A loop that is about to open its claim queues requests itself, so only the image is asked here.
+	// Leadership is not checked here, because the loop queues requests while its claim is in flight.
 	if d.Image() == nil {
 		return d.refuse(controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED, "this node has not been initialised")
 	}
 	return nil
 }
 
-// withTimeout gives a request its deadline: the caller's own, the one it names, or the default.
+// withTimeout applies the request's timeout, capped at active.MaxOpTime, or defaultTimeout if it has none.
 func withTimeout(ctx context.Context, millis int64) (context.Context, context.CancelFunc) {
 	timeout := defaultTimeout
 	if millis > 0 {

@@ -18,30 +18,31 @@ import (
 )
 
 const (
-	// maxUnsent is the number of answers that may wait for a broker that does not read.
+	// maxUnsent limits the responses that are queued for a broker that does not read.
 	maxUnsent = 16
-	// heartbeatTimeout bounds the wait for one heartbeat's decision; the next heartbeat asks again.
+	// heartbeatTimeout bounds the wait for a heartbeat's decision. The next heartbeat retries.
 	heartbeatTimeout = 10 * time.Second
 )
 
-// session is one broker's stream.
+// session is one broker's heartbeat stream.
 type session struct {
 	*brokerService
 	stream grpc.BidiStreamingServer[controllerv1.SessionRequest, controllerv1.SessionResponse]
-	// responses go out in the order in which they were made.
+	// responses is the send queue.
 	responses chan *controllerv1.SessionResponse
-	// sendLock is full while somebody sends answers: gRPC lets one goroutine do so at a time.
+	// sendLock is a mutex around stream.Send, which is not safe for concurrent use. It is a channel so that waiting for
+	// it can be cancelled.
 	sendLock chan struct{}
-	// broken receives why the session ends. Invariant: capacity 1; the first reason counts.
+	// broken receives the first error that ends the session. It has capacity 1.
 	broken chan error
-	// endedByServer is set when this side ends the session.
+	// endedByServer is set when this node closes the session, which says nothing about the broker's health.
 	endedByServer atomic.Bool
 
 	// state is owned by the receiving goroutine.
 	state BrokerSession
 }
 
-// Session notes heartbeats as they arrive and answers them, until the broker goes or this node is no longer active.
+// Session responds to heartbeats until the broker disconnects or this node stops being the active controller.
 func (s *brokerService) Session(stream grpc.BidiStreamingServer[controllerv1.SessionRequest, controllerv1.SessionResponse]) error {
 	if err := s.admit(); err != nil {
 		return err
@@ -50,7 +51,7 @@ func (s *brokerService) Session(stream grpc.BidiStreamingServer[controllerv1.Ses
 	if !s.Loop.Active() {
 		return s.notActive()
 	}
-	// The header tells the broker that the session is open.
+	// The broker waits for this header before it considers the session open.
 	if err := stream.SendHeader(metadata.Pairs(SessionKey, "open")); err != nil {
 		return err
 	}
@@ -62,7 +63,7 @@ func (s *brokerService) Session(stream grpc.BidiStreamingServer[controllerv1.Ses
 	return ss.finish(ss.wait(changed))
 }
 
-// wait returns why the session ends.
+// wait blocks until the session must end and returns the reason.
 func (ss *session) wait(changed <-chan struct{}) error {
 	for {
 		select {
@@ -78,8 +79,8 @@ func (ss *session) wait(changed <-chan struct{}) error {
 	}
 }
 
-// finish sends the answers that were made before the session ended for a reason. It keeps the turn: nothing may be sent when
-// the call has returned.
+// finish sends the queued responses and returns reason. It never releases sendLock, because gRPC forbids sending after
+// the handler has returned.
 func (ss *session) finish(reason error) error {
 	select {
 	case ss.sendLock <- struct{}{}:
@@ -92,7 +93,7 @@ func (ss *session) finish(reason error) error {
 	return reason
 }
 
-// flush sends the answers that wait. Its caller has the turn.
+// flush sends the queued responses. The caller must hold sendLock.
 func (ss *session) flush() error {
 	for {
 		select {
@@ -106,8 +107,7 @@ func (ss *session) flush() error {
 	}
 }
 
-// receive takes heartbeats until the stream ends. It never waits for anything but the next one, and for a broker that does
-// not read its answers.
+// receive reads heartbeats until the stream ends. It never waits for the controller, so arrival times are accurate.
 func (ss *session) receive() {
 	defer ss.recoverPanic(func() { ss.onEnded(false) })
 	for {
@@ -128,7 +128,7 @@ func (ss *session) receive() {
 	}
 }
 
-// recoverPanic ends the session, and not the process, if the goroutine that defers it panics. The function runs first.
+// recoverPanic must be deferred. After a panic it calls undo and ends the session instead of the process.
 func (ss *session) recoverPanic(undo func()) {
 	if p := recover(); p != nil {
 		ss.Panics.Report("BrokerHeartbeat", p)
@@ -137,8 +137,7 @@ func (ss *session) recoverPanic(undo func()) {
 	}
 }
 
-// onEnded notes the end of the stream. If its peer ended it, without a goodbye and without another one, the broker may be
-// gone.
+// onEnded unregisters the stream, and notifies the controller if the broker may have died.
 func (ss *session) onEnded(byPeer bool) {
 	if broker, epoch, gone := ss.heartbeats.end(&ss.state, ss.Image(), byPeer); gone {
 		ss.Loop.Sessions().Closed(broker, epoch)
@@ -158,7 +157,7 @@ func (ss *session) end(err error) {
 	}
 }
 
-// handleHeartbeat notes one heartbeat and sees that it is answered. An error ends the session.
+// handleHeartbeat records a heartbeat and responds to it, or starts its decision. An error ends the session.
 func (ss *session) handleHeartbeat(req *controllerv1.SessionRequest) error {
 	if !ss.Loop.Active() {
 		return ss.notActive()
@@ -181,10 +180,10 @@ func (ss *session) handleHeartbeat(req *controllerv1.SessionRequest) error {
 	return nil
 }
 
-// decide has one heartbeat decided.
+// decide submits a heartbeat to the controller and sends the response.
 func (ss *session) decide(req *controllerv1.SessionRequest) {
 	defer ss.recoverPanic(func() {})
-	// A goodbye must be decided although its stream ends.
+	// The broker exits right after its goodbye, so the decision must outlive the stream.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ss.stream.Context()), heartbeatTimeout)
 	defer cancel()
 	by := byBroker(ss.stream.Context(), "BrokerHeartbeat")
@@ -195,7 +194,7 @@ func (ss *session) decide(req *controllerv1.SessionRequest) {
 		return
 	}
 	if err != nil {
-		ss.Logger.Warn("a heartbeat was not decided", "broker", req.GetBrokerId(), "error", err)
+		ss.Logger.Warn("failed to process a broker heartbeat", "broker", req.GetBrokerId(), "error", err)
 	}
 	if v.Gone {
 		ss.Loop.Sessions().Closed(req.GetBrokerId(), req.GetBrokerEpoch())
@@ -205,15 +204,16 @@ func (ss *session) decide(req *controllerv1.SessionRequest) {
 	}
 }
 
-// respond queues an answer and sends it, unless somebody sends already: he will send this one, too. Mostly it is the goroutine
-// that received the heartbeat, and no other has to run for it: while garbage is collected each that allocates must help first,
-// which costs more than the heartbeat. A broker that does not read its answers is heard no longer when gRPC takes no more of them,
-// and its session ends; one that leaves so many waiting here is cut off.
+// respond queues a response and sends the queue, unless another goroutine is already sending it.
+//
+// There is no dedicated sender goroutine. During garbage collection each goroutine that allocates must first assist the
+// collector, which costs more than the heartbeat itself. A broker that does not read either blocks the receiver until
+// its session expires, or overflows the queue and is disconnected.
 func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) error {
 	select {
 	case ss.responses <- resp:
 	default:
-		return ss.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d answers to broker %d wait unread", maxUnsent, broker)
+		return ss.refuse(controllerv1.ErrorCode_ERROR_CODE_OVERLOADED, "%d heartbeat responses are queued, because broker %d does not read them", maxUnsent, broker)
 	}
 	for len(ss.responses) > 0 {
 		select {
@@ -224,7 +224,7 @@ func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) err
 		err := ss.flush()
 		<-ss.sendLock
 		if err != nil {
-			ss.end(err) // and then the stream, which the receiving goroutine hears
+			ss.end(err) // this closes the stream, which stops the receiver
 			return nil
 		}
 	}

@@ -149,7 +149,7 @@ func TestGoodbyeEndsTheSessionAtOnce(t *testing.T) {
 	})
 }
 
-func TestStaleBrokerEpochIsTold(t *testing.T) {
+func TestStaleBrokerEpochIsReported(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
 		epoch := registerBroker(t, conn, 1)
 		s := openSession(t, within(t, time.Minute), conn)
@@ -183,12 +183,11 @@ func TestBrokerThatReadsNoAnswersIsCutOff(t *testing.T) {
 				return // cut off
 			}
 		}
-		t.Fatal("a hundred thousand heartbeats were answered to nobody")
+		t.Fatal("the session stayed open with 100,000 unread responses")
 	})
 }
 
-// The edge's part of the promise that a session never waits behind a decision: real sessions of a hundred brokers are
-// answered within a second each while one decision takes a minute.
+// A hundred brokers get each heartbeat response within a second, although one decision takes a minute.
 func TestHeartbeatsAreAnsweredWhileADecisionTakesAMinute(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -261,7 +260,7 @@ func TestOneDecisionPendingForEachBroker(t *testing.T) {
 	})
 }
 
-func TestWhoCallsIsJudged(t *testing.T) {
+func TestCallerClusterAndLineageAreChecked(t *testing.T) {
 	edge(t, rpctest.Options{}, func(t *testing.T, n *rpctest.Node, conn *grpc.ClientConn) {
 		own := n.Image()
 		for name, tc := range map[string]struct {

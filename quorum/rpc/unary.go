@@ -12,19 +12,19 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// decision is a function of package controller.
+// decision is the signature of the decision functions in package controller.
 type decision[Req, Resp any] func(*fsm.Image, *controller.Env, Req) controller.Decision[Resp]
 
-// caller is who asks, and for how long.
+// caller describes the origin and the options of a request.
 type caller struct {
 	cause         *metadatav1.Cause
 	requestID     fsm.UUID
 	timeoutMillis int64
-	// allowStale is set for what brokers ask again and again: see active.Op.Prompt.
+	// allowStale selects [active.DoAllowStale].
 	allowStale bool
 }
 
-// do has a request decided and waits for its answer.
+// do submits a request to the active controller and waits for the response.
 func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], req Req, by caller) (Resp, error) {
 	var none Resp
 	if err := d.admit(); err != nil {
@@ -43,12 +43,13 @@ func do[Req, Resp any](ctx context.Context, d Deps, decide decision[Req, Resp], 
 	return resp, nil
 }
 
-// byBroker is the cause of what a broker asks for itself. It holds the answer against the epochs that it knows.
+// byBroker describes a request that a broker makes for itself. Stale responses are allowed, because the broker checks
+// them against the epochs that it knows.
 func byBroker(ctx context.Context, kind string) caller {
 	return caller{cause: &metadatav1.Cause{Principal: "broker", ClientAddress: peerAddress(ctx), RequestKind: kind}, allowStale: true}
 }
 
-// onBehalf is the cause of what is asked for somebody else: it says itself for whom.
+// onBehalf describes a request that a broker or tool makes for a user.
 func onBehalf(ctx context.Context, rc *controllerv1.RequestContext, kind string) (caller, error) {
 	by := caller{timeoutMillis: rc.GetTimeoutMs()}
 	if raw := rc.GetRequestId(); len(raw) > 0 {

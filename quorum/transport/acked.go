@@ -7,10 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Acknowledged remembers, for each peer, the highest committed index that it acknowledged to this node. A peer whose
-// log ends before it has lost entries that count as committed; its vote could elect a leader without them.
-// It lives as long as the process. The number of peers is bounded by Raft's configuration: only its members are sent
-// entries.
+// Acknowledged holds the highest committed index that each peer has acknowledged to this node. A peer whose log is now
+// shorter has lost data, for example because its disk was restored from a backup. Its vote could elect a leader that
+// lacks committed entries, so the handshake rejects it. The state is in memory only.
 type Acknowledged struct {
 	mu    sync.Mutex
 	index map[PeerID]uint64 // guarded by mu
@@ -18,12 +17,13 @@ type Acknowledged struct {
 	snapshot map[PeerID]uint64
 }
 
-// NewAcknowledged gives an empty memory.
+// NewAcknowledged returns an empty Acknowledged.
 func NewAcknowledged() *Acknowledged {
 	return &Acknowledged{index: make(map[PeerID]uint64), snapshot: make(map[PeerID]uint64)}
 }
 
-// Record notes that the peer holds the log up to index, and that the log is committed up to commit.
+// Record records that the peer had the log up to index while the commit index was commit. Uncommitted entries do not
+// count, because a later leader may truncate them.
 func (a *Acknowledged) Record(peer PeerID, index, commit uint64) {
 	held := min(index, commit)
 	a.mu.Lock()
@@ -33,14 +33,14 @@ func (a *Acknowledged) Record(peer PeerID, index, commit uint64) {
 	}
 }
 
-// Of gives the highest committed index that the peer acknowledged, 0 if none.
+// Of returns the highest committed index that the peer has acknowledged, or 0.
 func (a *Acknowledged) Of(peer PeerID) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.index[peer]
 }
 
-// lostEntries gives a sentence when a log that ends at last cannot be the one that acknowledged, else an empty string.
+// lostEntries returns an error message if a log that ends at last lacks acknowledged entries, and "" otherwise.
 func (a *Acknowledged) lostEntries(peer PeerID, last uint64) string {
 	acked := a.Of(peer)
 	if last >= acked {
@@ -50,16 +50,16 @@ func (a *Acknowledged) lostEntries(peer PeerID, last uint64) string {
 		"%s", peer, last, acked, LostDisk(peer.NodeID))
 }
 
-// recordAppend notes what a successful AppendEntries acknowledged: everything up to its last entry.
+// recordAppend records a successful AppendEntries, which acknowledges the whole log up to its last entry.
 func (a *Acknowledged) recordAppend(id raft.ServerID, args *raft.AppendEntriesRequest) {
 	peer, err := ParsePeerID(string(id))
 	if err != nil {
-		return // not a peer of ours: the dial before it has already failed
+		return // unreachable: Dial fails for such an id
 	}
 	a.Record(peer, args.PrevLogEntry+uint64(len(args.Entries)), args.LeaderCommitIndex)
 }
 
-// recordSnapshot notes what an installed snapshot acknowledged: a snapshot holds committed entries only.
+// recordSnapshot records an installed snapshot. All entries in a snapshot are committed.
 func (a *Acknowledged) recordSnapshot(id raft.ServerID, args *raft.InstallSnapshotRequest) {
 	peer, err := ParsePeerID(string(id))
 	if err != nil {

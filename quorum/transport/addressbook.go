@@ -6,34 +6,34 @@ import (
 	"sync/atomic"
 )
 
-// AddressBook lists the addresses at which a peer may be reached. None of them has to be right: the handshake proves
-// which node answers, so a wrong address costs an attempt and nothing else.
+// AddressBook lists the addresses at which a peer may be reached. They are only hints: the handshake checks the peer's
+// identity, so a wrong address costs just one attempt.
 type AddressBook struct {
-	// Overrides come from the operator (--peer), by node id. They are for dialing only: a tunnel, for example, that ends on
-	// this machine is of no use to another one.
+	// Overrides holds the --peer addresses by node id. They are used for dialing but never advertised, because they may
+	// be local tunnels.
 	Overrides map[int32]string
-	// Bootstrap are host:port of quorum nodes, of unknown id.
+	// Bootstrap holds addresses of quorum nodes whose ids are not known.
 	Bootstrap []string
-	// Registered looks in the metadata; nil or false if it does not know the peer.
+	// Registered returns the peer's address from the metadata. It may be nil.
 	Registered func(PeerID) (string, bool)
 
 	initial atomic.Pointer[map[PeerID]string]
 
-	// mu guards the following. Both are bounded by the members of the quorum: only those are dialed.
+	// mu guards the following. Both maps contain only members of the quorum.
 	mu        sync.Mutex
-	seen      map[PeerID]string       // where the peer answered last
-	announced map[PeerID]announcement // what the peer said itself
+	seen      map[PeerID]string       // the last address that worked
+	announced map[PeerID]announcement // the last address that the peer announced
 }
 
-// announcement is an address that a peer named and that was dialed with success. It counts until the peer's registration
-// changes, which is newer then.
+// announcement is a verified address from a peer's registration request. It is valid until the address in the metadata
+// changes.
 type announcement struct{ address, registered string }
 
-// SetInitial sets the addresses that init was given, by peer.
+// SetInitial sets the addresses from `skiff quorum init`.
 func (b *AddressBook) SetInitial(addresses map[PeerID]string) { b.initial.Store(&addresses) }
 
-// Given returns the addresses that an operator gave, by configuration or by init. The others were registered in the
-// metadata, where every client of the quorum port can write.
+// Given returns the addresses from the configuration and from init. They are trusted more than registered addresses,
+// because any client of the quorum port can send a registration.
 func (b *AddressBook) Given() []string {
 	var given []string
 	add := func(address string) {
@@ -55,10 +55,10 @@ func (b *AddressBook) Given() []string {
 	return given
 }
 
-// IsGiven reports whether an operator gave the address.
+// IsGiven reports whether address is in Given.
 func (b *AddressBook) IsGiven(address string) bool { return slices.Contains(b.Given(), address) }
 
-// Seen notes that the peer answers at an address.
+// Seen records that the peer responded at address.
 func (b *AddressBook) Seen(peer PeerID, address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -68,7 +68,7 @@ func (b *AddressBook) Seen(peer PeerID, address string) {
 	b.seen[peer] = address
 }
 
-// Announced notes an address that the peer named itself, and at which it answers.
+// Announced records an address that the peer announced and that this node has verified.
 func (b *AddressBook) Announced(peer PeerID, address string) {
 	b.Seen(peer, address)
 	registered := b.registered(peer)
@@ -80,9 +80,8 @@ func (b *AddressBook) Announced(peer PeerID, address string) {
 	b.announced[peer] = announcement{address: address, registered: registered}
 }
 
-// Lookup returns the addresses to dial, the most likely first: the operator's, where the peer answered last, what the peer
-// named itself, what init was given. If all of these are unknown it returns the bootstrap servers: one of them may be the
-// peer. Host names are not resolved.
+// Lookup returns the addresses to dial, in this order: the override, the last one that worked, the announced one, the
+// registered one, and the one from init. If none is known, it returns the bootstrap servers. It does not resolve names.
 func (b *AddressBook) Lookup(peer PeerID) []string {
 	found := unique(append([]string{b.Overrides[peer.NodeID], b.lastSeen(peer)}, b.named(peer)...))
 	if len(found) == 0 {
@@ -91,7 +90,7 @@ func (b *AddressBook) Lookup(peer PeerID) []string {
 	return found
 }
 
-// Public returns the address of the peer that brokers and tools are given, empty if it is unknown.
+// Public returns the peer's address for brokers and tools, or "" if it is unknown.
 func (b *AddressBook) Public(peer PeerID) string {
 	if named := unique(b.named(peer)); len(named) > 0 {
 		return named[0]
@@ -99,7 +98,7 @@ func (b *AddressBook) Public(peer PeerID) string {
 	return ""
 }
 
-// named are the addresses that the peer or init named, the newest first. Unknown ones are empty.
+// named returns the peer's announced, registered and initial address. Unknown ones are empty.
 func (b *AddressBook) named(peer PeerID) []string {
 	registered := b.registered(peer)
 	b.mu.Lock()

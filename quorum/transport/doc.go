@@ -1,18 +1,19 @@
-// Package transport carries Raft between quorum nodes, over the one port that they share with gRPC.
+// Package transport carries Raft traffic between quorum nodes, on the same port as gRPC.
 //
 //	                     +--> gRPC listener        (first bytes "PRI ")
 //	port 9093 --> Mux ---+--> Raft handshake       (first byte 0xF5) --> Layer --> raft.NetworkTransport
 //	                     +--> one log line, closed (TLS, HTTP, Kafka, anything else)
 //
-// A Raft connection opens with a Preamble {cluster id, lineage, from, to, last index} and waits for the acceptor's
-// Answer. Both sides learn so, before a single Raft message, that they belong to one cluster and one lineage, that
-// the acceptor is the node that was meant (an empty Raft node would otherwise grant any vote), and that neither has
-// lost what it once acknowledged. docs/formats/raft-transport.md has the bytes.
+// A Raft connection starts with a handshake: the dialer sends a [Preamble] and the acceptor a [Response]
+// (docs/formats/raft-transport.md). Before any Raft message, the handshake checks that:
 //
-// A node's Raft address is its identity, "<node id>.<directory uuid>", for ever: hashicorp/raft stores the address of
-// the candidate as the vote, so it must be as permanent as the id. Where a node is reached is the AddressBook's
-// business, asked at each dial.
+//   - Both nodes belong to the same cluster and lineage.
+//   - The acceptor is the intended node. A node with a wiped disk would otherwise grant any vote.
+//   - Neither node has lost entries that it acknowledged to the other.
 //
-// The package is told neither what the log holds nor who leads. Its goroutines: Mux.Serve accepts; each accepted
-// connection has one of its own until it is handed over; hashicorp/raft owns the rest.
+// A node's Raft address is its identity, "<node id>.<directory uuid>", because hashicorp/raft stores a vote as the
+// candidate's address. The [AddressBook] maps that identity to host:port at each dial, so nodes can move without a
+// change of the Raft configuration.
+//
+// [Network] wraps the library's transport to work around its known problems (ADR 0017).
 package transport

@@ -5,50 +5,49 @@ import (
 	"fmt"
 )
 
-// Gate judges the preambles of nodes that dial this one, and the answers of nodes that this one dials.
+// Gate decides whether a handshake is accepted, for both incoming and outgoing connections.
 type Gate struct {
 	// Self is this node.
 	Self PeerID
-	// Handshake tells what this node says of itself now; false while it can take no Raft message yet or no longer.
+	// Handshake returns this node's current state, and false while the node is starting or stopping.
 	Handshake func() (Handshake, bool)
-	// Acked knows what each peer acknowledged.
+	// Acked is used to detect peers that have lost entries.
 	Acked *Acknowledged
-	// Members returns what this node knows of the quorum's members; nil admits every node of the lineage.
+	// Members returns the quorum's members. If it is nil, every node of the same lineage is accepted.
 	Members func() Members
 }
 
-// Members are the servers of Raft's newest configuration in a node's log.
+// Members describes the latest Raft configuration in this node's log.
 type Members struct {
 	// Has reports whether the configuration has the peer.
 	Has func(PeerID) bool
-	// CommitIndex up to which the node's log cannot differ from the log of another member.
+	// CommitIndex is this node's commit index.
 	CommitIndex uint64
 }
 
-// excludes reports whether the peer cannot be a member.
+// excludes reports whether the peer is certainly not a member.
 //
-// A node may know the quorum by an older configuration than the peer does, because it was away while the peer was added.
-// The entry with the newer configuration then lies behind what this node knows to be committed, and the peer has it. So
-// only a peer whose log ends at or before that point is excluded.
+// An unknown peer may have been added while this node was down. In that case the peer's log contains the new
+// configuration, at an index above this node's commit index. So only a peer with a shorter log is excluded.
 func (m Members) excludes(p Preamble) bool {
 	return !m.Has(p.From) && p.LastIndex <= m.CommitIndex
 }
 
-// RefusedError is returned when a peer refused the connection, or when this node refuses the peer's answer.
+// RefusedError is returned when either side rejects a handshake.
 type RefusedError struct {
-	// Peer that was dialed, or that dialed.
+	// Peer is the other node.
 	Peer PeerID
-	// Result is why.
+	// Result classifies the rejection.
 	Result Result
-	// Theirs is what the peer said of itself.
+	// Theirs is the state that the peer sent.
 	Theirs Handshake
-	// Reason is a sentence with both values.
+	// Reason explains the rejection to the operator.
 	Reason string
 	// Address that this node dialed; empty if the peer dialed.
 	Address string
 }
 
-// Error is the sentence.
+// Error implements error.
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("peer %s: %s: %s", e.Peer, e.Result, e.Reason)
 }
@@ -62,36 +61,36 @@ func dialedAt(address string, err error) error {
 	return err
 }
 
-// IsRefused tells whether err is a refusal with that verdict.
-func IsRefused(err error, verdict Result) bool {
+// IsRefused reports whether err is a RefusedError with the given result.
+func IsRefused(err error, result Result) bool {
 	var refused *RefusedError
-	return errors.As(err, &refused) && refused.Result == verdict
+	return errors.As(err, &refused) && refused.Result == result
 }
 
-// LostDisk is what the operator can do when the node's disk is not the one that the quorum knows.
+// LostDisk returns the advice for an operator whose node has lost its disk or part of its log.
 func LostDisk(nodeID int32) string {
-	return fmt.Sprintf("`skiff quorum status` shows if the other nodes go on without node %d. Its disk cannot be replaced while they run: see \"Replace a quorum node\" in docs/restore.md", nodeID)
+	return fmt.Sprintf("Run `skiff quorum status` to check that the other nodes can go on without node %d. A disk cannot be replaced while the quorum runs; see \"Replace a quorum node\" in docs/restore.md", nodeID)
 }
 
-// Check gives the answer to a preamble. It changes nothing.
+// Check returns the response to a preamble. It has no side effects.
 func (g *Gate) Check(p Preamble) Response {
 	ours, serving := g.Handshake()
-	verdict, refusal := g.check(p, ours, serving)
-	return Response{Handshake: ours, Result: verdict, Self: g.Self, Refusal: refusal}
+	result, refusal := g.check(p, ours, serving)
+	return Response{Handshake: ours, Result: result, Self: g.Self, Refusal: refusal}
 }
 
 func (g *Gate) check(p Preamble, ours Handshake, serving bool) (Result, string) {
 	if p.ClusterID != ours.ClusterID {
-		return WrongCluster, fmt.Sprintf("you belong to cluster %s, this node (%s) to cluster %s", p.ClusterID, g.Self, ours.ClusterID)
+		return WrongCluster, fmt.Sprintf("the dialing node belongs to cluster %s, but node %s belongs to cluster %s", p.ClusterID, g.Self, ours.ClusterID)
 	}
 	if fork, superseded := p.supersededBy(ours); superseded {
-		return LineageBehind, fmt.Sprintf("your lineage %s was superseded at metadata offset %d by %s", p.Lineage, fork, ours.Lineage)
+		return LineageBehind, fmt.Sprintf("the quorum was restored: the dialing node's lineage %s was superseded at metadata offset %d by %s", p.Lineage, fork, ours.Lineage)
 	}
 	if p.To != g.Self {
-		return WrongTarget, fmt.Sprintf("you mean %s, this node is %s", p.To, g.Self)
+		return WrongTarget, fmt.Sprintf("expected node %s at this address, found %s", p.To, g.Self)
 	}
-	if verdict, why := checkLineage(p.Handshake, ours); verdict != Accepted {
-		return verdict, why
+	if result, why := checkLineage(p.Handshake, ours); result != Accepted {
+		return result, why
 	}
 	if !serving {
 		return NotServing, "this node is starting or stopping"
@@ -110,22 +109,22 @@ func checkLineage(theirs, ours Handshake) (Result, string) {
 	case theirs.Lineage == ours.Lineage:
 		return Accepted, ""
 	case theirs.Lineage.Number < ours.Lineage.Number:
-		return LineageBehind, fmt.Sprintf("your lineage is %s, this node's is %s", theirs.Lineage, ours.Lineage)
+		return LineageBehind, fmt.Sprintf("the dialing node has missed a restore: it has lineage %s, the dialed node has %s", theirs.Lineage, ours.Lineage)
 	default:
-		return LineageForeign, fmt.Sprintf("your lineage is %s, this node's is %s, which does not continue yours", theirs.Lineage, ours.Lineage)
+		return LineageForeign, fmt.Sprintf("the nodes come from different restores: the dialing node has lineage %s, the dialed node has %s", theirs.Lineage, ours.Lineage)
 	}
 }
 
-// checkResponse tells whether the dialer may go on; peer is who was dialed.
+// checkResponse returns nil if the connection to peer can be used.
 func (g *Gate) checkResponse(peer PeerID, a Response) error {
-	refuse := func(verdict Result, reason string) error {
-		return &RefusedError{Peer: peer, Result: verdict, Theirs: a.Handshake, Reason: reason}
+	refuse := func(result Result, reason string) error {
+		return &RefusedError{Peer: peer, Result: result, Theirs: a.Handshake, Reason: reason}
 	}
 	if a.Result != Accepted {
 		return refuse(a.Result, a.Refusal)
 	}
 	if a.Self != peer {
-		return refuse(WrongTarget, fmt.Sprintf("it accepts, but says that it is %s", a.Self))
+		return refuse(WrongTarget, fmt.Sprintf("the node at this address is %s", a.Self))
 	}
 	if lost := g.Acked.lostEntries(peer, a.LastIndex); lost != "" {
 		return refuse(LostEntries, lost)

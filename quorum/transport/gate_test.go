@@ -13,7 +13,7 @@ func gateOf(self PeerID, s Handshake, serving bool) *Gate {
 	return &Gate{Self: self, Handshake: func() (Handshake, bool) { return s, serving }, Acked: NewAcknowledged()}
 }
 
-func TestGateJudgesEveryDifference(t *testing.T) {
+func TestGateRejectsEveryMismatch(t *testing.T) {
 	ours := standing(10)
 	other := func(change func(*Preamble)) Preamble {
 		p := Preamble{Handshake: standing(10), From: two, To: one}
@@ -38,7 +38,7 @@ func TestGateJudgesEveryDifference(t *testing.T) {
 	for _, c := range cases {
 		a := gateOf(one, ours, c.serving).Check(c.p)
 		if a.Result != c.want || a.Self != one || a.LastIndex != 10 {
-			t.Errorf("%s: %+v, want verdict %s", c.name, a, c.want)
+			t.Errorf("%s: %+v, want result %s", c.name, a, c.want)
 		}
 		for _, word := range c.says {
 			if !strings.Contains(a.Refusal, word) {
@@ -48,7 +48,6 @@ func TestGateJudgesEveryDifference(t *testing.T) {
 	}
 }
 
-// TestPeerThatLostAcknowledgedEntriesIsRefused: committed entries that a peer acknowledged are never forgotten by it.
 func TestPeerThatLostAcknowledgedEntriesIsRefused(t *testing.T) {
 	g := gateOf(one, standing(50), true)
 	n := &Network{acked: g.Acked}
@@ -77,8 +76,8 @@ func TestPeerThatLostAcknowledgedEntriesIsRefused(t *testing.T) {
 	}
 }
 
-// TestOnlyAPeerThatCannotBeAMemberIsRefused: one that was added while this node was away has a log that goes on behind what
-// this node knows to be committed, and its messages bring the configuration that has it.
+// A peer that was added while this node was down has a log beyond this node's commit index. It must be accepted,
+// because it delivers the new configuration.
 func TestOnlyAPeerThatCannotBeAMemberIsRefused(t *testing.T) {
 	g := gateOf(one, standing(50), true)
 	g.Members = func() Members {

@@ -6,19 +6,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// blockedCheckInterval is how long a heartbeat waits for Raft before it is asked whether Raft is held up, and then once more.
+// blockedCheckInterval is how often a waiting heartbeat checks whether Raft is blocked on the disk.
 const blockedCheckInterval = 50 * time.Millisecond
 
-// BlockedOnDisk tells the term that a node is in, and whether it is a follower whose main goroutine waits for its disk. It is
-// called from any goroutine.
+// BlockedOnDisk returns the current term and reports whether the node is a follower that is waiting for a disk write.
+// It must be safe for concurrent use.
 type BlockedOnDisk func() (term uint64, held bool)
 
-// SetBlockedOnDisk has heartbeats answered for a Raft that is held up.
+// SetBlockedOnDisk enables heartbeat responses while Raft is blocked on the disk.
 func (n *Network) SetBlockedOnDisk(held BlockedOnDisk) { n.blocked.Store(&held) }
 
-// heartbeat hands a heartbeat to Raft, on the goroutine of its connection. When Raft does not take it because the disk
-// holds it up, it is answered here: else a disk that is slow, but writes, would cost a leader its lease. That answer says
-// no more than that this node lives and has promised nothing to a later leader, and it touches nothing of Raft's.
+// heartbeat passes a heartbeat to Raft's main goroutine. If that goroutine is blocked on the disk, heartbeat responds
+// in its place; otherwise a slow follower disk would cost the leader its lease (ADR 0023). This is safe, because the
+// response only confirms the current term and changes no Raft state.
 func (n *Network) heartbeat(rpc raft.RPC) {
 	if n.refuseJump(rpc) {
 		return
@@ -41,7 +41,7 @@ func (n *Network) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// respondIfBlocked answers a heartbeat of the present term if Raft is held up, and tells whether it did.
+// respondIfBlocked accepts a heartbeat of the current term if Raft is blocked, and reports whether it did.
 func (n *Network) respondIfBlocked(rpc raft.RPC) bool {
 	held, beat := n.blocked.Load(), rpc.Command.(*raft.AppendEntriesRequest)
 	if held == nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestHeartbeatIsAnsweredForARaftThatIsHeldUp: by its disk, as a follower of that term, and in no other case.
-func TestHeartbeatIsAnsweredForARaftThatIsHeldUp(t *testing.T) {
+// The transport responds only if Raft is blocked on the disk and the heartbeat has the current term.
+func TestHeartbeatIsAnsweredWhileRaftIsBlocked(t *testing.T) {
 	book := &AddressBook{Overrides: map[int32]string{}}
 	leader, busy := newEndpoint(t, 1, book), newEndpoint(t, 2, book)
 	book.Overrides[2] = busy.listener.Addr().String()
@@ -28,7 +28,7 @@ func TestHeartbeatIsAnsweredForARaftThatIsHeldUp(t *testing.T) {
 		})
 	}
 
-	answers(5, true) // nobody consumes: Raft takes nothing
+	answers(5, true) // Raft does not read its channel
 	if resp, err := beat(5); err != nil || !resp.Success || resp.Term != 5 {
 		t.Errorf("%+v, %v", resp, err)
 	}

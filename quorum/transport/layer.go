@@ -13,21 +13,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// handshakeTimeout bounds a handshake on either side: sniffing, preamble and answer.
+// handshakeTimeout bounds protocol detection, and the handshake on each side.
 const handshakeTimeout = 3 * time.Second
 
-// DialFunc connects to host:port; nil stands for TCP with the name resolved at each call.
+// DialFunc connects to host:port. A nil DialFunc means TCP, with the name resolved at each call.
 type DialFunc func(ctx context.Context, address string) (net.Conn, error)
 
-// Problem is why a peer cannot be reached.
+// Problem describes why a peer cannot be reached.
 type Problem struct {
-	// Since is when the first of the failed dials in a row was made.
+	// Since is the time of the first of the consecutive failures.
 	Since time.Time
 	// Err is the last failure.
 	Err error
 }
 
-// Layer is the raft.StreamLayer: connections whose handshake has succeeded.
+// Layer implements raft.StreamLayer. It gives Raft only connections whose handshake has succeeded.
 type Layer struct {
 	gate *Gate
 	book *AddressBook
@@ -37,22 +37,19 @@ type Layer struct {
 	closed   chan struct{}
 	closing  sync.Once
 
-	// refused is told of the problems after a peer has refused this node, on the goroutine that dialed.
-	refused func(map[PeerID]Problem)
-	// superseded is called when a peer that this node dialed belongs to a lineage that replaced this node's.
+	// The callbacks are described at OnRefused, OnSuperseded, OnSuccessorHint and OnLost.
+	refused    func(map[PeerID]Problem)
 	superseded func(Successor)
-	// hinted is called when a node that dialed this one claims such a lineage. It proves nothing.
-	hinted func()
-	// lost is told of each connection that its peer has ended, on the goroutine that read or wrote.
-	lost func(PeerID)
-	// silenced: nothing is sent to a peer any more. See Silence.
+	hinted     func()
+	lost       func(PeerID)
+	// silenced is set by Silence.
 	silenced atomic.Bool
 
 	mu       sync.Mutex
 	problems map[PeerID]Problem // guarded by mu; only members of Raft's configuration are dialed
 }
 
-// NewLayer gives a layer for the node that the gate speaks for.
+// NewLayer returns a Layer for the node gate.Self.
 func NewLayer(gate *Gate, book *AddressBook, dial DialFunc) *Layer {
 	if dial == nil {
 		dial = dialTCP
@@ -71,29 +68,28 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 
 var _ raft.StreamLayer = (*Layer)(nil)
 
-// OnRefused sets who is told, after each dial that a peer refused, which peers cannot be reached and why. It is called
-// before the layer is used.
+// OnRefused sets a callback that receives the current Problems after each rejected handshake. It runs on the dialing
+// goroutine. Set it before the layer is used.
 func (l *Layer) OnRefused(f func(map[PeerID]Problem)) { l.refused = f }
 
-// OnSuperseded sets the function that is called when the answer of a peer that this node dialed shows that the peer's
-// lineage replaced this node's. It runs on the goroutine that dialed, after each such answer. Set it before the layer is used.
+// OnSuperseded sets a callback for each handshake response from a restored quorum that has replaced this node's. It
+// runs on the dialing goroutine. Set it before the layer is used.
 func (l *Layer) OnSuperseded(f func(Successor)) { l.superseded = f }
 
-// OnSuccessorHint sets the function that is called when an incoming connection claims a lineage that replaced this node's.
-// Anyone who can reach the port can claim that, so the claim is only a reason to ask: see Inquire. The function must not
-// block. Set it before the layer is used.
+// OnSuccessorHint sets a callback for incoming connections that claim to come from a restored quorum. Anyone who can
+// reach the port can forge that, so the callback should confirm it with Inquire. It must not block. Set it before the
+// layer is used.
 func (l *Layer) OnSuccessorHint(f func()) { l.hinted = f }
 
-// OnLost sets who is told when a peer ends a connection. It does not block, and is set before the layer is used.
+// OnLost sets a callback for connections that a peer has closed. It must not block. Set it before the layer is used.
 func (l *Layer) OnLost(f func(PeerID)) { l.lost = f }
 
-// Silence makes every later write to a peer fail and close its connection. A node whose disk has failed calls it before Raft
-// learns of the failure. Raft would answer the leader that the entries do not fit to its log, and the leader would then send
-// older and older ones (hashicorp/raft does not tell the two apart). Without an answer the leader repeats the same entries.
+// Silence makes all further writes to peers fail. A node calls it after a disk error, before Raft sees the error.
+// hashicorp/raft would report the failed append as a log mismatch, and the leader would move back one entry each time.
+// Without a response, the leader resends the same entries.
 func (l *Layer) Silence() { l.silenced.Store(true) }
 
-// Admit takes a connection whose first bytes are a preamble's: it judges, answers and, if accepted, hands the
-// connection to Raft. It closes every other one. The error says why a connection was not handed over.
+// Admit runs the acceptor's side of the handshake and passes the connection to Raft. On error it closes the connection.
 func (l *Layer) Admit(conn net.Conn) error {
 	var peer PeerID
 	err := AcceptHandshake(conn, func(p Preamble) Response {
@@ -114,9 +110,9 @@ func (l *Layer) Admit(conn net.Conn) error {
 	}
 }
 
-// AcceptHandshake reads the preamble of a connection and answers it with what judge says. It returns nil if the connection
-// was accepted, and leaves closing to the caller.
-func AcceptHandshake(conn net.Conn, judge func(Preamble) Response) error {
+// AcceptHandshake reads a preamble and sends the response that check returns. It returns nil if the result is Accepted.
+// It never closes conn.
+func AcceptHandshake(conn net.Conn, check func(Preamble) Response) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("set handshake deadline: %w", err)
 	}
@@ -124,9 +120,9 @@ func AcceptHandshake(conn net.Conn, judge func(Preamble) Response) error {
 	if err != nil {
 		return err
 	}
-	answer := judge(preamble)
+	answer := check(preamble)
 	if _, err := conn.Write(answer.Encode()); err != nil {
-		return fmt.Errorf("answer %s: %w", preamble.From, err)
+		return fmt.Errorf("send handshake response to %s: %w", preamble.From, err)
 	}
 	if answer.Result != Accepted {
 		return &RefusedError{Peer: preamble.From, Result: answer.Result, Theirs: preamble.Handshake, Reason: answer.Refusal}
@@ -134,7 +130,7 @@ func AcceptHandshake(conn net.Conn, judge func(Preamble) Response) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// Accept gives the next connection that was admitted.
+// Accept returns the next connection from Admit.
 func (l *Layer) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accepted:
@@ -144,16 +140,16 @@ func (l *Layer) Accept() (net.Conn, error) {
 	}
 }
 
-// Close stops Accept. Connections that were handed over belong to Raft.
+// Close stops Accept. Raft closes the connections that it has received.
 func (l *Layer) Close() error {
 	l.closing.Do(func() { close(l.closed) })
 	return nil
 }
 
-// Addr is the node's identity, which Raft writes down as its address and as its vote.
+// Addr returns the node's identity, which Raft uses as its address.
 func (l *Layer) Addr() net.Addr { return peerAddr(l.gate.Self) }
 
-// Dial connects to the peer that the address names and shakes hands, trying each address that the book gives.
+// Dial connects to the peer with the given identity, trying its addresses until a handshake succeeds.
 func (l *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	peer, err := ParsePeerID(string(address))
 	if err != nil {
@@ -172,7 +168,7 @@ func (l *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	return conn, err
 }
 
-// cancelOnClose cancels when the layer closes, until the function that it returns is called.
+// cancelOnClose calls cancel if the layer is closed before stop is called.
 func (l *Layer) cancelOnClose(cancel context.CancelFunc) (stop func()) {
 	done := make(chan struct{})
 	go func() {
@@ -188,14 +184,14 @@ func (l *Layer) cancelOnClose(cancel context.CancelFunc) (stop func()) {
 func (l *Layer) dialAny(ctx context.Context, peer PeerID) (net.Conn, error) {
 	addresses := l.book.Lookup(peer)
 	if len(addresses) == 0 {
-		return nil, fmt.Errorf("no address is known for peer %s; name it with --peer %d=host:port", peer, peer.NodeID)
+		return nil, fmt.Errorf("no address is known for peer %s; set one with --peer %d@host:port", peer, peer.NodeID)
 	}
 	return FirstOf(ctx, addresses, func(ctx context.Context, address string) (net.Conn, error) {
 		return l.dialOne(ctx, peer, address)
 	}, func(conn net.Conn) { conn.Close() })
 }
 
-// dialOne connects to one address and shakes hands. When ctx ends before that is done, it gives up.
+// dialOne connects to one address and runs the handshake. ctx bounds both steps.
 func (l *Layer) dialOne(ctx context.Context, peer PeerID, address string) (net.Conn, error) {
 	conn, err := l.dial(ctx, address)
 	if err != nil {
@@ -214,7 +210,7 @@ func (l *Layer) dialOne(ctx context.Context, peer PeerID, address string) (net.C
 	return l.watch(conn, peer), nil
 }
 
-// sendHandshake is the dialer's side of the handshake. The address is the one that was dialed.
+// sendHandshake runs the dialer's side of the handshake on a connection to address.
 func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("set handshake deadline: %w", err)
@@ -226,7 +222,7 @@ func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error 
 	}
 	answer, err := ReadResponse(conn)
 	if err != nil {
-		return fmt.Errorf("wait for the answer to the preamble: %w", err)
+		return fmt.Errorf("read handshake response: %w", err)
 	}
 	l.checkSuperseded(address, answer)
 	if err := l.gate.checkResponse(peer, answer); err != nil {
@@ -250,7 +246,7 @@ func (l *Layer) recordDial(peer PeerID, err error) {
 	l.problems[peer] = problem
 }
 
-// Problems gives the peers whose last dial failed.
+// Problems returns the peers whose last dial failed.
 func (l *Layer) Problems() map[PeerID]Problem {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,28 +7,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Heard is a leader and the term in which it spoke to this node last.
+// Heard identifies the newest leader from which this node has received a request.
 type Heard struct {
-	// Leader that sent entries, heartbeats or a snapshot; zero if none ever did.
+	// Leader is zero before the first request.
 	Leader PeerID
-	// Term in which it leads.
+	// Term is that leader's term.
 	Term uint64
 }
 
-// leaderTracker remembers who led last. Any goroutine writes and reads it.
+// leaderTracker remembers the newest leader, which Raft forgets as soon as an election starts. It is safe for
+// concurrent use.
 type leaderTracker struct {
 	last atomic.Pointer[heardLeader]
-	// changes says that another leader spoke, or the same one in another term; capacity 1.
+	// changes signals a new leader or term. It has capacity 1.
 	changes chan struct{}
 }
 
-// heardLeader keeps the leader's name as it came, so that a heartbeat costs one comparison.
+// heardLeader also keeps the unparsed id, so that a heartbeat needs only a comparison.
 type heardLeader struct {
 	Heard
 	name []byte
 }
 
-// observe takes note of a request that only a leader sends.
+// observe records the sender if command is a request that only leaders send.
 func (e *leaderTracker) observe(command any) {
 	switch cmd := command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -46,7 +47,7 @@ func (e *leaderTracker) record(term uint64, name []byte) {
 		}
 		leader, err := ParsePeerID(string(name))
 		if err != nil {
-			return // Raft judges the request; a name that names nobody is no leader
+			return // an invalid id cannot be a leader; Raft handles the request
 		}
 		if e.last.CompareAndSwap(last, &heardLeader{Heard: Heard{Leader: leader, Term: term}, name: bytes.Clone(name)}) {
 			select {

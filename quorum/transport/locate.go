@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Locate finds the address at which a peer answers now, so that Refuses asks that one.
+// Locate dials a peer to learn its current address, which Refuses will then use.
 func (l *Layer) Locate(ctx context.Context, peer PeerID) error {
 	conn, err := l.dialAny(ctx, peer)
 	if err != nil {
@@ -21,7 +21,7 @@ func (l *Layer) Connect(ctx context.Context, address string) (net.Conn, error) {
 	return l.dial(ctx, address)
 }
 
-// Verify reports whether the peer answers at an address that it has named, and notes the address if so.
+// Verify checks that the peer responds at an address that it has announced, and records the address.
 func (l *Layer) Verify(ctx context.Context, peer PeerID, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -33,9 +33,8 @@ func (l *Layer) Verify(ctx context.Context, peer PeerID, address string) error {
 	return conn.Close()
 }
 
-// Refuses reports whether nothing listens where the peer answered last: the address refuses a new connection with
-// ECONNREFUSED, which a system says only when the process is gone. Silence is no answer. Of a peer that has not answered
-// this node yet, every address that it may have must refuse.
+// Refuses reports whether the peer's last working address returns ECONNREFUSED, which means that its process is gone. A
+// timeout does not count. If no address has worked yet, all known addresses must refuse.
 func (l *Layer) Refuses(ctx context.Context, peer PeerID) bool {
 	addresses := l.book.Lookup(peer)
 	if last := l.book.lastSeen(peer); last != "" {

@@ -16,20 +16,19 @@ import (
 )
 
 const (
-	// waitingMax bounds the connections on which no request came yet: their kind is not known, their handshake is not over, or
-	// they speak gRPC and have not called. A quorum has a handful of peers and each broker a handful of connections; more at
-	// one moment are a flood.
+	// waitingMax limits the connections that have not yet completed a Raft handshake or made a gRPC call. Legitimate
+	// connections leave that state within milliseconds, so a higher number indicates a flood.
 	waitingMax = 256
-	// waitingReserved of them are for addresses that have another connection in use.
+	// waitingReserved is the part of waitingMax that is reserved for hosts that already have a connection in use.
 	waitingReserved = 32
-	// connectionsPerHostMax bounds the connections in use of one address. A broker has one with each quorum node.
+	// connectionsPerHostMax limits the connections in use from one host. A broker needs one.
 	connectionsPerHostMax = 512
 	// acceptRetryMax bounds the pause after a failed Accept (too many open files).
 	acceptRetryMax = time.Second
 )
 
-// Mux serves Raft and gRPC on one listener by the first bytes of each connection. It closes every connection that it
-// gave away when it is closed itself, so that no peer goes on speaking to a node that has stopped.
+// Mux serves Raft and gRPC on one listener and routes each connection by its first bytes. Close also closes the routed
+// connections, so that peers notice at once that the node has stopped.
 type Mux struct {
 	listener net.Listener
 	logger   hclog.Logger
@@ -48,8 +47,8 @@ type Mux struct {
 	limited loglimit.Logger // for events that any peer can trigger
 }
 
-// NewMux gives a mux for the listener, which it owns. Until HandleRaft and GRPC are called connections of that kind
-// are closed.
+// NewMux returns a Mux that owns listener. It closes Raft connections until HandleRaft is called, and gRPC connections
+// until GRPC is called.
 func NewMux(listener net.Listener, logger hclog.Logger) *Mux {
 	return &Mux{
 		listener: listener, logger: logger,
@@ -61,12 +60,10 @@ func NewMux(listener net.Listener, logger hclog.Logger) *Mux {
 	}
 }
 
-// HandleRaft sets who takes connections that open with a preamble. The handler owns the connection; its error is
-// logged, a refusal at WARN.
+// HandleRaft sets the handler for Raft connections. The handler owns the connection, and the Mux logs its error.
 func (m *Mux) HandleRaft(handler func(net.Conn) error) { m.raft.Store(&handler) }
 
-// GRPC gives a listener for a gRPC server. The newest listener gets all new connections; those of the one before it
-// stay with its server.
+// GRPC returns a listener that receives all future gRPC connections. Existing connections stay with their server.
 func (m *Mux) GRPC() net.Listener {
 	h := &subListener{conns: make(chan net.Conn), closed: make(chan struct{}), addr: m.listener.Addr()}
 	m.grpc.Store(h)
@@ -100,7 +97,7 @@ func (m *Mux) Serve() error {
 	}
 }
 
-// wait pauses; false means that the mux was closed.
+// wait sleeps for d. It returns false if the Mux is closed first.
 func (m *Mux) wait(d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -110,7 +107,7 @@ func (m *Mux) wait(d time.Duration) bool {
 	}
 }
 
-// startRouting starts the connection's own goroutine. If too many connections wait, it closes an old one.
+// startRouting routes conn on a new goroutine. If too many connections are unused, it closes an old one.
 func (m *Mux) startRouting(conn net.Conn) {
 	tracked, known := m.track(conn)
 	if tracked == nil {
@@ -119,7 +116,7 @@ func (m *Mux) startRouting(conn net.Conn) {
 	}
 	if old := m.waiting.Add(tracked, known); old != nil {
 		old.Close()
-		m.limited.Warn("too many connections without a request; the oldest one of an address was closed", "remote", old.RemoteAddr().String())
+		m.limited.Warn("too many unused connections, closed an old one", "address", old.RemoteAddr().String())
 	}
 	go func() {
 		defer m.wg.Done()
@@ -140,15 +137,16 @@ func (m *Mux) route(conn *muxConn) {
 	case kindRaft:
 		m.routeRaft(conn)
 	case kindTLS, kindHTTP, kindKafka, kindUnknown:
-		m.limited.Warn(k.description(), "remote", conn.RemoteAddr().String())
+		m.limited.Warn(k.description(), "address", conn.RemoteAddr().String())
 		m.reject(conn, k)
 	}
 }
 
-// reject tells the stranger what it can understand, and closes. The deadline of the sniffing still holds.
+// reject sends an error in the client's own protocol, if possible, and closes the connection. The deadline from sniff
+// bounds the write.
 func (m *Mux) reject(conn *muxConn, k kind) {
-	if farewell := k.errorResponse(); farewell != nil {
-		conn.Write(farewell) //nolint:errcheck // a courtesy; the connection is closed either way
+	if response := k.errorResponse(); response != nil {
+		conn.Write(response) //nolint:errcheck // a courtesy; the connection is closed either way
 	}
 	conn.Close()
 }
@@ -174,9 +172,9 @@ func (m *Mux) routeRaft(conn *muxConn) {
 	case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
 	case errors.As(err, &refused):
 		m.limited.WarnKind(refused.Result.String(), "refused a Raft connection", "from", refused.Peer.String(),
-			"remote", conn.RemoteAddr(), "verdict", refused.Result.String(), "reason", refused.Reason)
+			"address", conn.RemoteAddr(), "result", refused.Result.String(), "reason", refused.Reason)
 	default:
-		m.limited.Warn("a Raft handshake failed", "error", err, "remote", conn.RemoteAddr().String())
+		m.limited.Warn("a Raft handshake failed", "error", err, "address", conn.RemoteAddr().String())
 	}
 }
 
@@ -207,9 +205,8 @@ func (m *Mux) isClosed() bool {
 	}
 }
 
-// track makes the connection the mux's; nil if the mux is closed. It counts a goroutine to come while mu is held, so
-// that Close, which takes mu first, waits for every one that was counted and for none that comes later. The connection's
-// address is known if another connection of it is in use.
+// track registers conn, or returns nil if the Mux is closed. known reports whether the host already has a connection in
+// use. wg.Add happens under mu so that it cannot race with the Wait in Close.
 func (m *Mux) track(conn net.Conn) (tracked *muxConn, known bool) {
 	tracked = &muxConn{Conn: conn, mux: m, host: connlimit.Host(conn.RemoteAddr())}
 	m.mu.Lock()
@@ -236,7 +233,7 @@ func (m *Mux) untrack(conn *muxConn) {
 	}
 }
 
-// use counts a connection on which a request came. It returns false if its address has too many of them.
+// use counts conn as in use. It returns false if the host has reached connectionsPerHostMax.
 func (m *Mux) use(conn *muxConn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

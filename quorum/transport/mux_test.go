@@ -75,8 +75,8 @@ func TestStrangersGetOneClearLineAndAreClosed(t *testing.T) {
 		"tls":     {"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "a TLS client", "\x15\x03\x01"},
 		"http":    {"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n", "an HTTP/1 client", "HTTP/1.1 400"},
 		"kafka":   {"\x00\x00\x00\x1a\x00\x12\x00\x03\x00\x00", "a Kafka client", ""},
-		"2 GiB":   {"\x7f\xff\xff\xff\x00\x12", "a stranger", ""},
-		"garbage": {"\xde\xad\xbe\xef\xde\xad", "a stranger", ""},
+		"2 GiB":   {"\x7f\xff\xff\xff\x00\x12", "unknown protocol", ""},
+		"garbage": {"\xde\xad\xbe\xef\xde\xad", "unknown protocol", ""},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestMuxClosesWhatItGaveAway(t *testing.T) {
 	if _, err := m.grpc.Accept(); err != nil {
 		t.Fatal(err)
 	}
-	half := m.dial(t) // says nothing
+	half := m.dial(t) // sends nothing
 	m.Close()
 	for _, c := range []net.Conn{client, half} {
 		if _, err := c.Read(make([]byte, 1)); err == nil {
@@ -132,14 +132,14 @@ func TestMuxClosesWhatItGaveAway(t *testing.T) {
 	}
 }
 
-// TestFloodOfSilentConnectionsIsBounded: beyond the bound an old one is closed at once; the others time out.
+// Above the limit, an old connection is closed at once. The others time out.
 func TestFloodOfSilentConnectionsIsBounded(t *testing.T) {
 	m := serveMux(t)
 	for range waitingMax {
 		m.dial(t)
 	}
 	deadline := time.Now().Add(20 * time.Second)
-	for !strings.Contains(m.log.String(), "too many connections") {
+	for !strings.Contains(m.log.String(), "too many unused connections") {
 		if time.Now().After(deadline) {
 			t.Fatal("the flood was never noticed")
 		}
@@ -220,7 +220,7 @@ func TestDialOfAnotherDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// TestPreVoteSurvivesTheWrapper: raft asks the concrete type for it, and goes without where it is missing.
+// Raft finds pre-vote by a type assertion and silently disables it if that fails.
 func TestPreVoteSurvivesTheWrapper(t *testing.T) {
 	layer := NewLayer(gateOf(one, standing(1), true), &AddressBook{}, nil)
 	var n raft.Transport = NewNetwork(layer, hclog.NewNullLogger())

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// muxConn is a connection that gives its first bytes again, and that the mux knows until it is closed.
+// muxConn is an accepted connection. It replays the bytes that were read to detect its protocol.
 type muxConn struct {
 	net.Conn
 	mux  *Mux
@@ -15,10 +15,10 @@ type muxConn struct {
 	head []byte // bytes read by sniff and not yet read again; owned by the reader
 
 	used    bool        // counted in the mux's inUse; guarded by the mux's mu
-	counted atomic.Bool // a request came; spares further ones the mux's mu
+	counted atomic.Bool // set by the first request, so that later ones skip the mux's lock
 }
 
-// sniff reads the first bytes within the handshake's time. The deadline stays set: who takes the connection clears it.
+// sniff reads the first bytes within handshakeTimeout. The next owner of the connection must clear the deadline.
 func (c *muxConn) sniff() (head [sniffBytes]byte, err error) {
 	if err := c.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return head, err
@@ -30,7 +30,7 @@ func (c *muxConn) sniff() (head [sniffBytes]byte, err error) {
 	return head, nil
 }
 
-// Read gives the sniffed bytes first.
+// Read returns the sniffed bytes first.
 func (c *muxConn) Read(p []byte) (int, error) {
 	if len(c.head) > 0 {
 		n := copy(p, c.head)
@@ -40,25 +40,25 @@ func (c *muxConn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// Close closes the connection and makes the mux forget it.
+// Close closes the connection and removes it from the Mux.
 func (c *muxConn) Close() error {
 	c.mux.untrack(c)
 	return c.Conn.Close()
 }
 
-// use notes that a request came on the connection, so that it waits no longer.
+// use marks the connection as in use, which protects it from being evicted by new connections.
 func (c *muxConn) use() {
 	if c.counted.Swap(true) {
 		return
 	}
 	c.mux.waiting.Remove(c)
 	if !c.mux.use(c) {
-		c.mux.limited.Warn("too many connections from one address; the newest one was closed", "remote", c.RemoteAddr().String())
+		c.mux.limited.Warn("too many connections from one host, closed the newest", "address", c.RemoteAddr().String())
 		c.Close()
 	}
 }
 
-// RemoteAddr returns the peer's address. gRPC hands it to each call, which is how a call finds its connection.
+// RemoteAddr returns a callerAddr. gRPC passes this value to handlers, which have no other access to their connection.
 func (c *muxConn) RemoteAddr() net.Addr { return callerAddr{Addr: c.Conn.RemoteAddr(), conn: c} }
 
 // callerAddr is the address of a peer, with its connection.
@@ -67,5 +67,5 @@ type callerAddr struct {
 	conn *muxConn
 }
 
-// Called notes that a gRPC call came from the address.
+// Called marks the connection as in use.
 func (a callerAddr) Called() { a.conn.use() }

@@ -15,20 +15,20 @@ import (
 
 // Settings of the network transport.
 const (
-	// rpcTimeout bounds one RPC; a snapshot gets one more for each 256 KiB.
+	// rpcTimeout bounds one RPC. For a snapshot it applies to each 256 KiB.
 	rpcTimeout = 10 * time.Second
 	// timeoutNowWait bounds the wait for the response to TimeoutNow.
 	timeoutNowWait = time.Second
 	// poolMax is the number of idle connections kept for each peer.
 	poolMax = 3
-	// rpcsInFlight of 1 switches pipelining off: with more a follower can be wedged for ever (hashicorp/raft#612).
+	// rpcsInFlight is 1 to disable pipelining, which can block a follower for ever (hashicorp/raft#612).
 	rpcsInFlight = 1
-	// protocolVersion of a request that this node makes to itself.
+	// protocolVersion is the Raft protocol version of the messages that this package creates.
 	protocolVersion raft.ProtocolVersion = 3
 )
 
-// Network is raft's network transport over a Layer. It embeds the concrete type, not the interface, so that every
-// optional interface (pre-vote, close) is still there.
+// Network is the raft.Transport of a quorum node. It embeds the concrete type, because Raft finds optional features
+// such as pre-vote by type assertion.
 type Network struct {
 	*raft.NetworkTransport
 	self    PeerID
@@ -67,10 +67,10 @@ func NewNetwork(layer *Layer, logger hclog.Logger) *Network {
 	return n
 }
 
-// Consumer gives the requests that Raft answers: those of the peers, and those that this node makes to itself.
+// Consumer returns the requests for Raft, from peers and from Campaign.
 func (n *Network) Consumer() <-chan raft.RPC { return n.inbound }
 
-// relay hands the peers' requests to Raft and listens who leads.
+// relay checks and observes the peers' requests and forwards them to Raft.
 func (n *Network) relay() {
 	for {
 		select {
@@ -90,14 +90,14 @@ func (n *Network) relay() {
 	}
 }
 
-// Heard tells who spoke as the leader last.
+// Heard returns the newest leader from which this node has received a request.
 func (n *Network) Heard() Heard { return n.leaders.heard() }
 
-// NewLeaders says that another leader was heard, or the same one in another term.
+// NewLeaders signals each change of Heard.
 func (n *Network) NewLeaders() <-chan struct{} { return n.leaders.changes }
 
-// Campaign has this node stand for election now, as if the leader had asked it to take over (Raft thesis 3.10): the
-// others vote although they know a leader. It returns when Raft has taken the request.
+// Campaign starts an election by sending TimeoutNow to this node, as in a leadership transfer (Raft thesis 3.10). Peers
+// then vote even if they still have a leader. Campaign returns when Raft has accepted the request.
 func (n *Network) Campaign(ctx context.Context, self PeerID) error {
 	answer := make(chan raft.RPCResponse, 1)
 	header := raft.RPCHeader{ProtocolVersion: protocolVersion, ID: []byte(self.String()), Addr: []byte(self.String())}
@@ -118,7 +118,7 @@ func (n *Network) Campaign(ctx context.Context, self PeerID) error {
 	}
 }
 
-// Close ends every request and closes the layer.
+// Close shuts down the transport and its layer.
 func (n *Network) Close() error {
 	n.closing.Do(func() { close(n.closed) })
 	err := n.NetworkTransport.Close()
@@ -126,8 +126,8 @@ func (n *Network) Close() error {
 	return err
 }
 
-// RequestVote asks for a vote. Raft asks once, and a connection that was kept from before the peer started anew fails
-// only when it is used: it must not cost the vote. The same question in the same term has the same answer.
+// RequestVote requests a vote. Raft sends the request only once per election, so a pooled connection from before the
+// peer's restart would lose the vote. Retrying is safe, because the request is idempotent within a term.
 func (n *Network) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	err := retryStaleConns(func() error { return n.NetworkTransport.RequestVote(id, target, args, resp) })
 	return errors.Join(err, checkTerm(resp.Term, args.Term))
@@ -139,21 +139,22 @@ func (n *Network) RequestPreVote(id raft.ServerID, target raft.ServerAddress, ar
 	return errors.Join(err, checkTerm(resp.Term, args.Term))
 }
 
-// retryStaleConns asks again while connections turn out to be gone: at most as many as are kept, then on a new one.
-func retryStaleConns(ask func() error) error {
-	err := ask()
+// retryStaleConns retries rpc while it fails on connections that the peer has closed. After poolMax failures the pool
+// is empty, so the last attempt uses a new connection.
+func retryStaleConns(rpc func() error) error {
+	err := rpc()
 	for range poolMax {
 		if err == nil || !closedByPeer(err) {
 			break
 		}
-		err = ask()
+		err = rpc()
 	}
 	return err
 }
 
-// SetHeartbeatHandler does nothing: heartbeats go to Raft's main goroutine like every other RPC. On Raft's fast path
-// they change term and state while the main goroutine may be appending entries (hashicorp/raft#695). What becomes of
-// those that find the main goroutine held up, see heartbeat.
+// SetHeartbeatHandler does nothing, which disables Raft's fast path for heartbeats. That path changes the term and
+// state while the main goroutine may be appending entries (hashicorp/raft#695). See [Network.heartbeat] for the
+// replacement.
 func (n *Network) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // TimeoutNow asks the target of a leadership transfer to start an election. Raft rejects all proposals until the call
@@ -171,12 +172,12 @@ func (n *Network) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *
 	}
 }
 
-// OnStuck sets the function that is called when a peer needs a snapshot that it has installed already. The function must not
-// block, and is set before Raft starts.
+// OnStuck sets a callback for when Raft sends a peer a snapshot that the peer has already installed. It must not block.
+// Set it before Raft starts.
 //
-// Such a peer has entries behind the snapshot in its log that are not this leader's. hashicorp/raft compares an append with the
-// entry before it, looks for that entry in the log only, and not in the snapshot that ends with it. So the peer rejects
-// every append, and the leader sends the same snapshot for ever. A newer snapshot ends that.
+// This happens when the peer's log has conflicting entries after the snapshot. hashicorp/raft then looks for the
+// previous entry of each append in the log only, not in the snapshot. So the peer rejects every append, and the leader
+// resends the snapshot for ever. A newer snapshot breaks the loop.
 func (n *Network) OnStuck(f func()) { n.stuck = f }
 
 // InstallSnapshot sends the snapshot and remembers what the peer acknowledged.

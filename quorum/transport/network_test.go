@@ -74,7 +74,7 @@ func (e *endpoint) drop() {
 	e.conns = nil
 }
 
-// answer answers every request until the test ends.
+// answer responds to every request until the test ends.
 func (e *endpoint) answer(t *testing.T) {
 	done := make(chan struct{})
 	var answering sync.WaitGroup
@@ -115,7 +115,7 @@ func header(e *endpoint) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: protocolVersion, ID: []byte(e.self.String()), Addr: []byte(e.self.String())}
 }
 
-// TestVoteIsNotLostWithAnOldConnection: connections that were kept from before the peer started anew cost no vote.
+// Pooled connections from before the peer's restart must not lose a vote.
 func TestVoteIsNotLostWithAnOldConnection(t *testing.T) {
 	a, b := endpoints(t)
 	ask := func(term uint64) error {
@@ -141,8 +141,7 @@ func TestVoteIsNotLostWithAnOldConnection(t *testing.T) {
 	}
 }
 
-// TestLeaderIsHeardAndItsEndIsTold: who sends entries is the leader of their term, and the end of its connection is told.
-func TestLeaderIsHeardAndItsEndIsTold(t *testing.T) {
+func TestLeaderAndItsDisconnectAreReported(t *testing.T) {
 	a, b := endpoints(t)
 	send := func(term uint64) {
 		t.Helper()
@@ -152,7 +151,7 @@ func TestLeaderIsHeardAndItsEndIsTold(t *testing.T) {
 		}
 	}
 	send(4)
-	send(3) // of a leader that was deposed
+	send(3) // from a deposed leader
 	if got := b.network.Heard(); got != (Heard{Leader: a.self, Term: 4}) {
 		t.Errorf("heard %+v", got)
 	}
@@ -166,19 +165,19 @@ func TestLeaderIsHeardAndItsEndIsTold(t *testing.T) {
 			t.Errorf("%s was lost", peer)
 		}
 	case <-time.After(10 * time.Second):
-		t.Error("the end of the connection was not told")
+		t.Error("the end of the connection was not reported")
 	}
 }
 
-// TestRefusesOnlyWhereNobodyListens: every address must refuse.
-func TestRefusesOnlyWhereNobodyListens(t *testing.T) {
+// Before any address has worked, all of them must refuse.
+func TestRefusesNeedsClosedPorts(t *testing.T) {
 	a, b := endpoints(t)
 	if a.layer.Refuses(t.Context(), b.self) {
 		t.Error("it listens")
 	}
 	b.listener.Close()
 	if !a.layer.Refuses(t.Context(), b.self) {
-		t.Error("nobody listens")
+		t.Error("a closed port does not count as refusing")
 	}
 	stranger := PeerID{NodeID: 9}
 	if a.layer.Refuses(t.Context(), stranger) {
@@ -194,7 +193,7 @@ func TestRefusesOnlyWhereNobodyListens(t *testing.T) {
 	}
 }
 
-// TestCampaignReachesRaftOrEnds: the request is taken by whoever consumes, or given up with its context or transport.
+// Campaign returns when Raft accepts the request, the context is done, or the transport closes.
 func TestCampaignReachesRaftOrEnds(t *testing.T) {
 	a, _ := endpoints(t)
 	if err := a.network.Campaign(t.Context(), a.self); err != nil {
@@ -204,7 +203,7 @@ func TestCampaignReachesRaftOrEnds(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if err := deaf.network.Campaign(ctx, deaf.self); err == nil {
-		t.Error("nobody took it")
+		t.Error("Campaign succeeded without a consumer")
 	}
 	deaf.network.Close()
 	if err := deaf.network.Campaign(t.Context(), deaf.self); err == nil {

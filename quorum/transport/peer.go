@@ -11,10 +11,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// PeerID is who a quorum node is for Raft: its node id and the uuid of its directory. A node whose disk was replaced
-// has another PeerID, so that a disk that forgot its votes is never taken for the one that cast them.
+// PeerID is the Raft identity of a quorum node: its node id and the UUID of its data directory, as in KIP-853. A
+// replaced disk gets a new identity, because it has lost its votes and could otherwise vote twice in one term.
 type PeerID struct {
-	// NodeID of the node, not negative.
+	// NodeID is never negative.
 	NodeID int32
 	// Directory is the uuid of the node's directory.
 	Directory fsm.UUID
@@ -28,20 +28,20 @@ func (p PeerID) String() string {
 // ServerID is the id of the node in Raft's configuration.
 func (p PeerID) ServerID() raft.ServerID { return raft.ServerID(p.String()) }
 
-// ServerAddress is the address of the node in Raft's configuration: the same words as its id.
+// ServerAddress is the node's address in Raft's configuration. It equals ServerID.
 func (p PeerID) ServerAddress() raft.ServerAddress { return raft.ServerAddress(p.String()) }
 
-// IsZero tells that no peer is named.
+// IsZero reports whether the id is unset.
 func (p PeerID) IsZero() bool { return p == PeerID{} }
 
-// ErrPeerID is returned when a string does not name a peer.
-var ErrPeerID = errors.New("not a peer id")
+// ErrPeerID is returned by ParsePeerID for malformed input.
+var ErrPeerID = errors.New("invalid peer id")
 
-// ParsePeerID reads what String wrote.
+// ParsePeerID is the inverse of String.
 func ParsePeerID(s string) (PeerID, error) {
 	number, directory, found := strings.Cut(s, ".")
 	if !found {
-		return PeerID{}, fmt.Errorf("%w: %.80q has no dot", ErrPeerID, s)
+		return PeerID{}, fmt.Errorf("%w: got %.80q, want <node id>.<directory uuid>", ErrPeerID, s)
 	}
 	id, err := strconv.ParseInt(number, 10, 32)
 	if err != nil || id < 0 {
@@ -54,7 +54,7 @@ func ParsePeerID(s string) (PeerID, error) {
 	return PeerID{NodeID: int32(id), Directory: uuid}, nil
 }
 
-// peerAddr makes a PeerID a net.Addr: what raft.StreamLayer calls its address.
+// peerAddr adapts a PeerID to net.Addr, for raft.StreamLayer.
 type peerAddr PeerID
 
 func (a peerAddr) Network() string { return "skiff-raft" }

@@ -10,24 +10,24 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Bounds of the handshake. A message is read whole before it is judged, so its size must be small.
+// Limits of the handshake. Messages are buffered before they are checked, so they must be small.
 const (
-	// handshakeVersion is the version of both messages; a reader that does not know it refuses.
+	// handshakeVersion is the version of both messages. Readers reject other versions.
 	handshakeVersion = 1
-	// handshakeHeaderBytes are magic, version and body length.
+	// handshakeHeaderBytes is the size of magic, version and body length.
 	handshakeHeaderBytes = 8
 	// handshakeBodyMax bounds the body: the longest legal one has less than 1,200 bytes.
 	handshakeBodyMax = 2048
-	// ancestorsMax is how many ancestors a node names, the newest ones: a node that is older than that is refused, and is
-	// not told that it was superseded.
+	// ancestorsMax is the number of recent ancestor lineages in a message. A node that has missed more restores is
+	// still rejected, but does not learn that it was replaced.
 	ancestorsMax = 16
 	// nameBytesMax bounds a cluster id and a peer id.
 	nameBytesMax = 64
-	// refusalBytesMax bounds the sentence of a refusal; a longer one is cut.
+	// refusalBytesMax is the length at which Response.Refusal is truncated.
 	refusalBytesMax = 512
 )
 
-// Magic of the two messages. The first byte is one that no HTTP/2, HTTP/1, TLS or Kafka client begins with.
+// Magic numbers of the two messages. No HTTP/2, HTTP/1, TLS or Kafka client starts with their first byte.
 var (
 	preambleMagic = [4]byte{0xF5, 'S', 'R', 'P'}
 	answerMagic   = [4]byte{0xF5, 'S', 'R', 'A'}
@@ -38,19 +38,19 @@ var (
 var (
 	// ErrHandshake is returned when bytes are not a handshake message.
 	ErrHandshake = errors.New("not a Raft handshake")
-	// ErrHandshakeVersion is returned when the message is of a version that this build does not know.
+	// ErrHandshakeVersion is returned for a message with an unsupported version.
 	ErrHandshakeVersion = errors.New("unknown handshake version")
 )
 
-// Handshake is what a node says of itself in either message.
+// Handshake is the sender's state. Both messages contain it.
 type Handshake struct {
-	// ClusterID of the cluster that the node belongs to; empty if it is not initialised.
+	// ClusterID is empty if the node is not initialised.
 	ClusterID string
 	// Lineage of the node's image.
 	Lineage fsm.LineageID
-	// Ancestors of the lineage, oldest first, at most ancestorsMax of the newest. Shared: never written.
+	// Ancestors holds the newest ancestors of the lineage, oldest first. The slice is shared and must not be modified.
 	Ancestors []fsm.Ancestor
-	// Claimed tells that the image holds a committed claim of that lineage. Only such a lineage supersedes another.
+	// Claimed is set if the lineage has had an active controller. Only then can it replace another lineage.
 	Claimed bool
 	// LastIndex is the index of the last entry in the node's log or snapshot.
 	LastIndex uint64
@@ -61,26 +61,26 @@ type Preamble struct {
 	Handshake
 	// From is the dialing node.
 	From PeerID
-	// To is the node that is meant.
+	// To is the node that the dialer wants to reach.
 	To PeerID
 }
 
 // Result is the acceptor's decision about a Preamble.
 type Result uint8
 
-// Verdicts. Their numbers are on the wire.
+// The results of a handshake. The numbers are part of the wire format.
 const (
 	// Accepted: Raft messages may follow.
 	Accepted Result = 0
 	// WrongCluster: the two nodes belong to different clusters.
 	WrongCluster Result = 1
-	// WrongTarget: the acceptor is not the node that was meant.
+	// WrongTarget: the acceptor is not Preamble.To.
 	WrongTarget Result = 2
 	// LineageBehind: the dialer's lineage is older than the acceptor's.
 	LineageBehind Result = 3
-	// LineageForeign: the dialer's lineage is newer than the acceptor's, or of the same number and another uuid.
+	// LineageForeign: the dialer's lineage is newer than the acceptor's, or has the same number but another UUID.
 	LineageForeign Result = 4
-	// LostEntries: the dialer's log ends before what it acknowledged to the acceptor as committed.
+	// LostEntries: the peer's log lacks committed entries that it has acknowledged.
 	LostEntries Result = 5
 	// Unformatted: the acceptor has not been initialised.
 	Unformatted Result = 6
@@ -90,27 +90,27 @@ const (
 	NotMember Result = 8
 )
 
-// String names the verdict for logs.
+// String returns the name of the result for log lines.
 func (v Result) String() string {
 	names := [...]string{"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign", "lost entries", "unformatted", "not serving", "not a member"}
 	if int(v) < len(names) {
 		return names[v]
 	}
-	return fmt.Sprintf("verdict %d", uint8(v))
+	return fmt.Sprintf("result %d", uint8(v))
 }
 
 // Response is the acceptor's reply to a Preamble.
 type Response struct {
 	Handshake
-	// Result of the acceptor.
+	// Result says whether the connection is accepted.
 	Result Result
-	// Self is who the acceptor is; zero if it does not say.
+	// Self is the acceptor's identity. It may be zero in a rejection.
 	Self PeerID
-	// Refusal is a sentence with both values; empty when accepted.
+	// Refusal explains a rejection to the operator.
 	Refusal string
 }
 
-// Encode gives the bytes of the preamble.
+// Encode returns the wire form of the preamble.
 func (p Preamble) Encode() []byte {
 	b := newMessage(preambleMagic)
 	b = appendHandshake(b, p.Handshake)
@@ -119,7 +119,7 @@ func (p Preamble) Encode() []byte {
 	return seal(b)
 }
 
-// Encode gives the bytes of the answer.
+// Encode returns the wire form of the response.
 func (a Response) Encode() []byte {
 	b := newMessage(answerMagic)
 	b = append(b, byte(a.Result))
@@ -134,7 +134,7 @@ func (a Response) Encode() []byte {
 	return seal(append(b, refusal...))
 }
 
-// ReadPreamble reads one preamble and not a byte more.
+// ReadPreamble reads one preamble. It does not read ahead, because Raft uses the connection next.
 func ReadPreamble(r io.Reader) (Preamble, error) {
 	body, err := readMessage(r, preambleMagic)
 	if err != nil {
@@ -145,7 +145,7 @@ func ReadPreamble(r io.Reader) (Preamble, error) {
 	return p, d.end()
 }
 
-// ReadResponse reads one answer and not a byte more.
+// ReadResponse reads one response. It does not read ahead, because Raft uses the connection next.
 func ReadResponse(r io.Reader) (Response, error) {
 	body, err := readMessage(r, answerMagic)
 	if err != nil {
@@ -164,7 +164,7 @@ func newMessage(magic [4]byte) []byte {
 	return append(b, 0, 0) // the body's length, set by seal
 }
 
-// seal completes a message: the length of its body and the checksum over everything before it.
+// seal fills in the body length and appends the checksum.
 func seal(b []byte) []byte {
 	binary.BigEndian.PutUint16(b[6:], uint16(len(b)-handshakeHeaderBytes))
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -200,20 +200,21 @@ func appendAncestors(b []byte, list []fsm.Ancestor) []byte {
 	return b
 }
 
-// Flags of a Standing.
+// Flags of an encoded Handshake.
 const (
 	flagClaimed = 1
-	// flagAncestors: a list of ancestors follows. A lineage without ancestors is written as it was before there were any.
+	// flagAncestors means that a list of ancestors follows. Without it, builds that predate the list can read the
+	// message.
 	flagAncestors = 2
 )
 
-// appendName appends a short string. Longer ones than the bound cannot be: ids are checked where they enter.
+// appendName appends a length-prefixed id. Ids are validated on input, so they fit nameBytesMax.
 func appendName(b []byte, s string) []byte {
 	s = s[:min(len(s), nameBytesMax)]
 	return append(append(b, byte(len(s))), s...)
 }
 
-// readMessage reads header, body and checksum, and gives the body.
+// readMessage reads and verifies one message and returns its body.
 func readMessage(r io.Reader, magic [4]byte) ([]byte, error) {
 	head := make([]byte, handshakeHeaderBytes, handshakeHeaderBytes+256)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -223,11 +224,11 @@ func readMessage(r io.Reader, magic [4]byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: it begins with % x, not % x", ErrHandshake, head[:4], magic[:])
 	}
 	if v := binary.BigEndian.Uint16(head[4:]); v != handshakeVersion {
-		return nil, fmt.Errorf("%w: theirs is %d, ours is %d", ErrHandshakeVersion, v, handshakeVersion)
+		return nil, fmt.Errorf("%w: the peer has %d, this node has %d", ErrHandshakeVersion, v, handshakeVersion)
 	}
 	size := int(binary.BigEndian.Uint16(head[6:]))
 	if size > handshakeBodyMax {
-		return nil, fmt.Errorf("%w: a body of %d bytes, at most %d are allowed", ErrHandshake, size, handshakeBodyMax)
+		return nil, fmt.Errorf("%w: body size %d exceeds the limit of %d bytes", ErrHandshake, size, handshakeBodyMax)
 	}
 	message := append(head, make([]byte, size+crc32.Size)...)
 	if _, err := io.ReadFull(r, message[handshakeHeaderBytes:]); err != nil {
@@ -241,7 +242,7 @@ func readMessage(r io.Reader, magic [4]byte) ([]byte, error) {
 	return message[handshakeHeaderBytes:end], nil
 }
 
-// fields reads a body from front to back and remembers the first fault.
+// fields decodes a message body sequentially and keeps the first error.
 type fields struct {
 	rest []byte
 	err  error
@@ -258,7 +259,7 @@ func (f *fields) next(n int) []byte {
 		return nil
 	}
 	if n > len(f.rest) {
-		f.fail("a field of %d bytes where %d are left", n, len(f.rest))
+		f.fail("truncated field: want %d bytes, got %d", n, len(f.rest))
 		return nil
 	}
 	b := f.rest[:n]
@@ -290,7 +291,7 @@ func (f *fields) uint64() uint64 {
 func (f *fields) name() string {
 	n := int(f.byte())
 	if n > nameBytesMax {
-		f.fail("a name of %d bytes, at most %d are allowed", n, nameBytesMax)
+		f.fail("name length %d exceeds the limit of %d bytes", n, nameBytesMax)
 	}
 	return string(f.next(n))
 }
@@ -342,7 +343,7 @@ func (f *fields) peer() PeerID {
 	if err != nil {
 		f.fail("%v", err)
 	} else if peer.String() != name {
-		f.fail("peer id %q is not written as %q", name, peer)
+		f.fail("peer id %q is not in its canonical form %q", name, peer)
 	}
 	return peer
 }
@@ -356,10 +357,10 @@ func (f *fields) optionalPeer() PeerID {
 	return f.peer()
 }
 
-// end gives the first fault, or the fault of bytes that nobody asked for.
+// end returns the first error, or an error if bytes are left over.
 func (f *fields) end() error {
 	if f.err == nil && len(f.rest) > 0 {
-		f.fail("%d bytes too many", len(f.rest))
+		f.fail("%d unexpected trailing bytes", len(f.rest))
 	}
 	return f.err
 }

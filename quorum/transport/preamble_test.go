@@ -51,7 +51,7 @@ func TestHandshakeReadsNotAByteMore(t *testing.T) {
 	}
 }
 
-// reseal makes a message of a changed body valid again but for the change.
+// reseal fixes the length and checksum of a modified message.
 func reseal(b []byte) []byte {
 	b = b[:len(b)-crc32.Size]
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
@@ -97,7 +97,7 @@ func TestPeerIDsRoundTripAndRefuse(t *testing.T) {
 	}
 }
 
-// FuzzReadPreamble: whatever is accepted encodes to the bytes that were read, and a decoder never reads beyond them.
+// Every accepted message must encode to exactly the bytes that the decoder consumed.
 func FuzzReadPreamble(f *testing.F) {
 	f.Add(Preamble{Handshake: standing(7), From: one, To: two}.Encode())
 	f.Add(Preamble{From: one, To: two}.Encode())
@@ -116,7 +116,7 @@ func FuzzReadPreamble(f *testing.F) {
 	})
 }
 
-// FuzzReadAnswer is the same for what a dialer reads.
+// This is FuzzReadPreamble for the response.
 func FuzzReadAnswer(f *testing.F) {
 	f.Add(Response{Handshake: standing(3), Self: two}.Encode())
 	f.Add(Response{Result: WrongTarget, Refusal: "you mean another"}.Encode())

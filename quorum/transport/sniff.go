@@ -2,11 +2,11 @@ package transport
 
 import "bytes"
 
-// sniffBytes are read before a connection's kind is known. Every protocol that may speak here sends at least as many
-// at once.
+// sniffBytes is the number of bytes that identify a protocol. Every expected client sends that many without waiting for
+// the server.
 const sniffBytes = 4
 
-// kind is what a connection's first bytes look like.
+// kind is the protocol of a connection.
 type kind int
 
 const (
@@ -18,7 +18,7 @@ const (
 	kindKafka
 )
 
-// classify judges a connection by its first bytes.
+// classify guesses the protocol from the first bytes.
 func classify(head [sniffBytes]byte) kind {
 	switch {
 	case string(head[:]) == "PRI ":
@@ -44,21 +44,21 @@ func isHTTP(head []byte) bool {
 	return false
 }
 
-// description is the one line about a stranger.
+// description returns the log message for a client with the wrong protocol.
 func (k kind) description() string {
 	switch k {
 	case kindTLS:
-		return "a TLS client connected to the quorum port, which speaks plaintext"
+		return "a TLS client connected to the quorum port, which does not use TLS"
 	case kindHTTP:
 		return "an HTTP/1 client connected to the quorum port; health and metrics are on the admin port"
 	case kindKafka:
-		return "what looks like a Kafka client connected to the quorum port; Kafka clients connect to a broker's listener"
+		return "a Kafka client seems to have connected to the quorum port; point it at a broker instead"
 	case kindUnknown, kindGRPC, kindRaft:
 	}
-	return "a stranger connected to the quorum port; its first bytes are of no protocol spoken here"
+	return "a client with an unknown protocol connected to the quorum port"
 }
 
-// errorResponse is what a stranger is told in its own protocol; nil if there is nothing to say.
+// errorResponse returns an error message in the client's protocol, or nil.
 func (k kind) errorResponse() []byte {
 	switch k {
 	case kindTLS:

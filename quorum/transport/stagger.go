@@ -9,22 +9,22 @@ import (
 )
 
 const (
-	// staggerPause is how long the next address waits for an answer of the one before it.
+	// staggerPause is the head start of each address over the next one, as in Happy Eyeballs (RFC 8305).
 	staggerPause = 250 * time.Millisecond
 	// attemptTimeout bounds the attempt at one address.
 	attemptTimeout = 3 * time.Second
 )
 
-// attempted is what came of the attempt at one address.
+// attempted is the result of one attempt.
 type attempted[T any] struct {
 	at    int
 	value T
 	err   error
 }
 
-// FirstOf returns the first success of an attempt at several addresses. It tries them in order, the next one when an
-// attempt has failed or has taken 250 ms. So a silent address, such as that of a host that is switched off, does not hide
-// the good one behind it. A success that comes too late goes to discard. The error names every address.
+// FirstOf tries the addresses in order and returns the first success. Each attempt starts when the previous one has
+// failed or has run for 250 ms, so a host that is switched off does not hide a working address. Later successes are
+// passed to discard. If all attempts fail, the error lists every address.
 func FirstOf[T any](ctx context.Context, addresses []string, attempt func(context.Context, string) (T, error), discard func(T)) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -52,7 +52,7 @@ func FirstOf[T any](ctx context.Context, addresses []string, attempt func(contex
 	return none, errors.Join(failures...)
 }
 
-// inTurn makes an attempt when its turn has come, and gives the turn on when it has failed or takes long.
+// inTurn waits for its turn and runs one attempt. It starts the next attempt after a failure or after staggerPause.
 func inTurn[T any](ctx context.Context, mine <-chan struct{}, next chan struct{}, attempt func(context.Context) (T, error)) (T, error) {
 	var once sync.Once
 	giveOn := func() { once.Do(func() { close(next) }) }

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestASilentAddressDelaysTheNextAndHidesNone: addresses of hosts that are switched off answer nothing.
+// A dial to a host that is switched off hangs instead of failing.
 func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("connection refused")
@@ -20,7 +20,7 @@ func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 			case "refuses":
 				return "", refused
 			case "slow":
-				time.Sleep(time.Second) // it does not look at ctx
+				time.Sleep(time.Second) // ignores ctx
 				return address, nil
 			case "silent":
 				<-ctx.Done()
@@ -58,7 +58,7 @@ func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 	})
 }
 
-// TestOnlyTheAddressWherePeerAnsweredLastCounts: after a move the earlier one may answer for another process, or be silent.
+// After a move, the old address may hang or belong to another process.
 func TestOnlyTheAddressWherePeerAnsweredLastCounts(t *testing.T) {
 	a, b := endpoints(t)
 	other, err := net.Listen("tcp", "127.0.0.1:0")

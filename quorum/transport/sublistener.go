@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// subListener is a net.Listener whose connections the mux accepted.
+// subListener is a net.Listener that receives its connections from the Mux.
 type subListener struct {
 	conns   chan net.Conn
 	closed  chan struct{}
@@ -13,7 +13,7 @@ type subListener struct {
 	addr    net.Addr
 }
 
-// deliver hands the connection to whoever accepts; false means that nobody will.
+// deliver passes conn to Accept. It returns false if the listener or stop is closed first.
 func (h *subListener) deliver(conn net.Conn, stop <-chan struct{}) bool {
 	select {
 	case h.conns <- conn:
@@ -25,7 +25,7 @@ func (h *subListener) deliver(conn net.Conn, stop <-chan struct{}) bool {
 	}
 }
 
-// Accept gives the next connection.
+// Accept implements net.Listener.
 func (h *subListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-h.conns:
@@ -41,5 +41,5 @@ func (h *subListener) Close() error {
 	return nil
 }
 
-// Addr is the address of the mux.
+// Addr returns the address of the Mux.
 func (h *subListener) Addr() net.Addr { return h.addr }

@@ -7,20 +7,20 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Successor is a lineage that replaced this node's.
+// Successor describes a restored quorum that has replaced this node's quorum.
 type Successor struct {
-	// Peer that answered so.
+	// Peer is the node of that quorum that responded.
 	Peer PeerID
 	// Address at which this node dialed the peer.
 	Address string
-	// Lineage of the peer, which a committed claim stands behind.
+	// Lineage is the peer's lineage.
 	Lineage fsm.LineageID
-	// ForkOffset is the first metadata offset of this node's lineage that the successor does not continue.
+	// ForkOffset is the first metadata offset of this node that the restore did not include.
 	ForkOffset int64
 }
 
-// supersededBy tells whether theirs is a descendant of the lineage, in the same cluster, and where it left it. Only a
-// lineage that was claimed supersedes another: before that it may still be one that nobody ever leads.
+// supersededBy reports whether theirs was restored from this lineage, and at which offset. A restore counts only after
+// it has had an active controller, because until then it may still be abandoned.
 func (s Handshake) supersededBy(theirs Handshake) (forkOffset int64, yes bool) {
 	if s.ClusterID == "" || s.ClusterID != theirs.ClusterID || !theirs.Claimed {
 		return 0, false
@@ -36,7 +36,7 @@ func (s Handshake) supersededBy(theirs Handshake) (forkOffset int64, yes bool) {
 	return 0, false
 }
 
-// checkSuperseded looks at the answer of a peer that this node dialed at the address.
+// checkSuperseded calls the OnSuperseded callback if the response comes from a successor.
 func (l *Layer) checkSuperseded(address string, answer Response) {
 	ours, _ := l.gate.Handshake()
 	if fork, yes := ours.supersededBy(answer.Handshake); yes && l.superseded != nil {
@@ -44,7 +44,7 @@ func (l *Layer) checkSuperseded(address string, answer Response) {
 	}
 }
 
-// hint looks at the claim of a node that dialed this one.
+// hint calls the OnSuccessorHint callback if a dialer claims to be a successor.
 func (l *Layer) hint(theirs Handshake) {
 	ours, _ := l.gate.Handshake()
 	if _, yes := ours.supersededBy(theirs); yes && l.hinted != nil {
@@ -52,11 +52,10 @@ func (l *Layer) hint(theirs Handshake) {
 	}
 }
 
-// Inquire shakes hands with the node at each address that the operator gave, one after the other, and closes the
-// connection. The answers go to the function that OnSuperseded set.
+// Inquire runs a handshake with each configured address and reports successors to the OnSuperseded callback.
 //
-// A follower dials nobody while its leader lives, and a quorum of one node never does. Inquire lets such a node find the
-// quorum that replaced its own.
+// A follower with a live leader rarely dials, and a single-node quorum never does. Without Inquire, such a node could
+// not confirm that it has been replaced.
 func (l *Layer) Inquire(ctx context.Context) {
 	for _, address := range l.book.Given() {
 		if ctx.Err() != nil {
@@ -66,16 +65,16 @@ func (l *Layer) Inquire(ctx context.Context) {
 	}
 }
 
-// inquire names this node as the one that is meant. Every other node refuses that, so that no Raft connection begins.
+// inquire addresses its preamble to this node itself. Any other node rejects that, so no Raft connection is opened.
 func (l *Layer) inquire(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
 	defer cancel()
 	conn, err := l.dial(ctx, address)
 	if err != nil {
-		return // the next hint asks again
+		return // the next hint triggers a retry
 	}
 	defer conn.Close()
-	l.sendHandshake(conn, l.gate.Self, address) //nolint:errcheck // a refusal is expected; compare has seen the answer
+	l.sendHandshake(conn, l.gate.Self, address) //nolint:errcheck // a refusal is expected; checkSuperseded has seen the response
 }
 
 // inquiryTimeout bounds the connection to one address.

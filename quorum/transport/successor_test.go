@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// reborn is a standing whose lineage continues that of standing from a metadata offset.
+// reborn returns the state of a node that was restored at the given offset.
 func reborn(fork int64) Handshake {
 	s := standing(1)
 	s.Ancestors = []fsm.Ancestor{{UUID: fsm.UUID{77}, ForkOffset: 3}, {UUID: s.Lineage.UUID, ForkOffset: fork}}
@@ -34,7 +34,7 @@ func TestAncestorsRoundTripUpToTheBound(t *testing.T) {
 	}
 }
 
-// TestOnlyAClaimedDescendantSupersedes: neither a stranger, nor a lineage of the same birth, nor one that nobody has led.
+// Another cluster, a sibling restore, and a restore that never had a controller do not count.
 func TestOnlyAClaimedDescendantSupersedes(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Handshake)
@@ -57,8 +57,8 @@ func TestOnlyAClaimedDescendantSupersedes(t *testing.T) {
 	}
 }
 
-// TestSupersededDialerIsToldSo, whatever directory it means.
-func TestSupersededDialerIsToldSo(t *testing.T) {
+// The dialer learns that it was replaced even if it dials the wrong directory id.
+func TestSupersededDialerGetsTheReason(t *testing.T) {
 	p := Preamble{Handshake: standing(10), From: two, To: PeerID{NodeID: 101, Directory: fsm.UUID{66}}}
 	a := gateOf(one, reborn(40), true).Check(p)
 	if a.Result != LineageBehind || !strings.Contains(a.Refusal, "superseded at metadata offset 40") {
@@ -66,7 +66,7 @@ func TestSupersededDialerIsToldSo(t *testing.T) {
 	}
 }
 
-// TestOnlyAnAnswerSupersedes: what a node hears on a connection that it did not open is a hint, whoever it is from.
+// An incoming connection can be forged, so it counts only as a hint.
 func TestOnlyAnAnswerSupersedes(t *testing.T) {
 	m := serveMux(t)
 	old := NewLayer(gateOf(one, standing(1), true), &AddressBook{}, nil)

@@ -13,12 +13,12 @@ import (
 const termJumpMax = 1 << 32
 
 // errTermJump is returned for a message whose term cannot be the result of elections.
-var errTermJump = errors.New("the term is too far above this node's")
+var errTermJump = errors.New("implausibly high Raft term")
 
 // checkTerm compares the term of a message with this node's.
 func checkTerm(theirs, ours uint64) error {
 	if theirs > ours && theirs-ours > termJumpMax {
-		return fmt.Errorf("%w: theirs is %d, ours is %d", errTermJump, theirs, ours)
+		return fmt.Errorf("%w: the peer has %d, this node has %d", errTermJump, theirs, ours)
 	}
 	return nil
 }
@@ -38,11 +38,11 @@ func termOf(command any) uint64 {
 	return 0
 }
 
-// refuseJump answers a request of an impossible term with an error, and reports whether it did.
+// refuseJump rejects a request whose term exceeds termJumpMax, and reports whether it did.
 func (n *Network) refuseJump(rpc raft.RPC) bool {
 	held := n.blocked.Load()
 	if held == nil {
-		return false // Raft does not run yet, and takes no request
+		return false // Raft has not started yet
 	}
 	ours, _ := (*held)()
 	err := checkTerm(termOf(rpc.Command), ours)

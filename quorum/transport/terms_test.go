@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestImpossibleTermsAreRefused: a message of the highest term would leave no room for another election, in either direction.
+// After a message with the highest possible term, no further election could succeed.
 func TestImpossibleTermsAreRefused(t *testing.T) {
 	a, b := endpoints(t)
 	b.network.SetBlockedOnDisk(func() (uint64, bool) { return 7, false })
@@ -38,7 +38,7 @@ func TestImpossibleTermsAreRefused(t *testing.T) {
 	}
 }
 
-// TestImpossibleTermsInAnswersAreErrors, because Raft would take over the term of an answer, too.
+// Raft also adopts the term of a response.
 func TestImpossibleTermsInAnswersAreErrors(t *testing.T) {
 	book := &AddressBook{Overrides: map[int32]string{}}
 	a, b := newEndpoint(t, 1, book), newEndpoint(t, 2, book)

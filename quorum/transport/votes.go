@@ -6,34 +6,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// votes remembers what this node answered to those who asked for its vote. Raft tells nobody of a vote that it refuses,
-// and who refused one knows that it is ahead of a candidate.
+// votes records when this node rejects a candidate, which hashicorp/raft does not report. Fast failover uses it: a node
+// that rejects a candidate for its shorter log should run for election itself (ADR 0019).
 type votes struct {
 	// refusedTerm is the newest term in which this node considered a candidate and refused its vote.
 	refusedTerm atomic.Uint64
-	// refusals says that there was another; capacity 1, and never waited for.
+	// refusals signals each rejection. It has capacity 1, and sends never block.
 	refusals chan struct{}
 }
 
 func newVotes() votes { return votes{refusals: make(chan struct{}, 1)} }
 
-// record takes note of the answer to a question for a vote. One that stays in another term than the candidate's says
-// that the candidate was not considered.
-func (v *votes) record(question *raft.RequestVoteRequest, answer any) {
+// record inspects a vote response. If its term differs from the request's, Raft ignored the candidate without comparing
+// logs, which does not count.
+func (v *votes) record(request *raft.RequestVoteRequest, answer any) {
 	vote, ok := answer.(*raft.RequestVoteResponse)
-	if !ok || vote.Granted || vote.Term != question.Term {
+	if !ok || vote.Granted || vote.Term != request.Term {
 		return
 	}
-	v.refusedTerm.Store(question.Term)
+	v.refusedTerm.Store(request.Term)
 	select {
 	case v.refusals <- struct{}{}:
 	default:
 	}
 }
 
-// observeVote takes note of the answer to a question for a vote, on its way to who asked.
+// observeVote intercepts the response to a vote request and records it.
 func (n *Network) observeVote(rpc raft.RPC) raft.RPC {
-	question, ok := rpc.Command.(*raft.RequestVoteRequest)
+	request, ok := rpc.Command.(*raft.RequestVoteRequest)
 	if !ok {
 		return rpc
 	}
@@ -42,15 +42,15 @@ func (n *Network) observeVote(rpc raft.RPC) raft.RPC {
 	n.wg.Go(func() {
 		select {
 		case a := <-answer:
-			n.votes.record(question, a.Response)
-			asker <- a // never waits: the transport keeps room for the one answer
+			n.votes.record(request, a.Response)
+			asker <- a // never blocks, because the channel is buffered
 		case <-n.closed:
 		}
 	})
 	return rpc
 }
 
-// Refusals says that this node has refused its vote; RefusedTerm tells in which term.
+// Refusals signals that this node has rejected a candidate. RefusedTerm returns the term.
 func (n *Network) Refusals() <-chan struct{} { return n.votes.refusals }
 
 // RefusedTerm is the newest term in which this node considered a candidate and refused its vote; 0 if there is none.

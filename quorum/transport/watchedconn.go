@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// watchedConn is a connection with a peer that tells, once, when the peer's end of it is gone. Raft reads each connection
-// that it accepted without a pause, so the end of the peer's process is seen when the system closes its sockets.
+// watchedConn calls the OnLost callback once when the peer closes the connection. Raft always has a read pending on
+// accepted connections, so the death of a peer process is noticed immediately.
 type watchedConn struct {
 	net.Conn
 	layer *Layer
@@ -17,12 +17,11 @@ type watchedConn struct {
 	once  sync.Once
 }
 
-// watch gives the connection, and has lost called with the peer when it ends by the peer's side.
 func (l *Layer) watch(conn net.Conn, peer PeerID) net.Conn {
 	return &watchedConn{Conn: conn, layer: l, peer: peer}
 }
 
-// Read reads, and looks at the error.
+// Read implements net.Conn.
 func (w *watchedConn) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
 	w.checkClosed(err)
@@ -30,9 +29,9 @@ func (w *watchedConn) Read(p []byte) (int, error) {
 }
 
 // errSilenced is returned by a write after Layer.Silence.
-var errSilenced = errors.New("this node's disk has failed: it sends nothing to its peers any more")
+var errSilenced = errors.New("this node stopped sending Raft messages after a disk error")
 
-// Write writes, and looks at the error. After Layer.Silence it closes the connection instead.
+// Write implements net.Conn. After Layer.Silence it closes the connection instead.
 func (w *watchedConn) Write(p []byte) (int, error) {
 	if w.layer.silenced.Load() {
 		return 0, errors.Join(errSilenced, w.Close())
@@ -48,7 +47,7 @@ func (w *watchedConn) checkClosed(err error) {
 	}
 }
 
-// closedByPeer tells that the peer ended the connection; a deadline and our own Close do not say so.
+// closedByPeer reports whether err means that the peer closed the connection, as opposed to a timeout or a local Close.
 func closedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }

@@ -15,7 +15,7 @@ type listener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
-	// blackhole swallows what is sent in either direction, and lets dials hang.
+	// blackhole drops data in both directions and makes dials hang.
 	blackhole atomic.Bool
 }
 
@@ -39,7 +39,7 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// Addr names the listener.
+// Addr implements net.Listener.
 func (l *listener) Addr() net.Addr { return memAddr(l.addr) }
 
 func (l *listener) dial(ctx context.Context) (net.Conn, error) {
@@ -64,7 +64,7 @@ type conn struct {
 	via *listener
 }
 
-// Write sends, or seems to.
+// Write sends b, or drops it while the listener is blackholed.
 func (c *conn) Write(b []byte) (int, error) {
 	if c.via.blackhole.Load() {
 		return len(b), nil
@@ -72,13 +72,13 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// RemoteAddr names the node at the listening end.
+// RemoteAddr returns the listener's address.
 func (c *conn) RemoteAddr() net.Addr { return memAddr(c.via.addr) }
 
 type memAddr string
 
-// Network is "mem".
+// Network implements net.Addr.
 func (memAddr) Network() string { return "mem" }
 
-// String is the address.
+// String implements net.Addr.
 func (a memAddr) String() string { return string(a) }

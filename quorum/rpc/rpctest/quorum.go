@@ -25,7 +25,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
-// Options of a Quorum; what is zero takes its default.
+// Options configures a Quorum. Zero values select the defaults.
 type Options struct {
 	// Nodes is the number of nodes, 3 by default.
 	Nodes int
@@ -37,26 +37,26 @@ type Options struct {
 	Feed feed.Options
 	// Defaults of the controller; Kafka's own by default.
 	Defaults *controller.Defaults
-	// Image that every node begins from; that of a new cluster by default.
+	// Image is the initial image of every node. The default is an empty cluster.
 	Image *fsm.Image
-	// Probe connects to brokers; nil probes nobody.
+	// Probe dials brokers. If it is nil, they are not probed.
 	Probe func(ctx context.Context, address string) (net.Conn, error)
 	// LogDelay is how long an entry waits before it is appended.
 	LogDelay time.Duration
 	// Now is the clock of the nodes, time.Now by default.
 	Now func() time.Time
-	// Logger of everything; nothing by default.
+	// Logger may be nil.
 	Logger hclog.Logger
 }
 
-// Quorum is some nodes and the log that they share.
+// Quorum is a set of nodes that share one log.
 type Quorum struct {
 	tb     testing.TB
 	opts   Options
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	// mu guards the following. Nothing that waits is called under it.
+	// mu guards the following. It is never held across a blocking call.
 	mu     sync.Mutex
 	nodes  []*Node
 	leader int // index of the node that leads, -1 for none
@@ -70,7 +70,8 @@ type entry struct {
 	data []byte
 }
 
-// New starts a quorum in which nobody leads. It is closed when the test ends; in a bubble Close must be called before.
+// New starts a quorum without a leader. It is closed at the end of the test; in a bubble, call Close before the bubble
+// ends.
 func New(tb testing.TB, opts Options) *Quorum {
 	tb.Helper()
 	if opts.Nodes == 0 {
@@ -120,7 +121,7 @@ func (q *Quorum) Close() {
 	q.wg.Wait()
 }
 
-// Addresses of the nodes.
+// Addresses returns the addresses of all nodes.
 func (q *Quorum) Addresses() []string {
 	addrs := make([]string, len(q.nodes))
 	for i, n := range q.nodes {
@@ -207,7 +208,7 @@ type Node struct {
 	Addr string
 	Loop *active.Loop
 	Feed *feed.Feed
-	// Observers hears every heartbeat.
+	// Observers records every heartbeat.
 	Observers *rpc.Observers
 
 	q          *Quorum
@@ -245,7 +246,7 @@ func (q *Quorum) newNode(ctx context.Context, i int, img *fsm.Image) *Node {
 	return n
 }
 
-// Start serves the node's address, again after Kill.
+// Start starts the node's server. It also restarts a killed node.
 func (n *Node) Start() {
 	server := grpc.NewServer(rpc.ServerOptions(n.Image, loglimit.NewPanics(nil))...)
 	rpc.RegisterServices(server, rpc.Deps{Loop: n.Loop, Feed: n.Feed, Image: n.Image, Node: view{n}, Observers: n.Observers, TokenSecret: n.q.opts.Defaults.Tokens.SecretKey, Logger: n.q.opts.Logger.Named(n.Addr)})
@@ -254,11 +255,11 @@ func (n *Node) Start() {
 	n.mu.Lock()
 	n.listener, n.server = l, server
 	n.mu.Unlock()
-	n.q.wg.Go(func() { _ = server.Serve(l) }) // its end is the listener's
+	n.q.wg.Go(func() { _ = server.Serve(l) }) // returns when the listener closes
 }
 
-// Listen serves the node on a port of this machine besides, for what is to be measured over real sockets, and returns its
-// host:port. It lasts until Kill or the end of the test.
+// Listen also serves the node on a real TCP port, for benchmarks, and returns host:port. The port stays open until Kill
+// or the end of the test.
 func (n *Node) Listen() string {
 	n.q.tb.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -268,11 +269,11 @@ func (n *Node) Listen() string {
 	n.mu.Lock()
 	server := n.server
 	n.mu.Unlock()
-	n.q.wg.Go(func() { _ = server.Serve(l) }) // its end is the listener's
+	n.q.wg.Go(func() { _ = server.Serve(l) }) // returns when the listener closes
 	return l.Addr().String()
 }
 
-// Kill closes the node's connections and refuses new ones, as the end of a process does. It goes on applying.
+// Kill closes the node's connections and refuses new ones, like a dead process. The node still applies entries.
 func (n *Node) Kill() { n.stop() }
 
 func (n *Node) stop() {
@@ -289,10 +290,10 @@ func (n *Node) currentListener() *listener {
 	return n.listener
 }
 
-// Blackhole swallows what is sent to and by the node, or ends that.
+// Blackhole sets whether all data to and from the node is dropped.
 func (n *Node) Blackhole(on bool) { n.currentListener().blackhole.Store(on) }
 
-// Hold keeps the node from applying entries, or lets it catch up.
+// Hold stops or resumes the application of entries on the node.
 func (n *Node) Hold(on bool) {
 	n.q.mu.Lock()
 	defer n.q.mu.Unlock()
@@ -300,13 +301,13 @@ func (n *Node) Hold(on bool) {
 	n.q.catchUp(n)
 }
 
-// SetContactAge sets how long ago the node claims to have heard the leader.
+// SetContactAge sets the time since leader contact that the node reports.
 func (n *Node) SetContactAge(d time.Duration) { n.contactAge.Store(int64(d)) }
 
-// SetFault freezes what the node serves; "" ends that.
+// SetFault makes the node report a frozen image. An empty string clears the fault.
 func (n *Node) SetFault(fault string) { n.fault.Store(&fault) }
 
-// Image is the one that the node has applied.
+// Image returns the node's applied image.
 func (n *Node) Image() *fsm.Image { return n.image.Load() }
 
 // apply folds one entry as a quorum node does.
@@ -331,10 +332,10 @@ func (n *Node) apply(e entry) fsm.Result {
 	return res
 }
 
-// nodeLog is the log as a node's loop sees it.
+// nodeLog implements active.Log.
 type nodeLog struct{ n *Node }
 
-// Propose commits at once or after LogDelay, or not at all.
+// Propose commits the entry after LogDelay if the node is the leader.
 func (l nodeLog) Propose(data []byte, _ time.Duration) <-chan active.Answer {
 	answer := make(chan active.Answer, 1)
 	propose := func() { answer <- l.n.q.propose(l.n, data) }
@@ -346,7 +347,7 @@ func (l nodeLog) Propose(data []byte, _ time.Duration) <-chan active.Answer {
 	return answer
 }
 
-// view is the node as its edge sees it.
+// view implements rpc.NodeView.
 type view struct{ n *Node }
 
 // LeaderContactAge is 0 on the leader, and otherwise what the test has set.
@@ -373,13 +374,13 @@ func (v view) Fault() string {
 	return ""
 }
 
-// statusService answers what the client's search asks.
+// statusService implements the part of QuorumService that clients use to find the active controller.
 type statusService struct {
 	quorumv1.UnimplementedQuorumServiceServer
 	n *Node
 }
 
-// Status tells whether the node is active, and who is.
+// Status reports whether the node is the active controller, and which node is.
 func (s statusService) Status(context.Context, *quorumv1.StatusRequest) (*quorumv1.StatusResponse, error) {
 	v, img := view{s.n}, s.n.Image()
 	leaderID := int32(-1)
