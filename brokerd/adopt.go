@@ -19,35 +19,35 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// AdoptConfig says which broker shall follow which quorum.
+// AdoptConfig configures `skiff broker adopt`, which attaches a stopped broker to a different quorum.
 type AdoptConfig struct {
 	// Dirs are all of the broker's log directories, at least one.
 	Dirs []string
-	// MetadataDir is that of its metadata log, by default "metadata" in the first of Dirs.
+	// MetadataDir holds the metadata log. The default is "metadata" in Dirs[0].
 	MetadataDir string
-	// Theirs is the quorum's present metadata.
+	// Theirs is the quorum's current metadata.
 	Theirs *fsm.Image
-	// ClusterID must be given, and be the quorum's, where the directory belongs to another cluster.
+	// ClusterID confirms a move to a different cluster. It must then equal the quorum's cluster id.
 	ClusterID string
 	Logger    hclog.Logger
 }
 
-// Adoption is what has to be done to a stopped broker's log directories before it may follow a quorum whose lineage does not
-// continue its own. No log is deleted by it.
+// Adoption lists the changes that let a stopped broker follow a quorum whose lineage does not descend from the
+// broker's. It never deletes a log.
 type Adoption struct {
-	// NodeID of the broker.
+	// NodeID is the broker id.
 	NodeID int32
-	// Ours is the metadata that the broker has, nil if it has none that can be read.
+	// Ours is the broker's own metadata, or nil if that is missing or unreadable.
 	Ours *fsm.Image
-	// OldClusterID is the cluster that the directories belong to, empty for none.
+	// OldClusterID is the cluster id stored in the directories, if any.
 	OldClusterID string
-	// NotNeeded says why nothing has to be done; empty if something has.
+	// NotNeeded, if not empty, explains why no adoption is necessary.
 	NotNeeded string
-	// Kept replicas stay: their partitions await inventories, in which the longest log wins.
+	// Kept lists the replicas that stay in place. Their partitions have no leader yet and will elect the longest log.
 	Kept []fsm.PartitionID
-	// Put replicas become strays.
+	// Put lists the replicas that move to stray/.
 	Put []PutReplica
-	// Aside is where the metadata log goes; empty if there is none.
+	// Aside is the new path of the old metadata log. It is empty if there is no metadata log.
 	Aside string
 
 	cfg  AdoptConfig
@@ -57,16 +57,16 @@ type Adoption struct {
 // PutReplica is a replica that becomes a stray.
 type PutReplica struct {
 	ID fsm.PartitionID
-	// Topic is what is known of its topic.
+	// Topic describes the replica's topic, as far as it is known.
 	Topic stray.Topic
-	// Why it does.
+	// Why is the reason, worded for the operator.
 	Why string
 
 	strays *stray.Store
 }
 
-// PlanAdoption finds out what has to be done, and changes nothing. It holds the directories' locks until Close. The error
-// is a *RefusedError where it must not be done.
+// PlanAdoption computes an adoption without changing anything. The directories stay locked until Close. It returns a
+// *RefusedError if the adoption is not allowed.
 func PlanAdoption(cfg AdoptConfig) (_ *Adoption, err error) {
 	if cfg.MetadataDir == "" {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
@@ -82,7 +82,8 @@ func PlanAdoption(cfg AdoptConfig) (_ *Adoption, err error) {
 	return a, nil
 }
 
-// existingDirectories reads and locks the directories of a broker that has been and joins a cluster. All of them have to be there.
+// existingDirectories reads and locks a broker's directories, all of which must exist. joins is the id of the adopting
+// cluster.
 func existingDirectories(paths []string, joins string) (*directories, error) {
 	ds := &directories{joins: joins}
 	for _, path := range paths {
@@ -102,7 +103,7 @@ func existingDirectories(paths []string, joins string) (*directories, error) {
 	return ds, ds.check()
 }
 
-// Close gives the directories back.
+// Close unlocks the directories.
 func (a *Adoption) Close() error { return a.dirs.unlock() }
 
 func (a *Adoption) plan() error {
@@ -130,11 +131,11 @@ func (a *Adoption) plan() error {
 	return nil
 }
 
-// asideMark stands between the name of a metadata log that was moved aside and the time at which it was.
+// asideMark is part of the name of an old metadata log, for example metadata.aside-20300101T120000.000Z.
 const asideMark = ".aside-"
 
-// previousMetadata is the metadata of the lineage that an adopted broker left last, nil if there is none that can be read. It is a
-// hint: where partitions were, and what topics were called.
+// previousMetadata returns the metadata from before the last adoption, or nil if it cannot be read. It serves only as a
+// hint about topic names and replica assignments.
 func previousMetadata(metadataDir string) *fsm.Image {
 	left, err := filepath.Glob(metadataDir + asideMark + "*")
 	if err != nil || len(left) == 0 {
@@ -147,7 +148,7 @@ func previousMetadata(metadataDir string) *fsm.Image {
 	return img
 }
 
-// planDirectory sorts the replicas of one directory.
+// planDirectory decides for each replica in a directory whether it stays or becomes a stray.
 func (a *Adoption) planDirectory(d *directory) error {
 	theirs := a.cfg.Theirs
 	strays, err := stray.Open(d.path, a.cfg.Logger)
@@ -173,7 +174,7 @@ func (a *Adoption) planDirectory(d *directory) error {
 	return nil
 }
 
-// checkCluster lets a broker change its cluster only if that was asked for by name.
+// checkCluster allows a change of cluster only if the operator gave the new cluster id.
 func (a *Adoption) checkCluster() error {
 	theirs := a.cfg.Theirs.ClusterID()
 	switch {
@@ -183,16 +184,17 @@ func (a *Adoption) checkCluster() error {
 		return nil
 	}
 	return &RefusedError{
-		Cause: fmt.Sprintf("%s belongs to cluster %s, the quorum is cluster %s: they are two clusters, whatever they have in common", a.dirs.list[0].path, a.OldClusterID, theirs),
-		Fix:   "correct --controllers; or, if the quorum was restored as a new cluster and this broker shall leave its own for it, add --cluster-id " + theirs,
+		Cause: fmt.Sprintf("%s belongs to cluster %s, the quorum is cluster %s", a.dirs.list[0].path, a.OldClusterID, theirs),
+		Fix:   "check --controllers; to move this broker to that cluster, add --cluster-id " + theirs,
 	}
 }
 
-// checkComplete refuses to leave out a directory: what is in it would not be put away.
+// checkComplete fails if one of the broker's directories was not given, because its diverged replicas would stay in
+// place.
 func (a *Adoption) checkComplete() error {
 	known, err := readKnown(filepath.Join(a.cfg.MetadataDir, knownFile))
 	if err != nil {
-		return nil // a hint that cannot be read says nothing
+		return nil // the list is only a hint
 	}
 	var named []knownDirectory
 	for _, d := range a.dirs.list {
@@ -201,13 +203,13 @@ func (a *Adoption) checkComplete() error {
 	if left := missing(known, named); len(left) > 0 {
 		return &RefusedError{
 			Cause: "the broker has other log directories: " + strings.Join(left, ", "),
-			Fix:   "name all of them, each with --data-dir; take one that is lost out of log.dirs and start the broker once before",
+			Fix:   "pass each with --data-dir; if one is lost, first remove it from log.dirs and start the broker once",
 		}
 	}
 	return nil
 }
 
-// readOurs reads the metadata that the broker has, as far as it can be read, and tells whether there is any.
+// readOurs loads the broker's own metadata if it is readable, and reports whether a metadata log exists.
 func (a *Adoption) readOurs() (found bool, err error) {
 	entries, err := os.ReadDir(a.cfg.MetadataDir)
 	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return e.Name() == knownFile })
@@ -215,17 +217,17 @@ func (a *Adoption) readOurs() (found bool, err error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("look at the metadata log: %w", err)
+		return false, fmt.Errorf("read the metadata log directory: %w", err)
 	}
 	img, _, err := metadata.ReadImage(a.cfg.MetadataDir)
 	if errors.Is(err, metadata.ErrUnsupportedVersion) {
 		return false, &RefusedError{Cause: err.Error(), Fix: "use the newer version"}
 	}
-	a.Ours = img // without it the strays do not know the names of their topics; nothing else is lost
+	a.Ours = img // may be nil, which only leaves the strays without topic names
 	return true, nil
 }
 
-// notNeeded is why the broker may follow the quorum as it is.
+// notNeeded explains why the broker can follow the quorum without an adoption. It returns "" if it cannot.
 func (a *Adoption) notNeeded(found bool) string {
 	theirs := a.cfg.Theirs.Lineage()
 	switch {
@@ -238,28 +240,30 @@ func (a *Adoption) notNeeded(found bool) string {
 	case a.Ours.Lineage().ID == theirs.ID:
 		return fmt.Sprintf("the broker follows lineage %s already", theirs.ID)
 	case theirs.Descends(a.Ours.Lineage().ID):
-		return fmt.Sprintf("lineage %s continues the broker's %s: it follows by itself when it is started", theirs.ID, a.Ours.Lineage().ID)
+		return fmt.Sprintf("the quorum's lineage %s continues the broker's lineage %s; just start the broker", theirs.ID, a.Ours.Lineage().ID)
 	}
 	return ""
 }
 
-// strayReason is why a replica cannot stay; empty if it can. Two lineages that part give out the same leader epochs for other
-// records, so that a log of one cannot be compared with the leader of the other. In a partition that awaits inventories
-// there is no leader yet: there the log is as good as any.
+// strayReason returns why a replica must become a stray, or "" if it can stay.
+//
+// Diverged lineages use the same leader epochs for different records, so truncation by leader epoch cannot reconcile
+// this log with a leader from the other lineage. A partition that awaits inventories has no leader yet, so its log can
+// stay.
 func strayReason(theirs *fsm.Image, id fsm.PartitionID, nodeID int32) string {
 	p, ok := theirs.Partition(id)
 	switch {
 	case !ok:
 		return "the quorum does not know its topic"
 	case !slices.Contains(p.Replicas, nodeID):
-		return "the quorum does not give it to this broker"
+		return "it is not assigned to this broker"
 	case !p.AwaitingInventory:
-		return "it has a leader in the quorum's lineage, and is copied from there"
+		return "the partition already has a leader, and the broker will copy its log"
 	}
 	return ""
 }
 
-// Run does what was planned. Each step can be repeated: after a crash the next plan has what is left.
+// Run carries out the adoption. After a crash, planning and running it again completes the remaining steps.
 func (a *Adoption) Run() error {
 	if a.NotNeeded != "" {
 		return nil
@@ -269,7 +273,7 @@ func (a *Adoption) Run() error {
 			return err
 		}
 	}
-	// Both name broker epochs of the lineage that is left.
+	// Remove the boot marks and clean-stop markers, because they hold broker epochs of the old lineage.
 	if _, err := a.dirs.checkBootMarks(""); err != nil {
 		return err
 	}
@@ -296,14 +300,14 @@ func (a *Adoption) Run() error {
 	return nil
 }
 
-// moveToStray leaves the log as a clean stop leaves it, and moves it to the strays.
+// moveToStray recovers a log, closes it cleanly and moves it to stray/.
 func (a *Adoption) moveToStray(p PutReplica) error {
 	log, err := partlog.Open(p.strays.PartitionDir(p.ID), partlog.Options{TopicID: p.ID.Topic, Partition: p.ID.Partition})
 	if err == nil {
 		err = log.Close()
 	}
 	if err != nil && a.cfg.Logger != nil {
-		a.cfg.Logger.Warn("a log cannot be opened; it is put away as it is", "replica", stray.PartitionName(p.ID), "error", err)
+		a.cfg.Logger.Warn("cannot open log; moving it to stray/ unchanged", "replica", stray.PartitionName(p.ID), "error", err)
 	}
 	_, err = p.strays.Put(p.ID, stray.Taken{Lineage: a.cfg.Theirs.Lineage().ID, Offset: a.cfg.Theirs.AppliedOffset(), At: time.Now(), Topic: p.Topic})
 	return err

@@ -17,7 +17,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// left is the data directory of a stopped broker 1 with the metadata ours and one log for each of its replicas there.
+// left creates the data directory of a stopped broker 1, with the given metadata and a log for each of its replicas.
 func left(t *testing.T, ours *fsm.Image) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -47,7 +47,7 @@ func left(t *testing.T, ours *fsm.Image) string {
 	return dir
 }
 
-// withTopic adds a topic with one partition on broker 1, led by it unless it is fenced.
+// withTopic adds a topic with one partition on broker 1. The broker leads it unless it is fenced.
 func withTopic(t *testing.T, img *fsm.Image, number byte) *fsm.Image {
 	t.Helper()
 	id := fsm.UUID{15: number}
@@ -86,8 +86,8 @@ func rebirth(t *testing.T, img *fsm.Image, cluster string, number byte) *fsm.Ima
 	return reborn
 }
 
-// TestAKilledAdoptionIsFinishedByTheNext leaves each state that a kill between two steps can leave: some replicas moved, all
-// moved, the metadata log aside and the cluster id still the old one.
+// The test builds each state that a kill can leave: some replicas moved, all moved, and the metadata log moved with the
+// cluster id unchanged.
 func TestAKilledAdoptionIsFinishedByTheNext(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
 	ours := withTopic(t, withTopic(t, rebirth(t, base, base.ClusterID(), 0x21), 2), 3)
@@ -129,7 +129,7 @@ func plan(t *testing.T, cfg AdoptConfig) *Adoption {
 	return a
 }
 
-// adopted fails unless every log is there, the named ones among the strays, and the broker may follow the quorum.
+// adopted checks that no log was lost, that the given replicas are strays, and that the broker can follow the quorum.
 func adopted(t *testing.T, dir string, theirs *fsm.Image, steps int) {
 	t.Helper()
 	store, err := stray.Open(dir, nil)
@@ -163,7 +163,7 @@ func adopted(t *testing.T, dir string, theirs *fsm.Image, steps int) {
 	}
 }
 
-// TestWhatNeedsNoAdoption is left alone: the same lineage, one that continues it, a broker without metadata.
+// No adoption is needed for the same lineage, a descendant lineage, or a broker without metadata.
 func TestWhatNeedsNoAdoption(t *testing.T) {
 	ours := withTopic(t, unfencedImage(t), 1)
 	other := rebirth(t, ours, ours.ClusterID(), 0x31)
@@ -193,20 +193,19 @@ func TestWhatNeedsNoAdoption(t *testing.T) {
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{t.TempDir()}, Theirs: other}); err == nil || !strings.Contains(err.Error(), "no broker's data directory") {
+	if _, err := PlanAdoption(AdoptConfig{Dirs: []string{t.TempDir()}, Theirs: other}); err == nil || !strings.Contains(err.Error(), "not a broker's data directory") {
 		t.Errorf("an empty directory: %v", err)
 	}
 }
 
-// TestADivergedLogBecomesAStray: the quorum's lineage has elected a leader already, under leader epochs that
-// the foreign log may have for other records.
+// The quorum has already elected a leader, and the broker's log may use the same leader epochs for different records.
 func TestADivergedLogBecomesAStray(t *testing.T) {
 	theirs := withTopic(t, unfencedImage(t), 1)
 	id := fsm.PartitionID{Topic: fsm.UUID{15: 1}}
 	if why := strayReason(theirs, id, 1); !strings.Contains(why, "has a leader") {
 		t.Errorf("%q", why)
 	}
-	if why := strayReason(theirs, id, 2); !strings.Contains(why, "does not give it to this broker") {
+	if why := strayReason(theirs, id, 2); !strings.Contains(why, "not assigned to this broker") {
 		t.Errorf("%q", why)
 	}
 	if why := strayReason(rebirth(t, theirs, theirs.ClusterID(), 0x41), id, 1); why != "" {
@@ -214,7 +213,7 @@ func TestADivergedLogBecomesAStray(t *testing.T) {
 	}
 }
 
-// TestAnAdoptionCoversEveryDirectory: one that is left out is refused, and what is in each is sorted.
+// Omitting a directory is an error.
 func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
 	ours := withTopic(t, rebirth(t, base, base.ClusterID(), 0x21), 2)
@@ -260,7 +259,7 @@ func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	}
 }
 
-// TestAnAdoptionKilledBetweenDirectoriesIsFinished: one of them belongs to the new cluster already, and the other one does not.
+// After the kill, only one of two directories has the new cluster id.
 func TestAnAdoptionKilledBetweenDirectoriesIsFinished(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
 	theirs := rebirth(t, base, fsm.UUID{7}.String(), 0x22)

@@ -13,39 +13,38 @@ import (
 )
 
 const (
-	// assignDelay lets places that come together go into one request.
+	// assignDelay batches assignments that arrive close together.
 	assignDelay = 20 * time.Millisecond
-	// assignBatchMax is how many places one request may have, as with Kafka's AssignmentsManager.
+	// assignBatchMax bounds the assignments per request, as in Kafka's AssignmentsManager.
 	assignBatchMax = 2250
-	// assignRetryMin and assignRetryMax bound the pause after a request that was not taken, or not as a whole.
+	// assignRetryMin and assignRetryMax bound the backoff after a request that failed in whole or in part.
 	assignRetryMin = 100 * time.Millisecond
 	assignRetryMax = 10 * time.Second
-	// assignTimeout ends an attempt whose answer does not come.
+	// assignTimeout bounds one request.
 	assignTimeout = 30 * time.Second
 )
 
-// assignmentClient is what the assigner needs of quorum/client.
+// assignmentClient is the part of the quorum client that the assigner uses.
 type assignmentClient interface {
 	AssignReplicas(ctx context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error)
 }
 
-// assigner tells the controller in which log directories the replicas of this broker are, as far as the metadata does not have
-// that already: Kafka's AssignmentsManager. Its pace is its own, and a place that is still misplaced when it comes round is
-// told again.
+// assigner reports a replica's log directory to the controller whenever the metadata has a different one (KIP-858,
+// Kafka's AssignmentsManager). The controller needs this to know which replicas a failed directory takes offline.
 type assigner struct {
 	controller assignmentClient
 	nodeID     int32
 	logger     hclog.Logger
-	// epoch of the registration, -1 for none.
+	// epoch returns the broker epoch, or -1 if the broker is not registered.
 	epoch func() int64
-	// misplaced lists what there is to tell; placed takes off what was taken.
+	// misplaced returns the assignments to send. placed removes assignments from that list.
 	misplaced func() []replica.Place
 	placed    func(...replica.Place)
 
-	// poke has room for one: there may be something to tell.
+	// poke wakes run. It has a buffer of one.
 	poke chan struct{}
 
-	// run: owned by its goroutine. Why a place was refused, as it was logged last.
+	// lastError is the last rejection logged, to avoid repeating it. The run goroutine owns it.
 	lastError string
 }
 
@@ -57,7 +56,7 @@ func (b *Broker) newAssigner() *assigner {
 	}
 }
 
-// nudge has the assigner look whether there is something to tell. It does not wait.
+// nudge makes the assigner check for work. It does not block.
 func (a *assigner) nudge() {
 	select {
 	case a.poke <- struct{}{}:
@@ -65,7 +64,7 @@ func (a *assigner) nudge() {
 	}
 }
 
-// run tells until ctx ends.
+// run sends assignments until ctx is done.
 func (a *assigner) run(ctx context.Context) {
 	for {
 		select {
@@ -80,8 +79,8 @@ func (a *assigner) run(ctx context.Context) {
 	}
 }
 
-// sendAll tells of every place that is wrong, and returns whether nothing has to be told again. A broker without registration
-// has nobody to tell; its registration comes with a nudge.
+// sendAll sends all pending assignments and returns false if any needs a retry. An unregistered broker sends nothing;
+// registration triggers another nudge.
 func (a *assigner) sendAll(ctx context.Context) (done bool) {
 	done = true
 	for batch := range slices.Chunk(a.misplaced(), assignBatchMax) {
@@ -89,19 +88,19 @@ func (a *assigner) sendAll(ctx context.Context) (done bool) {
 		if epoch < 0 {
 			return true
 		}
-		told, err := a.send(ctx, epoch, batch)
+		final, err := a.send(ctx, epoch, batch)
 		if err != nil {
 			if ctx.Err() == nil {
-				a.logger.Warn("the controller has not taken where replicas are; it is told again", "replicas", len(batch), "error", err)
+				a.logger.Warn("cannot report replica directories to the controller; retrying", "replicas", len(batch), "error", err)
 			}
 			return false
 		}
-		done = done && told
+		done = done && final
 	}
 	return done
 }
 
-// send tells of one batch and returns whether each of its places was taken, or is of no use.
+// send sends one batch and reports whether every assignment got a final result.
 func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place) (all bool, err error) {
 	req := &controllerv1.AssignReplicasRequest{BrokerId: a.nodeID, BrokerEpoch: epoch}
 	for _, p := range batch {
@@ -116,7 +115,7 @@ func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place)
 		return false, err
 	}
 	if got := len(resp.GetReplicas()); got != len(batch) {
-		return false, fmt.Errorf("the answer has %d replicas, asked about %d", got, len(batch))
+		return false, fmt.Errorf("the response has %d replicas, expected %d", got, len(batch))
 	}
 	all = true
 	for i, r := range resp.GetReplicas() {
@@ -124,7 +123,7 @@ func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place)
 			all = false
 			if why := r.GetError().GetMessage(); why != a.lastError {
 				a.lastError = why
-				a.logger.Warn("the controller does not take where a replica is; it is told again", "error", why)
+				a.logger.Warn("controller rejected a replica's directory; retrying", "error", why)
 			}
 			continue
 		}
@@ -133,8 +132,7 @@ func (a *assigner) send(ctx context.Context, epoch int64, batch []replica.Place)
 	return all, nil
 }
 
-// isFinal tells whether a place need not be told again: it was taken, or the replica is none of ours any more, as the
-// metadata will say.
+// isFinal reports whether an assignment needs no retry: it succeeded, or the replica no longer belongs to this broker.
 func isFinal(code controllerv1.ErrorCode) bool {
 	switch code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID,

@@ -17,17 +17,17 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// placeDesk is a controller that takes places.
-type placeDesk struct {
+// fakeAssignmentClient is a fake controller for AssignReplicas.
+type fakeAssignmentClient struct {
 	mu sync.Mutex
-	// sizes and at of the requests; refuse that many first; judge answers each replica.
+	// sizes and at record the requests. The first refuse requests fail. result returns the result for each replica.
 	sizes  []int
 	at     []time.Time
 	refuse int
-	judge  func(*controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error
+	result func(*controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error
 }
 
-func (d *placeDesk) AssignReplicas(_ context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error) {
+func (d *fakeAssignmentClient) AssignReplicas(_ context.Context, req *controllerv1.AssignReplicasRequest) (*controllerv1.AssignReplicasResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sizes, d.at = append(d.sizes, len(req.GetReplicas())), append(d.at, time.Now())
@@ -37,35 +37,35 @@ func (d *placeDesk) AssignReplicas(_ context.Context, req *controllerv1.AssignRe
 	resp := &controllerv1.AssignReplicasResponse{}
 	for _, r := range req.GetReplicas() {
 		result := &controllerv1.AssignReplicaResult{TopicId: r.GetTopicId(), PartitionId: r.GetPartitionId()}
-		if d.judge != nil {
-			result.Error = d.judge(r)
+		if d.result != nil {
+			result.Error = d.result(r)
 		}
 		resp.Replicas = append(resp.Replicas, result)
 	}
 	return resp, nil
 }
 
-// requests are the sizes of those that came.
-func (d *placeDesk) requests() []int {
+// requests returns the size of each request received.
+func (d *fakeAssignmentClient) requests() []int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.sizes)
 }
 
-// times are when they came.
-func (d *placeDesk) times() []time.Time {
+// times returns the arrival time of each request.
+func (d *fakeAssignmentClient) times() []time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Clone(d.at)
 }
 
-// shelf is what is misplaced.
-type shelf struct {
+// pendingAssignments is a fake list of misplaced replicas.
+type pendingAssignments struct {
 	mu   sync.Mutex
 	list []replica.Place
 }
 
-func (s *shelf) add(n int) {
+func (s *pendingAssignments) add(n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for range n {
@@ -73,13 +73,13 @@ func (s *shelf) add(n int) {
 	}
 }
 
-func (s *shelf) misplaced() []replica.Place {
+func (s *pendingAssignments) misplaced() []replica.Place {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]replica.Place(nil), s.list...)
 }
 
-func (s *shelf) placed(gone ...replica.Place) {
+func (s *pendingAssignments) placed(gone ...replica.Place) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	kept := s.list[:0]
@@ -91,11 +91,11 @@ func (s *shelf) placed(gone ...replica.Place) {
 	s.list = kept
 }
 
-// assigned runs an assigner in the registration that epoch tells.
-func assigned(t *testing.T, desk *placeDesk, epoch func() int64, during func(a *assigner, s *shelf)) {
+// assigned runs an assigner with the given broker epoch.
+func assigned(t *testing.T, desk *fakeAssignmentClient, epoch func() int64, during func(a *assigner, s *pendingAssignments)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &shelf{}
+		s := &pendingAssignments{}
 		a := &assigner{controller: desk, nodeID: 1, logger: hclog.NewNullLogger(), epoch: epoch, misplaced: s.misplaced, placed: s.placed, poke: make(chan struct{}, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -109,8 +109,8 @@ func assigned(t *testing.T, desk *placeDesk, epoch func() int64, during func(a *
 func epoch7() int64 { return 7 }
 
 func TestAssignmentsAreBatched(t *testing.T) {
-	desk := &placeDesk{}
-	assigned(t, desk, epoch7, func(a *assigner, s *shelf) {
+	desk := &fakeAssignmentClient{}
+	assigned(t, desk, epoch7, func(a *assigner, s *pendingAssignments) {
 		for range 10 {
 			s.add(500)
 			a.nudge()
@@ -128,8 +128,8 @@ func TestAssignmentsAreBatched(t *testing.T) {
 }
 
 func TestAssignmentsAreRetriedWithBackoff(t *testing.T) {
-	desk := &placeDesk{refuse: 9}
-	assigned(t, desk, epoch7, func(a *assigner, s *shelf) {
+	desk := &fakeAssignmentClient{refuse: 9}
+	assigned(t, desk, epoch7, func(a *assigner, s *pendingAssignments) {
 		s.add(1)
 		a.nudge()
 		time.Sleep(2 * time.Minute)
@@ -145,16 +145,16 @@ func TestAssignmentsAreRetriedWithBackoff(t *testing.T) {
 	})
 }
 
-// TestARejectedAssignmentIsRetried, unless the replica is none of ours any more.
+// The exception is a replica that no longer belongs to the broker.
 func TestARejectedAssignmentIsRetried(t *testing.T) {
 	codes := []controllerv1.ErrorCode{
 		controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER, controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 	}
-	desk := &placeDesk{judge: func(r *controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error {
+	desk := &fakeAssignmentClient{result: func(r *controllerv1.ReplicaAssignmentToDirectory) *controllerv1.Error {
 		return &controllerv1.Error{Code: codes[r.GetPartitionId()]}
 	}}
-	assigned(t, desk, epoch7, func(a *assigner, s *shelf) {
+	assigned(t, desk, epoch7, func(a *assigner, s *pendingAssignments) {
 		s.add(len(codes))
 		a.nudge()
 		time.Sleep(time.Second)
@@ -166,14 +166,14 @@ func TestARejectedAssignmentIsRetried(t *testing.T) {
 
 func TestAnUnregisteredBrokerSendsNoAssignments(t *testing.T) {
 	var registered atomic.Bool
-	desk := &placeDesk{}
+	desk := &fakeAssignmentClient{}
 	epoch := func() int64 {
 		if registered.Load() {
 			return 7
 		}
 		return -1
 	}
-	assigned(t, desk, epoch, func(a *assigner, s *shelf) {
+	assigned(t, desk, epoch, func(a *assigner, s *pendingAssignments) {
 		s.add(1)
 		a.nudge()
 		time.Sleep(time.Minute)

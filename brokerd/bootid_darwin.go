@@ -2,7 +2,7 @@ package brokerd
 
 import "golang.org/x/sys/unix"
 
-// systemBootID identifies the present boot of the operating system, "" if it cannot be read.
+// systemBootID returns the operating system's boot id, or "" if it cannot be read.
 func systemBootID() string {
 	id, err := unix.Sysctl("kern.bootsessionuuid")
 	if err != nil {

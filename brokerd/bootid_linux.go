@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// systemBootID identifies the present boot of the operating system, "" if it cannot be read. A container has that of its host,
-// which is right: the host's cache has what the container has written.
+// systemBootID returns the kernel's boot id, or "" if it cannot be read. A container sees the id of its host, which is
+// correct because the host owns the page cache.
 func systemBootID() string {
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package brokerd
 
-// systemBootID is not known here. A killed broker then counts as one that lost power.
+// systemBootID returns "" on this platform, so a kill is treated like a power failure.
 func systemBootID() string { return "" }

@@ -14,33 +14,35 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// A killed process loses nothing that it has written: the bytes are in the operating system's cache. A power failure loses what
-// was not flushed. Each log directory therefore has a mark with the boot id of the operating system and the broker epoch from
-// which on all bytes are there (docs/formats/broker-meta.md). A broker that finds the mark of the present boot proves with it that
-// only the process died, and the controller counts that as a clean stop.
+// The boot mark distinguishes a killed process from a power failure (docs/formats/broker-meta.md). A killed process
+// loses no writes, because they are in the page cache; a power failure loses whatever was not synced. Each log
+// directory therefore stores the operating system's boot id. If it is unchanged at the next start, only the process
+// died, and the controller treats that like a clean stop.
 const (
 	bootFile   = "boot"
 	bootMagic  = "SBBT"
 	bootFormat = 1
 )
 
-// unknownEpoch is the broker epoch of a proof that there is not.
+// unknownEpoch means that the broker cannot prove that its logs are intact.
 const unknownEpoch int64 = -1
 
 // bootMark is the content of the file.
 type bootMark struct {
-	// BootID of the operating system that has run since the broker epoch.
+	// BootID identifies the boot during which the mark was written.
 	BootID string `json:"boot_id"`
-	// BrokerEpoch from which on every written byte is in the directory.
+	// BrokerEpoch is the epoch since which the directory has lost no write.
 	BrokerEpoch int64 `json:"broker_epoch"`
-	// MetaChangedNs is the change time (ctime) of the directory's meta file. A directory that was copied back from a backup has
-	// another one, and may lack records that were written after the backup.
+	// MetaChangedNs is the ctime of the directory's meta file. It detects a directory that was restored from a backup
+	// and may lack newer records.
 	MetaChangedNs int64 `json:"meta_changed_ns"`
 }
 
-// checkBootMarks returns the broker epoch from which on the directories have every byte, unknownEpoch if one of them cannot prove
-// it. It must run before the markers of a clean stop are removed, and before anything is written to a log: a mark that does not
-// hold for this boot is removed, because the directory may come back to the machine that it names.
+// checkBootMarks returns the broker epoch since which no directory has lost a write, or unknownEpoch. Call it before
+// the clean-stop markers are removed and before any log is written.
+//
+// It deletes marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
+// valid.
 func (ds *directories) checkBootMarks(bootID string) (int64, error) {
 	since := int64(0)
 	for _, d := range ds.online() {
@@ -85,12 +87,12 @@ func (d *directory) checkBootMark(bootID string) error {
 	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("remove the mark of another boot: %w", err)
+		return fmt.Errorf("remove the stale boot mark: %w", err)
 	}
 	return disk.SyncDir(d.path)
 }
 
-// markBoots completes the marks after a registration: whatever this broker epoch writes is there until the operating system ends.
+// markBoots writes the missing or outdated boot marks after a registration.
 func (ds *directories) markBoots(bootID string, brokerEpoch int64) error {
 	if bootID == "" {
 		return nil
@@ -126,8 +128,8 @@ func (d *directory) markBoot(bootID string, brokerEpoch int64) error {
 	return nil
 }
 
-// unmarkBoot removes the mark of a directory that failed: the operating system may have dropped bytes that it could not write. A full
-// disk only refuses new ones.
+// unmarkBoot removes the mark of a failed directory, because the kernel may have dropped pages that it could not write.
+// A full disk keeps its mark, since it only rejects new writes.
 func unmarkBoot(f replica.DirectoryFailure) error {
 	if errors.Is(f.Err, unix.ENOSPC) || errors.Is(f.Err, unix.EDQUOT) {
 		return nil
@@ -138,7 +140,7 @@ func unmarkBoot(f replica.DirectoryFailure) error {
 	return nil
 }
 
-// readBootMark reads a mark. One that is absent, damaged or of a newer format proves nothing.
+// readBootMark reads a mark. ok is false if the mark is missing, corrupt or in a newer format.
 func readBootMark(path string) (m bootMark, ok bool) {
 	version, payload, err := disk.ReadSealed(path, bootMagic, metaBytesMax)
 	if err != nil || version != bootFormat || json.Unmarshal(payload, &m) != nil {
@@ -147,7 +149,7 @@ func readBootMark(path string) (m bootMark, ok bool) {
 	return m, m.BrokerEpoch >= 0
 }
 
-// changedNs is the time at which a file's data or attributes changed last. No program can set it, so a copy has another one.
+// changedNs returns a file's ctime. Programs cannot set it, so copying the file always changes it.
 func changedNs(path string) (int64, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(path, &st); err != nil {

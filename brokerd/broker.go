@@ -32,17 +32,17 @@ import (
 type Broker struct {
 	cfg    Config
 	logger hclog.Logger
-	// incarnation is new for each process.
+	// incarnation is a random id that identifies this process.
 	incarnation fsm.UUID
 	// previousEpoch is the broker epoch of the last process if it stopped cleanly, else -1.
 	previousEpoch int64
-	// intactSince is the broker epoch from which on the logs have every written byte, else unknownEpoch.
+	// intactSince is the broker epoch since which the logs have lost no write, or unknownEpoch. See bootmark.go.
 	intactSince int64
 	directories *directories
 	bound       []boundListener
 
 	metadata *metadata.Follower
-	// metadataWatch is the directory of the metadata log.
+	// metadataWatch detects the removal of the metadata directory.
 	metadataWatch disk.PathWatch
 	client        *client.Client
 	replicas      *replica.Manager
@@ -56,28 +56,28 @@ type Broker struct {
 	killed   chan struct{}
 	killOnce sync.Once
 
-	// The following are owned by the metadata follower's goroutine. applying is set when the image holds our registration,
-	// serving when clients are answered; lineage is that of the metadata that was applied last; past is what the last process
-	// left, until it was asked for.
+	// The metadata follower's goroutine owns the following. applying is set once the image contains our registration,
+	// and serving once the Kafka server is open. lineage belongs to the last applied image. past is the image that the
+	// previous process left on disk.
 	applying bool
 	serving  bool
 	lineage  fsm.LineageID
 	past     *fsm.Image
-	// claimEpoch: owned by the metadata follower's goroutine. The controller epoch of the last claim that was heard.
+	// claimEpoch is the controller epoch of the last claim seen.
 	claimEpoch int64
 }
 
-// MetadataName is the directory of the metadata log in a log directory.
+// MetadataName is the default subdirectory for the metadata log.
 const MetadataName = "metadata"
 
-// boundListener is a listener with the address it got.
+// boundListener is an open listener with its advertised address.
 type boundListener struct {
 	net.Listener
 	advertised *metadatav1.Listener
 }
 
-// Open reads what the last process left and binds the listeners. It contacts nobody. The error is a *RefusedError
-// where starting again cannot help.
+// Open loads the broker's state from disk and binds its listeners, without contacting the quorum. It returns a
+// *RefusedError if a restart cannot fix the problem.
 func Open(cfg Config) (_ *Broker, err error) {
 	cfg = cfg.withDefaults()
 	cfg.Topics = cfg.Topics.On(cfg.NodeID)
@@ -148,7 +148,7 @@ func (b *Broker) bind() error {
 	return nil
 }
 
-// advertise is what others are told of a listener.
+// advertise returns the address to register for a listener. It defaults to the bound address.
 func advertise(l Listener, bound net.Addr) (*metadatav1.Listener, error) {
 	host, portText, err := net.SplitHostPort(bound.String())
 	if err != nil {
@@ -178,7 +178,7 @@ func (b *Broker) openMetadata() error {
 		return b.refuseMetadata(err)
 	}
 	if b.metadataWatch, err = disk.WatchPath(b.cfg.MetadataDir); err != nil {
-		return fmt.Errorf("look at the directory of the metadata log: %w", err)
+		return fmt.Errorf("watch the metadata directory: %w", err)
 	}
 	b.metadata, b.past = follower, follower.Image()
 	if b.past == nil {
@@ -188,14 +188,14 @@ func (b *Broker) openMetadata() error {
 	return nil
 }
 
-// assemble puts the parts together; none of them runs yet.
+// assemble creates the broker's components.
 func (b *Broker) assemble() (err error) {
 	b.client, err = client.New(client.Config{
 		Controllers: b.cfg.Controllers, ClusterID: b.directories.clusterID(), Dial: b.cfg.Dial, Logger: b.logger.Named("client"),
 		Lineage: func() fsm.LineageID { lineage, _ := b.metadata.Position(); return lineage },
 	})
 	if err != nil {
-		return fmt.Errorf("make the controller's client: %w", err)
+		return fmt.Errorf("create the quorum client: %w", err)
 	}
 	b.reports = b.newReporter()
 	b.session = b.newSession()
@@ -213,7 +213,7 @@ func (b *Broker) assemble() (err error) {
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {
-		return fmt.Errorf("make the server: %w", err)
+		return fmt.Errorf("create the Kafka server: %w", err)
 	}
 	return nil
 }
@@ -232,39 +232,40 @@ func (b *Broker) replicaConfig() replica.Config {
 	}
 }
 
-// refuseReplicas turns a replica that is in two directories into a refusal: somebody has to say which log counts.
+// refuseReplicas returns a *RefusedError if a replica exists in two directories, because the operator must choose one.
 func (b *Broker) refuseReplicas(err error) error {
 	var double *replica.DoubleReplicaError
 	if errors.As(err, &double) {
-		return &RefusedError{Cause: double.Error(), Fix: "move one of the two away; " + b.directoryHint(double.ID), Err: err}
+		return &RefusedError{Cause: double.Error(), Fix: "move one of the two copies out of log.dirs; " + b.directoryHint(double.ID), Err: err}
 	}
 	return fmt.Errorf("open replicas: %w", err)
 }
 
-// directoryHint says where the metadata that the last process left has a replica. It may be old: it is a hint for an operator.
+// directoryHint helps the operator choose between two copies of a replica. It uses the local metadata, which may be
+// stale.
 func (b *Broker) directoryHint(id fsm.PartitionID) string {
 	if b.past != nil {
 		p, _ := b.past.Partition(id)
 		for _, d := range b.directories.online() {
 			if d.meta.directory == p.DirectoryOf(b.cfg.NodeID) {
-				return "the metadata that this broker has seen last has the replica in " + d.path
+				return "the last known metadata has the replica in " + d.path
 			}
 		}
 	}
-	return "skiff broker describe tells in which of them the metadata has the replica, if it knows"
+	return "skiff broker describe shows the assigned directory"
 }
 
-// releasePast gives away what the last process left of the metadata.
+// releasePast returns the previous process's image once, and drops the reference to free its memory.
 func (b *Broker) releasePast() *fsm.Image {
 	past := b.past
 	b.past = nil
 	return past
 }
 
-// timestampsBytesMax bounds what is decompressed to find a record by its time.
+// timestampsBytesMax bounds the decompressed size of a batch during a lookup by timestamp.
 const timestampsBytesMax = 128 << 20
 
-// timestamps lets partlog look into compressed batches, which it cannot do itself.
+// timestamps iterates over the record timestamps of a batch for partlog, which cannot decompress.
 func timestamps(batch []byte, visit func(offset, timestampMs int64) bool) error {
 	return recordbatch.Iterate(batch, timestampsBytesMax, func(r recordbatch.Record) bool { return visit(r.Offset, r.TimestampMs) })
 }
@@ -276,7 +277,7 @@ func (b *Broker) newSession() *session {
 		registrationTimeout: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, outages: b.outages,
 		registered: func(brokerEpoch int64) {
-			b.warnOnError("after a kill this broker will count as one that lost power", b.directories.markBoots(b.cfg.BootID, brokerEpoch))
+			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure", b.directories.markBoots(b.cfg.BootID, brokerEpoch))
 		},
 		epochChanged: func() {
 			b.reports.nudge()
@@ -285,8 +286,8 @@ func (b *Broker) newSession() *session {
 	}
 }
 
-// Run serves until ctx ends, stops cleanly and returns nil; or it returns why the broker cannot go on: a
-// *RefusedError if starting again cannot help.
+// Run serves until ctx is done, then shuts down cleanly and returns nil. It returns early with an error if the broker
+// fails. The error is a *RefusedError if a restart cannot fix the problem.
 func (b *Broker) Run(ctx context.Context) error {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
@@ -305,11 +306,11 @@ func (b *Broker) Run(ctx context.Context) error {
 // ErrKilled is returned by Run after Kill.
 var ErrKilled = errors.New("the broker was killed")
 
-// Kill ends the broker without a word to anybody and without writing anything more, as far as a process can do that
-// to itself: no hand-over, no clean marker, no goodbye. Tests use it to see what a kill leaves behind.
+// Kill simulates SIGKILL for tests. The broker stops without handing over leaderships, writing the clean-stop marker or
+// notifying the controller.
 func (b *Broker) Kill() { b.killOnce.Do(func() { close(b.killed) }) }
 
-// release gives back what Open took.
+// release closes everything that Open opened.
 func (b *Broker) release() error {
 	var err error
 	for _, l := range b.bound {

@@ -19,44 +19,46 @@ type Listener struct {
 	Name string
 	// Address to bind, host:port; port 0 lets the system choose.
 	Address string
-	// AdvertisedHost and AdvertisedPort are what others are told to connect to; empty and 0 mean the bound ones.
+	// AdvertisedHost and AdvertisedPort are the address given to clients. Zero values default to the bound address.
 	AdvertisedHost string
 	AdvertisedPort uint16
-	// SecurityProtocol as Kafka numbers it.
+	// SecurityProtocol is Kafka's numeric id of the protocol, 0 for PLAINTEXT.
 	SecurityProtocol int32
 }
 
-// Config of a Broker.
+// Config configures a Broker.
 type Config struct {
 	// NodeID is the broker id.
 	NodeID int32
-	// Dirs are the log directories, at least one (log.dirs). Cordoned are those of them that get no new replicas.
+	// Dirs lists the log directories (log.dirs) and must not be empty. Cordoned is the subset that gets no new
+	// replicas.
 	Dirs, Cordoned []string
-	// MetadataDir is that of the metadata log, by default "metadata" in the first of Dirs.
+	// MetadataDir holds the metadata log. The default is "metadata" in Dirs[0].
 	MetadataDir string
-	// DirectoryFailureTimeout is how long the metadata may go on with a directory that failed before the broker ends.
+	// DirectoryFailureTimeout stops the broker if a failed directory cannot be reported to the controller within this
+	// time.
 	DirectoryFailureTimeout time.Duration
-	// BootID identifies the present boot of the operating system; "" reads the system's. Tests change it for a power failure.
+	// BootID overrides the operating system's boot id. Tests change it to simulate a power failure.
 	BootID string
-	// LogFS is the disk of the partition logs; nil is the system's. Tests let it fail.
+	// LogFS overrides the file system of the partition logs. Tests use it to inject faults.
 	LogFS partlog.FS
-	// Controllers are host:port of quorum nodes.
+	// Controllers lists the quorum nodes as host:port.
 	Controllers []string
-	// Listeners, at least one; InterBroker names the one that brokers use among themselves, by default the first.
+	// Listeners must not be empty. InterBroker names the listener for replication; the default is the first.
 	Listeners   []Listener
 	InterBroker string
 	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
 	FollowerListeners []string
-	// Rack of the broker; it counts only when HasRack.
+	// Rack is the broker's rack. It is ignored unless HasRack is set.
 	Rack    string
 	HasRack bool
 
-	// HeartbeatInterval; 0 is a sixth of the session timeout that the controller grants.
+	// HeartbeatInterval defaults to a sixth of the session timeout.
 	HeartbeatInterval time.Duration
-	// RegistrationTimeout is how long to wait for another process to give the broker id up, at most duplicatePatience.
+	// RegistrationTimeout is how long to wait for another process to release the broker id. It is capped at 20 s.
 	RegistrationTimeout time.Duration
-	// ControlledShutdown hands leaderships over before the broker stops, waiting at most for
-	// ControlledShutdownTimeout; default 30 s.
+	// ControlledShutdown makes the broker hand over its leaderships before it stops. It waits at most
+	// ControlledShutdownTimeout, by default 30 s.
 	ControlledShutdown        bool
 	ControlledShutdownTimeout time.Duration
 
@@ -68,32 +70,30 @@ type Config struct {
 	// StrayAge and StrayFreeBytesMin: see replica.Config.
 	StrayAge          time.Duration
 	StrayFreeBytesMin int64
-	// Topics are this broker's values for topic configs that are set nowhere else.
+	// Topics holds this broker's defaults for topic configs.
 	Topics topicconfig.Static
 	// AutoCreateTopics lets clients create topics by asking for their metadata.
 	AutoCreateTopics bool
-	// Groups are the rules for consumer groups, OffsetsTopic is how the topic of committed offsets is made, and CommitTimeout how
-	// long a client waits for a commit; see state.Limits, kafka.OffsetsTopic and group.Config.
+	// Groups, OffsetsTopic and CommitTimeout configure the group coordinator; see group.Config.
 	Groups        state.Limits
 	OffsetsTopic  kafka.OffsetsTopic
 	CommitTimeout time.Duration
-	// Limits on what peers can make us hold.
+	// Limits bounds the connections and memory that clients can use.
 	Limits kafka.Limits
-	// MemoryLimit is the soft memory limit of the Go runtime, 0 if none is known. Limits on memory that are not set above are a
-	// share of it, see BudgetsFor.
+	// MemoryLimit is the Go runtime's soft memory limit, or 0 if unknown. See BudgetsFor.
 	MemoryLimit int64
-	// Files bounds the open files of all logs; nil is half of what the process may open.
+	// Files bounds the open files of all logs. The default is half of the process's limit.
 	Files *partlog.FileBudget
 
-	// Listen and Dial are the network; nil means TCP.
+	// Listen and Dial override the network. The default is TCP.
 	Listen func(address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Logger hclog.Logger
 }
 
 const (
-	// registrationTimeoutMax is twice Kafka's session timeout and a little: a holder of our id that is gone is fenced by
-	// then, and one that is still there will not go by itself.
+	// registrationTimeoutMax is just over two session timeouts. A dead process with our broker id is fenced by then,
+	// and waiting longer for a live one would not help.
 	registrationTimeoutMax = 20 * time.Second
 	// defaultControlledShutdownTimeout is the longest wait for leaderships to be handed over.
 	defaultControlledShutdownTimeout = 30 * time.Second
@@ -131,5 +131,5 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// dialTimeout bounds the wait for a peer that does not answer at all.
+// dialTimeout bounds a connection attempt.
 const dialTimeout = 5 * time.Second

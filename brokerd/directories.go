@@ -19,32 +19,32 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// directory is one of log.dirs.
+// directory is one entry of log.dirs.
 type directory struct {
 	path string
-	// meta says who it is; nil if that could not be read.
+	// meta is the directory's identity, or nil if it could not be read.
 	meta *meta
 	lock *os.File
-	// fresh tells that its identity was made by this process: it holds nothing.
+	// fresh is set if this process created the identity, so the directory holds no data.
 	fresh bool
-	// failed is why it is offline since the start, nil if it is not. What fails later is known to the replica manager.
+	// failed is the error that made the directory unusable at startup. The replica manager tracks later failures.
 	failed error
-	// intactSince is the broker epoch of its boot mark, unknownEpoch without one; markedNs is the change time of meta in that mark.
+	// intactSince and markedNs mirror the boot mark. intactSince is unknownEpoch if there is no valid mark.
 	intactSince, markedNs int64
 }
 
-// directories are all of log.dirs, in their order.
+// directories holds all entries of log.dirs, in order.
 type directories struct {
 	list []*directory
-	// metadata is the one that has the metadata log, nil if none of them has.
+	// metadata is the directory that contains the metadata log, or nil if the log is elsewhere.
 	metadata *directory
-	// joins is the cluster that an adoption takes them to, empty but in one. Those that are its own already do not count: an
-	// adoption before was killed behind them.
+	// joins is the new cluster id during an adoption. An interrupted adoption may already have written it to some
+	// directories, so it does not count as a mismatch.
 	joins string
 }
 
-// openDirectories reads and locks the directories. One that cannot be read or written is offline, and the broker goes on with
-// the others; one that is somebody else's is refused.
+// openDirectories reads and locks the directories. A directory with an I/O error goes offline, and the broker starts
+// without it. A directory of another broker or cluster is an error.
 func openDirectories(paths []string, metadataDir string, nodeID int32) (*directories, error) {
 	ds := &directories{}
 	for _, path := range paths {
@@ -68,11 +68,11 @@ func openDirectories(paths []string, metadataDir string, nodeID int32) (*directo
 	return ds, nil
 }
 
-// logOffline names the directories that the broker starts without.
+// logOffline logs the directories that were unusable at startup.
 func (ds *directories) logOffline(logger hclog.Logger) {
 	for _, d := range ds.list {
 		if d.failed != nil {
-			logger.Error("a log directory cannot be used; the broker starts without it", "directory", d.path, "error", d.failed)
+			logger.Error("log directory is unusable; starting without it", "dir", d.path, "error", d.failed)
 		}
 	}
 }
@@ -85,27 +85,27 @@ func (d *directory) open(nodeID int32) (err error) {
 	return err
 }
 
-// within tells whether a path is a directory or lies in it.
+// within reports whether path is dir or lies below it.
 func within(dir, path string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
 }
 
-// diskFailed tells an error of the disk, or of rights on it, from one about what is on it.
+// diskFailed reports whether err is an I/O or permission error, rather than a problem with the directory's content.
 func diskFailed(err error) bool {
 	var errno syscall.Errno
 	return errors.As(err, &errno) && errno != syscall.ENOENT && errno != syscall.EWOULDBLOCK
 }
 
-// check refuses directories that do not belong together, and a start with nothing to start with.
+// check verifies that the directories are distinct, belong to one cluster, and are sufficient to start.
 func (ds *directories) check() error {
 	first := (*directory)(nil)
 	byID := map[fsm.UUID]*directory{}
 	for _, d := range ds.online() {
 		if twin := byID[d.meta.directory]; twin != nil {
 			return &RefusedError{
-				Cause: fmt.Sprintf("%s and %s say both that they are directory %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory),
-				Fix:   "take the copy out of log.dirs",
+				Cause: fmt.Sprintf("%s and %s have the same directory id %s: one is a copy of the other", twin.meta.path, d.meta.path, d.meta.directory),
+				Fix:   "remove the copy from log.dirs",
 			}
 		}
 		byID[d.meta.directory] = d
@@ -116,35 +116,35 @@ func (ds *directories) check() error {
 		case first.meta.ClusterID != d.meta.ClusterID:
 			return &RefusedError{
 				Cause: fmt.Sprintf("%s belongs to cluster %s, %s to cluster %s", d.meta.path, d.meta.ClusterID, first.meta.path, first.meta.ClusterID),
-				Fix:   "take the directory of the other cluster out of log.dirs",
+				Fix:   "remove the other cluster's directory from log.dirs",
 			}
 		}
 	}
 	switch {
 	case ds.metadata != nil && ds.metadata.failed != nil:
-		return ds.metadata.cannotStart("it has the metadata log")
+		return ds.metadata.cannotStart("it holds the metadata log")
 	case first == nil && len(ds.online()) == 0:
-		return ds.list[0].cannotStart("there is no other")
+		return ds.list[0].cannotStart("no other directory is usable")
 	}
 	return nil
 }
 
-// cannotStart is the end of a start for want of a directory. What an operator has to permit is refused, a read-only file system
-// among it: no restart makes it writable. A disk that fails is not.
+// cannotStart returns the error for a required directory that is unusable. Missing permissions and a read-only file
+// system stay a *RefusedError, because a restart cannot fix them. Other disk errors may be temporary.
 func (d *directory) cannotStart(why string) error {
 	if errors.Is(d.failed, fs.ErrPermission) || errors.Is(d.failed, syscall.ENOTDIR) || errors.Is(d.failed, syscall.EROFS) {
 		return d.failed
 	}
-	// The cause is told and not wrapped: it is a refusal, and this is none.
+	// Do not wrap d.failed: it is a *RefusedError, which would prevent a restart.
 	return fmt.Errorf("log directory %s is offline, and %s: %w: %s", d.path, why, replica.ErrStorage, d.failed.Error())
 }
 
-// online are the directories that the broker started with.
+// online returns the directories that were usable at startup.
 func (ds *directories) online() []*directory {
 	return slices.DeleteFunc(slices.Clone(ds.list), func(d *directory) bool { return d.failed != nil })
 }
 
-// clusterID that the directories belong to, empty for none yet.
+// clusterID returns the stored cluster id, or "" if the broker has not joined a cluster yet.
 func (ds *directories) clusterID() string {
 	id := ""
 	for _, d := range ds.online() {
@@ -155,7 +155,7 @@ func (ds *directories) clusterID() string {
 	return id
 }
 
-// pin writes the cluster id into every directory, once and for ever.
+// pin permanently stores the cluster id in every directory.
 func (ds *directories) pin(clusterID string) error {
 	for _, d := range ds.online() {
 		if err := d.meta.pin(clusterID); err != nil {
@@ -165,9 +165,9 @@ func (ds *directories) pin(clusterID string) error {
 	return nil
 }
 
-// consumeCleanStops reads the markers and removes them. The broker epoch that they agree on is that of a clean stop; -1 if they
-// do not, or if a directory is offline: then nobody knows how the last process left it. A fresh one has nothing to leave. A
-// directory whose marker cannot be removed is offline.
+// consumeCleanStops reads and removes the clean-stop markers, and returns their broker epoch. It returns -1 if the
+// markers differ or a directory is offline. Fresh directories are ignored. A directory goes offline if its marker
+// cannot be removed.
 func (ds *directories) consumeCleanStops() (int64, error) {
 	epoch, agreed := int64(-1), true
 	for i, d := range slices.DeleteFunc(ds.online(), func(d *directory) bool { return d.fresh }) {
@@ -197,7 +197,6 @@ func (ds *directories) unlock() error {
 	return err
 }
 
-// replicaDirectories are the directories as the replica manager wants them.
 func (b *Broker) replicaDirectories() []replica.Directory {
 	list := make([]replica.Directory, 0, len(b.directories.list))
 	for _, d := range b.directories.list {
@@ -210,7 +209,7 @@ func (b *Broker) replicaDirectories() []replica.Directory {
 	return list
 }
 
-// usable are the uuids of the directories that are online now, and of those of them that are cordoned.
+// usable returns the ids of the directories that are online now, and the cordoned subset.
 func (b *Broker) usable() (online, cordoned [][]byte) {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil {
@@ -224,8 +223,7 @@ func (b *Broker) usable() (online, cordoned [][]byte) {
 	return online, cordoned
 }
 
-// outages is what heartbeats say of the directories: those that are offline and that our registration still has, and all that
-// are cordoned.
+// outages returns the directory ids for a heartbeat: the offline ones that are still registered, and the cordoned ones.
 func (b *Broker) outages() (offline, cordoned [][]byte) {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil && b.registeredWith(d.ID) {
@@ -236,7 +234,7 @@ func (b *Broker) outages() (offline, cordoned [][]byte) {
 	return offline, cordoned
 }
 
-// registeredWith tells whether the metadata has a directory in the registration of this process.
+// registeredWith reports whether the registration of this process lists a directory.
 func (b *Broker) registeredWith(id fsm.UUID) bool {
 	img := b.metadata.Image()
 	if img == nil {
@@ -246,26 +244,28 @@ func (b *Broker) registeredWith(id fsm.UUID) bool {
 	return ok && me.IncarnationID == b.incarnation && slices.Contains(me.Directories, id)
 }
 
-// metadataWatchInterval is the pause between two looks at whether the directory of the metadata log is still there.
+// metadataWatchInterval is how often the broker checks that its metadata directory still exists.
 const metadataWatchInterval = time.Second
 
-// watchDirectories has the controller hear of each directory that fails, until ctx ends. It returns why the broker cannot go
-// on: nothing is left, the metadata log is lost, or nobody could be told in time (log.dir.failure.timeout.ms). Until the
-// metadata knows, partitions have a leader that does not serve.
+// watchDirectories reports failed directories to the controller until ctx is done. It returns an error, which stops the
+// broker, if the last directory or the metadata log fails.
+//
+// It also does so if the controller does not record a failure within log.dir.failure.timeout.ms. The affected
+// partitions would otherwise keep a leader that cannot serve them.
 func (b *Broker) watchDirectories(ctx context.Context) error {
 	late := make(chan replica.DirectoryFailure, len(b.directories.list))
-	look := time.NewTicker(metadataWatchInterval)
-	defer look.Stop()
+	ticker := time.NewTicker(metadataWatchInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-look.C:
+		case <-ticker.C:
 			if err := b.metadataWatch.Check(); errors.Is(err, disk.ErrGone) {
 				return fmt.Errorf("the directory of the metadata log is gone: %w: %w", replica.ErrStorage, err)
 			}
 		case f := <-b.replicas.Failures():
-			b.warnOnError("the boot mark stays in a log directory that failed", unmarkBoot(f))
+			b.warnOnError("cannot remove the boot mark of a failed log directory", unmarkBoot(f))
 			if err := b.fatal(f); err != nil {
 				return err
 			}
@@ -275,25 +275,25 @@ func (b *Broker) watchDirectories(ctx context.Context) error {
 			defer timer.Stop()
 		case f := <-late:
 			if b.registeredWith(f.ID) {
-				return fmt.Errorf("the controller did not take note within %s: %w", b.cfg.DirectoryFailureTimeout, f.Err)
+				return fmt.Errorf("could not report a failed log directory to the controller within %s: %w", b.cfg.DirectoryFailureTimeout, f.Err)
 			}
 		}
 	}
 }
 
-// fatal is why the broker cannot go on without a directory, nil if it can.
+// fatal returns an error if the broker cannot continue without the failed directory.
 func (b *Broker) fatal(f replica.DirectoryFailure) error {
 	online, _ := b.usable()
 	switch m := b.directories.metadata; {
 	case len(online) == 0:
 		return fmt.Errorf("no log directory is left: %w", f.Err)
 	case m != nil && m.path == f.Path:
-		return fmt.Errorf("the metadata log was in it: %w", f.Err)
+		return fmt.Errorf("the directory with the metadata log failed: %w", f.Err)
 	}
 	return nil
 }
 
-// writeCleanStops leaves the marker in every directory that is online.
+// writeCleanStops writes the clean-stop marker to every online directory.
 func (b *Broker) writeCleanStops(epoch int64) error {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil {

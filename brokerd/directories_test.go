@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// paths makes directories that do not exist yet.
+// paths returns paths of directories that do not exist yet.
 func paths(t *testing.T, names ...string) []string {
 	t.Helper()
 	base := t.TempDir()
@@ -26,7 +26,7 @@ func paths(t *testing.T, names ...string) []string {
 	return list
 }
 
-// opened opens directories with the metadata log in the first, and gives them back with the test.
+// opened opens directories, with the metadata log in the first, and unlocks them when the test ends.
 func opened(t *testing.T, dirs []string) (*directories, error) {
 	t.Helper()
 	ds, err := openDirectories(dirs, filepath.Join(dirs[0], MetadataName), 1)
@@ -38,7 +38,7 @@ func opened(t *testing.T, dirs []string) (*directories, error) {
 	return ds, err
 }
 
-// reopened opens directories that nobody has open.
+// reopened opens directories that are not locked.
 func reopened(t *testing.T, dirs []string) (*directories, error) {
 	t.Helper()
 	ds, err := opened(t, dirs)
@@ -73,7 +73,7 @@ func TestEachDirectoryHasAnIdentityOfItsOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all.list[0].meta.directory != first || all.list[0].fresh || !all.list[1].fresh {
-		t.Fatal("the directory that was there is another, or an added one is not fresh")
+		t.Fatal("the existing directory changed its id, or an added one is not fresh")
 	}
 	if err := all.pin("AAAAAAAAAAAAAAAAAAAAAQ"); err != nil {
 		t.Fatal(err)
@@ -134,8 +134,8 @@ func TestAForeignDirectoryIsRefused(t *testing.T) {
 	wantRefused(t, err, lone[0], "another process")
 }
 
-// TestABrokerStartsWithoutADirectory that fails, unless it has the metadata log or is the last. A directory that is a file is
-// what root cannot open either.
+// A failed directory is fatal only if it is the last one or holds the metadata log. The test replaces a directory with
+// a file, because permissions do not stop root.
 func TestABrokerStartsWithoutADirectory(t *testing.T) {
 	dirs := paths(t, "a", "b")
 	broken := func(dir string) {
@@ -152,7 +152,7 @@ func TestABrokerStartsWithoutADirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if epoch, err := ds.consumeCleanStops(); err != nil || epoch != -1 {
-		t.Fatalf("a clean stop of a broker of which a directory is not seen: epoch %d, %v", epoch, err)
+		t.Fatalf("the stop counts as clean despite an offline directory: epoch %d, %v", epoch, err)
 	}
 	broken(dirs[0])
 	if _, err := reopened(t, []string{dirs[1], dirs[0]}); err == nil {
@@ -190,7 +190,7 @@ func TestACleanStopNeedsAMarkerInEveryDirectory(t *testing.T) {
 	}
 }
 
-// TestADirectoryThatDisappearsIsNamedOnce, by its path, and one that moves is not.
+// A removed directory is logged once, with its path. A moved one is not logged.
 func TestADirectoryThatDisappearsIsNamedOnce(t *testing.T) {
 	dirs := paths(t, "a", "b", "c")
 	var log bytes.Buffer
@@ -240,7 +240,7 @@ func TestADirectoryThatDisappearsIsNamedOnce(t *testing.T) {
 	}
 }
 
-// TestFatalDirectoryFailures: the last directory, and the one with the metadata log.
+// Losing the last directory, or the one with the metadata log, stops the broker.
 func TestFatalDirectoryFailures(t *testing.T) {
 	dirs := paths(t, "a", "b", "c")
 	ds, err := reopened(t, dirs)
@@ -261,7 +261,7 @@ func TestFatalDirectoryFailures(t *testing.T) {
 		return replica.DirectoryFailure{Directory: replica.Directory{ID: ds.list[i].meta.directory, Path: dirs[i]}, Err: replica.ErrStorage}
 	}
 	if err := b.fatal(failure(1)); err != nil {
-		t.Errorf("ends for one of three: %v", err)
+		t.Errorf("losing one of three directories is fatal: %v", err)
 	}
 	if err := b.fatal(failure(0)); !errors.Is(err, replica.ErrStorage) || !strings.Contains(err.Error(), "metadata log") {
 		t.Errorf("without the metadata log: %v", err)

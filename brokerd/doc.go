@@ -1,16 +1,16 @@
-// Package brokerd assembles one broker: the metadata it follows, the replicas it holds, the Kafka server in front of
-// them, and the session that tells the controller about it.
+// Package brokerd assembles a broker from the metadata follower, the replica manager, the group coordinator, the Kafka
+// server and the session with the controller. It reaches the quorum only through quorum/client. ARCHITECTURE.md lists
+// its goroutines.
 //
-// It knows the quorum only through quorum/client. Its goroutines, besides those of the packages it assembles: the
-// session (heartbeats up, wanted state down), the reporter of the inventory, the assigner of replicas to directories, the
-// watcher of directories that fail, the metadata follower, one server for each listener.
+// A broker goes through these steps:
 //
-//	open:  directories (who we are) -> metadata log (what we knew) -> listeners bound
-//	run:   follow the metadata; register; catch up to our own registration; roles, logs; ask to be unfenced; answer clients
-//	lineage: a restored quorum ends every role and our registration; every log stays; register again, report, be elected
-//	stop:  ask for a controlled shutdown, wait for it; drain the server; close logs and metadata; leave the clean
-//	       marker; say goodbye
+//   - Open: lock the log directories and read their identity, bind the listeners, and load the local metadata log.
+//   - Run: follow the metadata, register, catch up to the registration, open the replicas, get unfenced, and serve
+//     clients.
+//   - After a restore of the quorum: drop all partition roles, keep the logs, register again, and report the inventory.
+//   - Stop: hand over leaderships, drain the server, close the logs, write the clean-stop marker, and close the
+//     session.
 //
-// No replica is touched before the image holds this process's own registration: its incarnation id is new, so that
-// record can only have come from the quorum, and what the image says is then at least as new (I22).
+// No replica is touched until the image contains the registration of this process. Its incarnation id is new, so that
+// record proves that the image is not left over from an earlier run (I22, ADR 0018).
 package brokerd

@@ -15,49 +15,48 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// Small files of the data directory, described in docs/formats/broker-meta.md.
+// The identity file and the clean-stop marker of a log directory (docs/formats/broker-meta.md).
 const (
 	metaFile   = "meta"
 	metaMagic  = "SBMT"
 	cleanFile  = "clean-stop"
 	cleanMagic = "SBCS"
-	// metaFormat is the version of both; a reader that meets a newer one refuses.
+	// metaFormat is the format version of both files. Newer versions are rejected.
 	metaFormat   = 1
 	metaBytesMax = 64 << 10
 )
 
-// RefusedError says that this process must not run on this data: its identity or its files forbid it. Starting it
-// again cannot help.
+// RefusedError means that the broker must not run with this configuration and data. A restart does not help.
 type RefusedError struct {
-	// Cause is one line with the values that differ and the file; Fix the next step.
+	// Cause states the problem in one line, with the file and values. Fix is the operator's next step.
 	Cause, Fix string
-	// Err is the error underneath, or nil.
+	// Err is the underlying error, or nil.
 	Err error
 }
 
 // Error returns the cause.
 func (e *RefusedError) Error() string { return e.Cause }
 
-// Unwrap returns the error underneath.
+// Unwrap returns the underlying error.
 func (e *RefusedError) Unwrap() error { return e.Err }
 
-// meta is who a data directory is.
+// meta is the identity of a log directory, like Kafka's meta.properties.
 type meta struct {
-	// NodeID of the broker that owns the directory.
+	// NodeID is the broker that owns the directory.
 	NodeID int32 `json:"node_id"`
-	// DirectoryID is made at the first start.
+	// DirectoryID is generated at the first start.
 	DirectoryID string `json:"directory_id"`
-	// ClusterID is empty until the first answer of a quorum; it is pinned before the broker registers.
+	// ClusterID is empty until the broker first reaches a quorum. It is stored before the broker registers.
 	ClusterID string `json:"cluster_id,omitempty"`
 
 	directory fsm.UUID
 	path      string
 }
 
-// openMeta reads the identity of dir, or makes one for an empty directory: then it is fresh.
+// openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot make the data directory %s: %v", dir, err), Fix: "make it writable for this user, or set log.dirs", Err: err}
+		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot create the data directory %s: %v", dir, err), Fix: "make it writable for this user, or set log.dirs", Err: err}
 	}
 	m, err = readMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,17 +69,17 @@ func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	return m, false, m.checkNode(nodeID)
 }
 
-// readMeta reads the identity of dir. The error of a directory without one is fs.ErrNotExist, underneath.
+// readMeta reads the identity of dir. If the file is missing, the error wraps fs.ErrNotExist.
 func readMeta(dir string) (*meta, error) {
 	m := &meta{path: filepath.Join(dir, metaFile)}
 	version, payload, err := disk.ReadSealed(m.path, metaMagic, metaBytesMax)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &RefusedError{Cause: fmt.Sprintf("%s is missing: %s is no broker's data directory", m.path, dir), Fix: "name the directory that has log.dirs of the broker", Err: err}
+		return nil, &RefusedError{Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory", m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
 	case err != nil:
 		return nil, refuseMeta(m.path, err)
 	case version > metaFormat:
-		return nil, &RefusedError{Cause: fmt.Sprintf("%s has format %d, this version knows up to %d", m.path, version, metaFormat), Fix: "start the newer version again"}
+		return nil, &RefusedError{Cause: fmt.Sprintf("%s has format %d, but this version supports only up to %d", m.path, version, metaFormat), Fix: "start the newer version again"}
 	}
 	return m, m.parse(payload)
 }
@@ -112,7 +111,7 @@ func (m *meta) checkNode(nodeID int32) error {
 	return nil
 }
 
-// create makes the identity of a new broker. A directory with replicas and no identity has lost it.
+// create writes a new identity. It fails if the directory holds replicas, because their owner is unknown.
 func (m *meta) create(dir string, nodeID int32) (*meta, error) {
 	for _, sub := range []string{stray.PartitionsDir, stray.Dir} {
 		if entries, err := os.ReadDir(filepath.Join(dir, sub)); err == nil && len(entries) > 0 {
@@ -126,7 +125,7 @@ func (m *meta) create(dir string, nodeID int32) (*meta, error) {
 	return m, m.save()
 }
 
-// pin writes down the cluster id, once and for ever.
+// pin stores the cluster id. It fails if a different one is already stored.
 func (m *meta) pin(clusterID string) error {
 	if m.ClusterID == clusterID {
 		return nil
@@ -157,13 +156,13 @@ func (m *meta) save() error {
 	return nil
 }
 
-// cleanStop is left behind by a process that stopped cleanly.
+// cleanStop is the marker that a broker writes at the end of a clean shutdown.
 type cleanStop struct {
-	// BrokerEpoch of the registration that stopped.
+	// BrokerEpoch is the epoch at the time of the shutdown.
 	BrokerEpoch int64 `json:"broker_epoch"`
 }
 
-// readCleanStop reads the marker. -1 means that there is none, or none that can be read.
+// readCleanStop returns the marker's broker epoch, or -1 if the marker is missing or unreadable.
 func readCleanStop(dir string) int64 {
 	version, payload, err := disk.ReadSealed(filepath.Join(dir, cleanFile), cleanMagic, metaBytesMax)
 	var c cleanStop
@@ -173,33 +172,33 @@ func readCleanStop(dir string) int64 {
 	return c.BrokerEpoch
 }
 
-// consumeCleanStop reads the marker and removes it: it speaks for one stop only. -1 means the last process died.
+// consumeCleanStop is like readCleanStop, but also removes the marker so that a later crash does not look clean.
 func consumeCleanStop(dir string) (int64, error) {
 	epoch := readCleanStop(dir)
 	if err := os.Remove(filepath.Join(dir, cleanFile)); errors.Is(err, fs.ErrNotExist) {
 		return -1, nil
 	} else if err != nil {
-		return -1, fmt.Errorf("take the clean stop marker: %w", err)
+		return -1, fmt.Errorf("remove the clean stop marker: %w", err)
 	}
 	if err := disk.SyncDir(dir); err != nil {
-		return -1, fmt.Errorf("take the clean stop marker: %w", err)
+		return -1, fmt.Errorf("remove the clean stop marker: %w", err)
 	}
 	return epoch, nil
 }
 
-// writeCleanStop writes the marker; everything else must be on disk.
+// writeCleanStop writes the marker. All other data must already be synced.
 func writeCleanStop(dir string, epoch int64) error {
 	payload, err := json.Marshal(cleanStop{BrokerEpoch: epoch})
 	if err != nil {
 		return fmt.Errorf("encode the clean stop marker: %w", err)
 	}
 	if err := disk.WriteSealed(filepath.Join(dir, cleanFile), cleanMagic, metaFormat, payload); err != nil {
-		return fmt.Errorf("leave the clean stop marker: %w", err)
+		return fmt.Errorf("write the clean stop marker: %w", err)
 	}
 	return nil
 }
 
 func newUUID() (u fsm.UUID) {
-	_, _ = rand.Read(u[:]) // it never fails: the runtime ends the process instead
+	_, _ = rand.Read(u[:]) // never returns an error
 	return u
 }

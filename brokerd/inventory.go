@@ -12,49 +12,48 @@ import (
 )
 
 const (
-	// reportDelay lets changes that come together go into one report.
+	// reportDelay batches changes that arrive close together.
 	reportDelay = 50 * time.Millisecond
-	// reportPause is the least time between two reports: a burst of deletions is told a few times, not for each topic.
+	// reportPause is the minimum time between reports, so that deleting many topics does not cause one report each.
 	reportPause = time.Second
-	// reportRetry is the pause after a report that was not taken.
+	// reportRetry is the delay before a failed report is retried.
 	reportRetry = 500 * time.Millisecond
-	// reportTimeout ends an attempt whose answer does not come.
+	// reportTimeout bounds one attempt.
 	reportTimeout = 30 * time.Second
 )
 
-// inventoryClient is what the reporter needs of quorum/client.
+// inventoryClient is the part of the quorum client that the reporter uses.
 type inventoryClient interface {
 	ReportInventory(ctx context.Context, brokerID int32, brokerEpoch, metadataOffset int64, replicas []*controllerv1.ReplicaInventory) error
 }
 
-// reporter tells the controller which logs this broker holds: once for each registration and each claim, and again when
-// partitions newly await inventories or the strays change. It has its own goroutine, so that neither heartbeats nor the
-// metadata wait for it, however much there is to tell.
+// reporter sends the inventory, the list of this broker's logs, to the controller. It reports after each registration
+// and controller change, when partitions start to await inventories, and when the strays change. It has its own
+// goroutine, so that a large report delays neither heartbeats nor metadata.
 type reporter struct {
 	controller inventoryClient
 	nodeID     int32
 	logger     hclog.Logger
-	// key tells what a report would be about now; false while there is nobody to report to.
+	// key returns the current reportKey, or false if the broker cannot report yet.
 	key func() (reportKey, bool)
 	// gather lists the logs.
 	gather func(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error)
 
-	// poke has room for one: there may be something new.
+	// poke wakes run. It has a buffer of one.
 	poke chan struct{}
 
-	// run: owned by its goroutine. What the last report that was taken was about.
+	// last is the key of the last accepted report. The run goroutine owns it.
 	last reportKey
 }
 
-// reportKey is what makes a report due: whenever it differs from the one of the last report.
+// reportKey identifies a report. A new report is due whenever the key changes.
 type reportKey struct {
-	// brokerEpoch is the registration that reports.
 	brokerEpoch int64
-	// controllerEpoch is the claim that is reported to; it forgets with its end what it was told.
+	// controllerEpoch is part of the key because a controller keeps inventories only in memory.
 	controllerEpoch int64
-	// generation of the inventory.
+	// generation increases when the inventory changes.
 	generation uint64
-	// img is the metadata that the roles stand by.
+	// img is the image that the replica manager has applied.
 	img *fsm.Image
 }
 
@@ -74,9 +73,9 @@ func (b *Broker) newReporter() *reporter {
 	}
 }
 
-// newReportKey tells whether a report would count: the controller that hears our heartbeats is of the lineage that the
-// roles stand by, and so is our registration. Before that a log may still have grown after it was looked at. Its claim is in
-// that metadata, and so is all that the last controller decided: what it deleted is reported as a stray.
+// newReportKey returns false until the replica manager has applied both this broker's registration and the claim of the
+// controller that answers its heartbeats (heardBy). An earlier report could be wrong: a log could still grow under a
+// role from before a restore, or a deleted replica could be missing from the strays.
 func newReportKey(nodeID int32, epoch, heardBy int64, state replica.InventoryState) (reportKey, bool) {
 	if epoch < 0 || state.Image == nil || heardBy <= state.Image.EpochBase() || heardBy > state.Image.ControllerEpoch() {
 		return reportKey{}, false
@@ -88,7 +87,7 @@ func newReportKey(nodeID int32, epoch, heardBy int64, state replica.InventorySta
 	return reportKey{brokerEpoch: epoch, controllerEpoch: heardBy, generation: state.Generation, img: state.Image}, true
 }
 
-// nudge has the reporter look whether a report is due. It does not wait.
+// nudge makes the reporter check whether a report is due. It does not block.
 func (r *reporter) nudge() {
 	select {
 	case r.poke <- struct{}{}:
@@ -117,8 +116,7 @@ func (r *reporter) run(ctx context.Context) {
 	}
 }
 
-// report sends a report if one is due. It tells whether it has to be sent again, and how long to wait before anything
-// else is sent.
+// report sends a report if one is due. It returns whether a retry is needed, and the delay before the next report.
 func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration) {
 	now, ok := r.key()
 	if !ok || now.same(r.last) {
@@ -132,7 +130,7 @@ func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration
 	}
 	if err != nil {
 		if ctx.Err() == nil {
-			r.logger.Warn("the controller has not taken the inventory; it is sent again", "replicas", len(list), "error", err)
+			r.logger.Warn("cannot report the log inventory to the controller; retrying", "replicas", len(list), "error", err)
 		}
 		return true, reportRetry
 	}
@@ -141,7 +139,8 @@ func (r *reporter) report(ctx context.Context) (pending bool, wait time.Duration
 	return false, reportPause
 }
 
-// lateIn tells which partitions got a leader without this broker's report, which is still wanted: it says what that cost.
+// lateIn selects the partitions that elected a leader without this broker's inventory. The controller still needs it to
+// determine whether records were lost.
 func lateIn(img *fsm.Image, nodeID int32) func(fsm.PartitionID) bool {
 	late := map[fsm.PartitionID]bool{}
 	for id, e := range img.RecoveryElections() {

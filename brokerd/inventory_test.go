@@ -16,8 +16,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// reportDesk is a controller that counts inventories.
-type reportDesk struct {
+// fakeInventoryClient is a fake controller that counts inventories.
+type fakeInventoryClient struct {
 	mu      sync.Mutex
 	reports []string
 	at      []time.Time
@@ -25,7 +25,7 @@ type reportDesk struct {
 	hang    chan struct{}
 }
 
-func (c *reportDesk) ReportInventory(ctx context.Context, _ int32, _, _ int64, replicas []*controllerv1.ReplicaInventory) error {
+func (c *fakeInventoryClient) ReportInventory(ctx context.Context, _ int32, _, _ int64, replicas []*controllerv1.ReplicaInventory) error {
 	if c.hang != nil {
 		select {
 		case <-c.hang:
@@ -42,14 +42,14 @@ func (c *reportDesk) ReportInventory(ctx context.Context, _ int32, _, _ int64, r
 	return nil
 }
 
-func (c *reportDesk) count() int {
+func (c *fakeInventoryClient) count() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.reports)
 }
 
-// reported runs a reporter of what the test says is the case, which change changes.
-func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change func(func(*reportKey)))) {
+// reported runs a reporter. The test modifies the reporter's key through change.
+func reported(t *testing.T, desk *fakeInventoryClient, during func(r *reporter, change func(func(*reportKey)))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
@@ -78,7 +78,7 @@ func reported(t *testing.T, desk *reportDesk, during func(r *reporter, change fu
 	})
 }
 
-// registered is broker epoch 7, heard by the controller of epoch 3.
+// registered stands for broker epoch 7 and controller epoch 3.
 func registered(o *reportKey) { o.brokerEpoch, o.controllerEpoch = 7, 3 }
 
 func registeredImage(t *testing.T) *fsm.Image {
@@ -98,7 +98,7 @@ func registeredImage(t *testing.T) *fsm.Image {
 	return img
 }
 
-// claimedImage knows of broker 1 and then of a controller with this epoch.
+// claimedImage returns an image in which broker 1 registered and a controller then claimed this epoch.
 func claimedImage(t *testing.T, epoch int64) *fsm.Image {
 	t.Helper()
 	img := registeredImage(t)
@@ -116,9 +116,9 @@ func claimedImage(t *testing.T, epoch int64) *fsm.Image {
 	return res.Image
 }
 
-// TestAnInventoryIsReportedOncePerChange: a registration, a claim, a change; however often somebody nudges.
+// A registration, a claim and an inventory change each cause one report, regardless of extra nudges.
 func TestAnInventoryIsReportedOncePerChange(t *testing.T) {
-	desk := &reportDesk{}
+	desk := &fakeInventoryClient{}
 	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		nudge := func(want int) {
 			t.Helper()
@@ -143,9 +143,9 @@ func TestAnInventoryIsReportedOncePerChange(t *testing.T) {
 	})
 }
 
-// TestABurstOfChangesIsCoalesced: a hundred topics deleted within a second are not a hundred reports.
+// Deleting a hundred topics within a second must not cause a hundred reports.
 func TestABurstOfChangesIsCoalesced(t *testing.T) {
-	desk := &reportDesk{}
+	desk := &fakeInventoryClient{}
 	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		change(registered)
 		for range 100 {
@@ -160,9 +160,8 @@ func TestABurstOfChangesIsCoalesced(t *testing.T) {
 	})
 }
 
-// TestAFailedReportIsRetried until it is.
 func TestAFailedReportIsRetried(t *testing.T) {
-	desk := &reportDesk{refuse: 3}
+	desk := &fakeInventoryClient{refuse: 3}
 	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		change(registered)
 		r.nudge()
@@ -173,9 +172,9 @@ func TestAFailedReportIsRetried(t *testing.T) {
 	})
 }
 
-// TestAHangingReportDoesNotBlockCallers: nudges return at once, and the attempt ends.
+// nudge must return immediately, and the attempt must time out.
 func TestAHangingReportDoesNotBlockCallers(t *testing.T) {
-	desk := &reportDesk{}
+	desk := &fakeInventoryClient{}
 	reported(t, desk, func(r *reporter, change func(func(*reportKey))) {
 		desk.hang = make(chan struct{})
 		change(registered)
@@ -195,8 +194,7 @@ func TestAHangingReportDoesNotBlockCallers(t *testing.T) {
 	})
 }
 
-// TestAReportWaitsForTheControllersLineage: nobody reports before the roles stand by the registration, or to a controller of the
-// last lineage.
+// No report is sent before the replicas have applied the registration, or to a controller from before a restore.
 func TestAReportWaitsForTheControllersLineage(t *testing.T) {
 	img := claimedImage(t, 5)
 	reborn, err := fsm.StartLineage(img, fsm.LineageParams{ClusterID: img.ClusterID(), UUID: fsm.UUID{9}})

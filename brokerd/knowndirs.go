@@ -12,32 +12,32 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// The list of the directories that the last process had, described in docs/formats/broker-meta.md. It is a hint: a directory
-// that was taken out of log.dirs is named, and nothing else depends on it.
+// The log-dirs file lists the directories of the previous process (docs/formats/broker-meta.md). It only serves to
+// detect a directory that the operator left out.
 const (
 	knownFile  = "log-dirs"
 	knownMagic = "SBLD"
-	// knownFormat is the version that is written; a newer one is not read.
+	// knownFormat is the format version. Other versions are rejected.
 	knownFormat = 1
 )
 
-// knownDirectory is a directory that the broker has had.
+// knownDirectory is an entry of the log-dirs file.
 type knownDirectory struct {
 	ID   string `json:"directory_id"`
 	Path string `json:"path"`
 }
 
-// rememberDirectories warns of directories that the last process had and this one has not, and writes down those of this one.
-// A broker that has always had one directory has no such file.
+// rememberDirectories warns about directories that were removed from log.dirs, and stores the current list. It writes
+// no file for a broker that has only ever had one directory.
 func (b *Broker) rememberDirectories() error {
 	path := filepath.Join(b.cfg.MetadataDir, knownFile)
 	before, err := readKnown(path)
 	if err != nil {
-		b.logger.Warn("the list of the last process's log directories is unreadable; it is written anew", "error", err)
+		b.logger.Warn("stored list of log directories is unreadable; ignoring it", "error", err)
 	}
 	now := b.knownDirectories(before)
 	if gone := missing(before, now); len(gone) > 0 {
-		b.logger.Warn("log directories of this broker are not in log.dirs any more: the replicas in them are offline", "directories", strings.Join(gone, ", "))
+		b.logger.Warn("directories were removed from log.dirs; their replicas are offline", "directories", strings.Join(gone, ", "))
 	}
 	if slices.Equal(before, now) || len(before) == 0 && len(now) == 1 {
 		return nil
@@ -52,7 +52,7 @@ func (b *Broker) rememberDirectories() error {
 	return nil
 }
 
-// knownDirectories are those of this process. One that cannot be read is who it was under its path.
+// knownDirectories returns the current list. An unreadable directory keeps the id that its path had before.
 func (b *Broker) knownDirectories(before []knownDirectory) []knownDirectory {
 	var now []knownDirectory
 	for _, d := range b.directories.list {
@@ -69,7 +69,8 @@ func (b *Broker) knownDirectories(before []knownDirectory) []knownDirectory {
 	return now
 }
 
-// missing words the directories that were known before and are not now; one that was moved is not missing.
+// missing describes the directories that are in before but not in now. It compares ids, so a moved directory is not
+// missing.
 func missing(before, now []knownDirectory) []string {
 	var gone []string
 	for _, k := range before {
@@ -80,7 +81,7 @@ func missing(before, now []knownDirectory) []string {
 	return gone
 }
 
-// readKnown reads the list; an absent one is empty.
+// readKnown reads the list. A missing file yields an empty list.
 func readKnown(path string) ([]knownDirectory, error) {
 	version, payload, err := disk.ReadSealed(path, knownMagic, metaBytesMax)
 	switch {
@@ -89,7 +90,7 @@ func readKnown(path string) ([]knownDirectory, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	case version != knownFormat:
-		return nil, fmt.Errorf("read %s: format %d, this version knows %d", path, version, knownFormat)
+		return nil, fmt.Errorf("read %s: unsupported format %d, expected %d", path, version, knownFormat)
 	}
 	var known []knownDirectory
 	if err := json.Unmarshal(payload, &known); err != nil {

@@ -9,9 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile is held for as long as the process owns the data directory. Two brokers with one directory have one
-// directory uuid, and the controller takes the second for the first one's successor: nothing else would stop them
-// from writing the same logs.
+// lockFile keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the same
+// directory id and treats the second process as a restart of the first.
 const lockFile = "lock"
 
 func lockDirectory(dir string) (*os.File, error) {

@@ -2,26 +2,26 @@ package brokerd
 
 import "github.com/skiffmq/skiff/brokerd/partlog"
 
-// Budgets are the most bytes that each large user of memory in a broker may hold. Below them a broker makes clients wait instead
-// of growing until the kernel ends it.
+// Budgets limits the bytes that each large consumer of memory may hold (ADR 0043). When a budget is exhausted, clients
+// wait or retry, so that the broker does not run out of memory.
 type Budgets struct {
-	// Requests of clients and followers, while they arrive and while they are handled.
+	// Requests limits the requests that are being read or handled.
 	Requests int64
-	// Answers that are ready and that their clients have not taken yet.
+	// Answers limits the responses that clients have not read yet.
 	Answers int64
 	// Replication limits the responses that this broker receives as a follower.
 	Replication int64
-	// Groups is for what members of consumer groups have sent of themselves.
+	// Groups limits the metadata and assignments of group members.
 	Groups int64
-	// Cleaner is for the keys of a log while it is compacted.
+	// Cleaner limits the key map of log compaction.
 	Cleaner int64
 }
 
-// mostBudgets are the budgets of a process that has memory enough. More would not make a broker faster.
+// mostBudgets caps the budgets on large machines. More would not make a broker faster.
 var mostBudgets = Budgets{Requests: 256 << 20, Answers: 256 << 20, Replication: 256 << 20, Groups: 256 << 20, Cleaner: 128 << 20}
 
-// BudgetsFor divides the memory of a process: limit is the soft limit of the Go runtime, 0 if none is known. All budgets together
-// are less than half of it. The other half is for the metadata, for goroutines, and for garbage that is not collected yet.
+// BudgetsFor derives the budgets from the Go runtime's soft memory limit; 0 means unknown. They add up to less than
+// half of it. The rest is for metadata, goroutines and uncollected garbage.
 func BudgetsFor(limit int64) Budgets {
 	if limit <= 0 {
 		return mostBudgets
@@ -35,7 +35,7 @@ func BudgetsFor(limit int64) Budgets {
 	}
 }
 
-// shareMemory bounds what the parts of the broker may hold by the memory of the process. A limit that was set stays if it is smaller.
+// shareMemory caps the configured limits at the budgets.
 func (c *Config) shareMemory() {
 	b := BudgetsFor(c.MemoryLimit)
 	bound(&c.Limits.InFlightBytesMax, b.Requests, b.Requests)
@@ -44,16 +44,16 @@ func (c *Config) shareMemory() {
 	if c.Limits.ConnectionsMax <= 0 {
 		c.Limits.ConnectionsMax = connectionsFor(c.MemoryLimit, partlog.ProcessFileLimit())
 	}
-	// No single request is larger than what all of them may hold, and four answers fit at a time.
+	// One request, and four responses, must fit into their budgets.
 	bound(&c.Limits.RequestBytesMax, defaultRequestBytes, int(b.Requests))
 	bound(&c.Limits.FetchBytesMax, defaultFetchBytes, int(b.Answers/4))
 }
 
-// connectionBytes is what a connection can hold besides the budgets: its buffers, and one small request.
+// connectionBytes is the memory per connection that no budget counts: its buffers and one small request.
 const connectionBytes = 128 << 10
 
-// connectionsFor returns how many clients a process can serve at a time. Half of its files are for logs, and an eighth is for all
-// that is neither a log nor a client.
+// connectionsFor returns the default of max.connections. It reserves half of the file descriptors for logs and an
+// eighth for other uses.
 func connectionsFor(memory int64, files int) int {
 	most := files * 3 / 8
 	if memory > 0 {
@@ -62,7 +62,7 @@ func connectionsFor(memory int64, files int) int {
 	return max(most, 1)
 }
 
-// logMemory says how the memory was divided: with little of it clients wait, and large requests are refused.
+// logMemory logs the budgets, which explain why a broker with little memory delays or rejects large requests.
 func (c *Config) logMemory() {
 	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "answers", c.Limits.AnswerBytesMax,
 		"groups", BudgetsFor(c.MemoryLimit).Groups, "compaction", c.CleanMemory, "largest_request", c.Limits.RequestBytesMax, "connections", c.Limits.ConnectionsMax)
@@ -71,11 +71,11 @@ func (c *Config) logMemory() {
 const (
 	// defaultRequestBytes is Kafka's default of socket.request.max.bytes.
 	defaultRequestBytes = 100 << 20
-	// defaultFetchBytes is the most records in one answer to a Fetch.
+	// defaultFetchBytes bounds the records in one Fetch response.
 	defaultFetchBytes = 16 << 20
 )
 
-// bound gives *limit its default if it is not set, and makes it no larger than most.
+// bound sets *limit to its default if it is unset, and caps it at most.
 func bound[T int | int64](limit *T, byDefault, most T) {
 	if *limit <= 0 {
 		*limit = byDefault

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestBudgetsFitIntoTheMemory: whatever clients do, half of the memory is left for the rest of the broker.
+// Half of the memory must remain even if every budget is full.
 func TestBudgetsFitIntoTheMemory(t *testing.T) {
 	for _, limit := range []int64{64 << 20, 108 << 20, 400 << 20, 1 << 30, 4 << 30, 64 << 30, math.MaxInt64} {
 		b := BudgetsFor(limit)
@@ -26,7 +26,7 @@ func TestBudgetsFitIntoTheMemory(t *testing.T) {
 	}
 }
 
-// TestLimitsOfABrokerFollowItsMemory: a small container gets small limits, also where the configuration asks for larger ones.
+// A small container gets small limits, even if the configuration asks for larger ones.
 func TestLimitsOfABrokerFollowItsMemory(t *testing.T) {
 	small := Config{MemoryLimit: 108 << 20, CleanMemory: 128 << 20}
 	small.Limits.RequestBytesMax = 100 << 20
@@ -43,7 +43,7 @@ func TestLimitsOfABrokerFollowItsMemory(t *testing.T) {
 	}
 }
 
-// TestConnectionsFitIntoFilesAndMemory: the default of max.connections leaves files for logs, and memory for work.
+// The default of max.connections must leave enough file descriptors and memory for other uses.
 func TestConnectionsFitIntoFilesAndMemory(t *testing.T) {
 	for _, test := range []struct {
 		memory int64

@@ -11,14 +11,14 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// Collector gives the broker's metrics to Prometheus: under Kafka's familiar names where dashboards use them, as the
-// JMX exporter writes them, and under skiff_ where they are ours. Each scrape asks Status once.
+// Collector exports a broker's metrics to Prometheus. Metrics that Kafka also has use the names of its JMX exporter, so
+// that existing dashboards work. The others begin with skiff_.
 type Collector struct{ broker *Broker }
 
-// NewCollector makes the collector of a broker.
+// NewCollector returns a Collector for a broker.
 func NewCollector(b *Broker) *Collector { return &Collector{broker: b} }
 
-// metric is one figure of a Status.
+// metric is a metric without labels, computed from a Status.
 type metric struct {
 	desc  *prometheus.Desc
 	kind  prometheus.ValueType
@@ -98,7 +98,7 @@ func flag(on bool) float64 {
 	return 0
 }
 
-// stateNumber is Kafka's BrokerState.
+// stateNumber converts a state to the value of Kafka's BrokerState.
 func stateNumber(s lifecycle.State) float64 {
 	switch s {
 	case lifecycle.StateStarting:

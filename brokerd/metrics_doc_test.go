@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestEveryMetricIsDescribed: what a broker exports is in docs/metrics.md, with the words of its help.
+// docs/metrics.md must list every broker metric with its help text.
 func TestEveryMetricIsDescribed(t *testing.T) {
 	doc, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
@@ -50,7 +50,7 @@ func TestAlertsAndQueriesUseExistingMetrics(t *testing.T) {
 	}
 }
 
-// fieldOf reads a quoted field of a description, which has no other way to be asked.
+// fieldOf extracts a quoted field from the string form of a prometheus.Desc, which has no accessors.
 func fieldOf(text, field string) string {
 	_, rest, _ := strings.Cut(text, field+`"`)
 	value, _, _ := strings.Cut(rest, `"`)

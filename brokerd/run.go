@@ -19,15 +19,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// running are the goroutines of one Run.
+// running tracks the goroutines of one Run.
 type running struct {
-	// failed has room for every goroutine: the first error ends the broker.
+	// failed has a buffer slot for every goroutine. The first error stops the broker.
 	failed chan error
-	// stopSession and stopMetadata end those two, which outlive the rest: until the logs are closed the controller
-	// hears of us and we of the metadata.
+	// The session and the metadata follower are stopped last, so that the broker stays registered while it closes its
+	// logs.
 	stopSession, stopMetadata context.CancelFunc
 	session, metadata         sync.WaitGroup
-	// reporting are those who tell the controller things beside the session. They end when it has ended.
+	// reporting tracks the inventory reporter, the assigner and the directory watcher. They stop with the session.
 	reporting sync.WaitGroup
 	servers   sync.WaitGroup
 }
@@ -54,13 +54,14 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.reporting.Go(func() { b.reports.run(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })
 	r.reporting.Go(func() { report(b.watchDirectories(sessionCtx)) })
-	b.logger.Info("broker started", "node_id", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.online()),
+	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.online()),
 		"address", b.bound[0].Addr().String(), "metadata_offset", b.metadata.Applied(), "clean", b.previousEpoch >= 0,
 		"intact", b.intactSince != unknownEpoch)
 	return r
 }
 
-// controlledShutdown asks the controller for a controlled shutdown and waits until it lets us go, or for long enough.
+// controlledShutdown asks the controller to move this broker's leaderships, and waits until it has or the timeout
+// expires.
 func (b *Broker) controlledShutdown(r *running) error {
 	if !b.cfg.ControlledShutdown {
 		b.session.update(lifecycle.Life.WaitedEnough)
@@ -74,25 +75,26 @@ func (b *Broker) controlledShutdown(r *running) error {
 	case err := <-r.failed:
 		return err
 	case <-timeout.C:
-		b.logger.Warn("the controller did not let the broker go in time; stopping all the same", "waited", b.cfg.ControlledShutdownTimeout)
+		b.logger.Warn("controlled shutdown timed out; stopping anyway", "duration", b.cfg.ControlledShutdownTimeout)
 		b.session.update(lifecycle.Life.WaitedEnough)
 	}
 	return nil
 }
 
-// stop ends everything in the order in which nothing is lost. The clean marker is left only if all of it worked.
+// stop shuts down the server, the logs, the metadata follower and the session, in that order. It writes the clean-stop
+// marker only if nothing failed.
 func (b *Broker) stop(r *running, end context.CancelFunc, failed error) error {
 	drain, cancel := context.WithTimeout(context.Background(), serverDrain)
 	defer cancel()
 	if err := b.server.Shutdown(drain); err != nil {
-		b.logger.Warn("clients were cut off", "error", err)
+		b.logger.Warn("closed connections with requests still in flight", "error", err)
 	}
 	r.servers.Wait()
 	b.groups.Close()
 	err := b.replicas.Close()
 	if failed != nil {
 		b.warnOnError("the logs were not closed cleanly", err)
-		err = failed // one reason is enough
+		err = failed // report the original cause
 	}
 	r.stopMetadata()
 	r.metadata.Wait()
@@ -113,12 +115,12 @@ func (b *Broker) warnOnError(what string, err error) {
 	}
 }
 
-// die ends everything at once.
+// die implements Kill.
 func (b *Broker) die(r *running, end context.CancelFunc) error {
 	end()
 	cut, cancel := context.WithCancel(context.Background())
 	cancel()
-	_ = b.server.Shutdown(cut) // it says that clients were cut off, which is what was asked for
+	_ = b.server.Shutdown(cut) // the error only reports the intended cancellation
 	b.groups.Close()
 	b.replicas.Abandon()
 	r.servers.Wait()
@@ -128,7 +130,7 @@ func (b *Broker) die(r *running, end context.CancelFunc) error {
 	return errors.Join(ErrKilled, b.release())
 }
 
-// closeSession ends the session, with a goodbye if the broker had the time to hand over.
+// closeSession stops the session. After a clean shutdown it first sends a goodbye heartbeat.
 func (b *Broker) closeSession(r *running, failed error) {
 	if failed != nil || b.session.epoch() < 0 {
 		r.stopSession()
@@ -141,8 +143,8 @@ func (b *Broker) closeSession(r *running, failed error) {
 	r.reporting.Wait()
 }
 
-// registration says who this process is. The cluster id is pinned on disk first: a broker that registered belongs
-// to that cluster for ever.
+// registration builds the Register request. It first stores the cluster id on disk, so that a registered broker cannot
+// later join another cluster by accident.
 func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterRequest, error) {
 	for b.client.ClusterID() == "" {
 		if !pause(ctx, clusterIDPoll) {
@@ -170,7 +172,7 @@ func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterReques
 	return req, nil
 }
 
-// clusterIDPoll is how often a broker without a cluster looks whether its metadata follower has heard of one.
+// clusterIDPoll is how often a new broker checks whether the quorum client has learned the cluster id.
 const clusterIDPoll = 10 * time.Millisecond
 
 // followQuorum feeds the metadata follower.
@@ -192,7 +194,8 @@ func (b *Broker) followQuorum(ctx context.Context, f *metadata.Follower) error {
 	})
 }
 
-// reportProgress lets the controller know at once how far we are, while it waits for that to unfence us or to let us go.
+// reportProgress triggers a heartbeat during startup and shutdown, when the controller is waiting for the broker's
+// metadata offset. It returns err unchanged.
 func (b *Broker) reportProgress(err error) error {
 	if b.session.state().Eager() {
 		b.session.nudge()
@@ -200,8 +203,8 @@ func (b *Broker) reportProgress(err error) error {
 	return err
 }
 
-// metadataChanged gives the metadata to the replicas from the moment on when it holds our own registration. Before,
-// it may be older than this process, and nothing is touched on its strength (I22).
+// metadataChanged is called for each new image. Images are ignored until they contain the registration of this process,
+// because acting on stale metadata could delete data (I22).
 func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 	b.applyMetadata(d, img)
 	b.openServer(img)
@@ -230,10 +233,10 @@ func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {
 	b.session.update(lifecycle.Life.NowReady)
 }
 
-// openServer lets clients be answered when the metadata has this process unfenced for the first time, as Kafka does. It stays so
-// whatever becomes of the quorum or of the registration later: a broker that loses them serves on with what it has.
+// openServer starts serving clients when this process is first unfenced, as Kafka does. The server stays open even if
+// the broker later loses the quorum or its registration.
 //
-// A broker that an operator keeps fenced is not unfenced; it has nothing to wait for, and knows as much as the others.
+// A broker that an operator has fenced also opens its server, because its metadata is current.
 func (b *Broker) openServer(img *fsm.Image) {
 	if b.serving {
 		return
@@ -244,19 +247,19 @@ func (b *Broker) openServer(img *fsm.Image) {
 	}
 	b.serving = true
 	b.server.Open()
-	b.logger.Info("clients are answered from now on", "metadata_offset", img.AppliedOffset())
+	b.logger.Info("ready for clients", "metadata_offset", img.AppliedOffset())
 }
 
-// followLineage goes on in a lineage that continues ours: the quorum was restored or recovered. Our registration is of
-// the last lineage and void, and so are all roles; every log stays.
+// followLineage handles a restore of the quorum. The old registration and partition roles become invalid, but the logs
+// are kept.
 func (b *Broker) followLineage(img *fsm.Image) {
-	b.logger.Warn("the metadata goes on in another lineage: every role ends, every log stays, this broker registers again",
+	b.logger.Warn("the quorum was restored: dropping partition roles, keeping logs, registering again",
 		"from", b.lineage, "to", img.Lineage().ID, "metadata_offset", img.AppliedOffset(), "confirmed", img.Confirmed())
 	b.session.update(lifecycle.Life.Stale)
 	b.applyWhole(img)
 }
 
-// applyWhole gives the replicas the first image of a lineage.
+// applyWhole applies a complete image instead of a delta. It is used at startup and after a restore.
 func (b *Broker) applyWhole(img *fsm.Image) {
 	empty, err := metadata.EmptyLike(img)
 	if err != nil {
@@ -268,9 +271,8 @@ func (b *Broker) applyWhole(img *fsm.Image) {
 	b.groups.Apply(img)
 }
 
-// handleClaim has the session go on at the controller that has just claimed, with a full heartbeat. A claim that is
-// repeated within its epoch is the same controller's barrier and means nothing here. Claims that may be older than this
-// process say nothing of who is active.
+// handleClaim moves the session to a new active controller without waiting for a timeout. It ignores a repeated claim
+// within one epoch. It does not use the address from a claim that may predate this process.
 func (b *Broker) handleClaim(d *fsm.Delta, img *fsm.Image) {
 	if img.ControllerEpoch() == b.claimEpoch {
 		return
@@ -284,12 +286,12 @@ func (b *Broker) handleClaim(d *fsm.Delta, img *fsm.Image) {
 	b.session.nudge()
 }
 
-// adoptCommand shows what an adoption would do.
+// adoptCommand returns the dry-run command to suggest to the operator.
 func (b *Broker) adoptCommand() string {
 	return fmt.Sprintf("skiff broker adopt --data-dir %s --controllers %s --dry-run", strings.Join(b.cfg.Dirs, " --data-dir "), strings.Join(b.cfg.Controllers, ","))
 }
 
-// refuseMetadata turns what must not be followed into a refusal with the next step.
+// refuseMetadata converts the metadata errors that a restart cannot fix into a *RefusedError.
 func (b *Broker) refuseMetadata(err error) error {
 	var foreign *metadata.ForeignLineageError
 	var cluster *metadata.ClusterError
@@ -298,7 +300,7 @@ func (b *Broker) refuseMetadata(err error) error {
 	case err == nil:
 		return nil
 	case errors.As(err, &foreign):
-		return &RefusedError{Cause: foreign.Error(), Fix: "correct controller.quorum.bootstrap.servers; or let this broker follow that lineage: " + b.adoptCommand(), Err: err}
+		return &RefusedError{Cause: foreign.Error(), Fix: "check controller.quorum.bootstrap.servers; to attach this broker to that quorum, start with: " + b.adoptCommand(), Err: err}
 	case errors.As(err, &cluster):
 		return &RefusedError{Cause: cluster.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
 	case errors.Is(err, metadata.ErrUnsupportedVersion):
@@ -306,7 +308,7 @@ func (b *Broker) refuseMetadata(err error) error {
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:
-		return &RefusedError{Cause: fmt.Sprintf("no quorum node knows this broker's lineage: %v", err), Fix: "correct controller.quorum.bootstrap.servers; or let this broker follow that lineage: " + b.adoptCommand(), Err: err}
+		return &RefusedError{Cause: fmt.Sprintf("this broker followed a restore that the quorum does not know: %v", err), Fix: "check controller.quorum.bootstrap.servers; to attach this broker to that quorum, start with: " + b.adoptCommand(), Err: err}
 	case errors.As(err, &disk):
 		return fmt.Errorf("the metadata log failed: %w: %w", replica.ErrStorage, err)
 	default:

@@ -15,54 +15,54 @@ import (
 )
 
 const (
-	// sessionRetry is the pause after a session that could not be opened or a registration that failed; the client
-	// itself has already looked for the active controller.
+	// sessionRetry is the delay after a stream that never got a response.
 	sessionRetry = 50 * time.Millisecond
-	// sessionReopen is the pause after a session that worked and broke: another controller may have claimed already.
+	// sessionReopen is the delay after a working stream broke. It is short because a new controller may already be
+	// active.
 	sessionReopen = 10 * time.Millisecond
-	// registerRetry is the pause after a registration that was refused and may be taken later.
+	// registerRetry is the delay before a failed registration is retried.
 	registerRetry = 500 * time.Millisecond
-	// defaultSessionTimeout until the controller grants another.
+	// defaultSessionTimeout applies until the controller returns its own value.
 	defaultSessionTimeout = 9 * time.Second
-	// heartbeatsPerSession is how often a broker is heard of in a session timeout: several may be lost.
+	// heartbeatsPerSession is the number of heartbeats per session timeout, so that several can be lost.
 	heartbeatsPerSession = 6
-	// goodbyeTimeout bounds the last message.
+	// goodbyeTimeout bounds the wait for the response to the final heartbeat.
 	goodbyeTimeout = time.Second
 )
 
-// controller is what the session needs of quorum/client.
+// controller is the part of the quorum client that the session uses.
 type controller interface {
 	Register(ctx context.Context, req *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error)
 	OpenSession(ctx context.Context) (client.Session, error)
 }
 
-// session keeps the broker registered and tells the controller how it is. One goroutine runs it; the lifecycle is
-// shared with those that tell it of events.
+// session registers the broker and sends its heartbeats, like Kafka's BrokerLifecycleManager. It runs on one goroutine.
+// Other goroutines report events through update.
 type session struct {
 	controller controller
 	nodeID     int32
 	logger     hclog.Logger
-	// registration makes the request; it pins the cluster id first.
+	// registration builds the Register request.
 	registration func(ctx context.Context) (*controllerv1.RegisterRequest, error)
-	// applied and controllerEpoch tell how far the metadata is.
+	// applied and controllerEpoch return the offset and controller epoch of the broker's metadata.
 	applied         func() int64
 	controllerEpoch func() int64
-	// outages tells which registered directories are offline, and which are cordoned.
+	// outages returns the offline and the cordoned directories.
 	outages func() (offline, cordoned [][]byte)
-	// registered is called after each registration, before the broker can be unfenced by it.
+	// registered is called after each registration, before the first heartbeat.
 	registered func(brokerEpoch int64)
-	// epochChanged is called, without waiting, when the broker has another broker epoch or another controller heard it.
+	// epochChanged is called when the broker epoch or heardBy changes. It must not block.
 	epochChanged func()
-	// fixedInterval between heartbeats; 0 is a sixth of what the controller grants.
+	// fixedInterval overrides the heartbeat interval if it is not 0.
 	fixedInterval time.Duration
-	// registrationTimeout for a registration that is refused because another process has the id.
+	// registrationTimeout is how long to retry while another process has the broker id.
 	registrationTimeout time.Duration
 
-	// poke has room for one: something changed that the controller should hear at once.
+	// poke triggers an immediate heartbeat. It has a buffer of one.
 	poke chan struct{}
 	// stopped is closed when the lifecycle reaches the state SHUTTING_DOWN.
 	stopped chan struct{}
-	// leaving is closed when the process has stopped and only the goodbye is left.
+	// leaving is closed when the broker has stopped and the session should send its final heartbeat.
 	leaving chan struct{}
 
 	mu sync.Mutex
@@ -70,11 +70,11 @@ type session struct {
 	life lifecycle.Life
 	// granted is the session timeout of the registration.
 	granted time.Duration
-	// heardBy is the controller epoch of the last heartbeat's answer, 0 before the first.
+	// heardBy is the controller epoch in the last heartbeat response, or 0.
 	heardBy int64
 }
 
-// update applies an event to the lifecycle and lets the controller hear of it.
+// update applies an event to the lifecycle, and triggers a heartbeat if anything changed.
 func (s *session) update(event func(lifecycle.Life) lifecycle.Life) {
 	s.mu.Lock()
 	before := s.life
@@ -88,7 +88,7 @@ func (s *session) update(event func(lifecycle.Life) lifecycle.Life) {
 		s.epochChanged()
 	}
 	if before.State != after.State {
-		s.logger.Info("broker state", "from", before.State.String(), "to", after.State.String(), "broker_epoch", after.Epoch, "metadata_offset", s.applied())
+		s.logger.Info("broker state changed", "from", before.State.String(), "to", after.State.String(), "broker_epoch", after.Epoch, "metadata_offset", s.applied())
 		if after.State == lifecycle.StateShuttingDown {
 			close(s.stopped)
 		}
@@ -110,7 +110,7 @@ func (s *session) state() lifecycle.Life {
 	return s.life
 }
 
-// heard notes that the controller of an epoch has heard us.
+// heard records the controller epoch of a heartbeat response.
 func (s *session) heard(controllerEpoch int64) {
 	s.mu.Lock()
 	before := s.heardBy
@@ -121,14 +121,14 @@ func (s *session) heard(controllerEpoch int64) {
 	}
 }
 
-// lastHeardBy is the epoch of the controller that heard us last.
+// lastHeardBy returns the controller epoch in the last heartbeat response.
 func (s *session) lastHeardBy() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.heardBy
 }
 
-// epoch of the registration, -1 if there is none.
+// epoch returns the broker epoch, or -1 if the broker is not registered.
 func (s *session) epoch() int64 { return s.state().Epoch }
 
 func (s *session) interval() time.Duration {
@@ -144,8 +144,8 @@ func (s *session) interval() time.Duration {
 	}
 }
 
-// run registers and heartbeats until ctx ends or the goodbye is said, which is nil, or until the controller refuses
-// us for good.
+// run registers and sends heartbeats until ctx is done or leaving is closed. It returns an error only if the
+// registration fails permanently.
 func (s *session) run(ctx context.Context) error {
 	for ctx.Err() == nil && !s.left() {
 		if s.state().MustRegister() {
@@ -156,7 +156,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 		worked, err := s.runStream(ctx)
 		if err != nil && ctx.Err() == nil {
-			s.logger.Warn("the session with the controller ended; opening another", "error", err)
+			s.logger.Warn("heartbeat stream to the controller failed; reconnecting", "error", err)
 			if worked {
 				pause(ctx, sessionReopen)
 			} else {
@@ -176,8 +176,7 @@ func (s *session) left() bool {
 	}
 }
 
-// register asks until the controller answers. A refusal that asking again cannot change is returned. A repeated
-// reason is logged once.
+// register retries until the registration succeeds or fails permanently. It logs a repeated error only once.
 func (s *session) register(ctx context.Context) error {
 	deadline := time.Now().Add(s.registrationTimeout)
 	said := ""
@@ -196,7 +195,7 @@ func (s *session) register(ctx context.Context) error {
 		}
 		if reason := err.Error(); reason != said {
 			said = reason
-			s.logger.Warn("not registered yet; asking again", "error", err)
+			s.logger.Warn("registration failed; retrying", "error", err)
 		}
 		if !pause(ctx, registerRetry) {
 			return nil
@@ -212,8 +211,8 @@ func (s *session) tryRegister(ctx context.Context) (*controllerv1.RegisterRespon
 	return s.controller.Register(ctx, req)
 }
 
-// classifyError tells whether asking again can help. A broker id that is alive elsewhere is waited for: its holder may just
-// have died on another machine, and its session ends. After the deadline somebody has to decide.
+// classifyError decides whether to retry a failed registration. A duplicate broker id is retried until the deadline,
+// because the other process may have just died and its session will expire.
 func (s *session) classifyError(err error, deadline time.Time) (final error, retry bool) {
 	var refused *RefusedError
 	switch code := client.CodeOf(err); {
@@ -230,7 +229,7 @@ func (s *session) classifyError(err error, deadline time.Time) (final error, ret
 	case code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}, false
 	case code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, code == controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION:
-		return &RefusedError{Cause: fmt.Sprintf("the controller refuses broker %d: %v", s.nodeID, err), Fix: "do what the message says, and start the broker again", Err: err}, false
+		return &RefusedError{Cause: fmt.Sprintf("the controller refuses broker %d: %v", s.nodeID, err), Fix: "resolve the cause above, then restart the broker", Err: err}, false
 	default:
 		return nil, true
 	}
@@ -247,8 +246,8 @@ func (s *session) applyRegistration(resp *controllerv1.RegisterResponse) {
 	s.update(func(l lifecycle.Life) lifecycle.Life { return l.Registered(resp.GetBrokerEpoch()) })
 }
 
-// runStream keeps one stream to the active controller until it breaks, the registration is stale, or a newer controller
-// was heard of. Only a break is an error. It worked if a heartbeat was answered.
+// runStream sends heartbeats on one stream until the stream breaks or becomes obsolete. Only a break is an error.
+// worked reports whether any heartbeat got a response.
 func (s *session) runStream(ctx context.Context) (worked bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -256,7 +255,7 @@ func (s *session) runStream(ctx context.Context) (worked bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("open a session: %w", err)
 	}
-	defer func() { _ = stream.Close() }() // it is over either way
+	defer func() { _ = stream.Close() }() // the stream is discarded either way
 	answers := make(chan *controllerv1.SessionResponse)
 	broken := make(chan error, 1)
 	go func() { broken <- receive(ctx, stream, answers) }()
@@ -265,7 +264,7 @@ func (s *session) runStream(ctx context.Context) (worked bool, err error) {
 	return d.answered > 0, err
 }
 
-// receive hands over answers until the stream ends.
+// receive forwards responses until the stream ends.
 func receive(ctx context.Context, stream client.Session, answers chan<- *controllerv1.SessionResponse) error {
 	for {
 		resp, err := stream.Recv()
@@ -284,16 +283,17 @@ func receive(ctx context.Context, stream client.Session, answers chan<- *control
 type heartbeatStream struct {
 	s      *session
 	stream client.Session
-	// sequence of the last heartbeat; answered is the last that was answered, when it was sent is in asked.
+	// sequence numbers the last heartbeat sent, and answered the last one acknowledged. The response timeout counts
+	// from waitingSince.
 	sequence, answered int64
 	waitingSince       time.Time
-	// epoch of the controller that answers, 0 before its first answer.
+	// controllerEpoch is the epoch of the responding controller, or 0 before its first response.
 	controllerEpoch int64
 }
 
 func (d *heartbeatStream) run(ctx context.Context, answers <-chan *controllerv1.SessionResponse, broken <-chan error) error {
 	if d.obsolete() {
-		return nil // while the stream was being opened
+		return nil // became obsolete while it was being opened
 	}
 	if err := d.send(); err != nil {
 		return err
@@ -328,8 +328,8 @@ func (d *heartbeatStream) run(ctx context.Context, answers <-chan *controllerv1.
 	}
 }
 
-// obsolete tells whether this stream is of no use any more: another lineage has ended the registration that it is about,
-// or the metadata knows of a newer claim than the one this stream's controller answered with.
+// obsolete reports whether the stream must be replaced, because the broker has to register again or the metadata shows
+// a newer controller.
 func (d *heartbeatStream) obsolete() bool {
 	if d.s.state().MustRegister() {
 		return true
@@ -337,8 +337,8 @@ func (d *heartbeatStream) obsolete() bool {
 	return d.controllerEpoch > 0 && d.s.controllerEpoch() > d.controllerEpoch
 }
 
-// send sends a heartbeat. A controller that has not answered for half a session may be gone without the stream
-// having noticed: another stream finds out.
+// send sends a heartbeat. It fails if the controller has been silent for half a session timeout: the connection may be
+// dead, and the other half leaves time to reconnect.
 func (d *heartbeatStream) send() error {
 	l := d.s.state()
 	if l.Epoch < 0 {
@@ -346,7 +346,7 @@ func (d *heartbeatStream) send() error {
 	}
 	now := time.Now()
 	if d.sequence > d.answered && now.Sub(d.waitingSince) > d.s.responseTimeout() {
-		return fmt.Errorf("no answer for %s", now.Sub(d.waitingSince).Round(time.Millisecond))
+		return fmt.Errorf("no heartbeat response for %s", now.Sub(d.waitingSince).Round(time.Millisecond))
 	}
 	if d.sequence == d.answered {
 		d.waitingSince = now
@@ -365,14 +365,13 @@ func (d *heartbeatStream) send() error {
 	return nil
 }
 
-// responseTimeout is how long an answer may take.
 func (s *session) responseTimeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.granted / 2
 }
 
-// handleResponse handles an answer and tells whether the stream is over.
+// handleResponse applies a heartbeat response and reports whether the stream should be closed.
 func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (over bool, err error) {
 	d.answered = max(d.answered, resp.GetSequence())
 	d.waitingSince = time.Now()
@@ -381,18 +380,18 @@ func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (ov
 	switch e := resp.GetError(); e.GetCode() {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
 	case controllerv1.ErrorCode_ERROR_CODE_STALE_BROKER_EPOCH:
-		d.s.logger.Warn("the controller no longer knows this registration; registering again", "error", e.GetMessage())
+		d.s.logger.Warn("broker epoch is stale; registering again", "error", e.GetMessage())
 		d.s.update(lifecycle.Life.Stale)
 		return true, nil
 	default:
-		return true, fmt.Errorf("the controller answers %s: %s", e.GetCode(), e.GetMessage())
+		return true, fmt.Errorf("heartbeat rejected with %s: %s", e.GetCode(), e.GetMessage())
 	}
 	d.s.update(func(l lifecycle.Life) lifecycle.Life { return l.Answered(resp.GetIsFenced(), resp.GetShouldShutDown()) })
 	return false, nil
 }
 
-// goodbye ends the session at the controller, so that the next process need not wait for it. It may fail: the
-// session then ends by itself.
+// goodbye sends a final heartbeat that ends the session, so that the next process need not wait for it to expire. A
+// failure is harmless.
 func (d *heartbeatStream) goodbye(answers <-chan *controllerv1.SessionResponse, broken <-chan error) {
 	d.sequence++
 	err := d.stream.Send(&controllerv1.SessionRequest{
@@ -407,15 +406,15 @@ func (d *heartbeatStream) goodbye(answers <-chan *controllerv1.SessionResponse, 
 			d.answered = max(d.answered, resp.GetSequence())
 		case err = <-broken:
 		case <-timeout.C:
-			err = errors.New("not answered in time")
+			err = errors.New("timed out waiting for the response")
 		}
 	}
 	if err != nil {
-		d.s.logger.Debug("no goodbye", "error", err)
+		d.s.logger.Debug("final heartbeat failed", "error", err)
 	}
 }
 
-// pause waits and returns false when ctx ended.
+// pause sleeps for d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

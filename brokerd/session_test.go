@@ -16,24 +16,24 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// desk is a controller as a session sees it.
-type desk struct {
-	// registers and opened count.
+// fakeController is a scripted controller for session tests.
+type fakeController struct {
+	// registers and opened count the calls of Register and OpenSession.
 	registers, opened atomic.Int64
-	// known is the controller epoch that the metadata tells.
+	// known is the controller epoch in the broker's metadata.
 	known atomic.Int64
-	// register answers a registration; nil grants epoch 7 and a session of 6 s.
+	// register handles a registration. If nil, the broker gets epoch 7 and a session of 6 s.
 	register func(n int64) (*controllerv1.RegisterResponse, error)
-	// answer answers a heartbeat on the n-th stream; nil is no answer.
+	// answer handles a heartbeat on the given stream. A nil result sends no response.
 	answer func(stream int64, req *controllerv1.SessionRequest) *controllerv1.SessionResponse
 	heard  chan *controllerv1.SessionRequest
-	// outages are told with every heartbeat; nil for none.
+	// outages, if not nil, supplies the directories for each heartbeat.
 	outages func() (offline, cordoned [][]byte)
 	// opening is called while a session is being opened, if it is set.
 	opening func()
 }
 
-func (d *desk) Register(context.Context, *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error) {
+func (d *fakeController) Register(context.Context, *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error) {
 	n := d.registers.Add(1)
 	if d.register != nil {
 		return d.register(n)
@@ -41,28 +41,28 @@ func (d *desk) Register(context.Context, *controllerv1.RegisterRequest) (*contro
 	return &controllerv1.RegisterResponse{BrokerEpoch: 6 + n, SessionTimeoutMs: 6000}, nil
 }
 
-func (d *desk) OpenSession(ctx context.Context) (client.Session, error) {
+func (d *fakeController) OpenSession(ctx context.Context) (client.Session, error) {
 	if d.opening != nil {
 		d.opening()
 	}
-	return &deskStream{desk: d, ctx: ctx, n: d.opened.Add(1), out: make(chan *controllerv1.SessionResponse, 100)}, nil
+	return &fakeControllerStream{fakeController: d, ctx: ctx, n: d.opened.Add(1), out: make(chan *controllerv1.SessionResponse, 100)}, nil
 }
 
-type deskStream struct {
-	desk *desk
-	ctx  context.Context //nolint:containedctx // the life of the stream, as gRPC's streams have it
-	n    int64
-	out  chan *controllerv1.SessionResponse
+type fakeControllerStream struct {
+	fakeController *fakeController
+	ctx            context.Context //nolint:containedctx // like a gRPC stream, it keeps its context
+	n              int64
+	out            chan *controllerv1.SessionResponse
 }
 
-func (s *deskStream) Send(req *controllerv1.SessionRequest) error {
+func (s *fakeControllerStream) Send(req *controllerv1.SessionRequest) error {
 	select {
-	case s.desk.heard <- req:
+	case s.fakeController.heard <- req:
 	default:
 	}
 	resp := &controllerv1.SessionResponse{IsCaughtUp: true, ControllerEpoch: 1}
-	if s.desk.answer != nil {
-		resp = s.desk.answer(s.n, req)
+	if s.fakeController.answer != nil {
+		resp = s.fakeController.answer(s.n, req)
 	}
 	if resp != nil {
 		resp.Sequence = req.GetSequence()
@@ -71,7 +71,7 @@ func (s *deskStream) Send(req *controllerv1.SessionRequest) error {
 	return nil
 }
 
-func (s *deskStream) Recv() (*controllerv1.SessionResponse, error) {
+func (s *fakeControllerStream) Recv() (*controllerv1.SessionResponse, error) {
 	select {
 	case resp := <-s.out:
 		return resp, nil
@@ -80,10 +80,10 @@ func (s *deskStream) Recv() (*controllerv1.SessionResponse, error) {
 	}
 }
 
-func (s *deskStream) Close() error { return nil }
+func (s *fakeControllerStream) Close() error { return nil }
 
-// converse runs a session with the desk until the test is through with it.
-func converse(t *testing.T, d *desk, during func(*session)) error {
+// converse runs a session against the fake controller for the duration of the test.
+func converse(t *testing.T, d *fakeController, during func(*session)) error {
 	t.Helper()
 	d.heard = make(chan *controllerv1.SessionRequest, 1000)
 	if d.outages == nil {
@@ -108,7 +108,7 @@ func converse(t *testing.T, d *desk, during func(*session)) error {
 
 func TestHeartbeatsComeSixTimesASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{}
+		d := &fakeController{}
 		err := converse(t, d, func(*session) { time.Sleep(60 * time.Second) })
 		if n := len(d.heard); err != nil || n < 58 || n > 63 {
 			t.Fatalf("%d heartbeats in ten sessions, %v", n, err)
@@ -121,7 +121,7 @@ func TestHeartbeatsComeSixTimesASession(t *testing.T) {
 
 func TestAStaleRegistrationIsRenewedOnANewStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{answer: func(_ int64, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+		d := &fakeController{answer: func(_ int64, req *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 			if req.GetBrokerEpoch() == 7 {
 				return &controllerv1.SessionResponse{Error: &controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_STALE_BROKER_EPOCH}}
 			}
@@ -137,10 +137,10 @@ func TestAStaleRegistrationIsRenewedOnANewStream(t *testing.T) {
 	})
 }
 
-// TestARegistrationThatAnotherLineageEndedIsRenewed while a stream is open, and while one is being opened.
+// A restore invalidates the registration, once while a stream is open and once while it is being opened.
 func TestARegistrationThatAnotherLineageEndedIsRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{}
+		d := &fakeController{}
 		err := converse(t, d, func(s *session) {
 			time.Sleep(200 * time.Millisecond)
 			s.update(lifecycle.Life.Stale)
@@ -166,7 +166,7 @@ func TestARegistrationThatAnotherLineageEndedIsRenewed(t *testing.T) {
 
 func TestASilentControllerIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{answer: func(stream int64, _ *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+		d := &fakeController{answer: func(stream int64, _ *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 			if stream == 1 {
 				return nil
 			}
@@ -183,12 +183,12 @@ func TestASilentControllerIsLeft(t *testing.T) {
 
 func TestANewClaimReopensTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{answer: func(stream int64, _ *controllerv1.SessionRequest) *controllerv1.SessionResponse {
+		d := &fakeController{answer: func(stream int64, _ *controllerv1.SessionRequest) *controllerv1.SessionResponse {
 			return &controllerv1.SessionResponse{ControllerEpoch: stream}
 		}}
 		err := converse(t, d, func(s *session) {
 			time.Sleep(500 * time.Millisecond)
-			d.known.Store(2) // the metadata tells of a newer claim
+			d.known.Store(2) // the metadata shows a newer controller
 			s.nudge()
 			time.Sleep(100 * time.Millisecond)
 		})
@@ -200,7 +200,7 @@ func TestANewClaimReopensTheSession(t *testing.T) {
 
 func TestGoodbyeIsTheLastMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{}
+		d := &fakeController{}
 		err := converse(t, d, func(s *session) {
 			time.Sleep(time.Second)
 			close(s.leaving)
@@ -214,7 +214,7 @@ func TestGoodbyeIsTheLastMessage(t *testing.T) {
 			last = <-d.heard
 		}
 		if !last.GetGoodbye() || last.GetBrokerEpoch() != 7 {
-			t.Fatalf("the last word is %v", last)
+			t.Fatalf("the last message is %v", last)
 		}
 	})
 }
@@ -235,7 +235,7 @@ func TestRefusedRegistrations(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				d := &desk{register: func(int64) (*controllerv1.RegisterResponse, error) {
+				d := &fakeController{register: func(int64) (*controllerv1.RegisterResponse, error) {
 					return nil, &client.Error{Code: c.code, Message: "because"}
 				}}
 				err := converse(t, d, func(*session) { time.Sleep(30 * time.Second) })
@@ -253,7 +253,7 @@ func TestRefusedRegistrations(t *testing.T) {
 
 func TestRegistrationSucceedsOnceTheIDIsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &desk{register: func(n int64) (*controllerv1.RegisterResponse, error) {
+		d := &fakeController{register: func(n int64) (*controllerv1.RegisterResponse, error) {
 			if n < 10 {
 				return nil, &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION, Message: "alive"}
 			}
@@ -266,11 +266,10 @@ func TestRegistrationSucceedsOnceTheIDIsFree(t *testing.T) {
 	})
 }
 
-// TestHeartbeatsSayWhichDirectoriesFailed for as long as that has to be said.
 func TestHeartbeatsSayWhichDirectoriesFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var failed atomic.Bool
-		d := &desk{outages: func() (offline, cordoned [][]byte) {
+		d := &fakeController{outages: func() (offline, cordoned [][]byte) {
 			if failed.Load() {
 				offline = [][]byte{{1}}
 			}

@@ -10,37 +10,37 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Status is what a broker knows of itself at one moment.
+// Status is a snapshot of a broker's state, for the admin server and metrics.
 type Status struct {
 	// NodeID is the broker id; ClusterID is empty before the first contact with a quorum.
 	NodeID    int32
 	ClusterID string
-	// BrokerEpoch of the registration, -1 before it.
+	// BrokerEpoch is -1 until the broker is registered.
 	BrokerEpoch int64
 	State       lifecycle.State
-	// HeardBy is the controller epoch of the last heartbeat's answer, 0 before the first.
+	// HeardBy is the controller epoch in the last heartbeat response, or 0.
 	HeardBy int64
-	// Fenced as the broker's image has it, true if the image does not know the broker.
+	// Fenced is true unless the broker's own image shows this process as unfenced.
 	Fenced bool
-	// Image is the metadata that every part of the broker has acted on, nil before the first; Applied is its offset.
+	// Image is the last fully applied metadata, or nil. Applied is its metadata offset.
 	Image   *fsm.Image
 	Applied int64
-	// Frozen and Alarm say why the image stands still or is doubted; empty while all is well.
+	// Frozen describes a metadata entry that cannot be applied, and Alarm a digest mismatch. Both are normally empty.
 	Frozen, Alarm string
-	// Replicas are the figures of the replica manager.
+	// Replicas holds the statistics of the replica manager.
 	Replicas replica.Stats
-	// Kafka are the figures of the server for clients.
+	// Kafka holds the statistics of the Kafka server.
 	Kafka kafka.Stats
-	// Groups are the figures of the coordinator of consumer groups.
+	// Groups holds the statistics of the group coordinator.
 	Groups group.Stats
-	// Ready tells whether the broker serves, NotReady why it does not.
+	// Ready reports whether the broker is serving normally. If not, NotReady gives the reason.
 	Ready    bool
 	NotReady string
 	// Address of the first listener.
 	Address string
 }
 
-// Status may be called from any goroutine and does not wait.
+// Status returns the broker's current state. It is safe for concurrent use.
 func (b *Broker) Status() Status {
 	life := b.session.state()
 	s := Status{
@@ -67,7 +67,7 @@ func text(err error) string {
 	return err.Error()
 }
 
-// notReady is why the broker does not serve, or serves what it should not be trusted with.
+// notReady returns why the broker is not ready, or "".
 func (s Status) notReady() string {
 	switch {
 	case s.Frozen != "":

@@ -9,7 +9,7 @@ import (
 
 const (
 	// protocolBytesMax bounds the protocol names and metadata of one member. The whole group is stored as one record,
-	// which must fit into max.message.bytes (1 MiB by default).
+	// which by default may have 16 MiB.
 	protocolBytesMax = 1 << 20
 	// memberOverhead approximates the structs and map entries of a member and of a group that it may be alone in.
 	memberOverhead = 1 << 10

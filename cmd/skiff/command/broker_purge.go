@@ -63,7 +63,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 		return config.Usage(cmd.CommandPath()+" --help", "name the broker's data directory with --data-dir")
 	}
 	if _, err := os.Stat(filepath.Join(p.dir, stray.Dir)); err != nil {
-		return config.Failed("name the directory that has log.dirs of the broker", "%s is no broker's data directory: %v", p.dir, err)
+		return config.Failed("name the directory that has log.dirs of the broker", "%s is not a broker's data directory: %v", p.dir, err)
 	}
 	if p.yes && !p.force {
 		if err := p.confirmed(); err != nil {

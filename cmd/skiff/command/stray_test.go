@@ -113,7 +113,7 @@ func TestStrayCommandsSayWhatIsMissing(t *testing.T) {
 			t.Errorf("%q: exit %d, stdout %q, stderr %q", args, code, stdout, stderr)
 		}
 	}
-	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != config.ExitFailed || !strings.Contains(stderr, "no broker's data directory") {
+	if code, _, stderr := skiff(t, "broker", "purge", "--data-dir", t.TempDir()); code != config.ExitFailed || !strings.Contains(stderr, "not a broker's data directory") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
