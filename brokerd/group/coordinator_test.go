@@ -165,7 +165,7 @@ func TestALogThatRefuses(t *testing.T) {
 
 func TestAnUnknownWriteOutcomeReloadsTheLog(t *testing.T) {
 	within(t, func(t *testing.T, c *Coordinator, l *fakeLog) {
-		l.change(func() { l.after = errors.New("nobody foresaw this") })
+		l.change(func() { l.after = errors.New("unexpected error") })
 		if err := commit(t, c, "g", 5); err != kerr.NotCoordinator {
 			t.Errorf("answered %v", err)
 		}

@@ -15,22 +15,21 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Produce, key 0, versions 3 to 13.
+// Produce, key 0, versions 3 to 13: appends one record batch to each listed partition.
 //
-// Versions 0 to 2 are advertised and end the connection, exactly as in Kafka 4: librdkafka before 2.11 looks for them in the
-// table before it compresses, and never sends them. acks is 0, 1 or -1, anything else is INVALID_REQUIRED_ACKS. Each
-// partition carries exactly one record batch, or INVALID_RECORD; zstd below version 7 is UNSUPPORTED_COMPRESSION_TYPE. Errors
-// are per partition. acks=0 has no answer, so an error with it ends the connection, which makes the client look at its
-// metadata again.
+// Errors are per partition. With acks=0 there is no response, so an error closes the connection, which makes the client
+// refresh its metadata. Idempotent producers are supported. Transactional ones get
+// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which clients do not retry.
 //
-// Idempotent producers are served. Transactional ones are refused with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, which every
-// client treats as final.
+// By version:
 //
-// From version 8 on the answer names the bad records of a refused batch, so that a client can send the good ones again.
-//
-// From version 10 on the answer names the leader if this broker is not (KIP-951). Versions 11 and 12 only matter to
-// transactions. Version 13 names topics by id, so that records for a topic that was deleted and created again are refused with
-// UNKNOWN_TOPIC_ID.
+//   - 0 to 2 are advertised but not served, as in Kafka 4. librdkafka before 2.11 disables compression unless it sees
+//     them.
+//   - 7 allows zstd (KIP-110).
+//   - 8 lists the invalid records of a rejected batch, so that the client can resend the others (KIP-467).
+//   - 10 adds leader hints (KIP-951).
+//   - 11 and 12 affect only transactions.
+//   - 13 identifies topics by id, so records for a deleted topic cannot land in a new topic with the same name.
 var produceAPI = api{
 	key:            0,
 	advertised:     versions(0, 13),
@@ -40,15 +39,15 @@ var produceAPI = api{
 	handle:         handled((*Server).produce),
 }
 
-// transactionsRefused is what transactional requests are told where the answer has room for a message.
+// transactionsRefused is the error message for transactional requests.
 const transactionsRefused = "this cluster does not support transactions"
 
 // adminClientID is the client id that may write to internal topics, as in Kafka.
 const adminClientID = "__admin_client"
 
-// produced is one partition of a Produce request, and its entry in the answer.
+// produced pairs one partition of a Produce request with its response entry.
 type produced struct {
-	// topic is the name, empty if the request has only the id and there is no such topic.
+	// topic is the topic name. It is empty if the request has an unknown topic id.
 	topic   string
 	topicID fsm.UUID
 	records []byte
@@ -59,7 +58,7 @@ type produced struct {
 	appended *replica.Appended
 }
 
-// produce appends, and with acks=-1 waits for the ISR.
+// produce appends the records, and waits for the ISR if acks=-1.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := newResponse[*kmsg.ProduceResponse](req)
@@ -78,7 +77,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 		return nil, firstFailure(partitions)
 	}
 	if req.Acks == replica.AcksAll {
-		c.frame.release() // the records are in the log, and waiting for followers must not keep them in memory
+		c.frame.release() // the records are in the log; free them before waiting for followers
 		s.awaitReplicated(ctx, partitions, req.TimeoutMillis)
 	}
 	if resp.Version >= produceHintsVersion {
@@ -87,7 +86,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	return resp, nil
 }
 
-// hintProducers names the leaders of the partitions that this broker does not lead.
+// hintProducers adds leader hints for the partitions that this broker does not lead.
 func (s *Server) hintProducers(listener string, partitions []*produced, resp *kmsg.ProduceResponse) {
 	hints := s.leaderHints(listener)
 	for _, p := range partitions {
@@ -100,7 +99,7 @@ func (s *Server) hintProducers(listener string, partitions []*produced, resp *km
 	}
 }
 
-// prepareProduceResponse fills resp with an entry for each partition of req, and returns them side by side.
+// prepareProduceResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse) []*produced {
 	var all []*produced
 	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
@@ -118,11 +117,11 @@ func prepareProduceResponse(req *kmsg.ProduceRequest, resp *kmsg.ProduceResponse
 	return all
 }
 
-// checkProduce says what is wrong with the request as a whole.
+// checkProduce validates the fields that apply to all partitions.
 func checkProduce(req *kmsg.ProduceRequest) (code int16, message string) {
 	switch {
 	case req.Acks != replica.AcksNone && req.Acks != replica.AcksLeader && req.Acks != replica.AcksAll:
-		return kerr.InvalidRequiredAcks.Code, fmt.Sprintf("acks is %d, it can be 0, 1 or -1", req.Acks)
+		return kerr.InvalidRequiredAcks.Code, fmt.Sprintf("invalid acks %d, expected 0, 1 or -1", req.Acks)
 	case req.TransactionID != nil:
 		return kerr.TransactionalIDAuthorizationFailed.Code, transactionsRefused
 	default:
@@ -130,7 +129,7 @@ func checkProduce(req *kmsg.ProduceRequest) (code int16, message string) {
 	}
 }
 
-// appendOne appends the records of one partition, or says why not.
+// appendOne appends the records of one partition and fills in its response entry.
 func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *produced) {
 	id, code := find.byName(p.topic, p.out.Partition)
 	if req.Version >= topicIDProduceVersion {
@@ -142,7 +141,7 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 	}
 	p.id, p.topic = id, find.name(id.Topic)
 	if isInternalTopic(p.topic) && c.header.ClientID != adminClientID {
-		p.fail(kerr.InvalidTopicException.Code, "clients do not write to internal topics")
+		p.fail(kerr.InvalidTopicException.Code, "clients may not write to internal topics")
 		return
 	}
 	if code, message := checkRecords(p.records, req.Version); code != 0 {
@@ -162,21 +161,21 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 	p.out.LogStartOffset = appended.LogStartOffset
 }
 
-// checkRecords judges what depends on the version of the request; the rest is the partition's to judge.
+// checkRecords checks the rules of the Produce API. The replica validates the contents of the batch.
 func checkRecords(records []byte, version int16) (code int16, message string) {
 	h, err := recordbatch.Parse(records)
 	switch {
 	case len(records) == 0:
-		return kerr.InvalidRecord.Code, "no record batch"
+		return kerr.InvalidRecord.Code, "the request has no record batch for this partition"
 	case err != nil:
 		code, _ := codeOf(err)
 		return code, clientMessage(err)
 	case h.Size() < int64(len(records)):
-		return kerr.InvalidRecord.Code, "more than one record batch"
+		return kerr.InvalidRecord.Code, "the request has more than one record batch for this partition"
 	case h.IsTransactional():
 		return kerr.TransactionalIDAuthorizationFailed.Code, transactionsRefused
 	case h.Codec() == recordbatch.CodecZstd && version < zstdProduceVersion:
-		return kerr.UnsupportedCompressionType.Code, fmt.Sprintf("zstd needs version %d of Produce", zstdProduceVersion)
+		return kerr.UnsupportedCompressionType.Code, fmt.Sprintf("zstd requires Produce version %d or later", zstdProduceVersion)
 	default:
 		return 0, ""
 	}
@@ -186,15 +185,15 @@ func checkRecords(records []byte, version int16) (code int16, message string) {
 const produceWaitMax = 5 * time.Minute
 
 const (
-	// zstdProduceVersion is the first version of Produce whose clients know zstd (KIP-110).
+	// zstdProduceVersion is the first version that allows zstd (KIP-110).
 	zstdProduceVersion = 7
-	// produceHintsVersion is the first version whose answers say who leads instead (KIP-951).
+	// produceHintsVersion is the first version with leader hints (KIP-951).
 	produceHintsVersion = 10
 	// topicIDProduceVersion is the first version that names topics by id.
 	topicIDProduceVersion = 13
 )
 
-// awaitReplicated waits until the ISR has what was appended, at most for the request's timeout.
+// awaitReplicated waits until the ISR has the appended records or the request times out.
 func (s *Server) awaitReplicated(ctx context.Context, partitions []*produced, timeoutMillis int32) {
 	var waiting []*produced
 	var appended []replica.Appended
@@ -210,19 +209,18 @@ func (s *Server) awaitReplicated(ctx context.Context, partitions []*produced, ti
 	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(max(timeoutMillis, 0))*time.Millisecond, produceWaitMax))
 	defer cancel()
 	for i, err := range s.config.Replicas.AwaitReplicated(ctx, appended) {
-		if err != nil { // the offsets stay in the answer, as in Kafka: the records are in the log
+		if err != nil { // as in Kafka, keep the offsets in the response: the records are in the log
 			waiting[i].out.ErrorCode, waiting[i].out.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		}
 	}
 }
 
-// fail writes an error into the answer.
 func (p *produced) fail(code int16, message string) {
 	p.out.ErrorCode, p.out.ErrorMessage = code, messageOf(message)
 	p.out.BaseOffset, p.out.LogAppendTime, p.out.LogStartOffset = -1, -1, -1
 }
 
-// errorRecords lists the records that made a batch unacceptable.
+// errorRecords lists the invalid records of a rejected batch.
 func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 	var out []kmsg.ProduceResponseTopicPartitionErrorRecord
 	for _, r := range recordbatch.Refused(err) {
@@ -233,10 +231,10 @@ func errorRecords(err error) []kmsg.ProduceResponseTopicPartitionErrorRecord {
 	return out
 }
 
-// errProduceUnanswered closes the connection of a producer that wants no answers and must learn of an error.
+// errProduceUnanswered closes the connection, which is the only way to report an error with acks=0.
 var errProduceUnanswered = errors.New("a Produce request with acks=0 failed")
 
-// firstFailure returns an error that tells of the first partition that failed.
+// firstFailure returns an error for the first partition that failed, or nil.
 func firstFailure(partitions []*produced) error {
 	for _, p := range partitions {
 		if code := p.out.ErrorCode; code != 0 {

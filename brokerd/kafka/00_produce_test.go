@@ -21,7 +21,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// produceTo is a Produce request of one partition.
+// produceTo returns a Produce request for one partition.
 func produceTo(topic string, partition int32, acks int16, records []byte) *kmsg.ProduceRequest {
 	p := kmsg.NewProduceRequestTopicPartition()
 	p.Partition, p.Records = partition, records
@@ -116,7 +116,7 @@ func TestProduceRefuses(t *testing.T) {
 	}
 }
 
-// TestRefusedRecordsAreNamed: a client can send the others again.
+// The response lists the invalid records, so that the client can resend the others.
 func TestRefusedRecordsAreNamed(t *testing.T) {
 	batch := batchOf(t, recordbatch.BuildOptions{}, "a", "b")
 	h, err := recordbatch.Parse(batch)
@@ -190,7 +190,7 @@ func TestProduceAllWaitsForTheISR(t *testing.T) {
 	}
 }
 
-// TestProduceWithoutAcksIsNotAnswered, and an error ends the connection.
+// With acks=0 there is no response, and an error closes the connection.
 func TestProduceWithoutAcksIsNotAnswered(t *testing.T) {
 	ts := newTestServer(t, nil)
 	c := ts.pipe("PLAINTEXT")
@@ -203,14 +203,14 @@ func TestProduceWithoutAcksIsNotAnswered(t *testing.T) {
 	}
 	send("foo", 1)
 	writeRaw(t, c, 18, 0, 2, "c", nil)
-	readRaw(t, c, kmsg.NewPtrApiVersionsResponse(), 2) // the first answer is that of the second request
+	readRaw(t, c, kmsg.NewPtrApiVersionsResponse(), 2) // the first response belongs to the second request
 	send("nope", 3)
 	if _, err := wire.ReadFrame(c, 1<<20); !errors.Is(err, io.EOF) {
 		t.Fatalf("after an error: %v", err)
 	}
 }
 
-// TestOldProduceEndsTheConnection: versions 0 to 2 are advertised for old clients' sake and not served, as in Kafka 4.
+// As in Kafka 4, versions 0 to 2 are advertised but not served.
 func TestOldProduceEndsTheConnection(t *testing.T) {
 	ts := newTestServer(t, nil)
 	for version := range int16(3) {
@@ -222,7 +222,7 @@ func TestOldProduceEndsTheConnection(t *testing.T) {
 	}
 }
 
-// TestProducerThatLeavesEndsItsWait: nobody waits for the ISR on behalf of a client that is gone.
+// The wait for the ISR must stop when the client disconnects.
 func TestProducerThatLeavesEndsItsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -239,7 +239,7 @@ func TestProducerThatLeavesEndsItsWait(t *testing.T) {
 		if _, err := c.Write(wire.FormatRequest(req, "c", 1)); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second) // long enough to be parked, and watched
+		time.Sleep(time.Second) // longer than watchDelay
 		_ = c.Close()
 		start := time.Now()
 		if err := <-ended; !errors.Is(err, context.Canceled) || time.Since(start) > time.Second {
@@ -248,7 +248,7 @@ func TestProducerThatLeavesEndsItsWait(t *testing.T) {
 	})
 }
 
-// TestPipelinedProducesAreAnsweredInOrder: answers leave in the order of the requests (I18), and records arrive in it.
+// I18: both the responses and the appends are in request order.
 func TestPipelinedProducesAreAnsweredInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -281,7 +281,7 @@ func TestPipelinedProducesAreAnsweredInOrder(t *testing.T) {
 	})
 }
 
-// TestProducersDoNotShareBytes: the buffers of requests are used again, but never while a handler looks at them.
+// A request buffer must not be reused while its handler is running.
 func TestProducersDoNotShareBytes(t *testing.T) {
 	ts := newTestServer(t, nil)
 	var done sync.WaitGroup
@@ -292,7 +292,7 @@ func TestProducersDoNotShareBytes(t *testing.T) {
 				req := produceTo("foo", int32(i%2), 1, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat(fmt.Sprint(i), size)))
 				req.SetVersion(9)
 				resp, err := c.Request(context.Background(), req)
-				if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 { // a checksum that does not fit is error 2
+				if err != nil || resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode != 0 { // an overwritten batch would fail its checksum
 					t.Errorf("%+v, %v", resp, err)
 					return
 				}
@@ -302,7 +302,6 @@ func TestProducersDoNotShareBytes(t *testing.T) {
 	done.Wait()
 }
 
-// waitFor waits for a condition.
 func waitFor(tb testing.TB, ok func() bool) {
 	tb.Helper()
 	deadline := time.Now().Add(10 * time.Second)

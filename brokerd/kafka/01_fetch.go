@@ -15,30 +15,30 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Fetch, key 1, versions 4 to 17.
+// Fetch, key 1, versions 4 to 17: reads records, for consumers and for followers.
 //
-// Records are whole batches from the one that holds the offset on, up to the high watermark for clients. The request parks until
-// MinBytes are there, MaxWaitMillis have passed, a partition has an error, the client goes away or the server drains.
+// The response has whole batches, starting with the one that contains the fetch offset. Consumers read up to the high
+// watermark. The request waits until MinBytes are available, MaxWaitMillis has passed, a partition fails, the client
+// disconnects or the server shuts down.
 //
 // Only followers get fetch sessions; see fetchSession. Consumers get session id 0, which means "no session", or
 // FETCH_SESSION_ID_NOT_FOUND if they try to continue one.
 //
-// Versions 13 and above name topics by id (KIP-516): a consumer does not go on in a topic that was deleted and created again,
-// it gets UNKNOWN_TOPIC_ID. From version 16 on the answer names the leader if this broker is not (KIP-951).
+// By version:
 //
-// Brokers use the newest version among themselves (wire.ReplicaFetchVersion). A follower says who it is in ReplicaState, with
-// its broker epoch, from version 15 on. A request below that which claims to be a follower is INVALID_REQUEST: without a broker
-// epoch a stale follower could raise the high watermark (I19). Kafka accepts it.
+//   - 6 adds KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER instead.
+//   - 10 allows zstd. Older clients get UNSUPPORTED_COMPRESSION_TYPE for such batches.
+//   - 13 identifies topics by id (KIP-516), so a consumer gets UNKNOWN_TOPIC_ID if its topic was re-created.
+//   - 15 adds the follower's broker epoch (KIP-903). Unlike Kafka, Skiff requires it, because a stale follower could
+//     otherwise raise the high watermark (I19).
+//   - 16 adds leader hints (KIP-951).
 //
-// Batches of zstd below version 10 are UNSUPPORTED_COMPRESSION_TYPE. KAFKA_STORAGE_ERROR is NOT_LEADER_OR_FOLLOWER below
-// version 6, which does not know it.
-//
-// Left out: sessions for consumers (KIP-227), reading from followers (KIP-392), version 18, which has a field for followers only.
+// Not supported: sessions for consumers (KIP-227), fetching from followers (KIP-392), and version 18.
 var fetchAPI = api{
 	key:        1,
 	advertised: versions(4, wire.ReplicaFetchVersion),
 	served:     versions(4, wire.ReplicaFetchVersion),
-	largeFirst: true, // a follower of many partitions does not negotiate first
+	largeFirst: true, // followers skip ApiVersions and may fetch many partitions
 	early:      true,
 	detached:   true,
 	handle:     handled((*Server).fetch),
@@ -49,17 +49,17 @@ const (
 	topicIDFetchVersion = 13
 	// replicaStateVersion is the first version in which a follower can send its broker epoch (KIP-903).
 	replicaStateVersion = 15
-	// fetchHintsVersion is the first version whose answers say who leads instead (KIP-951).
+	// fetchHintsVersion is the first version with leader hints (KIP-951).
 	fetchHintsVersion = 16
-	// zstdFetchVersion is the first version of Fetch whose clients know zstd (KIP-110).
+	// zstdFetchVersion is the first version that allows zstd (KIP-110).
 	zstdFetchVersion = 10
-	// storageErrorVersion is the first version that knows KAFKA_STORAGE_ERROR.
+	// storageErrorVersion is the first version with KAFKA_STORAGE_ERROR.
 	storageErrorVersion = 6
-	// fetchWaitMax bounds MaxWaitMillis. An answer without records is always legal, and clients wait for half a second by default.
+	// fetchWaitMax caps MaxWaitMillis. An early empty response is always valid, and the clients' default is only 500
+	// ms.
 	fetchWaitMax = time.Minute
 )
 
-// fetch reads records, and waits for them.
 func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := newResponse[*kmsg.FetchResponse](req)
@@ -95,7 +95,7 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 	return resp, nil
 }
 
-// hintConsumers names the leaders of the partitions that this broker does not lead. outs are the answers for the partitions.
+// hintConsumers adds leader hints for the partitions that this broker does not lead. outs is parallel to partitions.
 func (s *Server) hintConsumers(listener string, partitions []replica.FetchPartition, outs []*kmsg.FetchResponseTopicPartition, resp *kmsg.FetchResponse) {
 	hints := s.leaderHints(listener)
 	for i, out := range outs {
@@ -108,8 +108,8 @@ func (s *Server) hintConsumers(listener string, partitions []replica.FetchPartit
 	}
 }
 
-// fillAll reads the partitions and waits for records. It gets what it needs of the request and not the request itself: a parked
-// request of 4 MiB would otherwise stay in memory for as long as its client likes.
+// fillAll reads the partitions, waiting for records if necessary. It does not take the decoded request, so that a large
+// request can be garbage collected during the wait.
 func (s *Server) fillAll(ctx context.Context, ask replica.FetchRequest, outs []*kmsg.FetchResponseTopicPartition, version int16) {
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
@@ -119,14 +119,14 @@ func (s *Server) fillAll(ctx context.Context, ask replica.FetchRequest, outs []*
 	}
 }
 
-// fetchSlot is one partition of a Fetch request, and its entry in the answer.
+// fetchSlot pairs one partition of a Fetch request with its response entry.
 type fetchSlot struct {
 	topic *kmsg.FetchRequestTopic
 	in    *kmsg.FetchRequestTopicPartition
 	out   *kmsg.FetchResponseTopicPartition
 }
 
-// prepareFetchResponse fills resp with an entry for each partition of req, and returns them side by side.
+// prepareFetchResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
 	var slots []fetchSlot
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
@@ -144,7 +144,8 @@ func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fe
 	return slots
 }
 
-// newFetched returns an answer without records. They are empty, not null: librdkafka takes a length of -1 for a broken answer.
+// newFetched returns a response entry without records. The records are empty rather than null, because librdkafka
+// rejects a length of -1.
 func newFetched(partition int32, isolation int8) kmsg.FetchResponseTopicPartition {
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.Partition = partition
@@ -156,8 +157,8 @@ func newFetched(partition int32, isolation int8) kmsg.FetchResponseTopicPartitio
 	return p
 }
 
-// fetchRequest translates what can be asked of the replicas, and returns the slots in the same order. Partitions that do not
-// exist get their error at once.
+// fetchRequest converts a request for the replica manager and returns the matching slots. Unknown partitions get their
+// error here and are left out.
 func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetchSlot) (replica.FetchRequest, []fetchSlot) {
 	maxBytes := clamp(req.MaxBytes, s.limits.FetchBytesMax)
 	ask := replica.FetchRequest{
@@ -172,14 +173,14 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 		ask.ReplicaID, ask.ReplicaEpoch = req.ReplicaState.ID, req.ReplicaState.Epoch
 	}
 	if ask.ReplicaID < 0 {
-		ask.ReplicaID = replica.ConsumerReplicaID // Kafka's debugging consumer (-2) reads as any other
+		ask.ReplicaID = replica.ConsumerReplicaID // treat Kafka's debugging consumer (-2) as a normal one
 	}
 	var asked []fetchSlot
 	for _, slot := range slots {
 		id, code := slot.find(find, req.Version)
 		if code != 0 {
 			slot.out.ErrorCode = code
-			ask.MaxWait = 0 // an error is news: a follower that is ahead of our metadata asks again in a moment
+			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
 			continue
 		}
 		asked = append(asked, slot)
@@ -193,12 +194,12 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 		})
 	}
 	if find.img != nil && len(asked) > find.img.NumPartitions() {
-		ask.MaxWait = 0 // it names partitions twice, which no client does: what it costs must not stay in memory
+		ask.MaxWait = 0 // the request has duplicates; do not let it hold memory while waiting
 	}
 	return ask, asked
 }
 
-// find looks the partition up by what the version names it by.
+// find looks up the partition by topic id or name, depending on the version.
 func (f fetchSlot) find(find finder, version int16) (fsm.PartitionID, int16) {
 	if version >= topicIDFetchVersion {
 		return find.byID(f.topic.TopicID, f.in.Partition)
@@ -227,7 +228,7 @@ func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
 	return nil
 }
 
-// fillFetched writes what was read into the answer.
+// fillFetched copies a read result into its response entry.
 func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.FetchResult, version int16) {
 	out.HighWatermark, out.LastStableOffset, out.LogStartOffset = r.HighWatermark, r.LastStableOffset, r.LogStartOffset
 	if r.Err != nil {
@@ -247,7 +248,7 @@ func (s *Server) fillFetched(out *kmsg.FetchResponseTopicPartition, r replica.Fe
 	}
 }
 
-// fetchCode replaces a code that the version does not know.
+// fetchCode replaces an error code that the request's version does not support.
 func fetchCode(code, version int16) int16 {
 	if code == kerr.KafkaStorageError.Code && version < storageErrorVersion {
 		return kerr.NotLeaderForPartition.Code
@@ -255,12 +256,12 @@ func fetchCode(code, version int16) int16 {
 	return code
 }
 
-// holdsZstd tells whether any of the batches is compressed with zstd.
+// holdsZstd reports whether any of the batches is compressed with zstd.
 func holdsZstd(batches []byte) bool {
 	for len(batches) > 0 {
 		h, err := recordbatch.Parse(batches)
 		if err != nil || h.Size() > int64(len(batches)) {
-			return false // the client checks what it reads
+			return false // the client will detect the corrupt batch
 		}
 		if h.Codec() == recordbatch.CodecZstd {
 			return true
@@ -270,7 +271,7 @@ func holdsZstd(batches []byte) bool {
 	return false
 }
 
-// untilDraining returns ctx, ended when the server begins to stop: what waits for news answers with what there is.
+// untilDraining returns a context that is also canceled when shutdown begins, so that long polls return early.
 func (s *Server) untilDraining(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(s.draining, cancel)
@@ -280,7 +281,7 @@ func (s *Server) untilDraining(ctx context.Context) (context.Context, context.Ca
 	}
 }
 
-// clamp brings a number of bytes that a client chose into 0..limit.
+// clamp limits a client-supplied byte count to the range 0 to limit.
 func clamp(n int32, limit int) int {
 	return min(max(int(n), 0), limit, math.MaxInt32)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// fetchOf is a Fetch request of one partition, which names the topic by name and by id.
+// fetchOf returns a Fetch request for one partition, with both the topic name and id set.
 func fetchOf(topic string, id byte, partition int32, offset int64) *kmsg.FetchRequest {
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, offset, 1<<20
@@ -67,7 +67,7 @@ func TestFetchReads(t *testing.T) {
 	})
 }
 
-// TestFetchOfNothingIsEmptyNotNull: librdkafka calls a length of -1 a broken answer.
+// librdkafka rejects a records length of -1.
 func TestFetchOfNothingIsEmptyNotNull(t *testing.T) {
 	for _, version := range []int16{4, 11, 12} {
 		req := fetchOf("foo", 7, 0, 0)
@@ -122,7 +122,7 @@ func TestFetchIsolation(t *testing.T) {
 	}
 }
 
-// TestFollowersSayWhichIncarnationTheyAre: a fetch that raises the high watermark names its broker epoch (I19).
+// I19: a fetch that can raise the high watermark must carry a broker epoch.
 func TestFollowersSayWhichIncarnationTheyAre(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.replicas.fetch = func(_ context.Context, req replica.FetchRequest) []replica.FetchResult {
@@ -191,7 +191,7 @@ func TestFetchBoundsWhatClientsAskFor(t *testing.T) {
 	}
 }
 
-// TestFetchParks: a long poll ends with the first records, and not before.
+// A long poll returns as soon as records arrive, and not before.
 func TestFetchParks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -223,7 +223,7 @@ func TestFetchParks(t *testing.T) {
 	})
 }
 
-// TestConsumerThatLeavesEndsItsWait: a parked fetch does not outlive its client.
+// A waiting fetch must stop when its client disconnects.
 func TestConsumerThatLeavesEndsItsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -251,7 +251,7 @@ func TestConsumerThatLeavesEndsItsWait(t *testing.T) {
 	})
 }
 
-// TestWatchingDoesNotEatTheNextRequest: while a fetch is parked, a second request may arrive.
+// The disconnect watcher must not consume bytes of a pipelined request.
 func TestWatchingDoesNotEatTheNextRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)

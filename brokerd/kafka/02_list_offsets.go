@@ -10,14 +10,17 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// ListOffsets, key 2, versions 1 to 10: the offset of the first record at or after a time.
+// ListOffsets, key 2, versions 1 to 10: returns the offset of the first record at or after a timestamp, or -1 if no
+// record matches. Negative timestamps are special:
 //
-// -1 is the latest offset (the high watermark; with read_committed the last stable offset), -2 the earliest, -3, from version 7
-// on, the record with the greatest timestamp. -4 (version 8) and -5 (version 9) belong to tiered storage: as in Kafka without it,
-// the earliest offset on local disks is the earliest one, and there is no latest offset in tiered storage. Other negative times
-// are UNSUPPORTED_VERSION. No such record is offset -1 without an error. A partition that occurs twice is INVALID_REQUEST.
+//	-1  the high watermark, or the last stable offset with read_committed
+//	-2  the log start offset
+//	-3  the record with the largest timestamp (from version 7)
+//	-4  the earliest local offset (from version 8); without tiered storage, the same as -2
+//	-5  the latest tiered offset (from version 9); without tiered storage, always -1
 //
-// A new leader that does not know the high watermark yet answers OFFSET_NOT_AVAILABLE, below version 5 LEADER_NOT_AVAILABLE.
+// Other negative values get UNSUPPORTED_VERSION, and a duplicate partition gets INVALID_REQUEST. A new leader returns
+// OFFSET_NOT_AVAILABLE until its high watermark has caught up (KIP-207), or LEADER_NOT_AVAILABLE before version 5.
 var listOffsetsAPI = api{
 	key:        2,
 	advertised: versions(1, 10),
@@ -27,30 +30,29 @@ var listOffsetsAPI = api{
 }
 
 const (
-	// timestampEarliestLocal asks for the earliest offset that is not only in tiered storage (KIP-405).
+	// timestampEarliestLocal asks for the earliest offset on local disk (KIP-405).
 	timestampEarliestLocal = -4
 	// timestampLatestTiered asks for the latest offset in tiered storage (KIP-1005).
 	timestampLatestTiered = -5
 )
 
 const (
-	// maxTimestampVersion is the first version that knows the timestamp -3 (KIP-734).
+	// maxTimestampVersion is the first version that supports the timestamp -3 (KIP-734).
 	maxTimestampVersion = 7
-	// earliestLocalVersion is the first version that knows [timestampEarliestLocal].
+	// earliestLocalVersion is the first version that supports [timestampEarliestLocal].
 	earliestLocalVersion = 8
-	// latestTieredVersion is the first version that knows [timestampLatestTiered].
+	// latestTieredVersion is the first version that supports [timestampLatestTiered].
 	latestTieredVersion = 9
-	// offsetNotAvailableVersion is the first version that knows OFFSET_NOT_AVAILABLE.
+	// offsetNotAvailableVersion is the first version that supports OFFSET_NOT_AVAILABLE.
 	offsetNotAvailableVersion = 5
 )
 
-// topicPartition names a partition as clients do.
+// topicPartition identifies a partition by topic name.
 type topicPartition struct {
 	topic     string
 	partition int32
 }
 
-// listOffsets looks up one offset for each partition.
 func (s *Server) listOffsets(_ context.Context, _ *call, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := newResponse[*kmsg.ListOffsetsResponse](req)
@@ -75,7 +77,6 @@ func (s *Server) listOffsets(_ context.Context, _ *call, req *kmsg.ListOffsetsRe
 	return resp, nil
 }
 
-// listOffset looks up one offset.
 func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic string, p kmsg.ListOffsetsRequestTopicPartition, out *kmsg.ListOffsetsResponseTopicPartition) {
 	id, code := find.byName(topic, p.Partition)
 	if code != 0 {
@@ -103,7 +104,7 @@ func (s *Server) listOffset(find finder, req *kmsg.ListOffsetsRequest, topic str
 	}
 }
 
-// knowsTimestamp returns whether a timestamp has a meaning in a version of the request.
+// knowsTimestamp reports whether a timestamp is valid in a request version.
 func knowsTimestamp(timestamp int64, version int16) bool {
 	switch timestamp {
 	case replica.TimestampMax:
@@ -116,8 +117,8 @@ func knowsTimestamp(timestamp int64, version int16) bool {
 	return timestamp >= replica.TimestampEarliest
 }
 
-// withoutTiers returns the timestamp to look up where all records are on local disks. For [timestampLatestTiered] the look-up
-// only shows whether this broker leads the partition.
+// withoutTiers replaces the tiered storage timestamps with ordinary ones. For [timestampLatestTiered], the lookup only
+// verifies that this broker is the leader.
 func withoutTiers(timestamp int64) int64 {
 	if timestamp == timestampEarliestLocal || timestamp == timestampLatestTiered {
 		return replica.TimestampEarliest

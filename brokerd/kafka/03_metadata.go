@@ -11,20 +11,19 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Metadata, key 3, versions 0 to 13: brokers, topics, leaders, as this broker's image has them.
+// Metadata, key 3, versions 0 to 13: returns brokers, topics and partition leaders from this broker's image.
 //
-// All addresses are those of the listener that the request came in on; a broker that does not advertise it is not named.
-// Fenced brokers are not offered, and count as offline replicas, as do replicas in a log directory that is offline. The controller id is a broker that answers admin
-// requests, which every broker does: this one if it is unfenced, as in KRaft some live broker. A partition whose leader is
-// gone or has no such listener carries LEADER_NOT_AVAILABLE, or LISTENER_NOT_FOUND from version 6 on.
+// The response lists the unfenced brokers that advertise the request's listener. A replica counts as offline if its
+// broker is not listed or its log directory has failed. A partition whose leader is not listed gets
+// LEADER_NOT_AVAILABLE, or from version 6 LISTENER_NOT_FOUND if the leader is registered. For the controller id, see
+// adminBroker.
 //
-// An unknown topic is answered with UNKNOWN_TOPIC_OR_PARTITION. If the broker and the request allow it (from version 4 on the
-// request says so, before that it always does) it is created in the background; the client's next attempt finds it. A
-// request for all topics creates nothing.
+// An unknown topic is created if both the broker and the request allow it; before version 4 the request always does.
+// The response waits briefly for the result, and reports LEADER_NOT_AVAILABLE if the creation is still running. Kafka
+// returns UNKNOWN_TOPIC_OR_PARTITION here, which kafkajs does not retry.
 //
-// Topic ids are told from version 10 on, and asked for from version 12 on (KIP-516): before that a request by id is
-// INVALID_REQUEST, as in Kafka. Clients fetch by name all the same, because Fetch is advertised below version 13. Version 13
-// can tell clients to bootstrap anew (KIP-1102), which this broker never does.
+// Responses have topic ids from version 10, and requests may use them from version 12 (KIP-516). Skiff never sends the
+// REBOOTSTRAP_REQUIRED error of version 13 (KIP-1102).
 var metadataAPI = api{
 	key:        3,
 	advertised: versions(0, 13),
@@ -32,7 +31,6 @@ var metadataAPI = api{
 	handle:     handled((*Server).metadata),
 }
 
-// metadata answers from the image.
 func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) (kmsg.Response, error) {
 	resp, unknown := s.describeMetadata(c, req)
 	if len(unknown) == 0 || !s.config.AutoCreateTopics || req.Version >= 4 && !req.AllowAutoTopicCreation {
@@ -77,7 +75,7 @@ func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kms
 	return resp, unknown
 }
 
-// wantsAllTopics tells whether the request names no topics in the way that means all: version 0 had no null.
+// wantsAllTopics reports whether the request is for all topics: a null list, or an empty list in version 0.
 func wantsAllTopics(req *kmsg.MetadataRequest) bool {
 	if req.Version == 0 {
 		return len(req.Topics) == 0
@@ -101,13 +99,12 @@ type topicDescriber struct {
 	img      *fsm.Image
 	listener string
 	version  int16
-	// operations are asked for.
+	// operations is set if the client requested the authorized operations.
 	operations bool
-	// reachable remembers which brokers are offered on the listener, because every replica of every partition is looked up.
+	// reachable caches the result of offeredBrokers, because it is needed for every replica.
 	reachable map[int32]bool
 }
 
-// all describes all topics.
 func (d *topicDescriber) all() []kmsg.MetadataResponseTopic {
 	topics := make([]kmsg.MetadataResponseTopic, 0, d.img.NumTopics())
 	for t := range d.img.Topics() {
@@ -116,7 +113,7 @@ func (d *topicDescriber) all() []kmsg.MetadataResponseTopic {
 	return topics
 }
 
-// named describes the topics that were asked for, each once, and returns which ones could be created.
+// named describes each requested topic once. It also returns the unknown topics that could be created.
 func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg.MetadataResponseTopic, unknown []*controllerv1.CreatableTopic) {
 	topics = []kmsg.MetadataResponseTopic{}
 	type key struct {
@@ -146,7 +143,7 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 	return topics, unknown
 }
 
-// byName describes one topic; if there is none it tells whether one of that name could be created.
+// byName describes one topic. For an unknown topic, creatable reports whether the name allows auto-creation.
 func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, creatable bool) {
 	if t, ok := d.img.TopicByName(name); ok {
 		return d.topic(t), false
@@ -160,7 +157,7 @@ func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, crea
 	return m, !isInternalTopic(name)
 }
 
-// byID describes one topic; an unknown id is answered without a name.
+// byID describes one topic. The entry for an unknown id has no name.
 func (d *topicDescriber) byID(id fsm.UUID) kmsg.MetadataResponseTopic {
 	if t, ok := d.img.Topic(id); ok && d.version >= 12 {
 		return d.topic(t)
@@ -176,7 +173,7 @@ func (d *topicDescriber) byID(id fsm.UUID) kmsg.MetadataResponseTopic {
 	return m
 }
 
-// header is what is said of a topic without its partitions.
+// header returns a topic's entry without partitions.
 func (d *topicDescriber) header(name string) kmsg.MetadataResponseTopic {
 	m := kmsg.NewMetadataResponseTopic()
 	m.Topic = kmsg.StringPtr(name)
@@ -188,7 +185,6 @@ func (d *topicDescriber) header(name string) kmsg.MetadataResponseTopic {
 	return m
 }
 
-// topic describes a topic that exists.
 func (d *topicDescriber) topic(t *fsm.Topic) kmsg.MetadataResponseTopic {
 	m := d.header(t.Name())
 	m.TopicID = t.ID()
@@ -199,7 +195,6 @@ func (d *topicDescriber) topic(t *fsm.Topic) kmsg.MetadataResponseTopic {
 	return m
 }
 
-// partition describes one partition.
 func (d *topicDescriber) partition(id int32, p fsm.Partition) kmsg.MetadataResponseTopicPartition {
 	m := kmsg.NewMetadataResponseTopicPartition()
 	m.Partition, m.Leader, m.LeaderEpoch = id, p.Leader, p.LeaderEpoch
@@ -216,7 +211,7 @@ func (d *topicDescriber) partition(id int32, p fsm.Partition) kmsg.MetadataRespo
 	return m
 }
 
-// serves tells whether the log directory that a broker has its replica in is online.
+// serves reports whether a broker's replica is in an online log directory.
 func (d *topicDescriber) serves(id int32, p *fsm.Partition) bool {
 	if len(p.Directories) == 0 {
 		return true
@@ -225,7 +220,7 @@ func (d *topicDescriber) serves(id int32, p *fsm.Partition) bool {
 	return ok && b.Online(p.DirectoryOf(id))
 }
 
-// leaderError is what is wrong with a leader that clients cannot reach.
+// leaderError returns the error code for a leader that the client cannot reach.
 func (d *topicDescriber) leaderError(leader int32) int16 {
 	if _, registered := d.img.Broker(leader); registered && d.version >= 6 {
 		return kerr.ListenerNotFound.Code
@@ -233,7 +228,7 @@ func (d *topicDescriber) leaderError(leader int32) int16 {
 	return kerr.LeaderNotAvailable.Code
 }
 
-// offered tells whether a broker is one that clients are told of.
+// offered reports whether the response lists a broker.
 func (d *topicDescriber) offered(id int32) bool {
 	if d.reachable == nil {
 		d.reachable = map[int32]bool{}

@@ -15,7 +15,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// metadataFor asks for topics by name.
+// metadataFor returns a Metadata request for the named topics.
 func metadataFor(names ...string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
@@ -49,7 +49,6 @@ func TestMetadataNamesBrokersAndLeaders(t *testing.T) {
 	})
 }
 
-// TestMetadataUsesTheRequestsListener: each listener is answered in its own addresses.
 func TestMetadataUsesTheRequestsListener(t *testing.T) {
 	ts := newTestServer(t, nil)
 	c := wire.NewConn(ts.pipe("INSIDE"), wire.Options{})
@@ -135,7 +134,7 @@ func TestMetadataOfUnknownTopics(t *testing.T) {
 	}
 }
 
-// TestMetadataByTopicID: from version 12 on (KIP-516); an unknown id is answered without a name.
+// Lookups by id work from version 12 (KIP-516). The entry for an unknown id has no name.
 func TestMetadataByTopicID(t *testing.T) {
 	ts := newTestServer(t, nil)
 	foo, ok := ts.image().TopicByName("foo")
@@ -177,7 +176,7 @@ func TestMetadataTellsOperationsOnlyWhenAsked(t *testing.T) {
 		t.Fatalf("not asked: %d, %d", resp.AuthorizedOperations, resp.Topics[0].AuthorizedOperations)
 	}
 	req.IncludeClusterAuthorizedOperations, req.IncludeTopicAuthorizedOperations = true, true
-	// What Apache Kafka answers without an authorizer.
+	// These are the values that Kafka returns without an authorizer.
 	if resp := ask[*kmsg.MetadataResponse](t, ts, req, 8); resp.AuthorizedOperations != 8096 || resp.Topics[0].AuthorizedOperations != 3576 {
 		t.Fatalf("asked: %d, %d", resp.AuthorizedOperations, resp.Topics[0].AuthorizedOperations)
 	}
@@ -210,7 +209,7 @@ func TestMetadataAutoCreates(t *testing.T) {
 				if tt.want > 0 {
 					wantCode = kerr.LeaderNotAvailable.Code
 				}
-				for range 3 { // two of them while the first is in flight
+				for range 3 { // the last two arrive while the creation is in flight
 					req := metadataFor("new", "bad/name", "foo")
 					req.AllowAutoTopicCreation = tt.allowed
 					req.SetVersion(tt.version)
@@ -238,7 +237,6 @@ func TestMetadataAutoCreates(t *testing.T) {
 	}
 }
 
-// TestAllTopicsCreatesNothing: a list of everything is no wish for anything.
 func TestAllTopicsCreatesNothing(t *testing.T) {
 	ts := newTestServer(t, func(c *Config) { c.AutoCreateTopics = true })
 	ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
@@ -249,7 +247,6 @@ func TestAllTopicsCreatesNothing(t *testing.T) {
 	ask[*kmsg.MetadataResponse](t, ts, metadataFor("foo"), 9)
 }
 
-// TestAutoCreateIsBounded: names in flight have a limit (I20).
 func TestAutoCreateIsBounded(t *testing.T) {
 	ts := newTestServer(t, nil)
 	topics := make([]*controllerv1.CreatableTopic, autoCreateNamesMax+10)

@@ -11,11 +11,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// OffsetCommit, key 8, versions 1 to 8: a consumer says how far it is. It is answered when the in-sync replicas have the offsets.
+// OffsetCommit, key 8, versions 1 to 8: stores a consumer's offsets. It responds once the in-sync replicas have them.
 //
-// The retention that versions 2 to 4 carry is honoured, as in Kafka. An offset belongs to the topic, not to its name: after a
-// topic was deleted and created anew nothing is committed for it. Left out: version 9, which is of the new group protocol (KIP-848),
-// and version 10 with topic ids.
+// The retention time of versions 2 to 4 is honored, as in Kafka. Offsets are stored with the topic id, so a re-created
+// topic starts without any. Not supported: version 9 (KIP-848) and version 10 (topic ids).
 var offsetCommitAPI = api{
 	key:        8,
 	advertised: versions(1, 8),
@@ -23,8 +22,8 @@ var offsetCommitAPI = api{
 	handle:     handled((*Server).offsetCommit),
 }
 
-// offsetCommit gives the coordinator what is of partitions that there are. An offset of another one would wait for it, and be skipped
-// to when the topic gets it.
+// offsetCommit passes only existing partitions to the coordinator. An offset for a future partition would make
+// consumers skip its first records.
 func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	known, unknown := *req, *req
@@ -53,7 +52,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 	return resp, nil
 }
 
-// committable parts what is asked of one topic by whether the metadata has the partition. What is there has the id of the topic.
+// committable splits one topic of the request into existing and unknown partitions, and fills in the topic id.
 func committable(img *fsm.Image, t kmsg.OffsetCommitRequestTopic) (there, gone kmsg.OffsetCommitRequestTopic) {
 	there, gone = t, t
 	there.Partitions, gone.Partitions = nil, nil

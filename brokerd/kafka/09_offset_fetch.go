@@ -9,10 +9,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// OffsetFetch, key 9, versions 1 to 8 (version 8 asks for several groups at once): the offsets that groups have committed.
+// OffsetFetch, key 9, versions 1 to 8: returns committed offsets.
 //
-// What was never committed is at offset -1, and the client begins where its reset policy says. RequireStable changes nothing: there are
-// no transactions, so that no offset is pending. Left out: versions 9 and 10, as of OffsetCommit.
+// A partition without one gets offset -1, and the client applies auto.offset.reset. RequireStable has no effect,
+// because there are no transactions. Not supported: version 9 (KIP-848) and version 10 (topic ids).
 var offsetFetchAPI = api{
 	key:        9,
 	advertised: versions(1, 8),
@@ -23,7 +23,7 @@ var offsetFetchAPI = api{
 // severalGroupsVersion is the first version of OffsetFetch that asks for several groups (KIP-709).
 const severalGroupsVersion = 8
 
-// offsetFetch asks the coordinator about one group after the other, always in the form of the newer versions.
+// offsetFetch queries the coordinator for one group at a time. It converts older requests to the format of version 8.
 func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.OffsetFetchResponse](req)
 	if req.Version >= severalGroupsVersion {
@@ -38,7 +38,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 		return resp, nil
 	}
 	asked := kmsg.OffsetFetchRequestGroup{Group: req.Group}
-	if req.Topics != nil || req.Version < 2 { // version 1 has no way to ask for all
+	if req.Topics != nil || req.Version < 2 { // version 1 cannot request all topics
 		asked.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	}
 	for _, t := range req.Topics {
@@ -47,7 +47,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 	found := s.fetchOffsets(ctx, c, asked)
 	resp.ErrorCode = found.ErrorCode
 	resp.Topics = []kmsg.OffsetFetchResponseTopic{}
-	if found.ErrorCode != 0 && req.Version < 2 { // version 1 has errors of partitions only
+	if found.ErrorCode != 0 && req.Version < 2 { // version 1 has no top-level error code
 		found.Topics = refusedOffsets(asked, found.ErrorCode)
 	}
 	for _, t := range found.Topics {
@@ -61,7 +61,6 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 	return resp, nil
 }
 
-// fetchOffsets asks the coordinator of one group.
 func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	img := s.config.Image()
 	var seen repeats[fsm.PartitionID]
@@ -75,7 +74,7 @@ func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFet
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{asked}
 	found := s.groupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
-	if asked.Topics == nil { // of all that there is, what is of topics that there are
+	if asked.Topics == nil { // all offsets were requested: omit those of deleted topics
 		found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			id := topicID(img, t.Topic)
 			return id == fsm.UUID{} || t.TopicID != fsm.UUID{} && t.TopicID != id
@@ -84,7 +83,7 @@ func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFet
 	return found
 }
 
-// refusedOffsets gives an error to each partition that was asked about.
+// refusedOffsets sets an error code on every requested partition.
 func refusedOffsets(asked kmsg.OffsetFetchRequestGroup, code int16) []kmsg.OffsetFetchResponseGroupTopic {
 	var topics []kmsg.OffsetFetchResponseGroupTopic
 	for _, t := range asked.Topics {

@@ -11,13 +11,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// FindCoordinator, key 10, versions 0 to 4 (version 4 asks for several keys at once).
+// FindCoordinator, key 10, versions 0 to 4: returns the leader of a group's partition of __consumer_offsets.
 //
-// The coordinator of a group is the leader of its partition of __consumer_offsets. The first request has that topic made, and waits for
-// it for a while; as long as there is no leader the answer is COORDINATOR_NOT_AVAILABLE, after which clients ask again.
+// The first request creates that topic and waits for it. While the partition has no leader, clients get
+// COORDINATOR_NOT_AVAILABLE and retry.
 //
-// Transactions are refused with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because clients would ask again for ever after
-// anything softer.
+// Transactional clients get TRANSACTIONAL_ID_AUTHORIZATION_FAILED, because they would retry other errors forever.
 var findCoordinatorAPI = api{
 	key:        10,
 	advertised: versions(0, 4),
@@ -34,7 +33,6 @@ const (
 // severalCoordinatorsVersion is the first version that asks for several keys (KIP-699).
 const severalCoordinatorsVersion = 4
 
-// findCoordinator looks each key up.
 func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.FindCoordinatorResponse](req)
 	img := s.config.Image()
@@ -60,7 +58,7 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoo
 	return resp, nil
 }
 
-// coordinator is the broker that coordinates a group, or says why there is none.
+// coordinator returns the response entry for one key.
 func (s *Server) coordinator(img *fsm.Image, listener string, coordinatorType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	found := kmsg.NewFindCoordinatorResponseCoordinator()
 	found.NodeID, found.Port = -1, -1

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// JoinGroup, key 11, versions 0 to 9: a client becomes a member of a group, or a member asks for a rebalance. It is answered when the group has
-// its next generation; brokerd/group/state tells how that comes about.
+// JoinGroup, key 11, versions 0 to 9: joins or rejoins a group. It responds when the next generation starts. The
+// protocol is in group/state/join.go.
 var joinGroupAPI = api{
 	key:        11,
 	advertised: versions(0, 9),
@@ -15,7 +15,6 @@ var joinGroupAPI = api{
 	handle:     handled((*Server).joinGroup),
 }
 
-// joinGroup asks the coordinator.
 func (s *Server) joinGroup(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) (kmsg.Response, error) {
 	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Heartbeat, key 12, versions 0 to 4: a member is there, and hears of a rebalance.
+// Heartbeat, key 12, versions 0 to 4: extends a member's session and notifies it of a rebalance.
 var heartbeatAPI = api{
 	key:        12,
 	advertised: versions(0, 4),
@@ -14,7 +14,6 @@ var heartbeatAPI = api{
 	handle:     handled((*Server).heartbeat),
 }
 
-// heartbeat asks the coordinator.
 func (s *Server) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) (kmsg.Response, error) {
 	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// LeaveGroup, key 13, versions 0 to 5 (version 3 names several members at once): members go, and need not be waited for.
+// LeaveGroup, key 13, versions 0 to 5: removes members without waiting for their sessions to expire.
 var leaveGroupAPI = api{
 	key:        13,
 	advertised: versions(0, 5),
@@ -14,7 +14,6 @@ var leaveGroupAPI = api{
 	handle:     handled((*Server).leaveGroup),
 }
 
-// leaveGroup asks the coordinator.
 func (s *Server) leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) (kmsg.Response, error) {
 	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// SyncGroup, key 14, versions 0 to 5: the leader of a group brings the assignment of the new generation, and each member gets its own.
+// SyncGroup, key 14, versions 0 to 5: the group leader submits the assignments, and each member receives its own.
 var syncGroupAPI = api{
 	key:        14,
 	advertised: versions(0, 5),
@@ -14,7 +14,6 @@ var syncGroupAPI = api{
 	handle:     handled((*Server).syncGroup),
 }
 
-// syncGroup asks the coordinator.
 func (s *Server) syncGroup(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) (kmsg.Response, error) {
 	return s.groupRequest(ctx, c, req.Group, req), nil
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeGroups, key 15, versions 0 to 6: the members of groups, and what they were assigned.
+// DescribeGroups, key 15, versions 0 to 6: returns the members of groups and their assignments.
 //
-// A group that there is not is Dead below version 6, and GROUP_ID_NOT_FOUND from then on (KIP-1043).
+// An unknown group is reported as Dead up to version 5, and as GROUP_ID_NOT_FOUND from version 6 (KIP-1043).
 var describeGroupsAPI = api{
 	key:        15,
 	advertised: versions(0, 6),
@@ -16,10 +16,9 @@ var describeGroupsAPI = api{
 	handle:     handled((*Server).describeGroups),
 }
 
-// groupOperations is what everybody may do with a group while there are no ACLs.
+// groupOperations are the authorized operations on a group. Without an authorizer, all are allowed.
 const groupOperations int32 = opRead | opDelete | opDescribe | opDescribeConfigs | opAlterConfigs
 
-// describeGroups asks about one group after the other.
 func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeGroupsResponse](req)
 	resp.Groups = []kmsg.DescribeGroupsResponseGroup{}

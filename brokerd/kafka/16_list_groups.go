@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ListGroups, key 16, versions 0 to 5: the groups that this broker coordinates. Clients ask every broker.
+// ListGroups, key 16, versions 0 to 5: lists the groups that this broker coordinates. Clients send it to every broker.
 var listGroupsAPI = api{
 	key:        16,
 	advertised: versions(0, 5),
@@ -14,7 +14,6 @@ var listGroupsAPI = api{
 	handle:     handled((*Server).listGroups),
 }
 
-// listGroups asks the coordinator.
 func (s *Server) listGroups(ctx context.Context, _ *call, req *kmsg.ListGroupsRequest) (kmsg.Response, error) {
 	return s.config.Groups.List(ctx, req), nil
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// ApiVersions, key 18, versions 0 to 4: what this broker serves.
+// ApiVersions, key 18, versions 0 to 4: lists the supported APIs. Most clients send it first.
 //
-// The first request of almost every client. A version that we do not know is answered in version 0 with error 35 and the
-// whole table, and its body is never looked at (KIP-511): newer versions may have any fields in it, and some do. From version
-// 3 on the client names its software, and a name that could not be a metric's label is INVALID_REQUEST, as in Kafka.
+// A request with an unknown version is not decoded. It gets a version 0 response with UNSUPPORTED_VERSION and the full
+// list, so that the client can retry (KIP-511).
 //
-// From version 3 on the answer lists the features of the broker and of the cluster, see [Server.features].
+// From version 3, the request has the client's software name, which must match softwareName, and the response lists
+// features; see [Server.features].
 var apiVersionsAPI = api{
 	key:        18,
 	advertised: versions(0, 4),
@@ -25,10 +25,9 @@ var apiVersionsAPI = api{
 	handle:     handled((*Server).apiVersions),
 }
 
-// softwareName is what KIP-511 allows for ClientSoftwareName and ClientSoftwareVersion.
+// softwareName matches valid values of ClientSoftwareName and ClientSoftwareVersion (KIP-511).
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?$`)
 
-// apiVersions answers with the table.
 func (s *Server) apiVersions(_ context.Context, _ *call, req *kmsg.ApiVersionsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.ApiVersionsResponse](req)
 	if req.Version >= 3 && !(softwareName.MatchString(req.ClientSoftwareName) && softwareName.MatchString(req.ClientSoftwareVersion)) {
@@ -40,7 +39,7 @@ func (s *Server) apiVersions(_ context.Context, _ *call, req *kmsg.ApiVersionsRe
 	return resp, nil
 }
 
-// apiVersionsFallback answers an ApiVersions request of a version that is not served.
+// apiVersionsFallback returns the response to an unsupported ApiVersions version.
 func (s *Server) apiVersionsFallback() kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse() // version 0
 	resp.ErrorCode = kerr.UnsupportedVersion.Code
@@ -48,12 +47,11 @@ func (s *Server) apiVersionsFallback() kmsg.Response {
 	return resp
 }
 
-// isUnknownApiVersions tells whether h asks for ApiVersions in a version that is not served.
+// isUnknownApiVersions reports whether h is an ApiVersions request with an unsupported version.
 func isUnknownApiVersions(h wire.RequestHeader) bool {
 	return h.Key == apiVersionsAPI.key && !apiVersionsAPI.served.Contains(h.Version)
 }
 
-// advertised returns the table in the form of the answer.
 func (s *Server) advertised() []kmsg.ApiVersionsResponseApiKey {
 	keys := make([]kmsg.ApiVersionsResponseApiKey, 0, len(s.apis))
 	for _, a := range s.apis {

@@ -53,7 +53,7 @@ func documentedVersions(t *testing.T) map[int16]wire.VersionRange {
 	return table
 }
 
-// checkDocumented compares what clients are offered with the table in the documentation.
+// checkDocumented compares the advertised versions with docs/protocol.md.
 func checkDocumented(t *testing.T, got []kmsg.ApiVersionsResponseApiKey) {
 	t.Helper()
 	want := documentedVersions(t)
@@ -68,21 +68,20 @@ func checkDocumented(t *testing.T, got []kmsg.ApiVersionsResponseApiKey) {
 	}
 }
 
-// TestNeverAdvertised: clients begin a protocol when they see its key.
+// Clients start to use a protocol as soon as its API key is advertised.
 func TestNeverAdvertised(t *testing.T) {
 	for _, a := range allAPIs() {
 		if slices.Contains([]int16{68, 71, 72, 76, 77, 78, 79, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92}, a.key) {
 			t.Errorf("%s is advertised", kmsg.NameForKey(a.key))
 		}
 		if req := kmsg.RequestForKey(a.key); req == nil || req.MaxVersion() < a.served.Max {
-			t.Errorf("key %d: version %d is beyond the codec", a.key, a.served.Max)
+			t.Errorf("key %d: version %d is not supported by kmsg", a.key, a.served.Max)
 		}
 	}
 }
 
-// TestApiVersionsOfTheFuture sends what a client of a later Kafka would: a version nobody knows, with a body nobody can parse.
-// It must be answered in version 0, with error 35 and the whole table, so that the client can go on with a version it
-// finds there (KIP-511).
+// A future client sends an unknown version with a body that cannot be parsed. It must get a version 0 response with
+// UNSUPPORTED_VERSION and the full list (KIP-511).
 func TestApiVersionsOfTheFuture(t *testing.T) {
 	for _, version := range []int16{5, 9, 32767, -1} {
 		ts := newTestServer(t, nil)
@@ -94,7 +93,7 @@ func TestApiVersionsOfTheFuture(t *testing.T) {
 		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != len(allAPIs()) {
 			t.Fatalf("v%d: error %d, %d keys", version, resp.ErrorCode, len(resp.ApiKeys))
 		}
-		// The connection lives: the client tries again with what it found.
+		// The connection stays open, and the client retries with a supported version.
 		writeRaw(t, c, 18, 0, 78, "future", nil)
 		readRaw(t, c, resp, 78)
 		if resp.ErrorCode != 0 {
@@ -147,7 +146,7 @@ func rawRequest(key, version int16, correlationID int32, clientID string, body [
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(b))), b...)
 }
 
-// readRaw reads one answer.
+// readRaw reads one response.
 func readRaw(t *testing.T, c net.Conn, resp kmsg.Response, correlationID int32) {
 	t.Helper()
 	frame, err := wire.ReadFrame(c, 1<<20)

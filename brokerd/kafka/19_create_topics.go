@@ -10,14 +10,13 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// CreateTopics, key 19, versions 0 to 7: forwarded to the active controller, whatever broker the client chose.
+// CreateTopics, key 19, versions 0 to 7: creates topics. Any broker forwards it to the active controller.
 //
-// The answer waits until this broker's own image has the topics, or for the request's timeout; then it tells what was
-// committed. Each topic is judged alone. A name that occurs twice is INVALID_REQUEST, and stands once in the answer. If the
-// controller cannot be asked in time the answer is REQUEST_TIMED_OUT for each topic: as with Kafka the outcome may be
-// unknown, and a repetition answers TOPIC_ALREADY_EXISTS.
+// Each topic succeeds or fails separately; a duplicate name gets a single INVALID_REQUEST. The response waits until
+// this broker has applied the change; see awaitMetadata. After REQUEST_TIMED_OUT the outcome is unknown, as in Kafka,
+// so a retry can return TOPIC_ALREADY_EXISTS.
 //
-// From version 5 on the answer lists the topic's configs: those that the request set, and the defaults of the others.
+// From version 5 the response lists each topic's configs, including the defaults.
 var createTopicsAPI = api{
 	key:        19,
 	advertised: versions(0, 7),
@@ -25,7 +24,6 @@ var createTopicsAPI = api{
 	handle:     handled((*Server).createTopics),
 }
 
-// createTopics has topics created and waits until they are visible here.
 func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.CreateTopicsResponse](req)
 	resp.Topics = []kmsg.CreateTopicsResponseTopic{}
@@ -66,7 +64,7 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 	return resp, nil
 }
 
-// creatable translates one topic of the request.
+// creatable converts one requested topic to the controller's format.
 func creatable(t kmsg.CreateTopicsRequestTopic) *controllerv1.CreatableTopic {
 	c := &controllerv1.CreatableTopic{Name: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: int32(t.ReplicationFactor)}
 	for _, a := range t.ReplicaAssignment {
@@ -78,7 +76,7 @@ func creatable(t kmsg.CreateTopicsRequestTopic) *controllerv1.CreatableTopic {
 	return c
 }
 
-// createResult translates what the controller says of one topic, for which configs were asked.
+// createResult converts the controller's result for one topic to a response entry.
 func (s *Server) createResult(t *controllerv1.CreateTopicResult, asked []kmsg.CreateTopicsRequestTopicConfig) kmsg.CreateTopicsResponseTopic {
 	if e := t.GetError(); e != nil {
 		return createFailed(t.GetName(), controllerCode(e.GetCode()), e.GetMessage())
@@ -91,8 +89,8 @@ func (s *Server) createResult(t *controllerv1.CreateTopicResult, asked []kmsg.Cr
 	return m
 }
 
-// createdConfigs lists the configs of a new topic. They do not depend on whether the topic is visible here already, nor
-// on whether its creation was only rehearsed.
+// createdConfigs lists the configs of a new topic. It merges the request with the defaults, because after a dry run or
+// a timeout the topic is not in the image.
 func (s *Server) createdConfigs(asked []kmsg.CreateTopicsRequestTopicConfig) []kmsg.CreateTopicsResponseTopicConfig {
 	list := []kmsg.CreateTopicsResponseTopicConfig{}
 	img := s.config.Image()
@@ -103,7 +101,7 @@ func (s *Server) createdConfigs(asked []kmsg.CreateTopicsRequestTopicConfig) []k
 	for _, c := range asked {
 		set[c.Name] = c.Value
 	}
-	const none = "" // no topic has this name, so what is in force for it is what a topic has by default
+	const none = "" // no topic has this name, so it yields the defaults
 	for _, v := range topicconfig.All(img, s.config.Static, none) {
 		config := kmsg.NewCreateTopicsResponseTopicConfig()
 		config.Name, config.Value, config.Source = v.Key.Name, kmsg.StringPtr(v.Value), int8(v.Source)
@@ -115,7 +113,7 @@ func (s *Server) createdConfigs(asked []kmsg.CreateTopicsRequestTopicConfig) []k
 	return list
 }
 
-// createFailed is the answer for a topic that was not created.
+// createFailed returns the response entry for a topic that was not created.
 func createFailed(name string, code int16, message string) kmsg.CreateTopicsResponseTopic {
 	m := kmsg.NewCreateTopicsResponseTopic()
 	m.Topic, m.ErrorCode, m.ErrorMessage = name, code, messageOf(message)

@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// createRequest asks for topics of three partitions and two replicas.
+// createRequest returns a request for topics with three partitions and two replicas.
 func createRequest(names ...string) *kmsg.CreateTopicsRequest {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 10_000
@@ -30,7 +30,7 @@ func createRequest(names ...string) *kmsg.CreateTopicsRequest {
 	return req
 }
 
-// creates is a controller that creates what is asked for, at a metadata offset.
+// creates returns a fake CreateTopics that succeeds at the given metadata offset.
 func creates(offset int64) func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
 	return func(_ context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
 		resp := &controllerv1.CreateTopicsResponse{MetadataOffset: offset}
@@ -43,11 +43,11 @@ func creates(offset int64) func(context.Context, *controllerv1.CreateTopicsReque
 	}
 }
 
-// wantCreatedConfigs: the config that createRequest sets is the topic's, every other one a default.
+// wantCreatedConfigs checks that the config from createRequest is a topic override and that all others are defaults.
 func wantCreatedConfigs(t *testing.T, configs []kmsg.CreateTopicsResponseTopicConfig) {
 	t.Helper()
 	if len(configs) < 2 {
-		t.Fatalf("%d configs, want those by default, too", len(configs))
+		t.Fatalf("%d configs, want the defaults as well", len(configs))
 	}
 	for _, c := range configs {
 		own := c.Source == int8(kmsg.ConfigSourceDynamicTopicConfig)
@@ -148,7 +148,7 @@ func TestCreateTopicsRefusesRepeatedNames(t *testing.T) {
 	}
 }
 
-// TestCreatorReadsItsOwnWrite: the answer comes when this broker's image has the topic, or at the deadline.
+// The response waits until this broker's image has the topic, or until the deadline.
 func TestCreatorReadsItsOwnWrite(t *testing.T) {
 	tests := map[string]struct {
 		visibleAfter, want time.Duration

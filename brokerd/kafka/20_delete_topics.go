@@ -9,10 +9,10 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// DeleteTopics, key 20, versions 0 to 6: forwarded to the active controller, whatever broker the client chose.
+// DeleteTopics, key 20, versions 0 to 6: deletes topics. Any broker forwards it to the active controller.
 //
-// Version 6 names topics by name or by id. The answer waits as that of CreateTopics does. A topic that occurs twice in the
-// same form is INVALID_REQUEST and stands once in the answer; the controller judges the rest.
+// Version 6 accepts topic ids as well as names. A duplicate entry gets a single INVALID_REQUEST. The response waits
+// until this broker has applied the change.
 var deleteTopicsAPI = api{
 	key:        20,
 	advertised: versions(0, 6),
@@ -20,13 +20,12 @@ var deleteTopicsAPI = api{
 	handle:     handled((*Server).deleteTopics),
 }
 
-// deletable names a topic in a DeleteTopics request: both fields as the client sent them.
+// deletable is a topic name and id, as the client sent them.
 type deletable struct {
 	name string
 	id   [16]byte
 }
 
-// deleteTopics has topics deleted and waits until they are gone here.
 func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DeleteTopicsResponse](req)
 	resp.Topics = []kmsg.DeleteTopicsResponseTopic{}
@@ -68,7 +67,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 	return resp, nil
 }
 
-// deletables returns the topics of the request, which version 6 names in another field.
+// deletables returns the requested topics. Version 6 moved them to a different field.
 func deletables(req *kmsg.DeleteTopicsRequest) []deletable {
 	var list []deletable
 	for _, name := range req.TopicNames {
@@ -84,7 +83,7 @@ func deletables(req *kmsg.DeleteTopicsRequest) []deletable {
 	return list
 }
 
-// deleteResult translates what the controller says of one topic.
+// deleteResult converts the controller's result for one topic to a response entry.
 func deleteResult(t *controllerv1.DeleteTopicResult) kmsg.DeleteTopicsResponseTopic {
 	d := deletable{name: t.GetName()}
 	copy(d.id[:], t.GetTopicId())
@@ -94,7 +93,7 @@ func deleteResult(t *controllerv1.DeleteTopicResult) kmsg.DeleteTopicsResponseTo
 	return deleteFailed(d, 0, "")
 }
 
-// deleteFailed is the answer for a topic with an error, or with code 0 for one that was deleted.
+// deleteFailed returns a response entry with the given error code, which may be 0.
 func deleteFailed(d deletable, code int16, message string) kmsg.DeleteTopicsResponseTopic {
 	m := kmsg.NewDeleteTopicsResponseTopic()
 	m.TopicID, m.ErrorCode, m.ErrorMessage = d.id, code, messageOf(message)

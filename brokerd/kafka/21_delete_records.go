@@ -10,13 +10,16 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// DeleteRecords, key 21, versions 0 to 2: moves the start of partitions, so that records below an offset cannot be read any
-// more. Kafka Streams empties its repartition topics with it.
+// DeleteRecords, key 21, versions 0 to 2: advances the log start offset of partitions (KIP-107). Kafka Streams uses it
+// to purge its repartition topics.
 //
-// Only the leader of a partition answers. It waits until every live replica has moved its start, or until the timeout of the
-// request: REQUEST_TIMED_OUT then. Offset -1 is the high watermark. An offset above it is OFFSET_OUT_OF_RANGE, a topic that
-// is only compacted POLICY_VIOLATION, an internal topic INVALID_TOPIC_EXCEPTION. Before a restored cluster is confirmed,
-// every deletion is POLICY_VIOLATION.
+// Offset -1 means the high watermark. The leader responds when every live replica has advanced its start offset.
+// Errors:
+//
+//   - REQUEST_TIMED_OUT: a replica did not catch up in time.
+//   - OFFSET_OUT_OF_RANGE: the offset is above the high watermark.
+//   - POLICY_VIOLATION: the topic is only compacted, or a restore is not confirmed yet.
+//   - INVALID_TOPIC_EXCEPTION: the topic is internal.
 var deleteRecordsAPI = api{
 	key:        21,
 	advertised: versions(0, 2),
@@ -24,13 +27,12 @@ var deleteRecordsAPI = api{
 	handle:     handled((*Server).deleteRecords),
 }
 
-// deleteRecords moves the starts of the partitions that exist, and answers for all.
 func (s *Server) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := newResponse[*kmsg.DeleteRecordsResponse](req)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	var deletions []replica.RecordDeletion
-	var outs []*kmsg.DeleteRecordsResponseTopicPartition // side by side with deletions
+	var outs []*kmsg.DeleteRecordsResponseTopicPartition // parallel to deletions
 	for i, t := range req.Topics {
 		out := kmsg.NewDeleteRecordsResponseTopic()
 		out.Topic, out.Partitions = t.Topic, make([]kmsg.DeleteRecordsResponseTopicPartition, len(t.Partitions))

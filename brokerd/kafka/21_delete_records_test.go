@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// deletionOf is a DeleteRecords request of one partition.
+// deletionOf returns a DeleteRecords request for one partition.
 func deletionOf(topic string, partition int32, offset int64) *kmsg.DeleteRecordsRequest {
 	p := kmsg.NewDeleteRecordsRequestTopicPartition()
 	p.Partition, p.Offset = partition, offset
@@ -24,8 +24,7 @@ func deletionOf(topic string, partition int32, offset int64) *kmsg.DeleteRecords
 	return req
 }
 
-// TestDeleteRecordsAnswersForEachPartition: what exists is asked of the replicas, in one call, and each partition has its own
-// result.
+// Existing partitions go to the replica manager in one call, and each gets its own result.
 func TestDeleteRecordsAnswersForEachPartition(t *testing.T) {
 	eachVersion(t, deleteRecordsAPI.served, func(t *testing.T, version int16) {
 		ts := newTestServer(t, nil)

@@ -8,11 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// InitProducerId, key 22, versions 0 to 4: a producer id for an idempotent producer, with producer epoch 0.
+// InitProducerId, key 22, versions 0 to 4: issues an id, with producer epoch 0, to an idempotent producer.
 //
-// Ids come from blocks that the controller hands out, so none is given twice in the life of a cluster. A producer that wants
-// to raise its epoch (version 3) gets a new id, as in Kafka. While no block can be had the answer is
-// COORDINATOR_LOAD_IN_PROGRESS, and clients ask again. A transactional id is TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
+// Ids come from blocks that the controller allocates, so they are unique in the cluster. A request to bump the epoch
+// gets a new id, as in Kafka. If no block is available, the client gets COORDINATOR_LOAD_IN_PROGRESS and retries. A
+// transactional id gets TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
 var initProducerIDAPI = api{
 	key:        22,
 	advertised: versions(0, 4),
@@ -23,7 +23,6 @@ var initProducerIDAPI = api{
 // producerIDTimeout bounds the wait for a block of producer ids.
 const producerIDTimeout = 10 * time.Second
 
-// initProducerID gives out one id.
 func (s *Server) initProducerID(ctx context.Context, _ *call, req *kmsg.InitProducerIDRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.InitProducerIDResponse](req)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
@@ -39,7 +38,7 @@ func (s *Server) initProducerID(ctx context.Context, _ *call, req *kmsg.InitProd
 	defer cancel()
 	id, err := s.producerIDs.next(ctx)
 	if err != nil {
-		s.limited.Warn("no producer id to give out", "error", err)
+		s.limited.Warn("cannot allocate a producer id", "error", err)
 		resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		return resp, nil
 	}

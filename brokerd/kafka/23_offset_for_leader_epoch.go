@@ -8,10 +8,11 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// OffsetForLeaderEpoch, key 23, versions 2 to 4: where the records of a leader epoch end in this leader's log.
+// OffsetForLeaderEpoch, key 23, versions 2 to 4: returns the end offset of a leader epoch in the leader's log.
 //
-// Clients use it to find out that the log they read from was truncated, followers where theirs parts from the leader's. The
-// answer names the greatest leader epoch that is not above the one asked for, and -1 with -1 if there is none.
+// Consumers use it to detect truncation (KIP-320), and followers to find where their log diverges (KIP-101). The
+// response has the largest epoch that does not exceed the requested one. If no such epoch exists, epoch and offset are
+// -1.
 var offsetForLeaderEpochAPI = api{
 	key:        23,
 	advertised: versions(2, wire.ReplicaEpochVersion),
@@ -20,7 +21,6 @@ var offsetForLeaderEpochAPI = api{
 	handle:     handled((*Server).offsetForLeaderEpoch),
 }
 
-// offsetForLeaderEpoch looks up one leader epoch for each partition.
 func (s *Server) offsetForLeaderEpoch(_ context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) (kmsg.Response, error) {
 	find := s.finder()
 	resp := newResponse[*kmsg.OffsetForLeaderEpochResponse](req)
@@ -37,7 +37,6 @@ func (s *Server) offsetForLeaderEpoch(_ context.Context, _ *call, req *kmsg.Offs
 	return resp, nil
 }
 
-// epochEnd looks up one leader epoch.
 func (s *Server) epochEnd(find finder, topic string, p kmsg.OffsetForLeaderEpochRequestTopicPartition) kmsg.OffsetForLeaderEpochResponseTopicPartition {
 	out := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	out.Partition, out.LeaderEpoch, out.EndOffset = p.Partition, -1, -1

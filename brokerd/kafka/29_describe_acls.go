@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeAcls, key 29, versions 1 to 3: SECURITY_DISABLED, as of a Kafka without an authorizer. Access control entries are
-// kept by the quorum, and brokers do not obey them yet: a client must not be told of a protection that there is not.
+// DescribeAcls, key 29, versions 1 to 3: always returns SECURITY_DISABLED, like Kafka without an authorizer. The quorum
+// can store ACLs, but brokers do not enforce them yet, and listing them would suggest otherwise (ADR 0036).
 var describeACLsAPI = api{
 	key:        29,
 	advertised: versions(1, 3),
@@ -16,12 +16,11 @@ var describeACLsAPI = api{
 	handle:     handled((*Server).describeACLs),
 }
 
-// describeACLs refuses.
 func (s *Server) describeACLs(_ context.Context, _ *call, req *kmsg.DescribeACLsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeACLsResponse](req)
 	resp.ErrorCode, resp.ErrorMessage = kerr.SecurityDisabled.Code, kmsg.StringPtr(noAuthorizer)
 	return resp, nil
 }
 
-// noAuthorizer is what every request about access control entries is told.
-const noAuthorizer = "this broker has no authorizer; `skiff acl` keeps access control entries, which nobody obeys yet"
+// noAuthorizer is the error message for all ACL requests.
+const noAuthorizer = "this broker has no authorizer; `skiff acl` can store ACLs, but they are not enforced yet"

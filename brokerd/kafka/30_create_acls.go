@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// CreateAcls, key 30, versions 1 to 3: SECURITY_DISABLED for each entry, as of a Kafka without an authorizer. See DescribeAcls.
+// CreateAcls, key 30, versions 1 to 3: returns SECURITY_DISABLED for each entry. See DescribeAcls.
 var createACLsAPI = api{
 	key:        30,
 	advertised: versions(1, 3),
@@ -15,7 +15,6 @@ var createACLsAPI = api{
 	handle:     handled((*Server).createACLs),
 }
 
-// createACLs refuses each entry.
 func (s *Server) createACLs(_ context.Context, _ *call, req *kmsg.CreateACLsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.CreateACLsResponse](req)
 	for range req.Creations {

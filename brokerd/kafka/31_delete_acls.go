@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DeleteAcls, key 31, versions 1 to 3: SECURITY_DISABLED for each filter, as of a Kafka without an authorizer. See DescribeAcls.
+// DeleteAcls, key 31, versions 1 to 3: returns SECURITY_DISABLED for each filter. See DescribeAcls.
 var deleteACLsAPI = api{
 	key:        31,
 	advertised: versions(1, 3),
@@ -15,7 +15,6 @@ var deleteACLsAPI = api{
 	handle:     handled((*Server).deleteACLs),
 }
 
-// deleteACLs refuses each filter.
 func (s *Server) deleteACLs(_ context.Context, _ *call, req *kmsg.DeleteACLsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DeleteACLsResponse](req)
 	for range req.Filters {

@@ -13,12 +13,13 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// DescribeConfigs, key 32, versions 0 to 4: the values in force for topics, for this broker, and the cluster's default.
+// DescribeConfigs, key 32, versions 0 to 4: returns the effective configs of a resource. Each value comes with its
+// source and, on request, the values that it overrides (synonyms). A null key list selects:
 //
-// Every key of Kafka is listed; the documentation of one without effect says so. Each comes with the source of its value and, if
-// asked, with every place where it has one (synonyms). Null for the keys means all of them. Of a broker these are the keys that can
-// be changed while it runs, and only that broker itself answers; of the cluster's default those that are set.
-// Loggers, client metrics and groups have no configs in Skiff: their lists are empty.
+//   - for a topic, all of Kafka's topic configs; the documentation marks those that have no effect in Skiff;
+//   - for this broker, its dynamic configs; other brokers must be queried directly;
+//   - for the cluster default (an empty broker name), the configs that are set;
+//   - for loggers, client metrics and groups, nothing.
 var describeConfigsAPI = api{
 	key:        32,
 	advertised: versions(0, 4),
@@ -26,7 +27,6 @@ var describeConfigsAPI = api{
 	handle:     handled((*Server).describeConfigs),
 }
 
-// describeConfigs answers from the image.
 func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
@@ -43,7 +43,7 @@ func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeC
 		out := kmsg.NewDescribeConfigsResponseResource()
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 		out.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
-		out.ErrorMessage = kmsg.StringPtr("") // as Kafka's
+		out.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
 		d.describe(r, &out)
 		resp.Resources = append(resp.Resources, out)
 	}
@@ -55,11 +55,11 @@ type configDescriber struct {
 	img    *fsm.Image
 	static topicconfig.Static
 	self   int32
-	// documented and synonyms are asked for.
+	// documented and synonyms are set if the client requested those fields.
 	documented, synonyms bool
 }
 
-// describe describes one resource, or says why not.
+// describe fills in the configs of one resource, or an error.
 func (d *configDescriber) describe(r kmsg.DescribeConfigsRequestResource, out *kmsg.DescribeConfigsResponseResource) {
 	fail := func(e *kerr.Error, message string) {
 		out.ErrorCode, out.ErrorMessage = e.Code, messageOf(message)
@@ -100,8 +100,7 @@ func (d *configDescriber) describe(r kmsg.DescribeConfigsRequestResource, out *k
 	}
 }
 
-// checkUnusedType checks a resource of a type that has no configs in Skiff: loggers, client metrics and groups. Tools show an
-// empty list of them.
+// checkUnusedType validates a resource that is neither a topic nor a broker. Skiff has no configs for such resources.
 func checkUnusedType(r kmsg.DescribeConfigsRequestResource) (err string) {
 	switch {
 	case !hasConfigs(r.ResourceType):
@@ -112,15 +111,15 @@ func checkUnusedType(r kmsg.DescribeConfigsRequestResource) (err string) {
 	return ""
 }
 
-// wants returns whether a key was asked for.
+// wants reports whether the request includes a key.
 func wants(r kmsg.DescribeConfigsRequestResource, key string) bool {
 	return r.ConfigNames == nil || slices.Contains(r.ConfigNames, key)
 }
 
-// protocolVersionKey is where user interfaces older than Kafka 4 look for the release of a broker. Kafka 4 has no such key.
+// protocolVersionKey is the config from which older Kafka UIs read the broker's version. Kafka 4 removed it.
 const protocolVersionKey = "inter.broker.protocol.version"
 
-// protocolVersionConfig is the entry of [protocolVersionKey]. It cannot be changed.
+// protocolVersionConfig returns the read-only entry for [protocolVersionKey].
 func protocolVersionConfig() kmsg.DescribeConfigsResponseResourceConfig {
 	c := kmsg.NewDescribeConfigsResponseResourceConfig()
 	c.Name, c.Value = protocolVersionKey, kmsg.StringPtr(protocolVersion)
@@ -129,7 +128,7 @@ func protocolVersionConfig() kmsg.DescribeConfigsResponseResourceConfig {
 	return c
 }
 
-// broker lists what brokers can change while they run: of this broker all, of the cluster's default what is set.
+// broker returns all dynamic configs of this broker. For an empty name it returns the cluster defaults that are set.
 func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err string) {
 	if name == "" {
 		for _, list := range topicconfig.Server(d.img, nil) {
@@ -140,7 +139,7 @@ func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err 
 		return lists, ""
 	}
 	if name != strconv.Itoa(int(d.self)) {
-		return nil, fmt.Sprintf("broker %d describes itself and the cluster's default, not broker %.20q", d.self, name)
+		return nil, fmt.Sprintf("broker %d cannot describe the configs of broker %.20q; send the request to that broker", d.self, name)
 	}
 	return topicconfig.Server(d.img, d.static.On(d.self)), ""
 }
@@ -149,7 +148,7 @@ func (d *configDescriber) broker(name string) (lists [][]topicconfig.Value, err 
 // log.retention.hours). Kafka does not list a null default as a synonym.
 var nullDefaults = []string{"log.retention.ms", "log.roll.ms", "log.roll.jitter.ms", "log.flush.interval.ms"}
 
-// config translates one key: the value in force, and if asked every value that it has.
+// config builds the entry for one key. list holds the key's values in order of precedence.
 func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsResponseResourceConfig {
 	v := list[0]
 	c := kmsg.NewDescribeConfigsResponseResourceConfig()
@@ -175,7 +174,7 @@ func (d *configDescriber) config(list []topicconfig.Value) kmsg.DescribeConfigsR
 			synonym.Name = v.Key.Name
 		}
 		if synonym.Name == "" || v.Source == topicconfig.SourceDefault && slices.Contains(nullDefaults, synonym.Name) {
-			continue // a default that brokers have no name for
+			continue // Kafka lists no synonym for this default
 		}
 		c.ConfigSynonyms = append(c.ConfigSynonyms, synonym)
 	}

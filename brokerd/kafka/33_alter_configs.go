@@ -8,8 +8,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// AlterConfigs, key 33, versions 0 to 2: replaces all configs of each resource (the old form of IncrementalAlterConfigs).
-// Forwarded to the active controller, which judges each resource alone.
+// AlterConfigs, key 33, versions 0 to 2: replaces all configs of each resource. IncrementalAlterConfigs supersedes it.
+// The request is forwarded to the active controller, and each resource succeeds or fails separately.
 var alterConfigsAPI = api{
 	key:        33,
 	advertised: versions(0, 2),
@@ -17,7 +17,6 @@ var alterConfigsAPI = api{
 	handle:     handled((*Server).alterConfigs),
 }
 
-// alterConfigs has configs replaced and waits until that is visible here.
 func (s *Server) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfigsRequest) (kmsg.Response, error) {
 	ask := &controllerv1.AlterConfigsRequest{ValidateOnly: req.ValidateOnly}
 	for _, r := range req.Resources {
@@ -39,7 +38,7 @@ func (s *Server) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfi
 	return resp, nil
 }
 
-// alteredResource is the outcome for one resource, whichever API asked.
+// alteredResource is the result for one resource of AlterConfigs or IncrementalAlterConfigs.
 type alteredResource struct {
 	kind    kmsg.ConfigResourceType
 	name    string
@@ -47,7 +46,7 @@ type alteredResource struct {
 	message string
 }
 
-// configsAltered asks the controller. If it cannot be asked every resource has the same error.
+// configsAltered forwards the changes to the controller. If the call fails, every resource gets its error.
 func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *controllerv1.AlterConfigsRequest) []alteredResource {
 	if len(ask.GetResources()) == 0 {
 		return nil
@@ -81,12 +80,11 @@ func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *
 	return list
 }
 
-// resourceType is a type as the client sent it.
 func resourceType(t int32) kmsg.ConfigResourceType {
-	return kmsg.ConfigResourceType(t) //nolint:gosec // it came in as one
+	return kmsg.ConfigResourceType(t) //nolint:gosec // the value came from the client's int8
 }
 
-// itemCode translates what the controller says of one item.
+// itemCode converts the controller's error for one item to a Kafka code and message.
 func itemCode(e *controllerv1.Error) (code int16, message string) {
 	if e == nil {
 		return 0, ""

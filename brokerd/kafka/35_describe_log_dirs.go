@@ -9,9 +9,9 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 )
 
-// DescribeLogDirs, key 35, versions 1 to 4: the log directories of this broker with their replicas, sizes, and the space of
-// their file systems. One that is offline is told as its path and KAFKA_STORAGE_ERROR. Null for the topics means all of
-// them. No replica is on its way to another directory.
+// DescribeLogDirs, key 35, versions 1 to 4: returns this broker's log directories with their replica sizes and disk
+// space. An offline directory gets KAFKA_STORAGE_ERROR. A null topic list means all topics. IsFuture is never set,
+// because Skiff does not move replicas between directories.
 var describeLogDirsAPI = api{
 	key:        35,
 	advertised: versions(1, 4),
@@ -19,7 +19,6 @@ var describeLogDirsAPI = api{
 	handle:     handled((*Server).describeLogDirs),
 }
 
-// describeLogDirs answers from the replicas.
 func (s *Server) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeLogDirsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeLogDirsResponse](req)
 	resp.Dirs = []kmsg.DescribeLogDirsResponseDir{}
@@ -29,7 +28,6 @@ func (s *Server) describeLogDirs(_ context.Context, _ *call, req *kmsg.DescribeL
 	return resp, nil
 }
 
-// describeLogDir answers for one directory.
 func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsRequest) kmsg.DescribeLogDirsResponseDir {
 	out := kmsg.NewDescribeLogDirsResponseDir()
 	out.Dir, out.Topics = dir.Path, []kmsg.DescribeLogDirsResponseDirTopic{}
@@ -37,7 +35,7 @@ func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsReq
 		return out
 	}
 	out.TotalBytes, out.UsableBytes = dir.TotalBytes, dir.UsableBytes
-	for _, r := range dir.Replicas { // by topic
+	for _, r := range dir.Replicas { // sorted by topic
 		if !wanted(req, r) {
 			continue
 		}
@@ -54,7 +52,7 @@ func (s *Server) describeLogDir(dir replica.LogDir, req *kmsg.DescribeLogDirsReq
 	return out
 }
 
-// wanted tells whether a replica was asked for.
+// wanted reports whether the request includes a replica.
 func wanted(req *kmsg.DescribeLogDirsRequest, r replica.Held) bool {
 	if req.Topics == nil {
 		return true

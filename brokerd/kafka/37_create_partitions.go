@@ -9,8 +9,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// CreatePartitions, key 37, versions 0 to 3: forwarded to the active controller, which judges each topic alone. The
-// answer waits as that of CreateTopics does.
+// CreatePartitions, key 37, versions 0 to 3: adds partitions to topics. The request is forwarded to the active
+// controller, and each topic succeeds or fails separately.
 var createPartitionsAPI = api{
 	key:        37,
 	advertised: versions(0, 3),
@@ -18,7 +18,6 @@ var createPartitionsAPI = api{
 	handle:     handled((*Server).createPartitions),
 }
 
-// createPartitions has partitions added and waits until they are visible here.
 func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.CreatePartitionsResponse](req)
 	resp.Topics = []kmsg.CreatePartitionsResponseTopic{}
@@ -59,7 +58,6 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 	return resp, nil
 }
 
-// toPartitionsTopic translates one topic of the request.
 func toPartitionsTopic(t kmsg.CreatePartitionsRequestTopic) *controllerv1.GrowingTopic {
 	g := &controllerv1.GrowingTopic{Name: t.Topic, Count: t.Count, Assigned: t.Assignment != nil}
 	for _, a := range t.Assignment {

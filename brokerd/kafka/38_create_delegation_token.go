@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// CreateDelegationToken, key 38, versions 1 to 3: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, as Kafka answers on a connection
-// that has not authenticated; no connection has here. An operator makes tokens by `skiff token`.
+// CreateDelegationToken, key 38, versions 1 to 3: always returns DELEGATION_TOKEN_REQUEST_NOT_ALLOWED. That is Kafka's
+// response to unauthenticated clients, and Skiff has no authentication yet. Operators can use `skiff token`.
 var createTokenAPI = api{
 	key:        38,
 	advertised: versions(1, 3),
@@ -16,7 +16,6 @@ var createTokenAPI = api{
 	handle:     handled((*Server).createToken),
 }
 
-// createToken refuses.
 func (s *Server) createToken(_ context.Context, _ *call, req *kmsg.CreateDelegationTokenRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.CreateDelegationTokenResponse](req)
 	resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code
@@ -30,7 +29,7 @@ func (s *Server) createToken(_ context.Context, _ *call, req *kmsg.CreateDelegat
 	return resp, nil
 }
 
-// anonymousType and anonymousName are the two parts of anonymous.
+// The two parts of the principal User:ANONYMOUS.
 const (
 	anonymousType = "User"
 	anonymousName = "ANONYMOUS"

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// RenewDelegationToken, key 39, versions 1 to 2: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED. See CreateDelegationToken.
+// RenewDelegationToken, key 39, versions 1 to 2: always rejected, like CreateDelegationToken.
 var renewTokenAPI = api{
 	key:        39,
 	advertised: versions(1, 2),
@@ -15,7 +15,6 @@ var renewTokenAPI = api{
 	handle:     handled((*Server).renewToken),
 }
 
-// renewToken refuses.
 func (s *Server) renewToken(_ context.Context, _ *call, req *kmsg.RenewDelegationTokenRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.RenewDelegationTokenResponse](req)
 	resp.ErrorCode, resp.ExpiryTimestamp = kerr.DelegationTokenRequestNotAllowed.Code, -1

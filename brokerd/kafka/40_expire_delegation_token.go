@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ExpireDelegationToken, key 40, versions 1 to 2: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED. See CreateDelegationToken.
+// ExpireDelegationToken, key 40, versions 1 to 2: always rejected, like CreateDelegationToken.
 var expireTokenAPI = api{
 	key:        40,
 	advertised: versions(1, 2),
@@ -15,7 +15,6 @@ var expireTokenAPI = api{
 	handle:     handled((*Server).expireToken),
 }
 
-// expireToken refuses.
 func (s *Server) expireToken(_ context.Context, _ *call, req *kmsg.ExpireDelegationTokenRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.ExpireDelegationTokenResponse](req)
 	resp.ErrorCode, resp.ExpiryTimestamp = kerr.DelegationTokenRequestNotAllowed.Code, -1

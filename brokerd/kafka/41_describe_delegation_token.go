@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeDelegationToken, key 41, versions 1 to 3: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED. See CreateDelegationToken.
+// DescribeDelegationToken, key 41, versions 1 to 3: always rejected, like CreateDelegationToken.
 var describeTokensAPI = api{
 	key:        41,
 	advertised: versions(1, 3),
@@ -15,7 +15,6 @@ var describeTokensAPI = api{
 	handle:     handled((*Server).describeTokens),
 }
 
-// describeTokens refuses.
 func (s *Server) describeTokens(_ context.Context, _ *call, req *kmsg.DescribeDelegationTokenRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeDelegationTokenResponse](req)
 	resp.ErrorCode = kerr.DelegationTokenRequestNotAllowed.Code

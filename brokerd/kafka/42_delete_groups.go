@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DeleteGroups, key 42, versions 0 to 2: an administrator forgets groups without members, and their committed offsets.
+// DeleteGroups, key 42, versions 0 to 2: deletes empty groups and their committed offsets.
 var deleteGroupsAPI = api{
 	key:        42,
 	advertised: versions(0, 2),
@@ -14,7 +14,6 @@ var deleteGroupsAPI = api{
 	handle:     handled((*Server).deleteGroups),
 }
 
-// deleteGroups deletes one group after the other.
 func (s *Server) deleteGroups(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DeleteGroupsResponse](req)
 	resp.Groups = []kmsg.DeleteGroupsResponseGroup{}

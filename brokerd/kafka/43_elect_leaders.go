@@ -10,9 +10,9 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// ElectLeaders, key 43, versions 0 to 2: preferred elections, and from version 1 on unclean ones (KIP-460). Forwarded to
-// the active controller, which judges each partition alone. Null for the topics means all of them; those where nothing
-// had to be done are then left out of the answer.
+// ElectLeaders, key 43, versions 0 to 2: triggers preferred or, from version 1, unclean elections (KIP-460). The
+// request is forwarded to the active controller, and each partition succeeds or fails separately. A null topic list
+// means all partitions; the response then omits those that needed no election.
 var electLeadersAPI = api{
 	key:        43,
 	advertised: versions(0, 2),
@@ -26,7 +26,6 @@ const (
 	electionUnclean   int8 = 1
 )
 
-// electLeaders has elections held and waits until the leaders are visible here.
 func (s *Server) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.ElectLeadersResponse](req)
 	resp.Topics = []kmsg.ElectLeadersResponseTopic{}
@@ -84,7 +83,7 @@ func addElections(resp *kmsg.ElectLeadersResponse, asked []*controllerv1.TopicPa
 	}
 }
 
-// addElection adds one partition, below its topic if that is the last one.
+// addElection appends a partition's result. Consecutive partitions of a topic share one topic entry.
 func addElection(resp *kmsg.ElectLeadersResponse, topic string, partition int32, code int16, message string) {
 	n := len(resp.Topics)
 	if n == 0 || resp.Topics[n-1].Topic != topic {
@@ -97,5 +96,5 @@ func addElection(resp *kmsg.ElectLeadersResponse, topic string, partition int32,
 	resp.Topics[n-1].Partitions = append(resp.Topics[n-1].Partitions, p)
 }
 
-// reassigning tells whether a move of the partition is running.
+// reassigning reports whether the partition is being reassigned.
 func reassigning(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }

@@ -8,8 +8,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// IncrementalAlterConfigs, key 44, versions 0 and 1: sets and removes configs, appends to lists and subtracts from them
-// (KIP-339). Forwarded to the active controller, which judges each resource alone.
+// IncrementalAlterConfigs, key 44, versions 0 and 1: changes individual configs with SET, DELETE, APPEND or SUBTRACT
+// (KIP-339). The request is forwarded to the active controller, and each resource succeeds or fails separately.
 var incrementalAlterConfigsAPI = api{
 	key:        44,
 	advertised: versions(0, 1),
@@ -17,7 +17,6 @@ var incrementalAlterConfigsAPI = api{
 	handle:     handled((*Server).incrementalAlterConfigs),
 }
 
-// incrementalAlterConfigs has configs changed and waits until that is visible here.
 func (s *Server) incrementalAlterConfigs(ctx context.Context, c *call, req *kmsg.IncrementalAlterConfigsRequest) (kmsg.Response, error) {
 	ask := &controllerv1.AlterConfigsRequest{ValidateOnly: req.ValidateOnly}
 	for _, r := range req.Resources {

@@ -9,9 +9,9 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// AlterPartitionReassignments, key 45, versions 0 and 1: starts moves of replicas and cancels them (KIP-455), from version
-// 1 on with the wish to keep the replication factor (KIP-860). Forwarded to the active controller, which judges each
-// partition alone. The answer waits until this broker knows of the moves, not until they are complete.
+// AlterPartitionReassignments, key 45, versions 0 and 1: starts or cancels reassignments (KIP-455). Version 1 can
+// forbid a change of the replication factor (KIP-860). The request is forwarded to the active controller, and each
+// partition succeeds or fails separately. The response does not wait for the data to move.
 var alterReassignmentsAPI = api{
 	key:        45,
 	advertised: versions(0, 1),
@@ -19,7 +19,6 @@ var alterReassignmentsAPI = api{
 	handle:     handled((*Server).alterReassignments),
 }
 
-// alterReassignments has replicas moved.
 func (s *Server) alterReassignments(ctx context.Context, c *call, req *kmsg.AlterPartitionAssignmentsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.AlterPartitionAssignmentsResponse](req)
 	resp.Topics = []kmsg.AlterPartitionAssignmentsResponseTopic{}
@@ -55,7 +54,7 @@ func (s *Server) alterReassignments(ctx context.Context, c *call, req *kmsg.Alte
 	return resp, nil
 }
 
-// addReassigned adds one partition, below its topic if that is the last one.
+// addReassigned appends a partition's result. Consecutive partitions of a topic share one topic entry.
 func addReassigned(resp *kmsg.AlterPartitionAssignmentsResponse, r *controllerv1.ReassignmentResult) {
 	n := len(resp.Topics)
 	if n == 0 || resp.Topics[n-1].Topic != r.GetTopic() {

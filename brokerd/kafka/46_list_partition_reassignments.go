@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ListPartitionReassignments, key 46, version 0 to 0: the moves that are running, from this broker's image. Null for the
-// topics means all of them. What is not moving is left out, and so is what does not exist.
+// ListPartitionReassignments, key 46, version 0: lists the running reassignments from this broker's image. A null topic
+// list means all topics. Unknown partitions are omitted.
 var listReassignmentsAPI = api{
 	key:        46,
 	advertised: versions(0, 0),
@@ -17,7 +17,6 @@ var listReassignmentsAPI = api{
 	handle:     handled((*Server).listReassignments),
 }
 
-// listReassignments answers from the image.
 func (s *Server) listReassignments(_ context.Context, _ *call, req *kmsg.ListPartitionReassignmentsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.ListPartitionReassignmentsResponse](req)
@@ -46,7 +45,7 @@ func (s *Server) listReassignments(_ context.Context, _ *call, req *kmsg.ListPar
 	return resp, nil
 }
 
-// addMoving adds the partitions of a topic that are moving.
+// addMoving adds the partitions of a topic that are being reassigned.
 func addMoving(resp *kmsg.ListPartitionReassignmentsResponse, t *fsm.Topic, partitions func(func(int32))) {
 	out := kmsg.NewListPartitionReassignmentsResponseTopic()
 	out.Topic = t.Name()

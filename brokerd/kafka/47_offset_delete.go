@@ -10,7 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// OffsetDelete, key 47, version 0 to 0: an administrator forgets committed offsets of topics that no member reads (KIP-496).
+// OffsetDelete, key 47, version 0: deletes a group's committed offsets for topics that it does not subscribe to
+// (KIP-496).
 var offsetDeleteAPI = api{
 	key:        47,
 	advertised: versions(0, 0),
@@ -18,7 +19,8 @@ var offsetDeleteAPI = api{
 	handle:     handled((*Server).offsetDelete),
 }
 
-// offsetDelete asks the coordinator about the topics that there are. Offsets of others are told to nobody, and expire.
+// offsetDelete passes only existing topics to the coordinator. Offsets of deleted topics are already hidden and will
+// expire.
 func (s *Server) offsetDelete(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	unknown := func(t kmsg.OffsetDeleteRequestTopic) bool { return topicID(img, t.Topic) == fsm.UUID{} }

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// DescribeClientQuotas, key 48, versions 0 and 1: the quotas of the entities that match (KIP-546), from this broker's
+// DescribeClientQuotas, key 48, versions 0 and 1: returns the quotas that match a filter (KIP-546), from this broker's
 // image.
 var describeClientQuotasAPI = api{
 	key:        48,
@@ -26,7 +26,6 @@ const (
 	matchSpecified = kmsg.QuotasMatchType(2)
 )
 
-// describeClientQuotas answers from the image.
 func (s *Server) describeClientQuotas(_ context.Context, _ *call, req *kmsg.DescribeClientQuotasRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeClientQuotasResponse](req)
@@ -36,9 +35,9 @@ func (s *Server) describeClientQuotas(_ context.Context, _ *call, req *kmsg.Desc
 		return resp, nil
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
-	resp.ErrorMessage = kmsg.StringPtr("") // as Kafka's
+	resp.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
 	var last fsm.QuotaEntity
-	for q := range img.Quotas() { // by entity
+	for q := range img.Quotas() { // sorted by entity
 		if !filter.matches(q.Entity) {
 			continue
 		}
@@ -63,18 +62,18 @@ func describedEntity(e fsm.QuotaEntity) kmsg.DescribeClientQuotasResponseEntry {
 	return entry
 }
 
-// quotaFilter says which entities are asked for, by type.
+// quotaFilter holds the filter components, by entity type.
 type quotaFilter struct {
 	components map[string]kmsg.DescribeClientQuotasRequestComponent
 	strict     bool
 }
 
-// quotaFilterOf reads the filter as Kafka's ClientQuotasImage does.
+// quotaFilterOf validates the filter with the rules of Kafka's ClientQuotasImage.
 func quotaFilterOf(req *kmsg.DescribeClientQuotasRequest) (f quotaFilter, refused *kerr.Error, message string) {
 	f = quotaFilter{components: map[string]kmsg.DescribeClientQuotasRequestComponent{}, strict: req.Strict}
 	for _, c := range req.Components {
 		if _, twice := f.components[c.EntityType]; twice {
-			return f, kerr.InvalidRequest, fmt.Sprintf("entity type %.60q is there twice", c.EntityType)
+			return f, kerr.InvalidRequest, fmt.Sprintf("entity type %.60q occurs twice in the filter", c.EntityType)
 		}
 		switch c.EntityType {
 		case "user", "client-id", "ip":
@@ -87,18 +86,19 @@ func quotaFilterOf(req *kmsg.DescribeClientQuotasRequest) (f quotaFilter, refuse
 		case c.MatchType < matchExact || c.MatchType > matchSpecified:
 			return f, kerr.InvalidRequest, fmt.Sprintf("match type %d is unknown", c.MatchType)
 		case (c.MatchType == matchExact) != (c.Match != nil):
-			return f, kerr.InvalidRequest, "a name is given with an exact match, and only then"
+			return f, kerr.InvalidRequest, "an exact match requires a name, and other match types must not have one"
 		}
 		f.components[c.EntityType] = c
 	}
 	_, ip := f.components["ip"]
 	if ip && len(f.components) > 1 {
-		return f, kerr.InvalidRequest, "an ip stands alone, without user or client-id"
+		return f, kerr.InvalidRequest, "ip cannot be combined with user or client-id"
 	}
 	return f, nil, ""
 }
 
-// matches tells whether each component has its part, and if the filter is strict, that there is no other part.
+// matches reports whether the entity satisfies every component. A strict filter also rejects entities with additional
+// types.
 func (f quotaFilter) matches(e fsm.QuotaEntity) bool {
 	found := 0
 	for _, part := range e.Proto() {

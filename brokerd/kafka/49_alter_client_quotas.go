@@ -10,8 +10,9 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// AlterClientQuotas, key 49, versions 0 and 1: sets and removes quotas (KIP-546). Forwarded to the active controller,
-// which judges each entity alone. Quotas are kept and described; brokers do not slow clients down by them yet.
+// AlterClientQuotas, key 49, versions 0 and 1: sets and removes quotas (KIP-546). The request is forwarded to the
+// active controller, and each entity succeeds or fails separately. Only controller_mutation_rate is enforced; the other
+// quotas are just stored.
 var alterClientQuotasAPI = api{
 	key:        49,
 	advertised: versions(0, 1),
@@ -19,7 +20,6 @@ var alterClientQuotasAPI = api{
 	handle:     handled((*Server).alterClientQuotas),
 }
 
-// alterClientQuotas has quotas changed and waits until that is visible here.
 func (s *Server) alterClientQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.AlterClientQuotasResponse](req)
 	resp.Entries = []kmsg.AlterClientQuotasResponseEntry{}
@@ -50,7 +50,7 @@ func (s *Server) alterClientQuotas(ctx context.Context, c *call, req *kmsg.Alter
 	return resp, nil
 }
 
-// alterQuotas translates one entity of the request.
+// alterQuotas converts one requested entity to the controller's format.
 func alterQuotas(e kmsg.AlterClientQuotasRequestEntry) *controllerv1.AlterQuotas {
 	out := &controllerv1.AlterQuotas{}
 	for _, part := range e.Entity {
@@ -66,7 +66,7 @@ func alterQuotas(e kmsg.AlterClientQuotasRequestEntry) *controllerv1.AlterQuotas
 	return out
 }
 
-// quotasAltered is the answer for one entity.
+// quotasAltered returns the response entry for one entity.
 func quotasAltered(entity []*metadatav1.QuotaEntity, code int16, message string) kmsg.AlterClientQuotasResponseEntry {
 	m := kmsg.NewAlterClientQuotasResponseEntry()
 	m.ErrorCode, m.ErrorMessage = code, messageOf(message)

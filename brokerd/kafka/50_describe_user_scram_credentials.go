@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// DescribeUserScramCredentials, key 50, versions 0 to 0: who has which credentials (KIP-554), from this broker's image. Salts
-// and keys are never told.
+// DescribeUserScramCredentials, key 50, version 0: lists the SCRAM mechanisms of users (KIP-554). An empty user list
+// means all users. Salts and keys are never returned.
 var describeScramsAPI = api{
 	key:        50,
 	advertised: versions(0, 0),
@@ -19,11 +19,10 @@ var describeScramsAPI = api{
 	handle:     handled((*Server).describeScrams),
 }
 
-// describeScrams answers from the image: all users, or those that are asked for.
 func (s *Server) describeScrams(_ context.Context, _ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeUserSCRAMCredentialsResponse](req)
-	resp.ErrorMessage = kmsg.StringPtr("") // as Kafka's, also of each user
+	resp.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
 	resp.Results = []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	if len(req.Users) == 0 {
 		resp.Results = allScrams(img)
@@ -52,7 +51,7 @@ func describedUser(name string) kmsg.DescribeUserSCRAMCredentialsResponseResult 
 	return m
 }
 
-// allScrams lists every user, by name.
+// allScrams lists all users, sorted by name.
 func allScrams(img *fsm.Image) []kmsg.DescribeUserSCRAMCredentialsResponseResult {
 	list := []kmsg.DescribeUserSCRAMCredentialsResponseResult{}
 	for c := range img.ScramCredentials() {
@@ -65,7 +64,7 @@ func allScrams(img *fsm.Image) []kmsg.DescribeUserSCRAMCredentialsResponseResult
 	return list
 }
 
-// scramsOf lists what one user has.
+// scramsOf lists the credentials of one user.
 func scramsOf(img *fsm.Image, user string) []kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo {
 	list := []kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
 	for _, m := range []fsm.ScramMechanism{fsm.ScramSHA256, fsm.ScramSHA512} {

@@ -8,9 +8,9 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// AlterUserScramCredentials, key 51, versions 0 to 0: sets and removes what passwords are verified by (KIP-554). Forwarded to
-// the active controller, which judges each user alone. As in a Kafka without SASL they are kept and described, and nobody
-// proves anything by them.
+// AlterUserScramCredentials, key 51, version 0: sets and removes SCRAM credentials (KIP-554). The request is forwarded
+// to the active controller, and each user succeeds or fails separately. The credentials are only stored, because Skiff
+// has no SASL yet.
 var alterScramsAPI = api{
 	key:        51,
 	advertised: versions(0, 0),
@@ -18,7 +18,6 @@ var alterScramsAPI = api{
 	handle:     handled((*Server).alterScrams),
 }
 
-// alterScrams has credentials altered and waits until that is visible here.
 func (s *Server) alterScrams(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.AlterUserSCRAMCredentialsResponse](req)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}
@@ -51,7 +50,6 @@ func (s *Server) alterScrams(ctx context.Context, c *call, req *kmsg.AlterUserSC
 	return resp, nil
 }
 
-// scramAlteration translates the request.
 func scramAlteration(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *controllerv1.AlterScramCredentialsRequest {
 	ask := &controllerv1.AlterScramCredentialsRequest{Context: c.requestContext("AlterUserScramCredentials", adminTimeoutDefault)}
 	for _, d := range req.Deletions {
@@ -65,7 +63,7 @@ func scramAlteration(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *contr
 	return ask
 }
 
-// scramUsers are the users of the request, some more than once.
+// scramUsers returns the users in the request, possibly with duplicates.
 func scramUsers(req *kmsg.AlterUserSCRAMCredentialsRequest) []string {
 	var users []string
 	for _, d := range req.Deletions {

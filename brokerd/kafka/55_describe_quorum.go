@@ -12,9 +12,9 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// DescribeQuorum, key 55, versions 0 to 2: the quorum of the metadata, under the name that Kafka gives its log (KIP-595,
-// KIP-836, KIP-853). Every registered quorum node is asked; the offsets are metadata offsets, the epoch is the controller
-// epoch. The observers are the registered brokers, as their heartbeats tell the active controller.
+// DescribeQuorum, key 55, versions 0 to 2: describes the metadata quorum as partition 0 of __cluster_metadata (KIP-595,
+// KIP-836, KIP-853). The broker queries every registered quorum node. Offsets are metadata offsets, the epoch is the
+// controller epoch, and the observers are the brokers.
 var describeQuorumAPI = api{
 	key:        55,
 	advertised: versions(0, 2),
@@ -25,14 +25,13 @@ var describeQuorumAPI = api{
 // clusterMetadataTopic is the name of Kafka's metadata log.
 const clusterMetadataTopic = "__cluster_metadata"
 
-// quorumAskTimeout bounds the question to a node that does not answer.
+// quorumAskTimeout bounds the status request to each quorum node.
 const quorumAskTimeout = 2 * time.Second
 
-// describeQuorum asks the quorum nodes that the image knows.
 func (s *Server) describeQuorum(ctx context.Context, _ *call, req *kmsg.DescribeQuorumRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeQuorumResponse](req)
-	resp.ErrorMessage = kmsg.StringPtr("") // as Kafka's
+	resp.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
 	resp.Topics, resp.Nodes = []kmsg.DescribeQuorumResponseTopic{}, []kmsg.DescribeQuorumResponseNode{}
 	if len(req.Topics) != 1 || req.Topics[0].Topic != clusterMetadataTopic || len(req.Topics[0].Partitions) != 1 || req.Topics[0].Partitions[0].Partition != 0 {
 		for _, t := range req.Topics {
@@ -57,13 +56,13 @@ func unknownQuorum(t kmsg.DescribeQuorumRequestTopic) kmsg.DescribeQuorumRespons
 	for _, p := range t.Partitions {
 		m := kmsg.NewDescribeQuorumResponseTopicPartition()
 		m.Partition, m.ErrorCode = p.Partition, kerr.UnknownTopicOrPartition.Code
-		m.ErrorMessage = kmsg.StringPtr("only partition 0 of " + clusterMetadataTopic + " is a quorum's")
+		m.ErrorMessage = kmsg.StringPtr("only partition 0 of " + clusterMetadataTopic + " can be described")
 		out.Partitions = append(out.Partitions, m)
 	}
 	return out
 }
 
-// quorumMember is a quorum node with its answer, nil if it gave none.
+// quorumMember is a quorum node with its status, which is nil if the node did not respond.
 type quorumMember struct {
 	*fsm.Controller
 	status *quorumv1.StatusResponse
@@ -80,7 +79,7 @@ func (m quorumMember) node() kmsg.DescribeQuorumResponseNode {
 	return n
 }
 
-// queryQuorum asks all nodes side by side.
+// queryQuorum requests the status of all quorum nodes concurrently.
 func (s *Server) queryQuorum(ctx context.Context, img *fsm.Image) []quorumMember {
 	ctx, cancel := context.WithTimeout(ctx, quorumAskTimeout)
 	defer cancel()
@@ -104,7 +103,7 @@ func (s *Server) queryQuorum(ctx context.Context, img *fsm.Image) []quorumMember
 	return members
 }
 
-// describedQuorum puts the answers together. Without an active controller there is no leader to name.
+// describedQuorum combines the statuses. It reports a leader only if one node is the active controller.
 func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumResponseTopicPartition {
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
 	p.LeaderID, p.LeaderEpoch, p.HighWatermark = -1, -1, -1
@@ -137,7 +136,7 @@ func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumR
 	return p
 }
 
-// observers are the brokers as the active controller hears them. A directory that is not known is the zero uuid.
+// observers lists the brokers according to their last heartbeats. An unknown directory id is zero.
 func observers(heard []*quorumv1.Observer) []kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	list := make([]kmsg.DescribeQuorumResponseTopicPartitionReplicaState, 0, len(heard))
 	for _, o := range heard {

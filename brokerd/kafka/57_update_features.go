@@ -9,10 +9,11 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// UpdateFeatures, key 57, versions 0 to 2: feature levels, all or none (KIP-584). Forwarded to the active controller.
+// UpdateFeatures, key 57, versions 0 to 2: changes feature levels atomically (KIP-584). The request is forwarded to the
+// active controller.
 //
-// An error is one of the whole request in every version, as in Kafka: clients would take a feature without an error of its own
-// for updated. Up to version 1 a successful answer lists the features.
+// As in Kafka, any failure is a top-level error in every version. With per-feature errors, clients would assume that
+// the other features were updated. Up to version 1, a successful response lists the features.
 var updateFeaturesAPI = api{
 	key:        57,
 	advertised: versions(0, 2),
@@ -20,12 +21,11 @@ var updateFeaturesAPI = api{
 	handle:     handled((*Server).updateFeatures),
 }
 
-// updateFeatures has levels changed and waits until they are visible here.
 func (s *Server) updateFeatures(ctx context.Context, c *call, req *kmsg.UpdateFeaturesRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.UpdateFeaturesResponse](req)
 	resp.Results = []kmsg.UpdateFeaturesResponseResult{}
 	if len(req.FeatureUpdates) == 0 {
-		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr("the request updates no feature")
+		resp.ErrorCode, resp.ErrorMessage = kerr.InvalidRequest.Code, kmsg.StringPtr("the request contains no feature updates")
 		return resp, nil
 	}
 	timeout := adminTimeout(req.TimeoutMillis)
@@ -56,7 +56,7 @@ func (s *Server) updateFeatures(ctx context.Context, c *call, req *kmsg.UpdateFe
 	return resp, nil
 }
 
-// updateType translates how a lower level is meant; version 0 had one word for it.
+// updateType returns the upgrade or downgrade type. Version 0 has only the AllowDowngrade flag.
 func updateType(version int16, u kmsg.UpdateFeaturesRequestFeatureUpdate) controllerv1.FeatureUpdateType {
 	switch {
 	case version == 0 && u.AllowDowngrade:

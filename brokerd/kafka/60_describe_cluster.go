@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeCluster, key 60, versions 0 to 2: the unfenced brokers and the broker that answers admin requests, in the terms
-// of the request's listener.
+// DescribeCluster, key 60, versions 0 to 2: returns the unfenced brokers on the request's listener. For the controller
+// id, see adminBroker.
 //
-// Version 1 can ask for the controllers instead of the brokers, which only a controller answers in Kafka; here, too, a broker
-// says MISMATCHED_ENDPOINT_TYPE. Version 2 can ask for fenced brokers, too (KIP-1073).
+// Version 1 can request the controllers instead; as in Kafka, a broker rejects that with MISMATCHED_ENDPOINT_TYPE.
+// Version 2 can include fenced brokers (KIP-1073).
 var describeClusterAPI = api{
 	key:        60,
 	advertised: versions(0, 2),
@@ -25,7 +25,6 @@ const (
 	endpointControllers int8 = 2
 )
 
-// describeCluster answers from the image.
 func (s *Server) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeClusterResponse](req)
@@ -34,7 +33,7 @@ func (s *Server) describeCluster(_ context.Context, c *call, req *kmsg.DescribeC
 		if req.EndpointType == endpointControllers {
 			resp.ErrorCode = kerr.MismatchedEndpointType.Code
 		}
-		resp.ErrorMessage = kmsg.StringPtr("a broker describes brokers only")
+		resp.ErrorMessage = kmsg.StringPtr("a broker can describe only broker endpoints")
 		return resp, nil
 	}
 	resp.EndpointType = endpointBrokers

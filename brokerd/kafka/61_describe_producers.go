@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// DescribeProducers, key 61, versions 0 to 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any replica
+// DescribeProducers, key 61, version 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any replica
 // responds, not only the leader. Skiff has no transactions, so the coordinator epoch and the transaction start offset
 // are always -1.
 var describeProducersAPI = api{

@@ -8,7 +8,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// UnregisterBroker, key 64, version 0 to 0: forgets a broker. Forwarded to the active controller.
+// UnregisterBroker, key 64, version 0: removes a broker's registration. The request is forwarded to the active
+// controller.
 var unregisterBrokerAPI = api{
 	key:        64,
 	advertised: versions(0, 0),
@@ -16,7 +17,6 @@ var unregisterBrokerAPI = api{
 	handle:     handled((*Server).unregisterBroker),
 }
 
-// unregisterBroker has a broker forgotten and waits until that is visible here.
 func (s *Server) unregisterBroker(ctx context.Context, c *call, req *kmsg.UnregisterBrokerRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.UnregisterBrokerResponse](req)
 	ctx, cancel := context.WithTimeout(ctx, adminTimeoutDefault)

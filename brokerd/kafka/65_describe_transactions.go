@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// DescribeTransactions, key 65, version 0 to 0: transactions by transactional id. Skiff has none yet, so each id is
-// TRANSACTIONAL_ID_NOT_FOUND.
+// DescribeTransactions, key 65, version 0: returns TRANSACTIONAL_ID_NOT_FOUND for every id, because Skiff has no
+// transactions yet.
 var describeTransactionsAPI = api{
 	key:        65,
 	advertised: versions(0, 0),
@@ -16,7 +16,6 @@ var describeTransactionsAPI = api{
 	handle:     handled((*Server).describeTransactions),
 }
 
-// describeTransactions answers that there are none.
 func (s *Server) describeTransactions(_ context.Context, _ *call, req *kmsg.DescribeTransactionsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeTransactionsResponse](req)
 	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, 0, len(req.TransactionalIDs))

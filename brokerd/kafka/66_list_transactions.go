@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ListTransactions, key 66, versions 0 to 2: the transactions that this broker coordinates. Skiff has none yet, so the list is
-// empty. Filters are checked as in Kafka, so that a mistake in one is seen.
+// ListTransactions, key 66, versions 0 to 2: returns an empty list, because Skiff has no transactions yet. It still
+// validates the filters as Kafka does.
 var listTransactionsAPI = api{
 	key:        66,
 	advertised: versions(0, 2),
@@ -23,7 +23,6 @@ var transactionStates = []string{
 	"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort", "Dead", "PrepareEpochFence",
 }
 
-// listTransactions answers with an empty list.
 func (s *Server) listTransactions(_ context.Context, _ *call, req *kmsg.ListTransactionsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.ListTransactionsResponse](req)
 	resp.UnknownStateFilters, resp.TransactionStates = []string{}, []kmsg.ListTransactionsResponseTransactionState{}

@@ -10,9 +10,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ListConfigResources, key 74, versions 0 to 1: the names of what can have configs (KIP-1142). These are the topics and the
-// brokers. Skiff has no configs of client metrics, groups and loggers, so there is nothing of these types. No type means all of
-// them; version 0 asks for client metrics only.
+// ListConfigResources, key 74, versions 0 to 1: lists the resources that have configs (KIP-1142), which in Skiff are
+// topics and brokers. An empty type list means all types. Version 0 covers only client metrics, so its result is empty.
 var listConfigResourcesAPI = api{
 	key:        74,
 	advertised: versions(0, 1),
@@ -20,7 +19,6 @@ var listConfigResourcesAPI = api{
 	handle:     handled((*Server).listConfigResources),
 }
 
-// listConfigResources answers from the image.
 func (s *Server) listConfigResources(_ context.Context, c *call, req *kmsg.ListConfigResourcesRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.ListConfigResourcesResponse](req)
 	resp.ConfigResources = []kmsg.ListConfigResourcesResponseConfigResource{}
@@ -48,7 +46,7 @@ func (s *Server) listConfigResources(_ context.Context, c *call, req *kmsg.ListC
 	return resp, nil
 }
 
-// hasConfigs returns whether Kafka has configs of a type of resource.
+// hasConfigs reports whether t is one of Kafka's config resource types.
 func hasConfigs(t kmsg.ConfigResourceType) bool {
 	switch t {
 	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger,

@@ -11,10 +11,11 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// DescribeTopicPartitions, key 75, version 0 to 0: topics by name, page by page, with the lists of eligible leaders
-// (KIP-966). No topic named means all of them. A page has at most as many partitions as the request allows, and 2,000, but at
-// least one; the cursor says where the next one begins. A cursor with a negative partition, or outside the topics that are
-// named, is INVALID_REQUEST for each of them. If none is named, the answer has no room for the error and is empty, as Kafka's.
+// DescribeTopicPartitions, key 75, version 0: describes topics page by page, including their eligible leader replicas
+// (KIP-966). An empty topic list means all topics.
+//
+// The requested page size is clamped to between 1 and 2,000 partitions. With an invalid cursor, each listed topic gets
+// INVALID_REQUEST. If no topic is listed, the response is then empty, as in Kafka.
 var describeTopicPartitionsAPI = api{
 	key:        75,
 	advertised: versions(0, 0),
@@ -25,7 +26,6 @@ var describeTopicPartitionsAPI = api{
 // describedPartitionsMax is Kafka's max.request.partition.size.limit.
 const describedPartitionsMax = 2_000
 
-// describeTopicPartitions answers from the image.
 func (s *Server) describeTopicPartitions(_ context.Context, c *call, req *kmsg.DescribeTopicPartitionsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeTopicPartitionsResponse](req)
@@ -40,18 +40,18 @@ func (s *Server) describeTopicPartitions(_ context.Context, c *call, req *kmsg.D
 		return resp, nil
 	}
 	d := &topicDescriber{img: img, listener: c.listener, version: metadataVersionWithoutGaps, operations: true}
-	room := min(max(int(req.ResponsePartitionLimit), 1), describedPartitionsMax)
+	remaining := min(max(int(req.ResponsePartitionLimit), 1), describedPartitionsMax)
 	for _, name := range pageOf(img, req) {
 		first := int32(0)
 		if req.Cursor != nil && req.Cursor.Topic == name {
 			first = req.Cursor.Partition
 		}
-		if room == 0 {
+		if remaining == 0 {
 			resp.NextCursor = cursorAt(name, first)
 			break
 		}
-		topic, next := d.page(name, first, room)
-		room -= len(topic.Partitions)
+		topic, next := d.page(name, first, remaining)
+		remaining -= len(topic.Partitions)
 		resp.Topics = append(resp.Topics, topic)
 		if next >= 0 {
 			resp.NextCursor = cursorAt(name, next)
@@ -61,7 +61,7 @@ func (s *Server) describeTopicPartitions(_ context.Context, c *call, req *kmsg.D
 	return resp, nil
 }
 
-// validCursor returns whether the cursor of a request, if it has one, can be one of an earlier answer to the same request.
+// validCursor rejects a cursor with a negative partition, or with a topic that the request does not include.
 func validCursor(req *kmsg.DescribeTopicPartitionsRequest) bool {
 	if req.Cursor == nil {
 		return true
@@ -70,7 +70,7 @@ func validCursor(req *kmsg.DescribeTopicPartitionsRequest) bool {
 	return req.Cursor.Partition >= 0 && (len(req.Topics) == 0 || slices.ContainsFunc(req.Topics, named))
 }
 
-// metadataVersionWithoutGaps makes topics be described as the newest version of Metadata describes them.
+// metadataVersionWithoutGaps is the Metadata version whose rules this API follows.
 const metadataVersionWithoutGaps = 12
 
 func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
@@ -79,7 +79,7 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &cursor
 }
 
-// pageOf lists the names that may be on the page, in order: those from the cursor on.
+// pageOf returns the sorted topic names, starting at the cursor.
 func pageOf(img *fsm.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
 	var names []string
 	for _, t := range req.Topics {
@@ -98,8 +98,9 @@ func pageOf(img *fsm.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return strings.Compare(name, req.Cursor.Topic) < 0 })
 }
 
-// page describes a topic from a partition on, at most room partitions. next is where it goes on, -1 if it is complete.
-func (d *topicDescriber) page(name string, first int32, room int) (topic kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
+// page describes as many partitions of a topic as fit on the page. next is the first partition left out, or -1 if the topic is
+// complete.
+func (d *topicDescriber) page(name string, first int32, remaining int) (topic kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	m := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	m.Topic, m.IsInternal, m.AuthorizedOperations = kmsg.StringPtr(name), isInternalTopic(name), topicOperations
 	m.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
@@ -111,7 +112,7 @@ func (d *topicDescriber) page(name string, first int32, room int) (topic kmsg.De
 	}
 	m.TopicID = t.ID()
 	for i := first; i < t.NumPartitions(); i++ {
-		if len(m.Partitions) == room {
+		if len(m.Partitions) == remaining {
 			return m, i
 		}
 		p, _ := t.Partition(i)
@@ -120,7 +121,6 @@ func (d *topicDescriber) page(name string, first int32, room int) (topic kmsg.De
 	return m, -1
 }
 
-// partitionWithELR describes one partition.
 func (d *topicDescriber) partitionWithELR(id int32, p fsm.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	described := d.partition(id, p)
 	m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()

@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// fakeAdmin keeps what was asked last and answers with what the test says.
+// fakeAdmin records the last request and returns a scripted response.
 type fakeAdmin struct {
 	asked  proto.Message
 	reply  proto.Message
@@ -26,8 +26,8 @@ type fakeAdmin struct {
 	status map[string]*quorumv1.StatusResponse
 }
 
-// told keeps the request and gives the reply a type; no reply is an empty one.
-func told[Resp proto.Message](f *fakeAdmin, asked proto.Message) (Resp, error) {
+// recordCall records a request and returns the scripted response, or an empty one.
+func recordCall[Resp proto.Message](f *fakeAdmin, asked proto.Message) (Resp, error) {
 	f.asked = asked
 	var empty Resp
 	if f.err != nil {
@@ -40,38 +40,38 @@ func told[Resp proto.Message](f *fakeAdmin, asked proto.Message) (Resp, error) {
 }
 
 func (f *fakeAdmin) AlterConfigs(_ context.Context, req *controllerv1.AlterConfigsRequest) (*controllerv1.AlterConfigsResponse, error) {
-	return told[*controllerv1.AlterConfigsResponse](f, req)
+	return recordCall[*controllerv1.AlterConfigsResponse](f, req)
 }
 
 func (f *fakeAdmin) CreatePartitions(_ context.Context, req *controllerv1.CreatePartitionsRequest) (*controllerv1.CreatePartitionsResponse, error) {
-	return told[*controllerv1.CreatePartitionsResponse](f, req)
+	return recordCall[*controllerv1.CreatePartitionsResponse](f, req)
 }
 
 func (f *fakeAdmin) ElectLeaders(_ context.Context, req *controllerv1.ElectLeadersRequest) (*controllerv1.ElectLeadersResponse, error) {
-	return told[*controllerv1.ElectLeadersResponse](f, req)
+	return recordCall[*controllerv1.ElectLeadersResponse](f, req)
 }
 
 func (f *fakeAdmin) AlterReassignments(_ context.Context, req *controllerv1.AlterReassignmentsRequest) (*controllerv1.AlterReassignmentsResponse, error) {
-	return told[*controllerv1.AlterReassignmentsResponse](f, req)
+	return recordCall[*controllerv1.AlterReassignmentsResponse](f, req)
 }
 
 func (f *fakeAdmin) AlterClientQuotas(_ context.Context, req *controllerv1.AlterClientQuotasRequest) (*controllerv1.AlterClientQuotasResponse, error) {
-	return told[*controllerv1.AlterClientQuotasResponse](f, req)
+	return recordCall[*controllerv1.AlterClientQuotasResponse](f, req)
 }
 
 func (f *fakeAdmin) UpdateFeatures(_ context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error) {
-	return told[*controllerv1.UpdateFeaturesResponse](f, req)
+	return recordCall[*controllerv1.UpdateFeaturesResponse](f, req)
 }
 
 func (f *fakeAdmin) UnregisterBroker(_ context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error) {
-	return told[*controllerv1.UnregisterBrokerResponse](f, req)
+	return recordCall[*controllerv1.UnregisterBrokerResponse](f, req)
 }
 
 func (f *fakeAdmin) QuorumObservers(_ context.Context, address string) (*quorumv1.StatusResponse, error) {
 	if s := f.status[address]; s != nil {
 		return s, nil
 	}
-	return nil, fmt.Errorf("nobody at %s", address)
+	return nil, fmt.Errorf("no node at %s", address)
 }
 
 func (f *fakeReplicas) LogDirs() []replica.LogDir {
@@ -217,7 +217,7 @@ func TestElectLeadersOfAllOfSomeAndOfNone(t *testing.T) {
 	ts.controller.asked = nil
 	req.Topics = []kmsg.ElectLeadersRequestTopic{}
 	if resp = ask[*kmsg.ElectLeadersResponse](t, ts, req, 2); ts.controller.asked != nil || len(resp.Topics) != 0 {
-		t.Error("no topic is not every topic")
+		t.Error("an empty topic list was treated as all topics")
 	}
 	m := kmsg.NewElectLeadersRequestTopic()
 	m.Topic, m.Partitions = "foo", []int32{0}
@@ -404,7 +404,7 @@ func TestClientQuotasAreAlteredAndFound(t *testing.T) {
 	}
 }
 
-// TestUpdateFeaturesFailsAsAWhole: in every version. Clients take a feature without an error for updated.
+// This must hold in every version, because clients assume that a feature without an error was updated.
 func TestUpdateFeaturesFailsAsAWhole(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.controller.reply = &controllerv1.UpdateFeaturesResponse{Features: []*controllerv1.FeatureUpdateResult{

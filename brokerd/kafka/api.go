@@ -9,56 +9,55 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// api is one row of the table of APIs: what is served under a key. Each API has a file that is named after its key.
+// api describes one Kafka API. Each is defined in a file named after its key.
 type api struct {
-	// key as Kafka numbers it.
 	key int16
-	// advertised is what ApiVersions tells clients. It is wider than served at the lower end where clients look for a
-	// number that nobody sends any more, and narrower at the upper end where only brokers speak the newer versions.
+	// advertised is the version range in ApiVersions. It can include old versions that clients check for but never
+	// send; see Produce.
 	advertised wire.VersionRange
-	// served are the versions that are decoded; others end the connection.
+	// served is the supported version range. Any other version closes the connection.
 	served wire.VersionRange
-	// carriesRecords allows frames as large as records need; others are small.
+	// carriesRecords raises the frame limit from SmallRequestBytesMax to RequestBytesMax.
 	carriesRecords bool
-	// largeFirst says that connections begin with this API, so that its first request may be as large as any later one.
+	// largeFirst exempts the API from FirstRequestBytesMax.
 	largeFirst bool
-	// early says that requests are answered before the server is open; see [Server.Open].
+	// early APIs are served before [Server.Open].
 	early bool
-	// detached says that a decoded request refers to nothing of its frame. The frame is given back before the request is handled.
+	// detached is set if the decoded request does not point into its frame, so the frame can be released before the
+	// handler runs.
 	detached bool
-	// handle answers a request; the request has the type that kmsg gives the key.
+	// handle serves a request, which has the kmsg type for key.
 	handle handler
 }
 
-// servedAPI is an api of a running server, with what is counted of it.
+// servedAPI is an api with its counters.
 type servedAPI struct {
 	*api
 	counters *apiCounters
 }
 
-// handler answers one request. A nil response without an error is the answer to a request that has none; an error closes
-// the connection. ctx ends when the peer is gone or the server stops.
+// handler serves one request. A nil response sends nothing, and an error closes the connection. ctx is canceled when
+// the peer disconnects or the server stops.
 type handler func(ctx context.Context, s *Server, c *call, req kmsg.Request) (kmsg.Response, error)
 
-// call is what a handler may need to know of the request beside its body.
+// call holds the context of a request: everything except its body.
 type call struct {
-	// header of the request.
 	header wire.RequestHeader
-	// listener is the name of the listener that the request came in on; answers name addresses in its terms.
+	// listener is the name of the listener that received the request. Responses use the brokers' addresses for that
+	// listener.
 	listener string
 	// peer is host:port of the client.
-	peer string
-	// server that handles the request.
+	peer   string
 	server *Server
 	// appliedOffset is the metadata offset that this broker had applied before the request arrived.
 	appliedOffset int64
-	// frame has the bytes of the request. A handler that is going to wait gives them back before, if it does not need them any more.
+	// frame holds the raw request. A handler should release it before a long wait.
 	frame *frame
 	// conn is the connection on which the request arrived.
 	conn *conn
 }
 
-// allAPIs is the table. Its order is that of the keys, and it is what ApiVersions is made from.
+// allAPIs lists the supported APIs, sorted by key. The ApiVersions response is generated from it.
 func allAPIs() []api {
 	return []api{
 		produceAPI,
@@ -113,23 +112,22 @@ func allAPIs() []api {
 	}
 }
 
-// handled makes a handler of a method of Server for one request type.
+// handled adapts a Server method with a concrete request type to a handler.
 func handled[Q kmsg.Request](f func(*Server, context.Context, *call, Q) (kmsg.Response, error)) handler {
 	return func(ctx context.Context, s *Server, c *call, req kmsg.Request) (kmsg.Response, error) {
 		typed, ok := req.(Q)
 		if !ok {
-			return nil, fmt.Errorf("handler of %T was given %T", typed, req)
+			return nil, fmt.Errorf("handler for %T received %T", typed, req)
 		}
 		return f(s, ctx, c, typed)
 	}
 }
 
-// versions returns the range from low to high.
 func versions(low, high int16) wire.VersionRange {
 	return wire.VersionRange{Min: low, Max: high}
 }
 
-// newResponse returns the response to req at its version, with Kafka's defaults in its fields.
+// newResponse returns an empty response for req, with the same version and Kafka's default values.
 func newResponse[P kmsg.Response](req kmsg.Request) P {
 	return req.ResponseKind().(P)
 }

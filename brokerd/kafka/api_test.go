@@ -18,7 +18,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// TestEveryAPIIsDocumented: the file of an API is named after its key, and its comment names key and versions as they are.
+// Each API needs a file named after its key, with a comment that states the served versions.
 func TestEveryAPIIsDocumented(t *testing.T) {
 	listed := map[string]bool{}
 	for _, a := range allAPIs() {
@@ -32,7 +32,11 @@ func TestEveryAPIIsDocumented(t *testing.T) {
 		}
 		listed[files[0]] = true
 		low, high := a.served.Min, a.served.Max
-		header := regexp.MustCompile(fmt.Sprintf(`// [A-Za-z]+, key %d, versions? %d (to|and) %d[ ,.:]`, a.key, low, high))
+		served := fmt.Sprintf("versions %d (to|and) %d", low, high)
+		if low == high {
+			served = fmt.Sprintf("version %d", low)
+		}
+		header := regexp.MustCompile(fmt.Sprintf(`// [A-Za-z]+, key %d, %s[ ,.:]`, a.key, served))
 		if !header.Match(source) {
 			t.Errorf("%s: no comment says %q", files[0], header)
 		}
@@ -48,7 +52,7 @@ func TestEveryAPIIsDocumented(t *testing.T) {
 	}
 }
 
-// TestEveryAnswerHasTheVersionOfItsRequest: each API answers an empty request of each version with a body that parses as that version.
+// The test sends an empty request for every API and version.
 func TestEveryAnswerHasTheVersionOfItsRequest(t *testing.T) {
 	for _, a := range allAPIs() {
 		t.Run(kmsg.NameForKey(a.key), func(t *testing.T) {
@@ -67,8 +71,7 @@ func TestEveryAnswerHasTheVersionOfItsRequest(t *testing.T) {
 	}
 }
 
-// FuzzRequest gives each API bodies that nobody expects. What is answered must be an answer of that API and version to that
-// request; what is not ends the connection.
+// FuzzRequest sends arbitrary bodies to each API. The server must return a valid response or close the connection.
 func FuzzRequest(f *testing.F) {
 	add := func(req kmsg.Request, version int16) {
 		req.SetVersion(version)
@@ -114,7 +117,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// checkAnswer parses the one answer in out.
+// checkAnswer checks that out is exactly one valid response.
 func checkAnswer(t *testing.T, key, version int16, out []byte) {
 	t.Helper()
 	r := bytes.NewReader(out)

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// autoCreateNamesMax bounds the topics that are being created at once on behalf of clients (I20).
+	// autoCreateNamesMax bounds the number of topics being auto-created at once (I20).
 	autoCreateNamesMax = 1_000
-	// autoCreateTimeout ends one attempt; the client asks again anyway.
+	// autoCreateTimeout bounds one attempt. The client's next request starts another.
 	autoCreateTimeout = 15 * time.Second
-	// autoCreateWait is how long a client that cannot do without a topic waits for it.
+	// autoCreateWait is the longest time that a request waits for an auto-created topic.
 	autoCreateWait = 5 * time.Second
 )
 
-// autoCreator creates topics that clients asked for, in the background, each name at most once at a time
-// (Kafka's AutoTopicCreationManager).
+// autoCreator creates topics in the background, with at most one attempt in flight per name (Kafka's
+// AutoTopicCreationManager).
 type autoCreator struct {
 	server *Server
 	// running counts the goroutines; the server waits for them when it stops.
@@ -29,23 +29,23 @@ type autoCreator struct {
 	// mu guards the following.
 	mu      sync.Mutex
 	stopped bool
-	// creating holds the names in flight, each with a channel that is closed when it is no longer.
+	// creating maps each name in flight to a channel that is closed when the attempt finishes.
 	creating map[string]chan struct{}
 	// offsetsRefusal is the error of the last attempt to create __consumer_offsets, or nil.
 	offsetsRefusal *controllerv1.Error
 }
 
-// newAutoCreator returns an autoCreator that has nothing in flight.
 func newAutoCreator(s *Server) *autoCreator {
 	return &autoCreator{server: s, creating: map[string]chan struct{}{}}
 }
 
-// defaultTopic is a topic of which only the name is given.
+// defaultTopic describes a topic with the default partition count and replication factor.
 func defaultTopic(name string) *controllerv1.CreatableTopic {
 	return &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1}
 }
 
-// start begins to create those topics that are not being created already, as far as there is room. It does not wait.
+// start begins creating topics and returns those that it started. It skips names that are already in flight or exceed
+// the limit, and does not block.
 func (a *autoCreator) start(topics []*controllerv1.CreatableTopic, c *call) []*controllerv1.CreatableTopic {
 	taken := a.acquire(topics)
 	if len(taken) == 0 {
@@ -74,13 +74,13 @@ func (a *autoCreator) inFlight(topics []*controllerv1.CreatableTopic) map[string
 	return names
 }
 
-// create asks the controller. Failures are for the log: the client sees that the topic is still unknown, and asks again.
+// create sends the request to the controller and logs failures. The client sees an unknown topic and retries.
 func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	ctx, cancel := context.WithTimeout(a.server.closing, autoCreateTimeout)
 	defer cancel()
 	resp, err := a.server.config.Controller.CreateTopics(ctx, req)
 	if err != nil {
-		a.server.limited.Warn("cannot create topics that clients asked for", "topics", len(req.Topics), "first", req.Topics[0].Name, "error", err)
+		a.server.limited.Warn("cannot auto-create topics", "topics", len(req.Topics), "first", req.Topics[0].Name, "error", err)
 		return
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())
@@ -91,12 +91,13 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 			a.mu.Unlock()
 		}
 		if e := t.GetError(); e != nil && e.GetCode() != controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS {
-			a.server.limited.Warn("cannot create a topic that a client asked for", "topic", t.GetName(), "error", e.GetMessage())
+			a.server.limited.Warn("controller rejected the auto-creation of a topic", "topic", t.GetName(), "error", e.GetMessage())
 		}
 	}
 }
 
-// acquire marks the names of the topics that are going to be created now, and counts their goroutine in.
+// acquire marks topics as in flight and returns those that it marked. If there are any, the caller must call release
+// and running.Done.
 func (a *autoCreator) acquire(topics []*controllerv1.CreatableTopic) []*controllerv1.CreatableTopic {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -117,7 +118,7 @@ func (a *autoCreator) acquire(topics []*controllerv1.CreatableTopic) []*controll
 	return taken
 }
 
-// release unmarks them.
+// release marks the attempts as finished and wakes their waiters.
 func (a *autoCreator) release(topics []*controllerv1.CreatableTopic) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -127,7 +128,7 @@ func (a *autoCreator) release(topics []*controllerv1.CreatableTopic) {
 	}
 }
 
-// await waits until a topic is no longer being created, for some time at most.
+// await waits for the current attempt to create a topic, for at most autoCreateWait.
 func (a *autoCreator) await(ctx context.Context, name string) {
 	a.mu.Lock()
 	done, busy := a.creating[name]
@@ -143,7 +144,7 @@ func (a *autoCreator) await(ctx context.Context, name string) {
 	}
 }
 
-// stop refuses new work and waits for what is running, which ends with the server's closing context.
+// stop rejects new attempts and waits for the running ones, which Server.closing cancels.
 func (a *autoCreator) stop() {
 	a.mu.Lock()
 	a.stopped = true

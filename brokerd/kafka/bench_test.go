@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// instantReplicas takes and gives without doing anything, so that what is measured is the protocol.
+// instantReplicas does no work, so that benchmarks measure only the protocol.
 type instantReplicas struct {
 	*fakeReplicas
 	records []byte
@@ -28,7 +28,7 @@ func (r *instantReplicas) Fetch(_ context.Context, req replica.FetchRequest) []r
 	return []replica.FetchResult{{ID: req.Partitions[0].ID, Records: r.records}}
 }
 
-// overLoopback runs f with a connection over TCP to a server that has r for replicas.
+// overLoopback runs f with a TCP connection to a server backed by r.
 func overLoopback(b *testing.B, r *instantReplicas, req kmsg.Request, version int16) {
 	b.Helper()
 	r.fakeReplicas = newFakeReplicas()

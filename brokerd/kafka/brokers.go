@@ -6,7 +6,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Operations that Kafka's AclOperation numbers, as the bits that answers carry.
+// Bits of the authorized operations field. The positions are Kafka's AclOperation codes.
 const (
 	opRead            = 1 << 3
 	opWrite           = 1 << 4
@@ -20,14 +20,13 @@ const (
 	opIdempotentWrite = 1 << 12
 )
 
-// What everybody may do while there are no ACLs, as Kafka answers it without an authorizer.
+// The authorized operations that Kafka reports when it has no authorizer.
 const (
 	clusterOperations int32 = opCreate | opAlter | opDescribe | opClusterAction | opDescribeConfigs | opAlterConfigs | opIdempotentWrite
 	topicOperations   int32 = opRead | opWrite | opCreate | opDelete | opAlter | opDescribe | opDescribeConfigs | opAlterConfigs
 )
 
-// offeredBrokers yields the brokers that clients of a listener are told of, with their address there: those that are not
-// fenced and advertise it.
+// offeredBrokers yields the unfenced brokers that advertise a listener, with their address on it.
 func offeredBrokers(img *fsm.Image, listener string) iter.Seq2[*fsm.Broker, fsm.Listener] {
 	return func(yield func(*fsm.Broker, fsm.Listener) bool) {
 		for b := range img.Brokers() {
@@ -41,8 +40,8 @@ func offeredBrokers(img *fsm.Image, listener string) iter.Seq2[*fsm.Broker, fsm.
 	}
 }
 
-// adminBroker is the broker that clients are told is the controller: this one, which saves them a connection, or any
-// other that is offered; -1 if there is none. Every broker takes admin requests to the active controller.
+// adminBroker returns the broker id to report as the controller, or -1 if no broker is available. Any broker will do,
+// because all forward admin requests. It prefers this broker, which saves the client a connection.
 func (s *Server) adminBroker(img *fsm.Image, listener string) int32 {
 	chosen := int32(-1)
 	for b := range offeredBrokers(img, listener) {
@@ -56,7 +55,7 @@ func (s *Server) adminBroker(img *fsm.Image, listener string) int32 {
 	return chosen
 }
 
-// rackOf returns the rack in the form of the answers: nil for none.
+// rackOf returns a broker's rack, or nil.
 func rackOf(b *fsm.Broker) *string {
 	if !b.HasRack {
 		return nil
@@ -65,12 +64,12 @@ func rackOf(b *fsm.Broker) *string {
 	return &rack
 }
 
-// isInternalTopic tells whether a topic holds the cluster's own records.
+// isInternalTopic reports whether a topic is internal, like __consumer_offsets.
 func isInternalTopic(name string) bool {
 	return name == "__consumer_offsets" || name == "__transaction_state"
 }
 
-// notNil returns list, or an empty list for nil, which the protocol would write as null.
+// notNil replaces a nil list with an empty one, because nil would be encoded as null.
 func notNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}

@@ -9,38 +9,38 @@ import (
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
-// budget bounds the bytes of frames that are held at once (I20), and how many of them one client address can take.
+// budget limits the memory for requests or responses, in total and per client address (I20).
 //
-// A frame takes bytes as it arrives, so a client cannot reserve memory by announcing a large frame. But frames that are half read
-// could then wait for each other for ever. Therefore one frame at a time may exceed the budget: the one that has waited longest. It
-// gets all that it still needs, and these bytes do not count. So the budget is exceeded by one frame at most.
+// A frame acquires memory as its bytes arrive, so announcing a large frame reserves nothing. With a plain semaphore,
+// half-read frames could then use up the budget and deadlock. To guarantee progress, the oldest waiter becomes exempt
+// from the limit until it is released. The budget is thus exceeded by at most one frame.
 type budget struct {
 	total int64
-	// share is the most that one address can take.
+	// share is the limit for one address.
 	share int64
 
-	// mu guards the following, and the fields of leases that say so.
+	// mu guards the following, and lease.held and lease.wanted.
 	mu   sync.Mutex
 	held int64
-	// byOrigin has the bytes of each address that holds any.
+	// byOrigin holds the bytes in use per address.
 	byOrigin map[netip.Prefix]int64
-	// waiting are the leases that wait for room, the one that has waited longest first.
+	// waiting holds the blocked leases, oldest first.
 	waiting []*lease
 	// waits counts how often a lease had to wait.
 	waits uint64
-	// exempt is the lease that may exceed the budget, nil for none, and exemptBytes what it holds beyond the budget.
-	// Invariant: it is nil only if no lease waits.
+	// exempt is the lease that may exceed the budget, and exemptBytes is its excess. Invariant: if any lease is
+	// waiting, exempt is not nil.
 	exempt      *lease
 	exemptBytes int64
 }
 
-// lease is what one frame holds of a budget. One goroutine at a time may call its methods.
+// lease is the part of a budget that one frame holds. It is not safe for concurrent use.
 type lease struct {
 	budget *budget
 	origin netip.Prefix
-	// held and wanted are guarded by budget.mu: the bytes that count, and those that the lease waits for.
+	// held is the number of bytes counted against the budget, and wanted the size of the pending request.
 	held, wanted int64
-	// granted has a value when the lease got what it waited for.
+	// granted is signaled when a pending request succeeds.
 	granted chan struct{}
 }
 
@@ -49,7 +49,7 @@ func newBudget(total int64) *budget {
 	return &budget{total: total, share: total / 2, byOrigin: map[netip.Prefix]int64{}}
 }
 
-// open returns a lease that holds nothing yet, for a frame from the given address.
+// open returns an empty lease for an address.
 func (b *budget) open(origin netip.Prefix) *lease {
 	return &lease{budget: b, origin: origin, granted: make(chan struct{}, 1)}
 }
@@ -61,7 +61,7 @@ func (b *budget) inUse() int64 {
 	return b.held + b.exemptBytes
 }
 
-// grow takes n bytes more, waiting until there is room. When ctx ends before, it returns the error of ctx.
+// grow acquires n more bytes. It blocks until they are available or ctx is done.
 func (l *lease) grow(ctx context.Context, n int64) error {
 	if l.growNow(n) {
 		return nil
@@ -75,7 +75,7 @@ func (l *lease) grow(ctx context.Context, n int64) error {
 	}
 }
 
-// growNow takes n bytes if there is room, or puts the lease among those that wait.
+// growNow acquires n bytes and returns true, or queues the lease and returns false.
 func (l *lease) growNow(n int64) bool {
 	b := l.budget
 	b.mu.Lock()
@@ -105,7 +105,7 @@ func (b *budget) waitCount() (total uint64, waiting bool) {
 	return b.waits, len(b.waiting) > 0
 }
 
-// stopWaiting takes the lease from among those that wait.
+// stopWaiting removes the lease from the queue.
 func (l *lease) stopWaiting() {
 	b := l.budget
 	b.mu.Lock()
@@ -120,7 +120,7 @@ func (l *lease) isExempt() bool {
 	return l.budget.exempt == l
 }
 
-// release gives all bytes back.
+// release frees all bytes of the lease and wakes the waiters that now fit.
 func (l *lease) release() {
 	b := l.budget
 	b.mu.Lock()
@@ -146,7 +146,7 @@ func (l *lease) release() {
 	})
 }
 
-// admit gives a lease what it wants, if there is room or if it is the one that may exceed the budget. b.mu is held.
+// admit grants a lease's request if it fits or if the lease can be the exempt one. The caller holds b.mu.
 func (b *budget) admit(l *lease) bool {
 	if b.exempt != l && b.held+l.wanted <= b.total && b.byOrigin[l.origin]+l.wanted <= b.share {
 		b.held += l.wanted

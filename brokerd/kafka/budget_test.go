@@ -19,7 +19,7 @@ func originNumber(n byte) netip.Prefix {
 func TestBudgetWaitEndsWithItsContext(t *testing.T) {
 	b := newBudget(10)
 	first, second := b.open(originNumber(1)), b.open(originNumber(2))
-	if err := first.grow(t.Context(), 25); err != nil { // more than there is: one lease may exceed the budget
+	if err := first.grow(t.Context(), 25); err != nil { // one lease may exceed the budget
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -37,7 +37,6 @@ func TestBudgetWaitEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestOneAddressCannotTakeTheBudget: what one address holds leaves room for all others.
 func TestOneAddressCannotTakeTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(100)
@@ -66,8 +65,7 @@ func TestOneAddressCannotTakeTheBudget(t *testing.T) {
 	})
 }
 
-// TestHalfReadFramesNeverWaitForEachOther: frames that grow piece by piece all get to their end, whatever the sizes, and the budget
-// is exceeded by one of them at most.
+// Frames of any size must all complete, and at most one may exceed the budget.
 func TestHalfReadFramesNeverWaitForEachOther(t *testing.T) {
 	for seed := range uint64(50) {
 		synctest.Test(t, func(t *testing.T) {
@@ -94,7 +92,7 @@ func TestHalfReadFramesNeverWaitForEachOther(t *testing.T) {
 					}
 				})
 			}
-			frames.Wait() // a deadlock ends the test: then all goroutines of the bubble are blocked
+			frames.Wait() // synctest fails the test on a deadlock
 			if b.inUse() != 0 || len(b.byOrigin) != 0 || b.exempt != nil {
 				t.Fatalf("seed %d: left over: %+v", seed, b)
 			}

@@ -2,16 +2,16 @@ package kafka
 
 import "sync"
 
-// bufferClasses are the capacities of the buffers that are kept for the next use. What does not fit the last is made and
-// dropped. A frame with a record batch of 1 MiB, which is Kafka's default limit, fits the one that is a little larger.
+// bufferClasses are the capacities of pooled buffers. Larger buffers are not pooled. One class is slightly above 1 MiB,
+// to fit a frame with a batch of Kafka's default maximum size.
 var bufferClasses = [...]int{4 << 10, 16 << 10, 64 << 10, 256 << 10, 1<<20 + 64<<10, 4 << 20}
 
-// buffers hold requests and answers while they pass. They are shared by all connections, so that idle ones hold none.
+// buffers pools the memory for requests and responses. All connections share it, so idle ones hold no buffer.
 type buffers struct {
 	pools [len(bufferClasses)]sync.Pool
 }
 
-// get returns an empty buffer with room for n bytes.
+// get returns an empty buffer with a capacity of at least n.
 func (b *buffers) get(n int) []byte {
 	for i, class := range bufferClasses {
 		if n <= class {
@@ -24,7 +24,7 @@ func (b *buffers) get(n int) []byte {
 	return make([]byte, 0, n)
 }
 
-// capacity returns how large the buffer is that get returns for n bytes.
+// capacity returns the capacity of the buffer that get(n) returns.
 func (b *buffers) capacity(n int) int {
 	for _, class := range bufferClasses {
 		if n <= class {
@@ -34,7 +34,7 @@ func (b *buffers) capacity(n int) int {
 	return n
 }
 
-// put takes a buffer back, if it is one of get's or by chance as large. Nothing may refer to it any more.
+// put returns a buffer to the pool if its capacity matches a class. The caller must not use it afterwards.
 func (b *buffers) put(buf []byte) {
 	for i, class := range bufferClasses {
 		if cap(buf) == class {

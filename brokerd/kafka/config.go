@@ -16,15 +16,15 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// Config is what a server needs. All fields must be set but those that name a default.
+// Config holds the settings and dependencies of a Server. All dependencies are required.
 type Config struct {
 	// NodeID is the broker id of this broker.
 	NodeID int32
 	// BrokerEpoch returns the epoch of this broker's registration, -1 before it is registered.
 	BrokerEpoch func() int64
-	// Image returns the metadata as this broker has applied it. It is not called before [Server.Open]. A handler asks once per request.
+	// Image returns the broker's current metadata. It is not called before [Server.Open].
 	Image func() *fsm.Image
-	// Await waits until the image has applied a metadata offset, or ctx ends.
+	// Await waits until the broker has applied a metadata offset or ctx is done.
 	Await func(ctx context.Context, metadataOffset int64) error
 	// Replicas are the partitions that this broker holds.
 	Replicas Replicas
@@ -32,46 +32,44 @@ type Config struct {
 	FollowerListeners []string
 	// Groups coordinates the consumer groups of this broker.
 	Groups *group.Coordinator
-	// OffsetsTopic is how the topic of committed offsets is made.
+	// OffsetsTopic configures the creation of __consumer_offsets.
 	OffsetsTopic OffsetsTopic
-	// Controller is the active controller, wherever it is.
+	// Controller forwards requests to the active controller.
 	Controller Controller
 	// AutoCreateTopics lets clients create topics by asking for their metadata (Kafka's auto.create.topics.enable).
 	AutoCreateTopics bool
-	// Static is the static configuration of this process, as far as it concerns topics.
+	// Static holds the topic config defaults from the broker's configuration.
 	Static topicconfig.Static
-	// Limits on what peers can make us hold; zero values are defaults.
+	// Limits bounds the connections and memory that clients can use.
 	Limits Limits
-	// Logger of the server.
 	Logger hclog.Logger
 }
 
-// Replicas is what the server needs of brokerd/replica's Manager. It is called from any number of goroutines.
+// Replicas is the part of replica.Manager that the server uses. It must be safe for concurrent use.
 type Replicas interface {
-	// Append appends one record batch to a partition that this broker leads. It may keep records only while it runs.
+	// Append appends one record batch to a partition that this broker leads. It must not retain records.
 	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
-	// AwaitReplicated waits until the ISR has what was appended; one error or nil for each. It returns when ctx ends.
+	// AwaitReplicated waits until the ISR has the batches or ctx is done. It returns one result per batch.
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
-	// Fetch reads partitions, waiting for records as the request says; one result for each partition, in order. When ctx
-	// ends it returns at once with what there is.
+	// Fetch reads partitions and returns one result for each, in order. It stops waiting for records when ctx is done.
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
 	// OpenFetchSession starts an incremental fetch session for a follower, or returns nil.
 	OpenFetchSession(follower int32) *replica.FetchSession
-	// DeleteRecords deletes the oldest records of partitions that this broker leads, and waits until every live replica has done
-	// so; one result for each, in order. It returns when ctx ends.
+	// DeleteRecords advances log start offsets, and waits for the live replicas or until ctx is done. It returns one
+	// result per deletion, in order.
 	DeleteRecords(ctx context.Context, deletions []replica.RecordDeletion) []replica.RecordsDeleted
 	// ListOffset finds an offset by time.
 	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
 	// EpochEnd finds where the records of a leader epoch end.
 	EpochEnd(id fsm.PartitionID, currentLeaderEpoch, leaderEpoch int32) (replica.EpochEnd, error)
-	// LogDirs describes what this broker holds, by log directory.
+	// LogDirs returns the log directories and their replicas.
 	LogDirs() []replica.LogDir
 	// Producers returns the idempotent producers of a replica.
 	Producers(id fsm.PartitionID) ([]partlog.ActiveProducer, error)
 }
 
-// Controller is what the server asks of the active controller; quorum/client's Client finds it and retries what is
-// certainly not done, until ctx ends.
+// Controller is the part of the quorum client that the server uses. The client finds the active controller and retries
+// where that is safe, until ctx is done.
 type Controller interface {
 	CreateTopics(ctx context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error)
 	DeleteTopics(ctx context.Context, req *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error)
@@ -83,12 +81,12 @@ type Controller interface {
 	AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error)
 	UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error)
 	UnregisterBroker(ctx context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error)
-	// QuorumObservers asks the quorum node at an address for its status, and the active controller for the brokers that it hears.
+	// QuorumObservers returns the status of a quorum node. The active controller also reports each broker's progress.
 	QuorumObservers(ctx context.Context, address string) (*quorumv1.StatusResponse, error)
 	ReserveProducerIDs(ctx context.Context, req *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error)
 }
 
-// check refuses a config that a handler would trip over later.
+// check reports missing dependencies.
 func (c *Config) check() error {
 	missing := ""
 	switch {

@@ -17,41 +17,41 @@ import (
 )
 
 const (
-	// readBufferBytes is read ahead on a connection; small requests arrive in one system call.
+	// readBufferBytes is the size of the read buffer, so that a small request needs one system call.
 	readBufferBytes = 4 << 10
-	// watchDelay is how long a request may take before its peer is watched for having gone away.
+	// watchDelay is how long a handler runs before the server starts watching for a disconnect.
 	watchDelay = 20 * time.Millisecond
 )
 
-// errGone is returned when a connection ended in a way that nobody needs to read about: the peer closed it or fell silent,
-// or we are stopping.
+// errGone marks the normal end of a connection: a disconnect, an idle timeout or a shutdown. It is not logged as a
+// warning.
 var errGone = errors.New("connection ended")
 
-// unsupportedError is returned for a request that is not served: an unknown key, or a version out of range.
+// unsupportedError is returned for an unknown API key or version.
 type unsupportedError struct {
 	header wire.RequestHeader
 }
 
 // Error implements error.
 func (e *unsupportedError) Error() string {
-	return fmt.Sprintf("%s (key %d) version %d is not served", kmsg.NameForKey(e.header.Key), e.header.Key, e.header.Version)
+	return fmt.Sprintf("%s (key %d) version %d is not supported", kmsg.NameForKey(e.header.Key), e.header.Key, e.header.Version)
 }
 
-// conn is one connection of a client. The goroutine that runs serve owns it and takes one request at a time: reads it,
-// handles it, writes its answer. So answers leave in the order of the requests (I18), and an idempotent producer with
-// several requests in flight is appended in order.
+// conn is a client connection. One goroutine owns it, and reads, handles and responds to one request at a time.
+// Responses are therefore in request order (I18), and pipelined batches are appended in order.
 type conn struct {
 	server   *Server
 	nc       net.Conn
 	listener string
-	// address of the client, zero if it has none, and origin, which budgets know it by.
+	// address is the client's IP address, if it has one. origin is its key in budgets; see originOf.
 	address netip.Addr
 	origin  netip.Prefix
-	// br is lent to the watcher while a handler runs; see watch.
+	// br belongs to the watcher while a handler runs; see watch.
 	br *bufio.Reader
-	// trusted is set by the first good request; until then limits are tight.
+	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
-	// appliedOffset is the metadata offset that this broker had applied before the next request arrived; -1 before the server was open.
+	// appliedOffset is the broker's metadata offset from before the next request arrived, or -1 if the server was not
+	// open.
 	appliedOffset int64
 	// requestsRead and requestsHandled are used to check I18.
 	requestsRead, requestsHandled uint64
@@ -61,17 +61,16 @@ type conn struct {
 	session *fetchSession
 }
 
-// request is a request as far as it is understood without its API.
+// request is a request whose body has not been decoded yet.
 type request struct {
 	// sequence numbers the requests of a connection from 1.
 	sequence uint64
 	header   wire.RequestHeader
-	// api is zero when the key is not served.
+	// api is zero for an unknown key.
 	api   servedAPI
 	frame *frame
 }
 
-// newConn returns the connection on nc, which came in on the named listener.
 func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
 	return &conn{server: s, nc: nc, listener: listener, address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes)}
@@ -96,7 +95,7 @@ func (c *conn) serve(ctx context.Context) error {
 	}
 }
 
-// serveOne handles one request, and returns the answer that was sent; nil for none.
+// serveOne handles one request and returns the response that it sent, if any.
 func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error) {
 	defer req.frame.release()
 	defer c.records.Release()
@@ -114,7 +113,7 @@ func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error)
 	return resp, c.write(resp, req.header.CorrelationID)
 }
 
-// read reads the next request, and judges it before its body is read.
+// read reads the next request. It checks the key, version and size before it reads the body.
 func (c *conn) read(ctx context.Context) (request, error) {
 	size, header, err := c.readPrefix()
 	if err != nil {
@@ -162,8 +161,8 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	return size, header, err
 }
 
-// expectBytes gives the peer some time to send, or all the time if within is negative. When the server drains it interrupts all reads with a deadline of its own:
-// looked at in this order, that one is never lost.
+// expectBytes sets the read deadline; a negative duration clears it. It checks for shutdown afterwards, because it may
+// have overwritten the deadline with which Shutdown interrupts reads.
 func (c *conn) expectBytes(within time.Duration) error {
 	deadline := time.Now().Add(within)
 	if within < 0 {
@@ -175,7 +174,7 @@ func (c *conn) expectBytes(within time.Duration) error {
 	return nil
 }
 
-// admit judges a request by its key, its version and its size.
+// admit checks a request's key, version and size.
 func (c *conn) admit(req request, size int) error {
 	limits := c.server.limits
 	if isUnknownApiVersions(req.header) {
@@ -186,7 +185,7 @@ func (c *conn) admit(req request, size int) error {
 	}
 	switch {
 	case req.api.carriesRecords:
-		return nil // the frame is within RequestBytesMax
+		return nil // readPrefix has checked RequestBytesMax
 	case c.trusted || req.api.largeFirst:
 		return wire.CheckSize(size, limits.SmallRequestBytesMax)
 	default:
@@ -194,7 +193,7 @@ func (c *conn) admit(req request, size int) error {
 	}
 }
 
-// withClientID completes the header of a request that is not going to be read, as far as its bytes are here already.
+// withClientID adds the client id to the header of a rejected request, for the log. It uses only buffered bytes.
 func (c *conn) withClientID(header wire.RequestHeader, size int) wire.RequestHeader {
 	arrived, err := c.br.Peek(min(size, c.br.Buffered()))
 	if err != nil {
@@ -206,7 +205,7 @@ func (c *conn) withClientID(header wire.RequestHeader, size int) wire.RequestHea
 	return header
 }
 
-// handle decodes a request and has it answered.
+// handle decodes a request and calls its handler.
 func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if isUnknownApiVersions(req.header) {
 		return c.server.apiVersionsFallback(), nil
@@ -226,7 +225,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 			return nil, err
 		}
 	}
-	if c.appliedOffset < 0 { // the broker was starting, and the request waited for that
+	if c.appliedOffset < 0 { // the request arrived before the server was open
 		c.appliedOffset = c.server.applied()
 	}
 	begun := time.Now()
@@ -236,14 +235,13 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	}, body)
 }
 
-// watch returns a context that ends when the peer goes away, and a function to call when the request has been handled.
+// watch returns a context that is canceled when the peer disconnects, and a function to call after the handler returns.
 //
-// A request that takes longer than watchDelay has probably been parked. From then on the watcher waits for the next byte
-// on the connection, without taking it: there is one, or the connection ended. With another request already waiting the end
-// is not noticed; what is parked has a deadline of its own.
+// Most requests finish within watchDelay and never start the watcher. For the others, it peeks at the next byte to
+// detect a closed connection. It cannot see past a pipelined request, so every wait also has its own timeout.
 func (c *conn) watch(parent context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancel(parent)
-	_ = c.nc.SetReadDeadline(time.Time{}) // fails on a closed connection only, and the next read will tell
+	_ = c.nc.SetReadDeadline(time.Time{}) // fails only on a closed connection, which the next read reports
 	watched := make(chan struct{})
 	timer := time.AfterFunc(watchDelay, func() {
 		defer close(watched)
@@ -253,7 +251,7 @@ func (c *conn) watch(parent context.Context) (context.Context, func()) {
 	})
 	return ctx, func() {
 		if !timer.Stop() {
-			_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // wakes the watcher, which must give br back
+			_ = c.nc.SetReadDeadline(time.Unix(1, 0)) // interrupt the watcher's Peek
 			<-watched
 		}
 		cancel()
@@ -263,7 +261,7 @@ func (c *conn) watch(parent context.Context) (context.Context, func()) {
 // peer is the host:port of the client.
 func (c *conn) peer() string { return c.nc.RemoteAddr().String() }
 
-// addressOf returns the IP address of a peer. It is zero for connections that have none.
+// addressOf returns the IP address of a peer, or zero for a non-IP connection.
 func addressOf(peer net.Addr) netip.Addr {
 	at, err := netip.ParseAddrPort(peer.String())
 	if err != nil {
@@ -272,8 +270,8 @@ func addressOf(peer net.Addr) netip.Addr {
 	return at.Addr().Unmap().WithZone("")
 }
 
-// originOf returns what budgets know a client by: its address, or the network of 64 bits of an IPv6 address, since a host can have
-// all addresses of it.
+// originOf returns a client's key in budgets: its IPv4 address, or its IPv6 /64 prefix, because one host can use every
+// address in the prefix.
 func originOf(addr netip.Addr) netip.Prefix {
 	bits := addr.BitLen()
 	if addr.Is6() {
@@ -283,7 +281,7 @@ func originOf(addr netip.Addr) netip.Prefix {
 	return origin
 }
 
-// readError returns err as errGone unless it says that the peer broke the protocol.
+// readError converts a read error to errGone, unless it is a protocol violation.
 func readError(err error) error {
 	var size *wire.FrameSizeError
 	if errors.As(err, &size) || errors.Is(err, wire.ErrMalformed) {
@@ -295,7 +293,6 @@ func readError(err error) error {
 	return fmt.Errorf("%w: read: %w", errGone, err)
 }
 
-// isTimeout tells whether err is that of a deadline.
 func isTimeout(err error) bool {
 	var netErr net.Error
 	return errors.As(err, &netErr) && netErr.Timeout()

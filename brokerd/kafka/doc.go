@@ -1,25 +1,24 @@
-// Package kafka serves Kafka's protocol: it decodes what clients and other brokers ask, has it done, and answers.
+// Package kafka implements the server side of the Kafka protocol, for clients and for other brokers.
 //
-// It decides nothing. Topics and leaders are what the metadata image says, read once per request; records go to and come from
-// brokerd/replica; changes of metadata go to the active controller, and the answer waits until this broker's own image shows
-// them. What the server needs of others is declared in this package as small interfaces ([Config]).
+// Handlers only translate. They read topics and leaders from the metadata image, pass records to package replica and
+// group requests to package group, and forward metadata changes to the active controller. [Config] lists these
+// dependencies.
 //
 // # Goroutines
 //
-//	Serve          one per listener, the caller's: accepts
-//	run            one per connection: reads a request, handles it, writes the answer, reads the next (I18)
-//	watch          one while a request is parked: notices that the peer went away, so that the wait ends
-//	auto-create    one per topic name being created on behalf of a client, bounded in number
+//	Serve        one per listener, started by the caller: accepts connections
+//	run          one per connection: handles its requests one at a time (I18)
+//	watch        one per waiting request: cancels the wait if the peer disconnects
+//	auto-create  one per batch of topics being auto-created
 //
-// # How an API is added
+// # Adding an API
 //
-// Each API has one file, named after its key, with a comment that says which versions are served, how, and what is left out.
-// Its api variable is listed in allAPIs, from which ApiVersions is generated. Behaviour that differs from Kafka's is listed in
-// docs/divergence.md.
+// Create a file named after the API key, with a comment that states the supported versions. Add its api variable to
+// allAPIs and a row to docs/protocol.md. Record differences from Kafka in docs/divergence.md.
 //
-// # Hostile peers
+// # Untrusted input
 //
-// Every length is judged before it is believed: the size of a frame before any of it is read, key and version before the
-// body, and nothing is allocated for bytes that have not arrived. Limits lists all bounds. Whatever a peer sends costs at most
-// its own connection, and one line in the log a second.
+// The server checks a frame's size, key and version before it reads the body, and grows the buffer only as bytes
+// arrive. [Limits] and decode.go hold the bounds. An invalid request closes its own connection, and each kind of
+// failure is logged at most once per second.
 package kafka

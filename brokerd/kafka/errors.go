@@ -15,18 +15,17 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// This file is the only place where errors become Kafka's codes. A test reads the sources of the packages below us and
-// demands a line here for each of their sentinels, and one for each code of the controller.
+// This file maps Go errors to Kafka error codes. Tests fail if a sentinel error of a lower package, or a controller
+// error code, is missing here.
 
-// errorCode is one line of the table.
 type errorCode struct {
 	err  error
 	code *kerr.Error
 }
 
-// errorCodes is searched from the top: an error that wraps two sentinels has the code of the first.
+// errorCodes is searched in order, so the first match wins.
 var errorCodes = []errorCode{
-	{replica.ErrUnknownPartition, kerr.NotLeaderForPartition}, // the metadata knows the partition, or the handler would have said so
+	{replica.ErrUnknownPartition, kerr.NotLeaderForPartition}, // the partition exists, but not on this broker
 	{replica.ErrNotLeaderOrFollower, kerr.NotLeaderForPartition},
 	{replica.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
 	{replica.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
@@ -37,18 +36,18 @@ var errorCodes = []errorCode{
 	{replica.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replica.ErrNotDeletable, kerr.PolicyViolation},
 	{replica.ErrUnconfirmed, kerr.PolicyViolation},
-	{replica.ErrLeaderEpochNotAbove, kerr.NotLeaderForPartition}, // the role was refused: somebody else must lead
+	{replica.ErrLeaderEpochNotAbove, kerr.NotLeaderForPartition}, // this broker rejected the leader role
 	{replica.ErrStorage, kerr.KafkaStorageError},
-	{replica.ErrNoSpace, kerr.KafkaStorageError}, // clients repeat after this one
+	{replica.ErrNoSpace, kerr.KafkaStorageError}, // retriable
 	{replica.ErrUnreadable, kerr.KafkaStorageError},
-	{replica.ErrClosed, kerr.NotLeaderForPartition}, // the broker stops: its successor leads
+	{replica.ErrClosed, kerr.NotLeaderForPartition}, // shutting down; another broker takes over
 
 	{partlog.ErrBatchTooLarge, kerr.MessageTooLarge},
 	{partlog.ErrCorruptBatch, kerr.CorruptMessage},
 	{partlog.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
 	{partlog.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
 	{partlog.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
-	{partlog.ErrNonContiguous, kerr.UnknownServerError}, // of a follower's append, which no client makes
+	{partlog.ErrNonContiguous, kerr.UnknownServerError}, // occurs only in follower appends
 	{partlog.ErrLeaderEpoch, kerr.NotLeaderForPartition},
 	{partlog.ErrStorage, kerr.KafkaStorageError},
 	{partlog.ErrClosed, kerr.KafkaStorageError},
@@ -58,34 +57,35 @@ var errorCodes = []errorCode{
 	{recordbatch.ErrCorrupt, kerr.CorruptMessage},
 	{recordbatch.ErrInvalidRecord, kerr.InvalidRecord},
 	{recordbatch.ErrTooLarge, kerr.MessageTooLarge},
-	{recordbatch.ErrUnsupportedMagic, kerr.InvalidRecord}, // as Kafka answers old formats in new requests
+	{recordbatch.ErrUnsupportedMagic, kerr.InvalidRecord}, // as in Kafka
 	{recordbatch.ErrUnsupportedCodec, kerr.UnsupportedCompressionType},
 	{recordbatch.ErrInvalidTimestamp, kerr.InvalidTimestamp},
 	{recordbatch.ErrExpansion, kerr.MessageTooLarge},
 
-	{client.ErrClosed, kerr.NotController}, // the broker stops: nothing was done, and another broker can be asked
+	{client.ErrClosed, kerr.NotController}, // shutting down; the client can try another broker
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	{context.Canceled, kerr.RequestTimedOut},
 }
 
-// controllerCodes are the codes of the controller that are not Kafka's own numbers.
+// controllerCodes maps the controller's own error codes to Kafka's. NOT_CONTROLLER makes clients retry, so it is used
+// when the request had no effect.
 var controllerCodes = map[controllerv1.ErrorCode]*kerr.Error{
 	controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN:   kerr.RequestTimedOut,
 	controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:    kerr.NotController,
 	controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED:       kerr.NotController,
 	controllerv1.ErrorCode_ERROR_CODE_FROZEN:            kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_OVERLOADED:        kerr.NotController, // nothing was done, and clients repeat after this one
-	controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED: kerr.NotController, // the same
-	controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE:      kerr.NotController, // the same
-	// A restored cluster that nobody has confirmed yet: repeating does not help, an operator must look. The message says what to run.
+	controllerv1.ErrorCode_ERROR_CODE_OVERLOADED:        kerr.NotController,
+	controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED: kerr.NotController,
+	controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE:      kerr.NotController,
+	// Retrying does not help until an operator confirms the restore.
 	controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED: kerr.PolicyViolation,
 }
 
-// firstOwnCode is the first code of the controller that is not Kafka's.
+// firstOwnCode is the first Skiff-specific controller error code. Lower codes equal Kafka's.
 const firstOwnCode = 1001
 
-// codeOf returns Kafka's code for an error, and whether the error is one that may happen.
+// codeOf returns the Kafka code for an error. known is false if the error is unexpected.
 func codeOf(err error) (code int16, known bool) {
 	if err == nil {
 		return 0, true
@@ -101,11 +101,11 @@ func codeOf(err error) (code int16, known bool) {
 	return kerr.UnknownServerError.Code, false
 }
 
-// code returns Kafka's code for an error, and logs one that nobody foresaw.
+// code returns the Kafka code for an error. It logs unexpected errors and storage errors.
 func (s *Server) code(err error) int16 {
 	code, known := codeOf(err)
 	if !known {
-		s.limited.Warn("answering UNKNOWN_SERVER_ERROR", "error", err)
+		s.limited.Warn("request failed with UNKNOWN_SERVER_ERROR", "error", err)
 	}
 	if code == kerr.KafkaStorageError.Code || client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR {
 		s.limited.Warn("request failed", "error", err) // clientMessage hides the details
@@ -141,12 +141,12 @@ func clientMessage(err error) string {
 	return "internal error; see the broker's log"
 }
 
-// controllerCode returns Kafka's code for one of the controller's.
+// controllerCode converts a controller error code to a Kafka code.
 func controllerCode(code controllerv1.ErrorCode) int16 {
 	if own, ok := controllerCodes[code]; ok {
 		return own.Code
 	}
-	if code >= firstOwnCode { // of a newer controller
+	if code >= firstOwnCode { // added by a newer controller
 		return kerr.UnknownServerError.Code
 	}
 	return int16(code)

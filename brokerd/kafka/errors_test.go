@@ -23,8 +23,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// TestEverySentinelHasACode reads the sources of the packages whose errors reach us and wants a line in the table for each
-// exported sentinel. The table names values, so the count per package is compared.
+// The test counts the exported sentinel errors in the source of each lower package, and compares that with the entries
+// of errorCodes.
 func TestEverySentinelHasACode(t *testing.T) {
 	inTable := map[string]int{}
 	for _, e := range errorCodes {
@@ -39,7 +39,7 @@ func TestEverySentinelHasACode(t *testing.T) {
 	seen := map[error]bool{}
 	for _, e := range errorCodes {
 		if seen[e.err] {
-			t.Errorf("%q stands twice in the table", e.err)
+			t.Errorf("%q appears twice in the table", e.err)
 		}
 		seen[e.err] = true
 		if code, known := codeOf(fmt.Errorf("append: %w", e.err)); code != e.code.Code || !known {
@@ -48,11 +48,11 @@ func TestEverySentinelHasACode(t *testing.T) {
 	}
 }
 
-// packageOf tells which package declares a sentinel of the table.
+// packageOf returns the package that declares a sentinel.
 func packageOf(err error) string {
 	for pkg, samples := range sentinelValues {
 		for _, s := range samples {
-			if s == err { //nolint:errorlint // identity is meant
+			if s == err { //nolint:errorlint // compares identity on purpose
 				return pkg
 			}
 		}
@@ -117,7 +117,7 @@ func errNames(gen *ast.GenDecl) []string {
 	return names
 }
 
-// TestEveryControllerCodeIsKafkas: below 1001 the controller's numbers are Kafka's, above each has a line.
+// Controller codes below 1001 must equal Kafka's. Higher ones need an entry in controllerCodes.
 func TestEveryControllerCodeIsKafkas(t *testing.T) {
 	for number, name := range controllerv1.ErrorCode_name {
 		code := controllerCode(controllerv1.ErrorCode(number))
@@ -131,7 +131,7 @@ func TestEveryControllerCodeIsKafkas(t *testing.T) {
 		if number < firstOwnCode {
 			want := strings.TrimPrefix(name, "ERROR_CODE_")
 			if number == int32(kerr.NotLeaderForPartition.Code) {
-				want = "NOT_LEADER_FOR_PARTITION" // what Kafka called it once
+				want = "NOT_LEADER_FOR_PARTITION" // kerr uses Kafka's former name
 			}
 			if err == nil || !strings.HasPrefix(err.Error(), want+":") {
 				t.Errorf("%s is %v", name, err)

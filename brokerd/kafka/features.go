@@ -6,19 +6,19 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// protocolVersion is the release of Kafka whose protocol Skiff speaks, for tools that look for inter.broker.protocol.version.
-// It is the release of [fsm.KafkaVersionLevel].
+// protocolVersion is the Kafka release reported as inter.broker.protocol.version. It must match
+// [fsm.KafkaVersionLevel].
 const protocolVersion = "4.1"
 
-// zeroLevelFeaturesVersion is the first version of ApiVersions whose clients know features that begin at level 0. Java clients
-// before 3.9 fail at them.
+// zeroLevelFeaturesVersion is the first ApiVersions version that may list a feature with minimum level 0. Java clients
+// before 3.9 fail on such features.
 const zeroLevelFeaturesVersion = 4
 
-// features fills in the features that this broker supports, and the levels that the cluster is at (KIP-584).
+// features adds the supported and the finalized feature levels to the response (KIP-584).
 //
-// Kafka's own features that change what clients do, for example transaction.version and group.version, are left out as long as
-// Skiff does not have what they stand for. The epoch of the levels is the metadata offset: Java clients keep the levels with the
-// highest epoch they have seen. Before the server is open the levels are unknown, which is epoch -1.
+// Features such as transaction.version and group.version are omitted, because clients would switch to protocols that
+// Skiff lacks. The features epoch is the metadata offset; it must never decrease, because Java clients keep the levels
+// with the highest epoch. It is -1 (unknown) until the server is open.
 func (s *Server) features(resp *kmsg.ApiVersionsResponse) {
 	supported := append(fsm.Supported(), fsm.Feature{Name: fsm.FeatureKafkaVersion, Min: fsm.KafkaVersionLevel, Max: fsm.KafkaVersionLevel})
 	for _, f := range supported {

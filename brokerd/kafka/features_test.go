@@ -10,7 +10,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// featuresOf asks for ApiVersions, and returns the features in a line each.
+// featuresOf sends ApiVersions and formats the features, one per line.
 func featuresOf(t *testing.T, ts *testServer, version int16) string {
 	t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
@@ -26,8 +26,8 @@ func featuresOf(t *testing.T, ts *testServer, version int16) string {
 	return text + fmt.Sprint("epoch ", resp.FinalizedFeaturesEpoch)
 }
 
-// TestFeaturesOfTheCluster: tools read the release of the cluster from metadata.version. Old Java clients must not see a feature
-// that begins at level 0.
+// Tools derive the cluster's version from metadata.version. Old Java clients must not see a feature with minimum level
+// 0.
 func TestFeaturesOfTheCluster(t *testing.T) {
 	ts := newTestServer(t, nil)
 	const elr = "supported eligible.leader.replicas.version 0 to 1\n"

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// adminTimeoutDefault replaces a timeout that a client left at zero or below.
+	// adminTimeoutDefault applies if the client's timeout is zero or negative.
 	adminTimeoutDefault = 30 * time.Second
-	// adminTimeoutMax bounds what a client may ask for.
+	// adminTimeoutMax caps the client's timeout.
 	adminTimeoutMax = 5 * time.Minute
-	// anonymous is the principal of a connection that has not authenticated, as Kafka writes it.
+	// anonymous is Kafka's principal for an unauthenticated connection.
 	anonymous = "User:ANONYMOUS"
 )
 
-// requestContext says to the controller on whose behalf a request of the given kind is made, and how old it may be. topics are those
-// that exist and that the request names.
+// requestContext builds the context of a forwarded request. It identifies the client, and includes this broker's
+// metadata offset and its ids for the given topics, so that the controller can reject a request that arrives late.
 func (c *call) requestContext(kind string, timeout time.Duration, topics ...string) *controllerv1.RequestContext {
 	id := make([]byte, 16)
-	_, _ = rand.Read(id) // never fails: crypto/rand ends the process instead
+	_, _ = rand.Read(id) // never returns an error
 	rc := &controllerv1.RequestContext{
 		RequestId: id,
 		Cause:     &metadatav1.Cause{Principal: anonymous, ClientAddress: c.peer, RequestKind: kind},
@@ -40,7 +40,7 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 	return rc
 }
 
-// knownTopics are the ids that this broker has for the names of topics.
+// knownTopics resolves topic names to ids. It skips unknown names.
 func knownTopics(img *fsm.Image, names []string) []*controllerv1.KnownTopic {
 	var list []*controllerv1.KnownTopic
 	for _, name := range names {
@@ -51,7 +51,7 @@ func knownTopics(img *fsm.Image, names []string) []*controllerv1.KnownTopic {
 	return list
 }
 
-// adminTimeout turns the timeout of a request into one that we keep.
+// adminTimeout applies the default and the cap to a request's timeout.
 func adminTimeout(timeoutMillis int32) time.Duration {
 	if timeoutMillis <= 0 {
 		return adminTimeoutDefault
@@ -59,15 +59,15 @@ func adminTimeout(timeoutMillis int32) time.Duration {
 	return min(time.Duration(timeoutMillis)*time.Millisecond, adminTimeoutMax)
 }
 
-// awaitMetadata waits until this broker's image shows what the controller answered, so that the client reads its own
-// write here. When the deadline comes first the change is committed all the same, and the answer says so.
+// awaitMetadata waits until this broker has applied a committed change, so that the client can read its own write. A
+// timeout is only logged, because the change has succeeded anyway.
 func (s *Server) awaitMetadata(ctx context.Context, metadataOffset int64) {
 	if err := s.config.Await(ctx, metadataOffset); err != nil {
-		s.limited.Warn("answering before the broker's own metadata shows the change", "metadata_offset", metadataOffset, "error", err)
+		s.limited.Warn("responding before this broker has applied the metadata change", "metadata_offset", metadataOffset, "error", err)
 	}
 }
 
-// messageOf returns the text of an error for fields that are null when there is none.
+// messageOf converts an empty error message to null.
 func messageOf(text string) *string {
 	if text == "" {
 		return nil

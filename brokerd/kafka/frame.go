@@ -11,40 +11,40 @@ import (
 )
 
 const (
-	// firstFrameBytes is the memory for a frame of which only the header has arrived.
+	// firstFrameBytes is the initial size of a frame's buffer.
 	firstFrameBytes = 4 << 10
-	// frameGrowth is how many times the bytes that have arrived a buffer may be, and largeFrameGrowth the same once 1 MiB is there. A
-	// larger factor copies less.
+	// A full buffer grows by the factor frameGrowth, or by largeFrameGrowth from 1 MiB. Larger factors copy less, but
+	// give a client more memory for the bytes it has sent.
 	frameGrowth, largeFrameGrowth = 16, 4
-	// freeFrameBytes is the largest request that takes nothing from the budget. So small requests never wait for large ones.
+	// freeFrameBytes is the largest request that bypasses the budget, so that small requests never wait for large ones.
 	freeFrameBytes = wire.FirstChunkBytes
-	// paceWindow is the time in which the next slowestBytesPerSecond * paceWindow bytes of a frame must arrive, or its rest.
+	// A peer must transfer paceBytes, or the rest of the frame, within each paceWindow.
 	paceWindow = 10 * time.Second
 	paceBytes  = slowestBytesPerSecond * int(paceWindow/time.Second)
 )
 
-// frame is the bytes of one request and what they take from a budget. The goroutine of the connection owns it.
+// frame holds the raw bytes of one request. The connection's goroutine owns it.
 type frame struct {
 	bytes []byte
 	// body is the part that follows the header.
 	body []byte
 	// lease is nil as long as the frame is small.
 	lease *lease
-	// buffers gets the bytes back. It is nil where a handler may keep parts of them.
+	// buffers is the pool that the bytes return to. It is nil if the handler may retain parts of them.
 	buffers *buffers
 }
 
-// slowFrameError ends a connection whose client sends a request too slowly.
+// slowFrameError is returned when a client sends a request too slowly.
 type slowFrameError struct {
 	arrived, size int
 }
 
 // Error implements error.
 func (e *slowFrameError) Error() string {
-	return fmt.Sprintf("%d of %d bytes of a request arrived, and then less than %d bytes a second", e.arrived, e.size, slowestBytesPerSecond)
+	return fmt.Sprintf("request stalled after %d of %d bytes; the minimum speed is %d bytes per second", e.arrived, e.size, slowestBytesPerSecond)
 }
 
-// release frees the bytes and what they take from the budget. Nothing may use them afterwards. A second call does nothing.
+// release frees the buffer and its budget. Pooled bytes must not be used afterwards. It is safe to call twice.
 func (f *frame) release() {
 	if f.buffers != nil && f.bytes != nil {
 		f.buffers.put(f.bytes)
@@ -56,8 +56,8 @@ func (f *frame) release() {
 	}
 }
 
-// readFrame reads a frame of size bytes. Its memory follows what has arrived: a client that announces much and sends little
-// costs little.
+// readFrame reads a frame of size bytes. The buffer grows as data arrives, so announcing a large frame costs little
+// memory.
 func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame, err error) {
 	f := &frame{}
 	if api.api != nil && api.carriesRecords {
@@ -68,7 +68,7 @@ func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame
 			f.release()
 		}
 	}()
-	var deadline time.Time // of others, while this frame exceeds the budget
+	var deadline time.Time // set once this frame is exempt from the budget, because others then wait for it
 	for len(f.bytes) < size {
 		if len(f.bytes) == cap(f.bytes) {
 			if err := c.extend(ctx, f, api, size); err != nil {
@@ -85,7 +85,7 @@ func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame
 	return f, nil
 }
 
-// extend makes the buffer of a frame larger. It waits for room in the budget, except for what every frame may have.
+// extend grows a frame's buffer. Large frames first wait for the budget.
 func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) error {
 	growth := frameGrowth
 	if len(f.bytes) >= 1<<20 {
@@ -116,8 +116,8 @@ func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) er
 	return nil
 }
 
-// acquireBudget takes n bytes more for a frame. Only a client that has sent more can wait for room, and it waits no longer than clients
-// wait for an answer: what silent clients have begun is free again within seconds, all of it at once.
+// acquireBudget acquires n more bytes for a frame, waiting at most TransferTimeout. It first waits for more data from
+// the client, so that stalled clients time out in parallel instead of queuing for the budget.
 func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) error {
 	if err := c.expectBytes(paceWindow); err != nil {
 		return err
@@ -133,13 +133,13 @@ func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) e
 	case err == nil:
 		return nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no room for a request of %d bytes within %s: too many large requests are in flight", size, within)
+		return fmt.Errorf("no memory for a request of %d bytes within %s: too many large requests are in flight", size, within)
 	default:
 		return errGone
 	}
 }
 
-// slowOr returns the error of a read in the middle of a frame. A deadline that has passed means that the client is too slow.
+// slowOr converts a read timeout within a frame to a slowFrameError, and passes other errors to readError.
 func (c *conn) slowOr(err error, f *frame, size int) error {
 	if isTimeout(err) && c.server.draining.Err() == nil {
 		return &slowFrameError{arrived: len(f.bytes), size: size}
@@ -147,8 +147,8 @@ func (c *conn) slowOr(err error, f *frame, size int) error {
 	return readError(err)
 }
 
-// readPiece reads the next part of a frame. Each part has its own deadline, so that a client has to keep a least speed all the time;
-// the frame as a whole has to be here by the time of deadline, if that is set.
+// readPiece reads the next part of a frame. Each part has its own timeout, which enforces a minimum speed throughout.
+// deadline, if not zero, limits the whole frame.
 func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
 	begin := len(f.bytes)
 	end := min(size, cap(f.bytes), begin+paceBytes)

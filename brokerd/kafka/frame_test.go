@@ -35,7 +35,7 @@ func promised(sent int) []byte {
 	return begin
 }
 
-// servesLargeRequests sends a large Produce and a large Fetch of a follower. Both must be answered at once.
+// servesLargeRequests checks that a large Produce and a large follower Fetch are served without delay.
 func (ts *testServer) servesLargeRequests(t *testing.T) {
 	t.Helper()
 	begun := time.Now()
@@ -56,7 +56,7 @@ func (ts *testServer) servesLargeRequests(t *testing.T) {
 	}
 }
 
-// TestAnnouncedBytesUseNoBudget: clients that announce large requests and do not send them delay no one.
+// Clients that announce large requests without sending them must not delay others.
 func TestAnnouncedBytesUseNoBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -68,11 +68,11 @@ func TestAnnouncedBytesUseNoBudget(t *testing.T) {
 	})
 }
 
-// TestSilentAndSlowConnectionsDoNotDelayOthers: a thousand connections of one client that send nothing, or begin a request and do not
-// go on, hold a bounded part of the memory. Other clients are answered at once, and what was held is free minutes later.
+// One client opens a thousand silent or stalled connections. Their memory must be bounded and eventually freed, and
+// other clients must not wait.
 func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 	const perKind, mostHeld = 200, 160 << 20
-	joining := rawRequest(11, 5, 1, "x", make([]byte, 60<<10)) // small enough for a request that keeps its frame
+	joining := rawRequest(11, 5, 1, "x", make([]byte, 60<<10)) // small enough to be a first request
 	begun := map[string][]byte{
 		"nothing":         nil,
 		"half a size":     {0, 0},
@@ -87,7 +87,7 @@ func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 			for range perKind {
 				c := ts.pipeFrom(1)
 				defer c.Close()
-				go func() { _, _ = c.Write(bytes) }() // ends with the connection: the server does not read all of it
+				go func() { _, _ = c.Write(bytes) }() // blocks until the server closes the connection
 			}
 		}
 		synctest.Wait()
@@ -102,13 +102,13 @@ func TestSilentAndSlowConnectionsDoNotDelayOthers(t *testing.T) {
 	})
 }
 
-// TestSlowRequestIsEnded: a client must keep a least speed all the time; bytes that came fast at the beginning do not count later.
+// The minimum speed applies throughout. A fast start earns no credit.
 func TestSlowRequestIsEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
 		c := ts.promise(t, 20<<20)
 		begun := time.Now()
-		for time.Since(begun) < time.Minute { // half of the least speed
+		for time.Since(begun) < time.Minute { // half the minimum speed
 			if _, err := c.Write(make([]byte, slowestBytesPerSecond/2)); err != nil {
 				break
 			}
@@ -124,7 +124,6 @@ func TestSlowRequestIsEnded(t *testing.T) {
 	})
 }
 
-// TestSteadySlowClientIsServed: a client on a slow line that keeps the least speed gets its answer.
 func TestSteadySlowClientIsServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -145,7 +144,7 @@ func TestSteadySlowClientIsServed(t *testing.T) {
 	})
 }
 
-// TestParkedRequestsHoldNoFrame: requests that wait for records or for followers leave the budget and the memory to others.
+// Requests must release their frames before they wait for records or followers.
 func TestParkedRequestsHoldNoFrame(t *testing.T) {
 	const parked, size = 70, 3 << 20
 	padding := map[string]func() kmsg.Request{
@@ -201,7 +200,7 @@ func TestParkedRequestsHoldNoFrame(t *testing.T) {
 	}
 }
 
-// heapInUse is the size of what lives, without pooled buffers.
+// heapInUse returns the size of the live heap, excluding pooled buffers.
 func heapInUse() int64 {
 	runtime.GC()
 	runtime.GC() // pools keep their contents for one collection
@@ -210,7 +209,7 @@ func heapInUse() int64 {
 	return int64(stats.HeapAlloc)
 }
 
-// TestClientsCannotParkForLong: whatever a client asks for, its request ends after minutes.
+// The server caps the timeouts that clients request.
 func TestClientsCannotParkForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)

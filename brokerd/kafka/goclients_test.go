@@ -10,7 +10,7 @@ import (
 	kafkago "github.com/segmentio/kafka-go"
 )
 
-// TestSaramaProducesAndConsumes: sarama negotiates with ApiVersions 4, or, set to an old version, sends old requests.
+// sarama negotiates with ApiVersions 4, unless it is configured for an old Kafka version.
 func TestSaramaProducesAndConsumes(t *testing.T) {
 	for _, version := range []sarama.KafkaVersion{sarama.V1_0_0_0, sarama.V2_1_0_0, sarama.V3_6_0_0} {
 		t.Run(version.String(), func(t *testing.T) {
@@ -59,7 +59,7 @@ func sendBySarama(t *testing.T, address string, config *sarama.Config) {
 	}
 }
 
-// readBySarama reads them back.
+// readBySarama reads the records of made-0.
 func readBySarama(t *testing.T, address string, config *sarama.Config) {
 	t.Helper()
 	consumer, err := sarama.NewConsumer([]string{address}, config)
@@ -87,7 +87,7 @@ func readBySarama(t *testing.T, address string, config *sarama.Config) {
 	}
 }
 
-// TestKafkaGoProducesAndConsumes: kafka-go sends fixed, old versions.
+// kafka-go sends fixed, old request versions.
 func TestKafkaGoProducesAndConsumes(t *testing.T) {
 	_, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -12,13 +12,12 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// groupIDBytesMax is the longest group id: Kafka's records have 15 bits for its length.
+// groupIDBytesMax is the longest group id that fits into a record of __consumer_offsets.
 const groupIDBytesMax = 1<<15 - 1
 
-// groupRequest has a request answered by the coordinator of a group. A group id may be empty only in requests that need no member, as in
-// Kafka.
+// groupRequest validates the group id and passes the request to the coordinator.
 func (s *Server) groupRequest(ctx context.Context, c *call, group string, req kmsg.Request) kmsg.Response {
-	if len(group) > groupIDBytesMax || group == "" && needsMember(req) {
+	if len(group) > groupIDBytesMax || group == "" && requiresGroupID(req) {
 		return state.Refuse(req, kerr.InvalidGroupID)
 	}
 	if keysTooLarge(group, req) {
@@ -30,7 +29,7 @@ func (s *Server) groupRequest(ctx context.Context, c *call, group string, req km
 	}
 	ctx, cancel := s.untilDraining(ctx)
 	defer cancel()
-	// Kafka writes an address as Java does, with a slash.
+	// Kafka reports the host with a leading slash, as Java's InetAddress prints it.
 	groupCall := state.Call{Request: req, ClientID: c.header.ClientID, Host: "/" + host}
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
@@ -53,8 +52,8 @@ func keysTooLarge(group string, req kmsg.Request) bool {
 	}
 }
 
-// needsMember tells whether a request is one of members.
-func needsMember(req kmsg.Request) bool {
+// requiresGroupID reports whether Kafka rejects an empty group id for this request type.
+func requiresGroupID(req kmsg.Request) bool {
 	switch req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest, *kmsg.HeartbeatRequest, *kmsg.LeaveGroupRequest, *kmsg.OffsetDeleteRequest:
 		return true
@@ -63,7 +62,7 @@ func needsMember(req kmsg.Request) bool {
 	}
 }
 
-// topicID returns the id of a topic, zero if there is none of that name.
+// topicID returns the id of a topic, or zero if it does not exist.
 func topicID(img *fsm.Image, name string) fsm.UUID {
 	if t, ok := img.TopicByName(name); ok {
 		return t.ID()

@@ -31,7 +31,7 @@ var groupMembers = map[string]func(t *testing.T, ctx context.Context, address, g
 	"kafka-go": readAsKafkaGo,
 }
 
-// TestClientsConsumeAsAGroup: a member reads some records, commits and leaves; the next one goes on where it was.
+// One member reads some records, commits and leaves. The next must continue at the committed offset.
 func TestClientsConsumeAsAGroup(t *testing.T) {
 	ts, address := singleBroker(t, nil)
 	ts.createHere(t, &controllerv1.CreatableTopic{Name: "orders", NumPartitions: 1})
@@ -102,7 +102,7 @@ func readAsSarama(t *testing.T, ctx context.Context, address, group string, n in
 	return reader.values
 }
 
-// saramaReader reads n records of the one partition that there is.
+// saramaReader reads n records from the only partition.
 type saramaReader struct {
 	n      int
 	values []string
@@ -172,7 +172,7 @@ func TestFindCoordinator(t *testing.T) {
 	})
 }
 
-// TestTheFirstFindCoordinatorSucceeds when the topic of committed offsets has been made for it.
+// The first request creates __consumer_offsets and waits for it.
 func TestTheFirstFindCoordinatorSucceeds(t *testing.T) {
 	ts, _ := singleBroker(t, nil)
 	req := kmsg.NewPtrFindCoordinatorRequest()
@@ -182,8 +182,7 @@ func TestTheFirstFindCoordinatorSucceeds(t *testing.T) {
 	}
 }
 
-// TestOffsetsBelongToATopicID in every version of both requests: a topic that was made anew has none, and one that there is not
-// takes none.
+// A re-created topic has no committed offsets, and commits to an unknown topic fail, in every version.
 func TestOffsetsBelongToATopicID(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.setImage(withTopic(t, ts.image(), group.OffsetsTopic, 9, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
@@ -216,13 +215,13 @@ func TestOffsetsBelongToATopicID(t *testing.T) {
 	checkOffsets(t, ts, -1)
 }
 
-// checkOffsets asks what group g has for partition 1 of foo, by name and among all, in every version.
+// checkOffsets checks group g's offset for foo-1 in every version, both by name and by listing all offsets.
 func checkOffsets(t *testing.T, ts *testServer, want int64) {
 	t.Helper()
 	for version := offsetFetchAPI.served.Min; version <= offsetFetchAPI.served.Max; version++ {
 		for _, all := range []bool{false, true} {
 			if all && version < 2 {
-				continue // there was no way to ask
+				continue // this version cannot request all offsets
 			}
 			req := kmsg.NewPtrOffsetFetchRequest()
 			req.Group, req.Groups = "g", []kmsg.OffsetFetchRequestGroup{{Group: "g"}}

@@ -25,7 +25,7 @@ func kcat(t *testing.T, address, stdin string, args ...string) string {
 	return out
 }
 
-// tryKcat is kcat with what it says and how it ends.
+// tryKcat runs kcat and returns its output and error.
 func tryKcat(t *testing.T, address, stdin string, args ...string) (out, said string, err error) {
 	t.Helper()
 	path, err := exec.LookPath("kcat")
@@ -45,8 +45,7 @@ func tryKcat(t *testing.T, address, stdin string, args ...string) (out, said str
 	return stdout.String(), stderr.String(), err
 }
 
-// TestKcatCompresses: librdkafka before 2.11 compresses only if it finds the versions it looks for in the table; otherwise it
-// says so, sends plain records, and nothing fails.
+// librdkafka before 2.11 sends uncompressed records, without failing, unless Produce version 0 is advertised.
 func TestKcatCompresses(t *testing.T) {
 	codecs := map[string]recordbatch.Codec{
 		"none": recordbatch.CodecNone, "gzip": recordbatch.CodecGzip, "snappy": recordbatch.CodecSnappy, "lz4": recordbatch.CodecLZ4, "zstd": recordbatch.CodecZstd,
@@ -75,7 +74,6 @@ func TestKcatCompresses(t *testing.T) {
 	}
 }
 
-// TestKcatListsAndQueries: metadata and offsets.
 func TestKcatListsAndQueries(t *testing.T) {
 	ts, address := singleBroker(t, func(c *Config) { c.AutoCreateTopics = true })
 	ts.createHere(t, &controllerv1.CreatableTopic{Name: "made", NumPartitions: 2})

@@ -19,7 +19,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// singleBroker is a server on a loopback port whose image says so: one broker, which leads all that the controller creates.
+// singleBroker starts a one-broker cluster with a fake controller on a loopback port.
 func singleBroker(t *testing.T, change func(*Config)) (*testServer, string) {
 	t.Helper()
 	ts := newTestServer(t, change)
@@ -86,8 +86,8 @@ func kgoClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// TestKgoProducesAndConsumes: a real client negotiates from a version that we do not know, creates its topic by asking for it, produces
-// idempotently with each codec, and reads back what it wrote.
+// franz-go negotiates down from a newer version, auto-creates a topic, produces idempotently with each codec, and reads
+// the records back.
 func TestKgoProducesAndConsumes(t *testing.T) {
 	codecs := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
@@ -122,13 +122,13 @@ func TestKgoProducesAndConsumes(t *testing.T) {
 				})
 			}
 			if lines := ts.logged.all(); len(lines) > 0 {
-				t.Fatalf("a good client is worth no line: %q", lines)
+				t.Fatalf("unexpected log output: %q", lines)
 			}
 		})
 	}
 }
 
-// TestKadmAdministers: the admin client creates, lists, describes and deletes, and reads its own writes.
+// The admin client creates, lists, describes and deletes topics, and must see its own changes.
 func TestKadmAdministers(t *testing.T) {
 	_, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -165,7 +165,7 @@ func TestKadmAdministers(t *testing.T) {
 	}
 }
 
-// TestKgoGetsClearErrorsForUnsupportedFeatures: transactions fail at once with a reason, instead of being tried for ever.
+// Transactions must fail immediately instead of being retried forever.
 func TestKgoGetsClearErrorsForUnsupportedFeatures(t *testing.T) {
 	_, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -180,7 +180,6 @@ func TestKgoGetsClearErrorsForUnsupportedFeatures(t *testing.T) {
 	}
 }
 
-// TestGarbageDoesNotDisturbAProducer: hostile connections beside a producer cost it no record and no error.
 func TestGarbageDoesNotDisturbAProducer(t *testing.T) {
 	ts, address := singleBroker(t, nil)
 	ts.createHere(t, &controllerv1.CreatableTopic{Name: "t", NumPartitions: 1})
@@ -221,8 +220,8 @@ func TestGarbageDoesNotDisturbAProducer(t *testing.T) {
 	}
 }
 
-// TestKgoSeesThatATopicWasCreatedAgain: a consumer of a deleted topic gets an error from the topic that has its name now. By
-// name it would skip the new records below its old offset.
+// A consumer must get an error when its topic is re-created. Fetching by name would silently skip the new records below
+// its old offset.
 func TestKgoSeesThatATopicWasCreatedAgain(t *testing.T) {
 	ts, address := singleBroker(t, nil)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -9,18 +9,18 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// leaderHints tells clients that sent a request to the wrong broker who leads the partition now, so that they need no
-// Metadata request (KIP-951).
+// leaderHints collects the current leaders for one response, which saves a misdirected client a Metadata request
+// (KIP-951).
 type leaderHints struct {
 	server   *Server
 	listener string
-	// img is read at the first hint: the leader may have changed while the request was parked.
+	// img is read on first use, because the leader may have changed while the request waited.
 	img *fsm.Image
-	// nodes are the leaders that were named.
+	// nodes lists the hinted leaders, sorted by id.
 	nodes []leaderNode
 }
 
-// leaderNode is a broker that an answer names as a leader, with its address for the client.
+// leaderNode is the endpoint of a hinted leader.
 type leaderNode struct {
 	id   int32
 	host string
@@ -28,14 +28,12 @@ type leaderNode struct {
 	rack *string
 }
 
-// leaderHints returns the hints for the answer to one request, which came in on a listener.
 func (s *Server) leaderHints(listener string) *leaderHints {
 	return &leaderHints{server: s, listener: listener}
 }
 
-// of returns the leader of a partition and its leader epoch for an answer with the given error code. It returns -1 and -1 if
-// the error is another one, or if the client has to look for the leader by itself. This broker is never named: clients would
-// come back at once.
+// of returns the leader and leader epoch to send with an error code, or -1 and -1 for no hint. It never points to this
+// broker, because the client would retry in a tight loop.
 func (h *leaderHints) of(id fsm.PartitionID, code int16) (leader, leaderEpoch int32) {
 	if code != kerr.NotLeaderForPartition.Code && code != kerr.FencedLeaderEpoch.Code || !h.server.isOpen() {
 		return -1, -1
@@ -54,7 +52,7 @@ func (h *leaderHints) of(id fsm.PartitionID, code int16) (leader, leaderEpoch in
 	return p.Leader, p.LeaderEpoch
 }
 
-// name adds a broker to the nodes. It returns false if clients cannot reach the broker.
+// name adds a broker to nodes. It returns false if the broker has no address on the client's listener.
 func (h *leaderHints) name(id int32) bool {
 	i, named := slices.BinarySearchFunc(h.nodes, id, func(n leaderNode, id int32) int { return cmp.Compare(n.id, id) })
 	if named {

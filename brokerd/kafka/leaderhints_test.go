@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// hinted asks for foo-partition by Produce or Fetch on a listener, and returns who leads instead according to the answer.
+// hinted sends a Produce or Fetch for a partition of foo and returns the leader hint.
 func hinted(t *testing.T, ts *testServer, listener string, version, partition int16, produce bool) string {
 	t.Helper()
 	var req kmsg.Request = fetchOf("foo", 7, int32(partition), 0)
@@ -44,10 +44,10 @@ func hinted(t *testing.T, ts *testServer, listener string, version, partition in
 	return text
 }
 
-// TestAnswersNameTheLeader: who asks the wrong broker learns where to go, in the terms of the listener that it came in on
-// (KIP-951). A broker never names itself, nor a broker that clients cannot reach.
+// A hint has the leader's address on the client's listener (KIP-951). It never points to the responding broker or to an
+// unreachable one.
 func TestAnswersNameTheLeader(t *testing.T) {
-	const nobody = "-1 in -1"
+	const noHint = "-1 in -1"
 	for _, api := range []struct {
 		produce       bool
 		before, first int16
@@ -62,23 +62,23 @@ func TestAnswersNameTheLeader(t *testing.T) {
 		}{
 			{"the leader", "PLAINTEXT", api.first, 1, "2 in 0, 2 is two.example:9192"},
 			{"the leader on another listener", "INSIDE", api.first, 1, "2 in 0, 2 is two.inside:19192"},
-			{"itself", "PLAINTEXT", api.first, 0, nobody},
-			{"a leader without that listener", "OTHER", api.first, 1, nobody},
-			{"a version without hints", "PLAINTEXT", api.before, 1, nobody},
+			{"itself", "PLAINTEXT", api.first, 0, noHint},
+			{"a leader without that listener", "OTHER", api.first, 1, noHint},
+			{"a version without hints", "PLAINTEXT", api.before, 1, noHint},
 		} {
 			if got := hinted(t, ts, tt.listener, tt.version, tt.partition, api.produce); got != tt.want {
 				t.Errorf("produce %t, %s: %q, want %q", api.produce, tt.what, got, tt.want)
 			}
 		}
 		ts.replicas.fetchErr, ts.replicas.appendErr = nil, nil
-		if got := hinted(t, ts, "PLAINTEXT", api.first, 1, api.produce); got != nobody {
+		if got := hinted(t, ts, "PLAINTEXT", api.first, 1, api.produce); got != noHint {
 			t.Errorf("produce %t, no error: %q", api.produce, got)
 		}
 	}
 }
 
-// TestProduceByTopicIDOnTheWire compares a Produce 13 request and its answer with bytes that were written by hand from Kafka's
-// ProduceRequest.json and ProduceResponse.json, so that a mistake of the codec does not pass on both sides.
+// The bytes were written by hand from Kafka's ProduceRequest.json and ProduceResponse.json, so that a codec bug cannot
+// cancel out between client and server.
 func TestProduceByTopicIDOnTheWire(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.replicas.appendErr = replica.ErrNotLeaderOrFollower

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestDescribeTopicPartitionsFromACursor compares answers with those of Kafka 4.1.1 to the same requests.
+// The expected responses are those of Kafka 4.1.1.
 func TestDescribeTopicPartitionsFromACursor(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.setImage(withTopic(t, ts.image(), "bar", 8, testPartition{replicas: []int32{1}, isr: []int32{1}, leader: 1}))
@@ -45,7 +45,7 @@ func TestDescribeTopicPartitionsFromACursor(t *testing.T) {
 	}
 }
 
-// pageText lists the topics of an answer with their partitions or error, and where the next page begins.
+// pageText formats the topics and the next cursor of a response.
 func pageText(resp *kmsg.DescribeTopicPartitionsResponse) string {
 	var words []string
 	for _, topic := range resp.Topics {
@@ -63,7 +63,7 @@ func pageText(resp *kmsg.DescribeTopicPartitionsResponse) string {
 	return strings.Join(words, " ")
 }
 
-// TestListConfigResources compares answers with those of Kafka 4.1.1 to the same requests.
+// The expected responses are those of Kafka 4.1.1.
 func TestListConfigResources(t *testing.T) {
 	ts := newTestServer(t, nil)
 	for _, row := range []struct {
@@ -92,7 +92,7 @@ func TestListConfigResources(t *testing.T) {
 	}
 }
 
-// TestThereAreNoTransactions: tools get empty answers instead of an error.
+// Tools must get empty results instead of an unsupported API.
 func TestThereAreNoTransactions(t *testing.T) {
 	ts := newTestServer(t, nil)
 	list := kmsg.NewPtrListTransactionsRequest()

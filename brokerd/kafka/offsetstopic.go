@@ -11,11 +11,12 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// OffsetsTopic says how the topic of committed offsets is made. Zero values mean the defaults.
+// OffsetsTopic configures the creation of __consumer_offsets. Zero values select the defaults.
 type OffsetsTopic struct {
-	// Partitions of the topic (offsets.topic.num.partitions). Default 50.
+	// Partitions is the partition count (offsets.topic.num.partitions). Default 50.
 	Partitions int32
-	// Replicas of each (offsets.topic.replication.factor). By default three, or as many as there are brokers.
+	// Replicas is the replication factor (offsets.topic.replication.factor). Zero means 3, or the number of brokers if
+	// that is smaller.
 	Replicas int16
 	// SegmentBytes is the size at which a segment is closed (offsets.topic.segment.bytes). Default 100 MiB.
 	SegmentBytes int32
@@ -25,13 +26,13 @@ const (
 	offsetsPartitionsDefault   = 50
 	offsetsReplicasDefault     = 3
 	offsetsSegmentBytesDefault = 100 << 20
-	// offsetsMessageBytesMax lets the record of a group with thousands of members in: it holds what each of them has subscribed to
-	// and was assigned.
+	// offsetsMessageBytesMax is large because one record holds the subscriptions and assignments of a whole group,
+	// which can have thousands of members.
 	offsetsMessageBytesMax = 16 << 20
 )
 
-// creatable is the topic in a cluster of this image. Brokers that are down count: a cluster of three that is starting must not get a
-// topic with one replica.
+// creatable returns the definition of the topic. Fenced brokers count toward the default replication factor, so that a
+// cluster that is still starting does not get a single replica.
 func (o OffsetsTopic) creatable(img *fsm.Image) *controllerv1.CreatableTopic {
 	setDefault(&o.Partitions, offsetsPartitionsDefault)
 	setDefault(&o.SegmentBytes, offsetsSegmentBytesDefault)

@@ -2,17 +2,16 @@ package kafka
 
 import "context"
 
-// Open lets the server answer from the metadata. The broker calls it once, when it has been unfenced for the first
-// time; from then on Config.Image is never nil. Kafka begins to process requests at the same moment.
+// Open starts serving requests that need metadata. The broker calls it once, when it is first unfenced; Kafka starts
+// processing requests at the same point. Config.Image must not return nil afterwards.
 //
-// Until then the image may be what the last process left. It would name leaders that lead no more and deny topics that exist,
-// and clients give up topics on such an answer. So requests wait; who sent them may go, and another broker be asked.
-// Those with api.early are answered: they need no metadata, or ask for a partition that this broker does not lead yet.
+// Before that, the image may be left over from the previous process. It could report an existing topic as unknown,
+// which makes some clients give up. Requests therefore wait for Open. The exceptions (api.early) need no metadata, or
+// fail with the retriable NOT_LEADER_OR_FOLLOWER.
 func (s *Server) Open() {
 	close(s.opened)
 }
 
-// isOpen tells whether Open was called.
 func (s *Server) isOpen() bool {
 	select {
 	case <-s.opened:
@@ -22,7 +21,7 @@ func (s *Server) isOpen() bool {
 	}
 }
 
-// applied is the metadata offset that this broker has applied, -1 before the server is open.
+// applied returns the broker's metadata offset, or -1 before the server is open.
 func (s *Server) applied() int64 {
 	if !s.isOpen() {
 		return -1
@@ -30,7 +29,7 @@ func (s *Server) applied() int64 {
 	return s.config.Image().AppliedOffset()
 }
 
-// awaitOpen waits until the server is open. It returns errGone if the peer goes away or the server stops before.
+// awaitOpen waits for Open. It returns errGone if the peer disconnects or the server stops first.
 func (s *Server) awaitOpen(ctx context.Context) error {
 	select {
 	case <-s.opened:

@@ -11,8 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// TestTheImageIsNotUsedBeforeOpen asks a broker that has not been unfenced yet. Its image says that it leads foo and that
-// there is no bar; neither need be so.
+// Before the broker is unfenced, its image says that it leads foo and that bar does not exist. Both may be stale.
 func TestTheImageIsNotUsedBeforeOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newUnopenedServer(t, nil)
@@ -46,7 +45,7 @@ func TestTheImageIsNotUsedBeforeOpen(t *testing.T) {
 	})
 }
 
-// metadataOf asks for one topic.
+// metadataOf returns a Metadata request for one topic.
 func metadataOf(topic string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	asked := kmsg.NewMetadataRequestTopic()
@@ -55,7 +54,7 @@ func metadataOf(topic string) *kmsg.MetadataRequest {
 	return req
 }
 
-// partitionCodes asks for partition 0 of a topic in each way in which clients and followers do.
+// partitionCodes returns the error code for partition 0 of a topic from each partition-level API.
 func partitionCodes(t *testing.T, ts *testServer, topic string) map[string]int16 {
 	t.Helper()
 	fetch := kmsg.NewPtrFetchRequest()
@@ -73,7 +72,7 @@ func partitionCodes(t *testing.T, ts *testServer, topic string) map[string]int16
 	}
 }
 
-// TestARequestWaitingForOpenBlocksNothing lets the client of a held request go away, and then stops the server while it holds another.
+// A request that waits for Open must end when its client disconnects or the server stops.
 func TestARequestWaitingForOpenBlocksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newUnopenedServer(t, nil)

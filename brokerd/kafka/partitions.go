@@ -6,13 +6,13 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// finder finds the partitions that a request names.
+// finder resolves the partitions of one request against a single image.
 type finder struct {
-	// img is nil before the server is open. A broker that was not unfenced yet leads nothing, whatever the partition is.
+	// img is nil before the server is open. Every lookup then returns NOT_LEADER_OR_FOLLOWER.
 	img *fsm.Image
 }
 
-// finder returns what one request looks its partitions up in.
+// finder returns a finder for the current image.
 func (s *Server) finder() finder {
 	if !s.isOpen() {
 		return finder{}
@@ -20,7 +20,7 @@ func (s *Server) finder() finder {
 	return finder{s.config.Image()}
 }
 
-// byName finds a partition by the name of its topic; otherwise code says what is wrong.
+// byName resolves a topic name and partition, or returns a Kafka error code.
 func (f finder) byName(topic string, partition int32) (id fsm.PartitionID, code int16) {
 	if f.img == nil {
 		return fsm.PartitionID{}, kerr.NotLeaderForPartition.Code
@@ -40,7 +40,7 @@ func (f finder) name(topic fsm.UUID) string {
 	return ""
 }
 
-// byID finds a partition by the id of its topic; otherwise code says what is wrong.
+// byID resolves a topic id and partition, or returns a Kafka error code.
 func (f finder) byID(topic fsm.UUID, partition int32) (id fsm.PartitionID, code int16) {
 	if f.img == nil {
 		return fsm.PartitionID{}, kerr.NotLeaderForPartition.Code

@@ -7,26 +7,25 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// producerIDs gives out producer ids from blocks that it asks of the controller. What is left of a block when the process
-// ends is never used, by anybody.
+// producerIDs issues producer ids from blocks that it reserves at the controller. The rest of a block is discarded when
+// the process exits.
 type producerIDs struct {
-	// turn holds one token; whoever has it owns left and count.
+	// turn is a lock whose waiters can be canceled. It guards first and count.
 	turn chan struct{}
-	// first id of what is left of the block, and how many there are.
+	// first and count describe the unused part of the block.
 	first int64
 	count int32
-	// reserve asks for a block.
+	// reserve requests a new block.
 	reserve func(ctx context.Context) (first int64, count int32, err error)
 }
 
-// newProducerIDs returns a producerIDs that has no block yet.
 func newProducerIDs(reserve func(context.Context) (int64, int32, error)) *producerIDs {
 	p := &producerIDs{turn: make(chan struct{}, 1), reserve: reserve}
 	p.turn <- struct{}{}
 	return p
 }
 
-// next returns an id that nobody else gets. One caller asks for a block, the others wait for their turn.
+// next returns a unique id. If the block is used up, one caller reserves another while the others wait.
 func (p *producerIDs) next(ctx context.Context) (int64, error) {
 	select {
 	case <-p.turn:
@@ -40,7 +39,7 @@ func (p *producerIDs) next(ctx context.Context) (int64, error) {
 			return 0, err
 		}
 		if first < 0 || count <= 0 {
-			return 0, fmt.Errorf("controller gave a block of %d producer ids from %d", count, first)
+			return 0, fmt.Errorf("controller returned an invalid producer id block: count %d, first id %d", count, first)
 		}
 		p.first, p.count = first, count
 	}
@@ -50,7 +49,6 @@ func (p *producerIDs) next(ctx context.Context) (int64, error) {
 	return id, nil
 }
 
-// reserveProducerIDs asks the controller for a block in the name of this broker.
 func (s *Server) reserveProducerIDs(ctx context.Context) (int64, int32, error) {
 	resp, err := s.config.Controller.ReserveProducerIDs(ctx, &controllerv1.ReserveProducerIDsRequest{
 		BrokerId:    s.config.NodeID,

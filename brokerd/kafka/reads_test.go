@@ -16,7 +16,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// offsetsOf is a ListOffsets request of one partition.
+// offsetsOf returns a ListOffsets request for one partition.
 func offsetsOf(topic string, partition int32, timestamp int64) *kmsg.ListOffsetsRequest {
 	p := kmsg.NewListOffsetsRequestTopicPartition()
 	p.Partition, p.Timestamp, p.CurrentLeaderEpoch = partition, timestamp, 3
@@ -88,7 +88,7 @@ func TestListOffsetsErrors(t *testing.T) {
 	}
 }
 
-// TestListOffsetsWithoutTieredStorage: the answers are those of a Kafka that has no tiered storage.
+// The responses must match Kafka without tiered storage.
 func TestListOffsetsWithoutTieredStorage(t *testing.T) {
 	for timestamp, want := range map[int64]string{-4: "offset 7, time -1, epoch 3", -5: "offset -1, time -1, epoch -1"} {
 		ts := newTestServer(t, nil)
@@ -190,7 +190,7 @@ func TestInitProducerIDRefuses(t *testing.T) {
 	}
 	bad := newProducerIDs(func(context.Context) (int64, int32, error) { return 0, 0, nil })
 	if _, err := bad.next(t.Context()); err == nil {
-		t.Error("an empty block was taken")
+		t.Error("an empty block was accepted")
 	}
 }
 
@@ -215,14 +215,14 @@ func TestDescribeCluster(t *testing.T) {
 	}
 }
 
-// TestAdminBrokerIsSomeLiveBroker: this one if it can be, else another, else none.
+// The controller id is this broker if possible, otherwise another live broker, otherwise -1.
 func TestAdminBrokerIsSomeLiveBroker(t *testing.T) {
 	ts := newTestServer(t, func(c *Config) { c.NodeID = 9 })
 	if got := ts.adminBroker(ts.image(), "PLAINTEXT"); got != 1 {
 		t.Errorf("an unregistered broker names %d", got)
 	}
 	if got := ts.adminBroker(ts.image(), "ELSEWHERE"); got != -1 {
-		t.Errorf("on a listener nobody has: %d", got)
+		t.Errorf("on an unknown listener: %d", got)
 	}
 }
 

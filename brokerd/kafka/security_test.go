@@ -19,11 +19,10 @@ import (
 )
 
 func (f *fakeAdmin) AlterScramCredentials(_ context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error) {
-	return told[*controllerv1.AlterScramCredentialsResponse](f, req)
+	return recordCall[*controllerv1.AlterScramCredentialsResponse](f, req)
 }
 
-// TestUnenforcedSecurityAPIsReturnErrors: requests about access control entries are refused, one by one, and those about
-// tokens as on a connection that has not authenticated.
+// ACL and token requests must fail as they do in Kafka without an authorizer and without authentication.
 func TestUnenforcedSecurityAPIsReturnErrors(t *testing.T) {
 	ts := newTestServer(t, nil)
 	eachVersion(t, describeACLsAPI.served, func(t *testing.T, version int16) {
@@ -82,7 +81,7 @@ func withScrams(t *testing.T, img *fsm.Image) *fsm.Image {
 	return img
 }
 
-// TestScramCredentialsAreDescribed without what is secret of them.
+// The response must not contain secrets.
 func TestScramCredentialsAreDescribed(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.setImage(withScrams(t, ts.image()))
@@ -108,7 +107,7 @@ func TestScramCredentialsAreDescribed(t *testing.T) {
 		want  string
 	}{
 		{nil, "ann 0 1/4096 2/8192, bob 0 1/4096"},
-		{[]string{"bob", "nobody"}, "bob 0 1/4096, nobody 91"},
+		{[]string{"bob", "unknown"}, "bob 0 1/4096, unknown 91"},
 		{[]string{"ann", "bob", "ann"}, "bob 0 1/4096, ann 92"},
 	} {
 		if got := describe(c.users...); got != c.want {
@@ -117,7 +116,7 @@ func TestScramCredentialsAreDescribed(t *testing.T) {
 	}
 }
 
-// TestScramCredentialsAreAltered through the controller; when it cannot be asked each user is told so once.
+// If the controller is unreachable, each user gets exactly one error.
 func TestScramCredentialsAreAltered(t *testing.T) {
 	ts := newTestServer(t, nil)
 	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
@@ -145,7 +144,7 @@ func TestScramCredentialsAreAltered(t *testing.T) {
 	}
 }
 
-// TestQuotasAreStrictFromKafkasVersionsOn: an older version of a request cannot be refused for its quota, and says so.
+// Old request versions are forwarded as lenient, because their clients do not understand a quota error.
 func TestQuotasAreStrictFromKafkasVersionsOn(t *testing.T) {
 	ts := newTestServer(t, nil)
 	var rc *controllerv1.RequestContext
@@ -185,7 +184,7 @@ func TestQuotasAreStrictFromKafkasVersionsOn(t *testing.T) {
 	})
 }
 
-// TestAThrottledConnectionIsMuted: it is answered at once, and its next request waits. Closing it ends the wait.
+// The response is sent immediately, and the next request is delayed.
 func TestAThrottledConnectionIsMuted(t *testing.T) {
 	const throttle = 150 * time.Millisecond
 	ts := newTestServer(t, nil)
@@ -216,11 +215,10 @@ func TestAThrottledConnectionIsMuted(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	if err := ts.Shutdown(ctx); err != nil {
-		t.Errorf("a connection that rests holds the server up: %v", err)
+		t.Errorf("a throttled connection delays shutdown: %v", err)
 	}
 }
 
-// TestAThrottledConnectionHoldsNoBudget: while it rests, the room of its large request is free for others.
 func TestAThrottledConnectionHoldsNoBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -238,7 +236,7 @@ func TestAThrottledConnectionHoldsNoBudget(t *testing.T) {
 		}
 		synctest.Wait()
 		if held := ts.Stats().InFlightBytes; held != 0 {
-			t.Errorf("a connection that rests holds %d bytes", held)
+			t.Errorf("a throttled connection holds %d bytes", held)
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 var ErrServerClosed = errors.New("kafka: server closed")
 
 const (
-	// acceptPauseMin and acceptPauseMax bound the wait after an Accept that failed, for example for want of file descriptors.
+	// acceptPauseMin and acceptPauseMax bound the backoff after Accept fails, for example with too many open files.
 	acceptPauseMin = 5 * time.Millisecond
 	acceptPauseMax = time.Second
 )
@@ -30,14 +30,13 @@ type Server struct {
 	config Config
 	limits Limits
 	logger hclog.Logger
-	// hostile logs what peers can provoke.
-	limited loglimit.Logger
-	panics  *loglimit.Panics
-	apis    []api
-	byKey   map[int16]servedAPI
-	// counters of what happened.
+	// limited logs the events that a peer can trigger at will.
+	limited  loglimit.Logger
+	panics   *loglimit.Panics
+	apis     []api
+	byKey    map[int16]servedAPI
 	counters counters
-	// dataBudget and lasting bound the bytes of requests that arrive or are handled; see budgetOf.
+	// dataBudget and adminBudget bound the memory of requests; see budgetOf.
 	dataBudget, adminBudget *budget
 	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
 	consumerRecords, followerRecords *budget
@@ -50,9 +49,9 @@ type Server struct {
 	// opened is closed by Open.
 	opened chan struct{}
 
-	// draining ends when Shutdown begins: what is parked for news answers with what there is, and no connection takes another
-	// request. closing ends when its patience is over: everything stops.
-	draining, closing context.Context //nolint:containedctx // they are states of the server, not of a call
+	// draining is canceled when Shutdown begins: long polls return and no new request is read. closing is canceled when
+	// Shutdown stops waiting, and aborts all handlers.
+	draining, closing context.Context //nolint:containedctx // server state, not per call
 	drain, closeAll   context.CancelFunc
 
 	// mu guards the following.
@@ -61,11 +60,11 @@ type Server struct {
 	conns     map[*conn]struct{}
 	// byAddress counts the connections of each IP address.
 	byAddress map[netip.Addr]int
-	// running counts connections; it is only added to under mu and before draining.
+	// running counts the connections. Add is called only under mu and before draining.
 	running sync.WaitGroup
 }
 
-// New returns a server that serves nothing yet.
+// New returns a server. Call [Server.Serve] and [Server.Open] to start it.
 func New(config Config) (*Server, error) {
 	if err := config.check(); err != nil {
 		return nil, err
@@ -100,11 +99,11 @@ func New(config Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve accepts connections from l until [Server.Shutdown], and then returns ErrServerClosed. It closes l. Answers on
-// these connections name the addresses that brokers advertise under the given listener name.
+// Serve accepts connections from l until [Server.Shutdown], which closes l, and then returns ErrServerClosed. name is
+// the listener name, which selects the broker addresses in responses.
 func (s *Server) Serve(name string, l net.Listener) error {
 	if !s.addListener(l) {
-		_ = l.Close() // it served nobody
+		_ = l.Close() // never used
 		return ErrServerClosed
 	}
 	pause := acceptPauseMin
@@ -126,9 +125,8 @@ func (s *Server) Serve(name string, l net.Listener) error {
 	}
 }
 
-// Shutdown stops the server: listeners close at once, idle connections too, and requests in flight are answered until ctx ends.
-// Fetches that wait for records are answered with what there is. It returns when no connection is left, with ctx's
-// error if some had to be cut off.
+// Shutdown closes the listeners and idle connections, and waits for the requests in flight. Waiting fetches return
+// immediately. If ctx is done first, it closes the remaining connections and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopAccepting()
 	defer s.autoCreate.stop()
@@ -144,7 +142,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	s.closeAll()
-	s.eachConn(func(c *conn) { _ = c.nc.Close() }) // what was in flight is lost, and its owner is told by the end of the connection
+	s.eachConn(func(c *conn) { _ = c.nc.Close() }) // aborts the requests in flight
 	<-done
 	return ctx.Err()
 }
@@ -157,16 +155,16 @@ func (s *Server) stopAccepting() {
 	s.listeners = nil
 	s.mu.Unlock()
 	for l := range listeners {
-		_ = l.Close() // Accept returns with the error, if it matters
+		_ = l.Close() // only needed to unblock Accept
 	}
 	s.eachConn(func(c *conn) { _ = c.nc.SetReadDeadline(time.Unix(1, 0)) })
 }
 
-// adminBudgetDivisor is the part of InFlightBytesMax for requests that keep their frame while they wait.
+// adminBudgetDivisor sets the fraction (1/n) of InFlightBytesMax for requests other than Produce and Fetch.
 const adminBudgetDivisor = 4
 
-// budgetOf returns the budget that large requests of an API share. Produce and Fetch give their frame back before they wait for
-// anything. Other requests may keep theirs for minutes, for example while there is no controller, and must not hold up the former.
+// budgetOf returns the budget for an API's requests. Produce and Fetch release their frames before they wait. Admin
+// requests can hold theirs for minutes while there is no controller, so they get a separate budget.
 func (s *Server) budgetOf(api servedAPI) *budget {
 	if api.api != nil && (api.carriesRecords || api.detached) {
 		return s.dataBudget
@@ -174,7 +172,7 @@ func (s *Server) budgetOf(api servedAPI) *budget {
 	return s.adminBudget
 }
 
-// eachConn calls f with each connection, without the lock.
+// eachConn calls f for each connection, without holding s.mu.
 func (s *Server) eachConn(f func(*conn)) {
 	s.mu.Lock()
 	conns := make([]*conn, 0, len(s.conns))
@@ -187,7 +185,7 @@ func (s *Server) eachConn(f func(*conn)) {
 	}
 }
 
-// addListener remembers l for Shutdown; false after Shutdown.
+// addListener registers l for Shutdown. It returns false if shutdown has begun.
 func (s *Server) addListener(l net.Listener) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -198,7 +196,7 @@ func (s *Server) addListener(l net.Listener) bool {
 	return true
 }
 
-// start serves nc in its own goroutine, or closes it when there are too many.
+// start serves nc on a new goroutine, or closes it if a connection limit is reached.
 func (s *Server) start(nc net.Conn, listener string) {
 	c := newConn(s, nc, listener)
 	if err := s.addConn(c); err != nil {
@@ -212,7 +210,7 @@ func (s *Server) start(nc net.Conn, listener string) {
 	go s.run(c)
 }
 
-// addConn counts c in, unless the server stops or is full.
+// addConn registers c. It fails during shutdown or at a connection limit.
 func (s *Server) addConn(c *conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,9 +218,9 @@ func (s *Server) addConn(c *conn) error {
 	case s.draining.Err() != nil:
 		return ErrServerClosed
 	case len(s.conns) >= s.limits.ConnectionsMax:
-		return fmt.Errorf("%d connections are open, the most that max.connections allows", len(s.conns))
+		return fmt.Errorf("reached max.connections (%d)", len(s.conns))
 	case c.address.IsValid() && s.byAddress[c.address] >= s.limits.ConnectionsPerAddressMax:
-		return fmt.Errorf("%d connections of this address are open, the most that max.connections.per.ip allows", s.byAddress[c.address])
+		return fmt.Errorf("reached max.connections.per.ip (%d)", s.byAddress[c.address])
 	}
 	s.conns[c] = struct{}{}
 	s.byAddress[c.address]++
@@ -241,13 +239,13 @@ func (s *Server) removeConn(c *conn) {
 	s.running.Done()
 }
 
-// run serves c to its end. A panic of a handler is a bug of ours that costs this connection and no other.
+// run serves c until it closes. A panic in a handler closes only this connection.
 func (s *Server) run(c *conn) {
 	defer s.removeConn(c)
 	defer func() {
 		_ = c.nc.Close()
 		if p := recover(); p != nil {
-			s.panics.Report("Kafka request of "+c.peer(), p)
+			s.panics.Report("Kafka request from "+c.peer(), p)
 		}
 	}()
 	s.logEnd(c, c.serve(s.closing))
@@ -259,7 +257,7 @@ const (
 	httpGetPrefix      = 0x47455420 // "GET "
 )
 
-// logEnd says why a connection ended, if that is worth a line.
+// logEnd logs why a connection ended.
 func (s *Server) logEnd(c *conn, err error) {
 	if errors.Is(err, errGone) {
 		s.logger.Trace("connection ended", "peer", c.peer(), "reason", err)
@@ -282,7 +280,7 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.limited.Warn("connection closed: bad frame size", "peer", c.peer(), "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
 		h := unsupported.header
-		s.limited.Warn("connection closed: request is not served", "peer", c.peer(), "client", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
+		s.limited.Warn("connection closed: API or version is not supported", "peer", c.peer(), "client", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
 	case errors.Is(err, wire.ErrMalformed):
 		s.limited.Warn("connection closed: malformed request", "peer", c.peer(), "error", err)
 	default:

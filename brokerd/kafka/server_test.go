@@ -21,7 +21,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/wire"
 )
 
-// isAlive tells whether the server still answers.
+// isAlive checks that the server still responds.
 func isAlive(t *testing.T, ts *testServer) {
 	t.Helper()
 	if resp := ask[*kmsg.ApiVersionsResponse](t, ts, kmsg.NewPtrApiVersionsRequest(), 0); resp.ErrorCode != 0 {
@@ -34,7 +34,7 @@ func frameOf(size uint32, b ...byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, size), b...)
 }
 
-// TestHostileBytesEndTheirConnection: each costs one connection and one line, and nobody else notices.
+// Each invalid input closes one connection and logs one line.
 func TestHostileBytesEndTheirConnection(t *testing.T) {
 	const trusted = true
 	tests := map[string]struct {
@@ -49,10 +49,10 @@ func TestHostileBytesEndTheirConnection(t *testing.T) {
 		"tls":                          {[]byte{0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc}, false, "the client uses TLS"},
 		"too short for a header":       {frameOf(4, 0, 18, 0, 0), false, "malformed request"},
 		"empty":                        {frameOf(0), false, "malformed request"},
-		"unknown key":                  {rawRequest(999, 0, 1, "some-client", nil), false, `request is not served: peer=pipe client=some-client key=999 version=0`},
-		"negative key":                 {rawRequest(-5, 0, 1, "c", nil), false, "request is not served"},
+		"unknown key":                  {rawRequest(999, 0, 1, "some-client", nil), false, `API or version is not supported: peer=pipe client=some-client key=999 version=0`},
+		"negative key":                 {rawRequest(-5, 0, 1, "c", nil), false, "request is not supported"},
 		"unsupported version":          {rawRequest(3, 14, 1, "some-client", nil), false, `client=some-client key=3 version=14`},
-		"negative version":             {rawRequest(3, -1, 1, "c", nil), false, "request is not served"},
+		"negative version":             {rawRequest(3, -1, 1, "c", nil), false, "request is not supported"},
 		"client id beyond the frame":   {frameOf(10, 0, 3, 0, 1, 0, 0, 0, 1, 0x7f, 0xff), false, "malformed request"},
 		"body cut short":               {rawRequest(3, 1, 1, "c", []byte{0, 0, 0, 9}), false, "malformed request"},
 		"four billion topics":          {rawRequest(3, 9, 1, "c", []byte{0, 0xff, 0xff, 0xff, 0xff, 0x0f}), false, "malformed request"},
@@ -83,7 +83,7 @@ func TestHostileBytesEndTheirConnection(t *testing.T) {
 	}
 }
 
-// TestFollowerOfManyPartitionsOpensWithOneFetch: it knows what its leader speaks, and its first request is not small.
+// Followers skip ApiVersions, so their first request can be large.
 func TestFollowerOfManyPartitionsOpensWithOneFetch(t *testing.T) {
 	ts := newTestServer(t, nil)
 	req := fetchOf("", 7, 0, 0)
@@ -96,7 +96,7 @@ func TestFollowerOfManyPartitionsOpensWithOneFetch(t *testing.T) {
 	}
 }
 
-// TestFloodOfGarbageIsOneLineASecond: what peers can provoke does not fill the disk.
+// Peers must not be able to fill the disk with log lines.
 func TestFloodOfGarbageIsOneLineASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -118,11 +118,11 @@ func TestFloodOfGarbageIsOneLineASecond(t *testing.T) {
 	})
 }
 
-// TestSilentPeersAreClosed: each wait for bytes has a deadline.
+// Every read has a deadline.
 func TestSilentPeersAreClosed(t *testing.T) {
 	large := rawRequest(0, 9, 1, "c", make([]byte, 1<<20))
 	tests := map[string]struct {
-		first bool // a good request first
+		first bool // send a valid request first
 		bytes []byte
 		want  time.Duration
 	}{
@@ -163,7 +163,7 @@ func TestSilentPeersAreClosed(t *testing.T) {
 	}
 }
 
-// TestSlowLoris: a byte now and then does not keep a frame open.
+// Trickling single bytes must not keep a frame open.
 func TestSlowLoris(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -181,7 +181,7 @@ func TestSlowLoris(t *testing.T) {
 	})
 }
 
-// TestPeerThatDoesNotReadIsClosed: answers have a deadline, too.
+// Writes have a deadline too.
 func TestPeerThatDoesNotReadIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, nil)
@@ -189,13 +189,13 @@ func TestPeerThatDoesNotReadIsClosed(t *testing.T) {
 		writeRaw(t, c, 18, 0, 1, "c", nil)
 		start := time.Now()
 		ts.waitForConns(t, 0)
-		if got := time.Since(start); got < 30*time.Second || got > 31*time.Second { // looked at once a second
+		if got := time.Since(start); got < 30*time.Second || got > 31*time.Second { // polled once per second
 			t.Fatalf("held for %s", got)
 		}
 	})
 }
 
-// waitForConns waits until exactly n connections are open; inside a bubble, where it sleeps.
+// waitForConns polls until exactly n connections are open. Use it only in a synctest bubble.
 func (ts *testServer) waitForConns(t *testing.T, n int) {
 	t.Helper()
 	for range 10_000 {
@@ -210,7 +210,6 @@ func (ts *testServer) waitForConns(t *testing.T, n int) {
 	t.Fatalf("never had %d connections", n)
 }
 
-// TestHandlerPanicCostsItsConnectionOnly: a bug in a handler is nobody else's end.
 func TestHandlerPanicCostsItsConnectionOnly(t *testing.T) {
 	ts := newTestServer(t, nil)
 	ts.replicas.fetch = func(context.Context, replica.FetchRequest) []replica.FetchResult { panic("planted") }
@@ -226,7 +225,7 @@ func TestHandlerPanicCostsItsConnectionOnly(t *testing.T) {
 	isAlive(t, ts)
 }
 
-// TestLargeFramesShareABudget: requests in flight are bounded in bytes, and nobody starves (I20).
+// I20: the bytes in flight are bounded, and no request starves.
 func TestLargeFramesShareABudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 300 << 10
@@ -266,7 +265,6 @@ func TestLargeFramesShareABudget(t *testing.T) {
 	})
 }
 
-// TestOneAddressHasALimitOfItsOwn: what is too much for one address is refused, and others connect.
 func TestOneAddressHasALimitOfItsOwn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, func(c *Config) { c.Limits.ConnectionsPerAddressMax = 2 })
@@ -302,7 +300,7 @@ func TestOneAddressHasALimitOfItsOwn(t *testing.T) {
 	})
 }
 
-// TestIdleConnectionsCanStay: with connections.max.idle.ms=-1 a client is served again after days.
+// With connections.max.idle.ms=-1, a connection survives days of silence.
 func TestIdleConnectionsCanStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ts := newTestServer(t, func(c *Config) { c.Limits.IdleTimeout = -time.Millisecond })
@@ -316,7 +314,7 @@ func TestIdleConnectionsCanStay(t *testing.T) {
 	})
 }
 
-// TestThousandConnections: idle ones cost little, and one more than allowed is closed.
+// Idle connections use little memory, and one above the limit is closed.
 func TestThousandConnections(t *testing.T) {
 	const n = 1000
 	ts := newTestServer(t, func(c *Config) { c.Limits.ConnectionsMax = n })
@@ -351,7 +349,7 @@ func TestThousandConnections(t *testing.T) {
 		t.Fatalf("one too many: %x, %v", b, err)
 	}
 	conns[0].Close()
-	waitFor(t, func() bool { // its place is free again
+	waitFor(t, func() bool { // the slot is free again
 		c, err := net.Dial("tcp", address)
 		if err != nil {
 			return false
@@ -383,146 +381,6 @@ func (ts *testServer) listen(tb testing.TB) string {
 	return l.Addr().String()
 }
 
-// TestShutdownAnswersWhatIsInFlight: idle connections end at once, parked fetches answer with what there is, a produce is
-// waited for.
-func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ts := newTestServer(t, nil)
-		ts.replicas.await = func(_ context.Context, a []replica.Appended) []error {
-			time.Sleep(3 * time.Second)
-			return make([]error, len(a))
-		}
-		idle, consumer, producer := ts.pipe("PLAINTEXT"), ts.conn(t), ts.conn(t)
-		var done sync.WaitGroup
-		start := time.Now()
-		done.Go(func() {
-			_, err := io.ReadAll(idle)
-			if at := time.Since(start); err != nil || at != time.Second {
-				t.Errorf("idle connection ended after %s with %v", at, err)
-			}
-		})
-		done.Go(func() {
-			req := fetchOf("foo", 7, 1, 0)
-			req.MaxWaitMillis = 50_000
-			req.SetVersion(12)
-			resp, err := consumer.Request(context.Background(), req)
-			if at := time.Since(start); err != nil || at != time.Second || resp.(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode != 0 {
-				t.Errorf("fetch ended after %s with %+v, %v", at, resp, err)
-			}
-		})
-		done.Go(func() {
-			req := produceTo("foo", 0, -1, batchOf(t, recordbatch.BuildOptions{}, "a"))
-			req.SetVersion(9)
-			if _, err := producer.Request(context.Background(), req); err != nil {
-				t.Error(err)
-			}
-			if _, err := producer.Request(context.Background(), req); err == nil {
-				t.Error("a request after Shutdown was answered")
-			}
-		})
-		time.Sleep(time.Second)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-		defer cancel()
-		if err := ts.Shutdown(ctx); err != nil || time.Since(start) != 3*time.Second {
-			t.Errorf("shut down after %s with %v", time.Since(start), err)
-		}
-		done.Wait()
-		late := ts.pipe("PLAINTEXT")
-		if b, err := io.ReadAll(late); len(b) > 0 || err != nil {
-			t.Errorf("a connection after Shutdown got %x, %v", b, err)
-		}
-	})
-}
-
-// TestShutdownEndsInTime: what does not end by itself is cut off.
-func TestShutdownEndsInTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ts := newTestServer(t, nil)
-		ts.replicas.await = func(ctx context.Context, _ []replica.Appended) []error {
-			<-ctx.Done()
-			return []error{ctx.Err()}
-		}
-		producer := ts.conn(t)
-		go func() {
-			req := produceTo("foo", 0, -1, batchOf(t, recordbatch.BuildOptions{}, "a"))
-			req.TimeoutMillis = 3_600_000
-			req.SetVersion(9)
-			_, _ = producer.Request(context.Background(), req)
-		}()
-		synctest.Wait()
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
-		start := time.Now()
-		if err := ts.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 2*time.Second {
-			t.Fatalf("shut down after %s with %v", time.Since(start), err)
-		}
-	})
-}
-
-func TestServeAfterShutdown(t *testing.T) {
-	ts := newTestServer(t, nil)
-	if err := ts.Shutdown(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := ts.Serve("PLAINTEXT", l); !errors.Is(err, ErrServerClosed) {
-		t.Fatalf("got %v", err)
-	}
-	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
-		t.Fatalf("the listener is open: %v", err)
-	}
-}
-
-// failingListener fails a few times, as a process without file descriptors does, and then hands out one connection.
-type failingListener struct {
-	net.Listener
-	failures int
-	conn     net.Conn
-	closed   chan struct{}
-}
-
-func (l *failingListener) Accept() (net.Conn, error) {
-	if l.failures > 0 {
-		l.failures--
-		return nil, errors.New("too many open files")
-	}
-	if c := l.conn; c != nil {
-		l.conn = nil
-		return c, nil
-	}
-	<-l.closed
-	return nil, net.ErrClosed
-}
-
-func (l *failingListener) Close() error {
-	close(l.closed)
-	return nil
-}
-
-func (l *failingListener) Addr() net.Addr { return &net.UnixAddr{Name: "test"} }
-
-// TestAcceptErrorsAreRetried: running out of file descriptors is not the end of the listener.
-func TestAcceptErrorsAreRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ts := newTestServer(t, nil)
-		client, server := net.Pipe()
-		l := &failingListener{failures: 10, conn: server, closed: make(chan struct{})}
-		served := make(chan error)
-		go func() { served <- ts.Serve("PLAINTEXT", l) }()
-		writeRaw(t, client, 18, 0, 1, "c", nil)
-		readRaw(t, client, kmsg.NewPtrApiVersionsResponse(), 1)
-		if err := ts.Shutdown(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if err := <-served; !errors.Is(err, ErrServerClosed) {
-			t.Fatalf("Serve returned %v", err)
-		}
-	})
-}
-
 func TestNewRefusesAnIncompleteConfig(t *testing.T) {
 	if _, err := New(Config{}); err == nil {
 		t.Fatal("accepted an empty config")
@@ -535,8 +393,8 @@ func TestNewRefusesAnIncompleteConfig(t *testing.T) {
 	}
 }
 
-// FuzzConnection feeds a connection arbitrary bytes. Whatever they are the server answers whole frames or closes, holds
-// nothing afterwards, and serves others.
+// FuzzConnection sends arbitrary bytes. The server must send only complete frames, leak nothing, and keep serving other
+// clients.
 func FuzzConnection(f *testing.F) {
 	for _, a := range allAPIs() {
 		for _, v := range []int16{a.served.Min, a.served.Max} {
@@ -567,7 +425,7 @@ func FuzzConnection(f *testing.F) {
 		}
 		for r := bytes.NewReader(out); r.Len() > 0; {
 			if _, err := wire.ReadFrame(r, len(out)); err != nil {
-				t.Fatalf("answers that are no frames: %v", err)
+				t.Fatalf("invalid response frames: %v", err)
 			}
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -576,7 +434,7 @@ func FuzzConnection(f *testing.F) {
 			t.Fatalf("a connection is left over: %v", err)
 		}
 		if ts.Stats().InFlightBytes != 0 {
-			t.Fatal("bytes are held for ever")
+			t.Fatal("the budget leaked")
 		}
 		for _, line := range ts.logged.all() {
 			if strings.Contains(line, "panic") {

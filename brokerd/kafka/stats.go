@@ -8,31 +8,31 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Stats is what the server counts of itself.
+// Stats holds the server's counters.
 type Stats struct {
-	// Connections that are open.
+	// Connections is the number of open connections.
 	Connections int
-	// ConnectionsRefused because too many were open.
+	// ConnectionsRefused counts the connections rejected at a connection limit.
 	ConnectionsRefused int64
-	// ConnectionsBroken were closed by us because of what the peer sent.
+	// ConnectionsBroken counts the connections closed because of an invalid or slow request.
 	ConnectionsBroken int64
-	// Panics of request handlers.
+	// Panics counts the panics in request handlers.
 	Panics int64
-	// InFlightBytes of large requests, which Limits.InFlightBytesMax bounds.
+	// InFlightBytes is the memory held by large requests; see Limits.InFlightBytesMax.
 	InFlightBytes int64
 	// Traffic is the total over all topics.
 	Traffic Traffic
-	// APIs in the order of the table.
+	// APIs is sorted by API key.
 	APIs []APIStats
 }
 
-// APIStats is what the server counts of one API.
+// APIStats holds the counters of one API.
 type APIStats struct {
-	// Name as Kafka gives it.
+	// Name is Kafka's name for the API, for example "Produce".
 	Name string
-	// Requests that were handled.
+	// Requests counts the handled requests.
 	Requests int64
-	// Time that handling took, what was parked included, writing excluded.
+	// Time is the total time in the handler. It includes waiting, but not sending the response.
 	Time time.Duration
 	// Latency[i] is the number of requests that took at most LatencyBuckets[i] seconds.
 	Latency [len(LatencyBuckets)]int64
@@ -45,7 +45,7 @@ var LatencyBuckets = [...]float64{.0001, .00025, .0005, .001, .0025, .005, .01, 
 type counters struct {
 	refused, broken atomic.Int64
 	traffic         trafficCounters
-	// apis are side by side with Server.apis.
+	// apis is parallel to Server.apis.
 	apis []apiCounters
 }
 
@@ -73,7 +73,7 @@ func (c *apiCounters) stats(name string) APIStats {
 	return stats
 }
 
-// Stats returns what the server has counted. It may be called at any time.
+// Stats returns the current counters. It is safe for concurrent use.
 func (s *Server) Stats() Stats {
 	s.mu.Lock()
 	open := len(s.conns)

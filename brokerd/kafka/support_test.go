@@ -24,7 +24,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// uuid returns a uuid that is all b.
+// uuid returns a UUID with every byte set to b.
 func uuid(b byte) fsm.UUID {
 	var u fsm.UUID
 	for i := range u {
@@ -55,7 +55,6 @@ type testBroker struct {
 	listeners []*metadatav1.Listener
 }
 
-// listenerAt is a listener with an address of its own.
 func listenerAt(name, host string, port uint32) *metadatav1.Listener {
 	return &metadatav1.Listener{Name: name, Host: host, Port: port}
 }
@@ -116,12 +115,12 @@ func fold(tb testing.TB, img *fsm.Image, records []*metadatav1.Record) *fsm.Imag
 	return next
 }
 
-// fakeReplicas holds partitions in memory; all are led here. The fields that are functions replace the behaviour of one method.
+// fakeReplicas leads all partitions and stores them in memory. A function field, if set, overrides the matching method.
 type fakeReplicas struct {
 	appendErr  error
 	awaitErr   error
 	fetchErr   error
-	appending  func() // called by Append while the records are needed
+	appending  func() // called during Append
 	fetch      func(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
 	await      func(ctx context.Context, appended []replica.Appended) []error
 	listOffset func(id fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error)
@@ -215,7 +214,6 @@ func (f *fakeReplicas) Fetch(ctx context.Context, req replica.FetchRequest) []re
 	}
 }
 
-// read reads once.
 func (f *fakeReplicas) read(req replica.FetchRequest) (results []replica.FetchResult, n int, grown chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -272,7 +270,7 @@ func (f *fakeReplicas) lastFetch(tb testing.TB) replica.FetchRequest {
 	return f.fetches[len(f.fetches)-1]
 }
 
-// fakeController answers with what the test says.
+// fakeController delegates to functions that the test sets.
 type fakeController struct {
 	create  func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error)
 	remove  func(context.Context, *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error)
@@ -292,7 +290,7 @@ func (f *fakeController) ReserveProducerIDs(ctx context.Context, req *controller
 	return f.reserve(ctx, req)
 }
 
-// testServer is a server among fakes. Change the fakes before the first request.
+// testServer is a Server with fake dependencies. Configure the fakes before the first request.
 type testServer struct {
 	*Server
 	replicas   *fakeReplicas
@@ -365,7 +363,7 @@ func newTestServer(tb testing.TB, change func(*Config)) *testServer {
 	return ts
 }
 
-// newUnopenedServer is newTestServer of a broker that was not unfenced yet.
+// newUnopenedServer is like newTestServer, but does not call Open.
 func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 	tb.Helper()
 	ts := &testServer{replicas: newFakeReplicas(), controller: &fakeController{}, logged: &logBuffer{}, moved: make(chan struct{})}
@@ -399,7 +397,7 @@ func newUnopenedServer(tb testing.TB, change func(*Config)) *testServer {
 	}
 	tb.Cleanup(func() {
 		ctx, cancel := context.WithCancel(context.Background())
-		cancel() // cut off what a test left in flight
+		cancel() // abort the requests still in flight
 		_ = ts.Shutdown(ctx)
 		config.Groups.Close()
 	})
@@ -436,7 +434,7 @@ func (ts *testServer) conn(tb testing.TB) *wire.Conn {
 	return c
 }
 
-// ask sends a request on a new connection and returns its answer.
+// ask sends a request on a new connection and returns the response.
 func ask[R kmsg.Response](tb testing.TB, ts *testServer, req kmsg.Request, version int16) R {
 	tb.Helper()
 	req.SetVersion(version)
@@ -469,20 +467,20 @@ func eachVersion(t *testing.T, r wire.VersionRange, f func(t *testing.T, version
 	}
 }
 
-// refuseDelete is a controller that deletes nothing.
+// refuseDelete simulates a DeleteTopics timeout.
 func refuseDelete(context.Context, *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error) {
 	return nil, context.DeadlineExceeded
 }
 
-// refuseReserve is a controller that gives no producer ids.
+// refuseReserve simulates a ReserveProducerIDs timeout.
 func refuseReserve(context.Context, *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error) {
 	return nil, context.DeadlineExceeded
 }
 
-// refuseCreate is a controller that creates nothing.
+// refuseCreate simulates a CreateTopics timeout.
 func refuseCreate(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
 	return nil, context.DeadlineExceeded
 }
 
-// interruptReads begins to drain, so that connections that wait for more bytes end.
+// interruptReads starts the shutdown, which closes connections that are waiting for more bytes.
 func (ts *testServer) interruptReads() { ts.stopAccepting() }

@@ -9,24 +9,24 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// First versions of requests whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599), as ControllerApis has them. An older
-// one is done whatever its quota says, and throttled.
+// The first versions that support THROTTLING_QUOTA_EXCEEDED (KIP-599, Kafka's ControllerApis). Older requests succeed
+// even above the quota, and the client is throttled afterwards.
 const (
 	strictCreateTopics     = 6
 	strictDeleteTopics     = 5
 	strictCreatePartitions = 3
 )
 
-// quotaContext says to the controller whose quota of controller_mutation_rate a request takes from, and whether it is of a
-// version that may be refused for it.
+// quotaContext is requestContext for a request that counts against controller_mutation_rate. From version strictSince,
+// the controller may reject the request.
 func (c *call) quotaContext(kind string, timeout time.Duration, strictSince int16, topics ...string) *controllerv1.RequestContext {
 	rc := c.requestContext(kind, timeout, topics...)
 	rc.ClientId, rc.Lenient = c.header.ClientID, c.header.Version < strictSince
 	return rc
 }
 
-// throttle leaves a client alone for as long as its answer asked it to wait (KIP-219): what it sends meanwhile is not read. It
-// ends with the connection, with the server, and at the latest when an idle connection would.
+// throttle stops reading from the connection for the throttle time in the response (KIP-219). The pause is capped at
+// the idle timeout, and ends early on a disconnect or shutdown.
 func (c *conn) throttle(ctx context.Context, resp kmsg.Response) {
 	throttled, ok := resp.(kmsg.ThrottleResponse)
 	if !ok {
