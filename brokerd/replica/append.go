@@ -13,8 +13,11 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// Append appends one record batch to a partition that this broker leads. The bytes are stamped in place and must
-// not be used by the caller until Append returns. Errors: those of this package, partlog and recordbatch.
+// Append appends one record batch to a partition that this broker leads. It writes the offset and the leader epoch into
+// records, so the caller must not use the slice concurrently. It returns errors of this package, partlog and
+// recordbatch.
+//
+// Append does not wait for followers. For acks=all, pass the result to AwaitReplicated.
 func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (Appended, error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -26,7 +29,8 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 	return a, err
 }
 
-// append appends one record batch as leader. The records are stamped in place.
+// append appends one record batch as the leader. It acquires mu twice: first to reject the request early, and then to
+// write. The expensive validation runs in between, so producers of the same partition validate in parallel.
 func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	ac, err := p.prepareAppend(o)
 	if err != nil {
@@ -47,15 +51,15 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	return a, p.syncIfOnlyReplica(a)
 }
 
-// appendContext is what an append goes by.
+// appendContext is the partition state that validation needs. It is copied so that validation can run without mu.
 type appendContext struct {
 	settings topicconfig.Settings
 	now      time.Time
-	// alone: no other replica is in the ISR, or about to be.
+	// alone is true if this broker is the only member of the maximal ISR.
 	alone bool
 }
 
-// prepareAppend refuses early what would be refused later, before any work is done for it.
+// prepareAppend rejects an append that cannot succeed, before any time is spent on validating it.
 func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -66,7 +70,7 @@ func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	return appendContext{settings: p.settings, now: v.now, alone: len(p.leader.isr.maximal()) == 1}, nil
 }
 
-// checkAppend is called with mu held.
+// checkAppend checks the leadership and, for acks=all, min.insync.replicas. mu must be held.
 func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	if err := p.checkLeader(o.LeaderEpoch); err != nil {
 		return err
@@ -77,7 +81,8 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	return nil
 }
 
-// validate checks the batch and corrects the newest timestamp in its header. It holds no lock, because reading a batch takes time.
+// validate checks the batch, as Kafka's LogValidator does. It also corrects the maximum timestamp in the header,
+// because retention depends on it and some clients leave it unset.
 func (p *Partition) validate(records []byte, ac appendContext) error {
 	s := ac.settings
 	h, err := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: int(s.MaxMessageBytes)})
@@ -98,7 +103,7 @@ func (p *Partition) validate(records []byte, ac appendContext) error {
 	return nil
 }
 
-// boundMs is a bound in milliseconds, of which a negative one is none.
+// boundMs converts a limit to milliseconds. A negative limit means unlimited.
 func boundMs(bound time.Duration) int64 {
 	if bound < 0 {
 		return math.MaxInt64
@@ -106,7 +111,8 @@ func boundMs(bound time.Duration) int64 {
 	return bound.Milliseconds()
 }
 
-// write appends under mu, so that the leadership that was checked is the one that appends (I14).
+// write checks the leadership again and appends, both under mu. The role may have changed during validation, and only
+// the current leader may append (I14).
 func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -133,15 +139,15 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 	}, nil
 }
 
-// logEndAdvanced tells the role that our own log counts further, and everybody who waits for it. Called with mu held and
-// as leader.
+// logEndAdvanced passes the new log end offset to the leader state and wakes waiting followers. mu must be held, and
+// this broker must be the leader.
 func (p *Partition) logEndAdvanced() {
 	p.leader.setLocalEnd(p.countedEnd())
 	p.waiters.wake(logChanged)
 	p.advance()
 }
 
-// syncIfOnlyReplica makes an append durable where this broker has the only replica.
+// syncIfOnlyReplica syncs an append to disk if the partition has no other replica (ADR 0008).
 func (p *Partition) syncIfOnlyReplica(a Appended) error {
 	if _, only := p.flusher.durable(); !only {
 		return nil
@@ -165,7 +171,10 @@ func (Appended) event() event { return highWatermarkMoved }
 
 func (a Appended) done(p *Partition) (done bool, err error) { return p.replicated(a) }
 
-// replicated tells whether the append a is decided, and how: nil when the ISR has it.
+// replicated reports whether the result of an acks=all append is known. The error is nil if the ISR has the records.
+//
+// It checks the leader epoch before the high watermark. After a leader change, the same offsets may hold other records,
+// so a high watermark beyond them proves nothing (I13).
 func (p *Partition) replicated(a Appended) (done bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

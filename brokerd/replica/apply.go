@@ -11,9 +11,11 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// Apply turns news of the metadata into roles, in KRaft's order: replicas that are no longer ours, those we lead,
-// those we follow. It is called on one goroutine, and only with metadata that the quorum has confirmed since this
-// process started (I22). The first delta of each lineage is the whole image, compared with an empty one.
+// Apply updates the local replicas to match a metadata delta. Like Kafka's ReplicaManager.applyDelta, it handles
+// removed replicas first, then leaders, then followers.
+//
+// All calls must come from one goroutine, and only with metadata that the quorum has confirmed since this process
+// started (I22). The first delta of each lineage contains the whole image.
 func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	past := m.image.Swap(img)
 	local := d.Local(m.cfg.NodeID)
@@ -63,11 +65,12 @@ func newEpochs(list []fsm.LocalPartition) int {
 	return n
 }
 
-// registration of a partition of ours in the image.
+// registration combines a partition's metadata with its topic's configs.
 func (m *Manager) registration(c fsm.LocalPartition, img *fsm.Image) registration {
 	return registration{Partition: *c.New, settings: topicconfig.Of(img, m.cfg.Static, c.Name), self: m.cfg.NodeID}
 }
 
+// lead opens the replica if necessary and makes it the leader. A failure affects only this partition.
 func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.getOrOpen(c)
 	if err != nil {
@@ -88,6 +91,8 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 	}
 }
 
+// follow opens the replica if necessary and makes it a follower. In a new leader epoch, it assigns the partition to the
+// leader's fetcher.
 func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.getOrOpen(c)
 	if err != nil {
@@ -116,14 +121,15 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	m.logger.Debug("following", "partition", p.name(), "leader", c.New.Leader, "leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
 }
 
-// logRoleError reports a role that was refused. That of a replica in a directory that is offline is no news.
+// logRoleError logs a failed role change, unless the replica's directory is already known to be offline.
 func (m *Manager) logRoleError(p *Partition, what string, err error) {
 	if !p.offline() {
 		m.logError(what, err)
 	}
 }
 
-// applyBrokersAndConfigs judges all that we lead anew when brokers changed, and reads configs that changed.
+// applyBrokersAndConfigs reloads changed topic configs. If brokers changed, it also rechecks the high watermarks,
+// because a leader stops waiting for a fenced follower outside the ISR.
 func (m *Manager) applyBrokersAndConfigs(d *fsm.Delta, img *fsm.Image) {
 	changed := reconfiguredTopics(d, m.cfg.NodeID)
 	if changed == nil && len(d.Brokers) == 0 {
@@ -138,7 +144,8 @@ func (m *Manager) applyBrokersAndConfigs(d *fsm.Delta, img *fsm.Image) {
 	}
 }
 
-// reconfiguredTopics tells which topics have to read their configs again; nil means none.
+// reconfiguredTopics returns a predicate for the topics whose configs may have changed, or nil if no config changed.
+// Broker configs are the defaults for all topics.
 func reconfiguredTopics(d *fsm.Delta, self int32) func(topic string) bool {
 	if len(d.Configs) == 0 {
 		return nil
@@ -147,7 +154,7 @@ func reconfiguredTopics(d *fsm.Delta, self int32) func(topic string) bool {
 	return func(topic string) bool { return all || slices.Contains(d.Configs, fsm.TopicResource(topic)) }
 }
 
-// getOrOpen returns the partition, opening its log if it is not held yet. A log that was put away is taken back.
+// getOrOpen returns a partition and opens its log if necessary. It stores a failure, so that requests can return it.
 func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	m.mu.RLock()
@@ -169,8 +176,10 @@ func (m *Manager) getOrOpen(c fsm.LocalPartition) (*Partition, error) {
 	return p, nil
 }
 
-// placementOf is what a partition that is not held needs of its directory. The first delta of a lineage is compared with an empty
-// image: what is new in it may have been ours for years. And who becomes a replica only to leave gets back what it had.
+// placementOf collects the facts that determine a replica's log directory.
+//
+// A replica is not fresh in the first delta of a lineage, because that delta lists old replicas as new. Nor is it fresh
+// if it is added and marked for removal at once: a restore does that to recover a reassigned replica (ADR 0038).
 func (m *Manager) placementOf(c fsm.LocalPartition) placement {
 	was := c.Old != nil && slices.Contains(c.Old.Replicas, m.cfg.NodeID) || slices.Contains(c.New.Removing, m.cfg.NodeID)
 	return placement{
@@ -180,10 +189,10 @@ func (m *Manager) placementOf(c fsm.LocalPartition) placement {
 	}
 }
 
-// assigned is the directory that the metadata has for our replica.
+// assigned returns the directory that the metadata records for this broker's replica.
 func (m *Manager) assigned(c fsm.LocalPartition) fsm.UUID { return c.New.DirectoryOf(m.cfg.NodeID) }
 
-// openPartition opens the log of a replica in the directory where it is, or shall be.
+// openPartition finds or chooses a replica's directory and opens its log there.
 func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 	d, err := m.acquireDirectory(n)
 	if err != nil {
@@ -197,6 +206,7 @@ func (m *Manager) openPartition(n placement, topic string) (*Partition, error) {
 	return p, nil
 }
 
+// openIn opens or creates a log in d. After a crash, this includes recovering the log.
 func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Partition, error) {
 	dir := d.strays.PartitionDir(id)
 	opts := m.logOptions(id)
@@ -223,14 +233,14 @@ func (m *Manager) logOptions(id fsm.PartitionID) partlog.Options {
 // openersMax is how many logs are opened at the same time.
 const openersMax = 8
 
-// openAll opens the logs of new partitions side by side: after a kill each of them is read to its end.
+// openAll opens logs in parallel. After a crash, every log must be scanned, and that dominates the startup time.
 func (m *Manager) openAll(lists ...[]fsm.LocalPartition) {
 	forEachParallel(openersMax, lists, func(c fsm.LocalPartition) {
-		_, _ = m.getOrOpen(c) // whoever takes the role asks again, and reports
+		_, _ = m.getOrOpen(c) // lead and follow retry and log the error
 	})
 }
 
-// forEachParallel calls do for each item, so many at a time, and waits for all.
+// forEachParallel calls do for every item, with at most atOnce calls running, and waits for all of them.
 func forEachParallel[T any](atOnce int, lists [][]T, do func(T)) {
 	var doing sync.WaitGroup
 	turns := make(chan struct{}, atOnce)

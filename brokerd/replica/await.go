@@ -6,23 +6,24 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// AwaitReplicated waits until the in-sync replicas have each append, or until it is certain that this broker
-// cannot tell (I13). The errors are in the order of the appends; nil means replicated. When ctx ends the rest is
-// answered with ErrRequestTimedOut.
+// AwaitReplicated waits until each append is replicated to the ISR or has failed (I13). It returns one error for each
+// append, nil for success. When ctx ends, the remaining appends get ErrRequestTimedOut.
 func (m *Manager) AwaitReplicated(ctx context.Context, appends []Appended) []error {
 	return await(ctx, m, appends)
 }
 
-// outcome is a change of a partition that is complete only when other replicas have it, too.
+// delayedOp is a change to a partition that completes when the followers have applied it. Kafka keeps such operations
+// in a "purgatory"; here the request's own goroutine waits.
 type delayedOp interface {
 	partition() fsm.PartitionID
-	// news is what a waiter must hear of to look again.
+	// event returns the event that can complete the operation.
 	event() event
-	// decide reports whether the outcome is known, and the error if it is a failure.
+	// done reports whether the operation has completed, and returns its error.
 	done(p *Partition) (done bool, err error)
 }
 
-// await waits until every outcome is known or ctx ends. The errors are in the order of the outcomes.
+// await waits until all operations have completed or ctx ends, and returns their errors in order. It checks again after
+// registering its waiter, so it cannot miss an event.
 func await[T delayedOp](ctx context.Context, m *Manager, ops []T) []error {
 	a := pendingOps[T]{m: m, ops: ops, errs: make([]error, len(ops)), done: make([]bool, len(ops))}
 	if a.check() {
@@ -44,7 +45,7 @@ func await[T delayedOp](ctx context.Context, m *Manager, ops []T) []error {
 	return a.errs
 }
 
-// awaited is the progress of one call of await.
+// pendingOps is the state of one call of await.
 type pendingOps[T delayedOp] struct {
 	m    *Manager
 	ops  []T
@@ -52,7 +53,7 @@ type pendingOps[T delayedOp] struct {
 	done []bool
 }
 
-// look asks about what is not decided yet and reports whether all is.
+// check polls the unfinished operations and reports whether all are done.
 func (a *pendingOps[T]) check() bool {
 	all := true
 	for i, x := range a.ops {
@@ -70,6 +71,7 @@ func (a *pendingOps[T]) check() bool {
 	return all
 }
 
+// addWaiter registers w with the partitions of the unfinished operations. It returns false if a wait list is full.
 func (a *pendingOps[T]) addWaiter(w *waiter) bool {
 	for i, x := range a.ops {
 		if p, err := a.m.partition(x.partition()); err == nil && !a.done[i] && !p.addWaiter(w, x.event()) {
@@ -87,7 +89,7 @@ func (a *pendingOps[T]) removeWaiter(w *waiter) {
 	}
 }
 
-// timedOut answers what is not decided.
+// timedOut fails the unfinished operations and returns all errors.
 func (a *pendingOps[T]) timedOut() []error {
 	for i := range a.errs {
 		if !a.done[i] {

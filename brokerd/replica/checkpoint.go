@@ -18,8 +18,9 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// The high watermark checkpoint, described in docs/formats/high-watermarks.md. It is a hint: a high watermark that
-// is too low after a restart is raised by the first fetches.
+// The checkpoint file is described in docs/formats/high-watermarks.md. It may be out of date after a crash. That is
+// safe, because followers truncate by leader epoch and not to the high watermark (KIP-101), and the first fetches raise
+// it again.
 const (
 	highWatermarksFile  = "high-watermarks"
 	highWatermarksMagic = "skiff-high-watermarks 1"
@@ -27,8 +28,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checkpoint writes the high watermark of every partition, replacing the file of each directory. One that cannot be
-// written has failed, as with Kafka.
+// checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
+// offline.
 func (m *Manager) checkpoint() error {
 	highs := map[*directory]map[string]int64{}
 	for _, p := range m.openPartitions() {
@@ -49,6 +50,7 @@ func (m *Manager) checkpoint() error {
 	return failed
 }
 
+// checkpoint replaces the file only if a value changed, so an idle broker does not write to disk.
 func (d *directory) checkpoint(highs map[string]int64) error {
 	if maps.Equal(highs, d.written) {
 		return nil
@@ -70,7 +72,7 @@ func encodeHighWatermarks(highs map[string]int64) []byte {
 	return b.Bytes()
 }
 
-// readHighWatermarks reads the checkpoint; an absent file is an empty one.
+// readHighWatermarks reads the checkpoint. It returns an empty map if the file does not exist.
 func readHighWatermarks(dir string) (map[fsm.PartitionID]int64, error) {
 	highs := map[fsm.PartitionID]int64{}
 	data, err := os.ReadFile(filepath.Join(dir, highWatermarksFile))
@@ -107,7 +109,7 @@ func decodeHighWatermarks(data []byte) (map[fsm.PartitionID]int64, error) {
 	return highs, nil
 }
 
-// cutLast splits off the last line, which must be ended.
+// cutLast splits off the last line, which must end with a newline.
 func cutLast(data []byte) (body, last []byte, ok bool) {
 	data, ok = bytes.CutSuffix(data, []byte("\n"))
 	i := bytes.LastIndexByte(data, '\n')

@@ -12,12 +12,12 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
-// slowDisk holds every sync back until it is released.
+// slowDisk blocks every sync until released is closed.
 type slowDisk struct {
 	*badDisk
 	slow     atomic.Bool
 	released chan struct{}
-	// waiting is how many syncs are held back.
+	// waiting counts the blocked syncs.
 	waiting atomic.Int32
 }
 
@@ -39,7 +39,7 @@ func (f slowFile) Sync() error {
 	return f.File.Sync()
 }
 
-// TestLogsAreClosedTogether closes more logs than are closed at a time (I20), of which one fails.
+// At most closersMax logs are closed at a time (I20), and one failure does not affect the others.
 func TestLogsAreClosedTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowDisk{badDisk: &badDisk{}, released: make(chan struct{})}

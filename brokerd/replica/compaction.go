@@ -16,10 +16,10 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// plainBytesMax bounds what a record batch of a compacted topic may decompress to.
+// plainBytesMax limits the decompressed size of a record batch, so that a small batch cannot exhaust memory.
 const plainBytesMax = 128 << 20
 
-// segmentAge is how long a segment is appended to.
+// segmentAge returns segment.ms. A negative setting means no limit.
 func segmentAge(s topicconfig.Settings) time.Duration {
 	if s.SegmentAge < 0 {
 		return math.MaxInt64
@@ -27,8 +27,8 @@ func segmentAge(s topicconfig.Settings) time.Duration {
 	return s.SegmentAge
 }
 
-// cleanLogs compacts the logs of topics that want it, one at a time, the dirtiest first, as Kafka's LogCleaner does with
-// one thread.
+// cleanLogs periodically compacts the logs with cleanup.policy=compact. Like Kafka's LogCleaner with one thread, it
+// compacts one log at a time, the dirtiest first.
 func (m *Manager) cleanLogs(ctx context.Context) {
 	ticker := time.NewTicker(m.cfg.CleanInterval)
 	defer ticker.Stop()
@@ -43,7 +43,7 @@ func (m *Manager) cleanLogs(ctx context.Context) {
 	}
 }
 
-// cleanInterval is log.cleaner.backoff.ms, which may change while the broker runs.
+// cleanInterval returns log.cleaner.backoff.ms, which can change while the broker runs.
 func (m *Manager) cleanInterval() time.Duration {
 	img := m.applied.Load()
 	if img == nil {
@@ -55,11 +55,12 @@ func (m *Manager) cleanInterval() time.Duration {
 	return time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
-// cleanDirty compacts until no log is dirty enough. One that a pass leaves dirty gets another as long as that helps.
+// cleanDirty compacts logs until none is dirty enough. A log with more keys than fit in CleanMemory needs several
+// passes. If a pass fails or makes no progress, the log is skipped until the next call.
 func (m *Manager) cleanDirty(ctx context.Context) {
 	img := m.applied.Load()
 	if img == nil || !img.Confirmed() || !m.cfg.Trusted() {
-		return // what is compacted does not come back (I22)
+		return // compaction cannot be undone (I22)
 	}
 	skipped := map[*Partition]bool{}
 	pace := limitRate(ctx, m.cfg.CleanBytesPerSecond)
@@ -85,7 +86,8 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 	}
 }
 
-// dirtiest finds the log that needs compaction most, nil if none does (Kafka's grabFilthiestCompactedLog).
+// dirtiest returns the log with the highest dirty ratio among those that exceed min.cleanable.dirty.ratio or
+// max.compaction.lag.ms, or nil. See Kafka's LogCleanerManager.grabFilthiestCompactedLog.
 func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.CleanPolicy) {
 	var best *Partition
 	var bestPolicy partlog.CleanPolicy
@@ -109,7 +111,8 @@ func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.Cle
 	return best, bestPolicy
 }
 
-// cleanPolicy tells what may be removed from the log now, false if nothing may.
+// cleanPolicy returns the rules for compacting the log now, or false if it must not be compacted. Compaction stops at
+// the high watermark, because later records may still be truncated.
 func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.CleanPolicy, bool) {
 	p.mu.Lock()
 	s, high := p.settings, p.highWatermark()
@@ -121,14 +124,15 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.C
 	}
 	return s, partlog.CleanPolicy{
 		UpTo: high, MinLag: s.CompactionLagMin, AheadMax: s.TimestampAfterMax, TombstoneAge: s.DeleteRetention,
-		// A replica that is away may have the key and not the tombstone, and would bring the key back when it leads.
+		// An out-of-sync replica may have a key but not its tombstone. If the tombstone were removed, the key would
+		// reappear when that replica becomes the leader.
 		KeepTombstones: s.DeleteRetention < 0 || len(registered.ISR) < len(registered.Replicas),
 		Keys:           recordbatch.Keys(plainBytesMax), Filter: recordbatch.Filters(plainBytesMax),
 	}, true
 }
 
-// cleanFailed takes note of why a log could not be compacted. One that is damaged is left alone from then on: nothing of it
-// is removed, and reading it again would find the same. A disk that is full may have room the next time.
+// cleanFailed handles a compaction error. A corrupt log is marked uncleanable, because a retry would fail in the same
+// way. Other errors, such as a full disk, are retried at the next interval.
 func (p *Partition) cleanFailed(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -48,7 +48,7 @@ func (s *testManager) versions(id fsm.PartitionID, n int) {
 	}
 }
 
-// TestOnlyCompactedTopicsAreCompacted, and they take no record without a key.
+// The test also checks that a compacted topic rejects records without a key.
 func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	s := newTestManager(t)
 	p, plain := s.compacted(1), s.create(2)
@@ -74,7 +74,7 @@ func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	}
 }
 
-// TestADamagedLogIsNotCompacted: it is told once, and left as it is; others are compacted.
+// A corrupt log is reported once and left unchanged. Other logs are still compacted.
 func TestADamagedLogIsNotCompacted(t *testing.T) {
 	s := newTestManager(t)
 	bad, good := s.compacted(1), s.compacted(2)
@@ -96,7 +96,7 @@ func TestADamagedLogIsNotCompacted(t *testing.T) {
 	s.versions(bad.id, 1)
 }
 
-// TestTruncatingCompactedRecordsRestartsTheLog: what is left of such a log has no record of keys whose last one went.
+// A partial truncation would lose the keys whose latest record is truncated.
 func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
 	s := newTestManager(t)
 	p := s.compacted(1)

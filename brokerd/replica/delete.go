@@ -9,31 +9,33 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// DeleteToHighWatermark as the offset of a RecordDeletion deletes all records that consumers can read.
+// DeleteToHighWatermark is a special RecordDeletion.Offset that deletes all records below the high watermark.
 const DeleteToHighWatermark int64 = -1
 
-// RecordDeletion asks to delete the records of a partition below an offset.
+// RecordDeletion is a request to delete a partition's records below an offset.
 type RecordDeletion struct {
 	ID fsm.PartitionID
-	// Offset of the first record that stays, or DeleteToHighWatermark.
+	// Offset is the first offset to keep, or DeleteToHighWatermark.
 	Offset int64
 }
 
 // RecordsDeleted is the outcome of a RecordDeletion.
 type RecordsDeleted struct {
-	// LowWatermark is the smallest log start offset of the live replicas, -1 beside an error.
+	// LowWatermark is the smallest log start offset of the live replicas, or -1 if Err is set.
 	LowWatermark int64
 	Err          error
 }
 
-// DeleteRecords moves the start of partitions that this broker leads, and waits until every live replica has moved its own:
-// otherwise the records would be back after a failover. The results are in the order of the deletions. When ctx ends first,
-// the result is ErrRequestTimedOut; the start has moved here all the same. Space becomes free when whole segments are below
-// the start, at the next retention check.
+// DeleteRecords advances the log start offset of partitions that this broker leads (KIP-107), and returns one result
+// for each. It waits until all live replicas have done the same, because otherwise the records could reappear after a
+// failover.
+//
+// If ctx ends first, the result is ErrRequestTimedOut, but the leader keeps the new start offset. The next retention
+// check frees the segments that lie completely below it.
 func (m *Manager) DeleteRecords(ctx context.Context, deletions []RecordDeletion) []RecordsDeleted {
 	results := make([]RecordsDeleted, len(deletions))
 	started := make([]startMoved, 0, len(deletions))
-	places := make([]int, 0, len(deletions)) // of started in results
+	places := make([]int, 0, len(deletions)) // the index in results of each element of started
 	for i, d := range deletions {
 		moved, err := m.moveStart(d)
 		if err != nil {
@@ -48,7 +50,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, deletions []RecordDeletion)
 	return results
 }
 
-// moveStart moves the start of one partition on this broker.
+// moveStart advances the local log start offset of one partition.
 func (m *Manager) moveStart(d RecordDeletion) (startMoved, error) {
 	if img := m.image.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
 		return startMoved{}, ErrUnconfirmed
@@ -60,7 +62,7 @@ func (m *Manager) moveStart(d RecordDeletion) (startMoved, error) {
 	return p.deleteRecords(d.Offset)
 }
 
-// deleted is the result of a deletion that was waited for.
+// deleted builds the result of a deletion after the wait for the followers.
 func (m *Manager) deleted(moved startMoved, err error) RecordsDeleted {
 	if err != nil {
 		return RecordsDeleted{LowWatermark: -1, Err: err}
@@ -73,11 +75,11 @@ func (m *Manager) deleted(moved startMoved, err error) RecordsDeleted {
 	return RecordsDeleted{LowWatermark: low, Err: err}
 }
 
-// startMoved is a deletion that this broker has done, and the other replicas may not have yet.
+// startMoved is a deletion that the leader has applied and the followers still have to confirm.
 type startMoved struct {
 	id          fsm.PartitionID
 	leaderEpoch int32
-	// to is the offset that the start of every live replica must reach.
+	// to is the log start offset that every live replica must reach.
 	to int64
 }
 
@@ -90,8 +92,8 @@ func (s startMoved) done(p *Partition) (done bool, err error) {
 	return err != nil || low >= s.to, err
 }
 
-// deleteRecords moves the start of the log to offset as leader. It holds the turn, because it waits for the disk and the role
-// must not change meanwhile: a follower may have to truncate below offset.
+// deleteRecords advances the log start offset as the leader. It holds roleLock during the disk write, because a replica
+// that became a follower in the meantime might have to truncate below offset.
 func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -104,11 +106,11 @@ func (p *Partition) deleteRecords(offset int64) (startMoved, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiters.wake(logChanged) // followers learn the new start from the answer to their fetch
+	p.waiters.wake(logChanged) // the fetch response carries the new start offset to the followers
 	return moved, nil
 }
 
-// checkDelete checks a deletion and returns what it has to do.
+// checkDelete validates a deletion and resolves DeleteToHighWatermark.
 func (p *Partition) checkDelete(offset int64) (startMoved, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,7 +129,7 @@ func (p *Partition) checkDelete(offset int64) (startMoved, error) {
 	return startMoved{id: p.id, leaderEpoch: p.leaderEpoch, to: offset}, nil
 }
 
-// deleteFailed ends the role if the log failed.
+// deleteFailed wraps err. A storage error also stops the role.
 func (p *Partition) deleteFailed(err error) error {
 	if errors.Is(err, partlog.ErrStorage) {
 		err = fmt.Errorf("%w: %w", ErrStorage, err)
@@ -138,7 +140,8 @@ func (p *Partition) deleteFailed(err error) error {
 	return fmt.Errorf("delete records of %s: %w", p.name(), err)
 }
 
-// lowWatermark returns the smallest log start offset of the live replicas, as the leader of a leader epoch.
+// lowWatermark returns the smallest log start offset of the live replicas. It fails if this broker no longer leads in
+// leaderEpoch.
 func (p *Partition) lowWatermark(leaderEpoch int32) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// replicated creates a topic with replicas on brokers 1 and 2, which are in the ISR, and on broker 3, which is not registered.
+// replicated creates a topic with replicas 1, 2 and 3 and the ISR [1 2]. Broker 3 is not registered.
 func (s *testManager) replicated(topic byte) fsm.PartitionID {
 	s.t.Helper()
 	s.registerBroker2()
@@ -24,7 +24,7 @@ func (s *testManager) replicated(topic byte) fsm.PartitionID {
 	return fsm.PartitionID{Topic: id}
 }
 
-// fetchAs2 is a fetch of broker 2, whose log has the offsets from start to end.
+// fetchAs2 fetches as broker 2, with the given log start and end offsets.
 func (s *testManager) fetchAs2(id fsm.PartitionID, start, end int64, wait time.Duration) FetchResult {
 	b, _ := s.img.Broker(2)
 	return s.Fetch(context.Background(), FetchRequest{
@@ -33,8 +33,8 @@ func (s *testManager) fetchAs2(id fsm.PartitionID, start, end int64, wait time.D
 	})[0]
 }
 
-// TestDeletedRecordsAreGoneOnEveryLiveReplica: otherwise they would be back after a failover. A follower whose fetch is parked
-// learns the new start at once.
+// DeleteRecords must wait for the followers, or the records could reappear after a failover. A waiting fetch returns
+// the new start offset immediately.
 func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 	s := newTestManager(t)
 	id := s.replicated(1)
@@ -65,7 +65,7 @@ func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 	}
 }
 
-// TestADeletionThatFollowersDoNotConfirmTimesOut, unless they are dead.
+// DeleteRecords waits for live followers only.
 func TestADeletionThatFollowersDoNotConfirmTimesOut(t *testing.T) {
 	s := newTestManager(t)
 	id := s.replicated(1)
@@ -86,7 +86,7 @@ func TestADeletionThatFollowersDoNotConfirmTimesOut(t *testing.T) {
 	}
 }
 
-// TestInvalidDeletionsAreRejected: each refusal leaves the start where it is.
+// A rejected deletion must not change the log start offset.
 func TestInvalidDeletionsAreRejected(t *testing.T) {
 	s := newTestManager(t)
 	id, compacted := s.create(1), s.compacted(2).id

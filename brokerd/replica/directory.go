@@ -20,39 +20,40 @@ import (
 
 // Directory is one of the broker's log directories (Kafka's JBOD, KIP-858).
 type Directory struct {
-	// ID is its uuid; zero if it could not be read.
+	// ID is the directory's UUID, or zero if it could not be read.
 	ID fsm.UUID
-	// Path of it; partitions/, stray/ and high-watermarks are made in it.
+	// Path is the directory that contains partitions/, stray/ and high-watermarks.
 	Path string
 	// Cordoned directories get no new replicas (KIP-1066).
 	Cordoned bool
-	// Failed is why it is offline from the beginning; nil if it is not.
+	// Failed is the error of a directory that is already offline at startup, or nil.
 	Failed error
 }
 
-// directory is a log directory and how it fares. A failure is for good: whoever repairs the disk starts the broker again.
+// directory is the runtime state of a log directory. A failed directory stays offline until the broker restarts,
+// because after an I/O error the page cache may no longer match the disk (ADR 0035).
 type directory struct {
 	Directory
-	// strays is the store of its replicas; nil if it was offline from the beginning.
+	// strays manages the partitions/ and stray/ subdirectories. It is nil if the directory was offline at startup.
 	strays *stray.Store
-	// pathWatch of the directory that has its partitions.
+	// pathWatch detects that partitions/ was deleted or unmounted.
 	pathWatch disk.PathWatch
-	// failure, once set, is why the directory is offline.
+	// failure is the error that took the directory offline.
 	failure atomic.Pointer[error]
-	// broken is told once, when the directory fails. It has room for every directory.
+	// broken receives the directory when it fails. It has one slot for each directory, so a send never blocks.
 	broken chan<- *directory
 	logger hclog.Logger
-	// space is how much room there is; askSpace returns the free bytes and all bytes of the disk.
+	// space caches the result of diskSpace, which returns the free and total bytes of the disk.
 	space     space
 	diskSpace func(dir string) (free, total int64, err error)
 
-	// house: owned by keepHouse, and by Close after it. What the checkpoint on disk says.
+	// written is the content of the checkpoint file. runMaintenance owns it, and Close after that has returned.
 	written map[string]int64
-	// replicas is how many are held here or being opened. Guarded by Manager.mu.
+	// replicas counts the logs that are open or being opened here. Manager.mu guards it.
 	replicas int
 }
 
-// err is why the directory is offline, nil while it is not. A nil directory, of a partition driven by hand, never is.
+// err returns the error that took the directory offline, or nil. d is nil under a PartitionDriver.
 func (d *directory) err() error {
 	if d == nil {
 		return nil
@@ -63,7 +64,8 @@ func (d *directory) err() error {
 	return nil
 }
 
-// fail takes the directory offline; only the first failure counts. It does not wait, and may be called with any lock held.
+// fail takes the directory offline and keeps the first error. It does not block, so the caller may hold any lock.
+// watchDirectories then stops the directory's replicas.
 func (d *directory) fail(err error) {
 	if d == nil {
 		return
@@ -77,7 +79,8 @@ func (d *directory) fail(err error) {
 	}
 }
 
-// openDirectories opens what can be opened. The error is of a replica that is in two of them.
+// openDirectories opens the log directories and marks those that fail as offline. It returns an error if the only
+// directory fails, or if a replica exists in two directories.
 func (m *Manager) openDirectories() error {
 	broken := make(chan *directory, len(m.cfg.Directories))
 	m.broken = broken
@@ -100,25 +103,25 @@ func (m *Manager) openDirectories() error {
 		}
 	}
 	if len(m.dirs) == 1 {
-		return m.dirs[0].err() // nobody could do anything with it
+		return m.dirs[0].err() // the broker cannot run without its only directory
 	}
 	return m.checkDuplicates()
 }
 
-// DoubleReplicaError is returned when one replica is in two directories: nobody can tell which of the logs counts.
+// DoubleReplicaError is returned when a replica exists in two directories. The broker cannot determine which log is
+// current, so the operator must remove one.
 type DoubleReplicaError struct {
-	// ID of the partition.
 	ID fsm.PartitionID
 	// First and Second are the paths of the two logs.
 	First, Second string
 }
 
-// Error names both.
+// Error implements error.
 func (e *DoubleReplicaError) Error() string {
 	return fmt.Sprintf("one replica is in two log directories: %s and %s", e.First, e.Second)
 }
 
-// checkDuplicates refuses a replica that is in two directories, as Kafka's LogManager does.
+// checkDuplicates returns an error if a replica exists in two directories, as Kafka's LogManager does.
 func (m *Manager) checkDuplicates() error {
 	found := map[fsm.PartitionID]*directory{}
 	for _, d := range m.online() {
@@ -137,7 +140,7 @@ func (m *Manager) checkDuplicates() error {
 	return nil
 }
 
-// online are the directories that have not failed.
+// online returns the directories that have not failed.
 func (m *Manager) online() []*directory {
 	return slices.DeleteFunc(slices.Clone(m.dirs), func(d *directory) bool { return d.err() != nil })
 }
@@ -155,8 +158,8 @@ func (m *Manager) checkpointedHighs() map[fsm.PartitionID]int64 {
 	return all
 }
 
-// openFailed is the error of a replica that cannot be opened. A disk that fails takes its whole directory offline; a log
-// that is not what it should be, or may not be read, concerns that replica alone, and so does one for which no file can be opened.
+// openFailed classifies an error from opening a replica. A disk error takes the whole directory offline. A corrupt log,
+// a permission error or a lack of file descriptors affects only that replica.
 func openFailed(d *directory, err error) error {
 	if unreadable(err) {
 		return &openError{at: fsm.LostDirectory, err: fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))}
@@ -166,20 +169,20 @@ func openFailed(d *directory, err error) error {
 	return &openError{at: d.ID, err: err}
 }
 
-// openError is why a replica could not be opened, with what the metadata has to be told of its place: a directory that is
-// offline, or that it is lost though its directory is well. Either way others lead.
+// openError is the error of a replica that could not be opened. at is the directory to report to the controller: an
+// offline directory, or fsm.LostDirectory. In both cases the controller moves the leadership to another replica.
 type openError struct {
 	at  fsm.UUID
 	err error
 }
 
-// Error is the error underneath.
+// Error implements error.
 func (e *openError) Error() string { return e.err.Error() }
 
-// Unwrap returns it.
+// Unwrap returns the underlying error.
 func (e *openError) Unwrap() error { return e.err }
 
-// unreadable tells whether an error says something of one log and nothing of the disk.
+// unreadable reports whether err affects only one log and does not indicate a disk failure.
 func unreadable(err error) bool {
 	for _, alone := range []error{
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion, partlog.ErrCorruptBatch, fs.ErrPermission, syscall.EISDIR, syscall.ENOTDIR,
@@ -191,12 +194,13 @@ func unreadable(err error) bool {
 	return outOfFiles(err)
 }
 
-// expectsData tells whether the metadata counts on what the replica of a broker holds.
+// expectsData reports whether the controller assumes that a broker's replica has the committed records. That holds for
+// the ISR and for the eligible leader replicas (KIP-966).
 func expectsData(p *fsm.Partition, broker int32) bool {
 	return slices.Contains(p.ISR, broker) || slices.Contains(p.ELR, broker) || slices.Contains(p.LastKnownELR, broker)
 }
 
-// directoryOnline tells whether a broker serves one of its log directories, as the metadata of this moment has it.
+// directoryOnline reports whether a broker's log directory is online in the current metadata.
 func (m *Manager) directoryOnline(broker int32, directory fsm.UUID) bool {
 	return directoryOnline(m.image.Load(), broker, directory)
 }

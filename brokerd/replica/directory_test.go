@@ -21,12 +21,12 @@ import (
 
 var errDisk = errors.New("input/output error")
 
-// badDisk is the system's disk until it is told to fail below a directory.
+// badDisk is the real file system, except that breakBelow makes one directory fail.
 type badDisk struct {
 	partlog.OSFS
 
 	mu sync.Mutex
-	// mu guards the following. What is below bad fails when it is opened, written or synced, by default with errDisk.
+	// mu guards the following. Operations on files below bad return err, or errDisk if err is nil.
 	bad string
 	err error
 }
@@ -91,7 +91,7 @@ func (f badFile) Sync() error {
 	return f.File.Sync()
 }
 
-// where is the directory of a replica, -1 for none.
+// where returns the index of the directory that contains a replica, or -1.
 func (s *testManager) where(id fsm.PartitionID) int {
 	s.t.Helper()
 	at := -1
@@ -106,7 +106,7 @@ func (s *testManager) where(id fsm.PartitionID) int {
 	return at
 }
 
-// awaitOffline waits until the manager says that one more directory failed.
+// awaitOffline waits for the next directory failure.
 func (s *testManager) awaitOffline() DirectoryFailure {
 	s.t.Helper()
 	select {
@@ -118,19 +118,19 @@ func (s *testManager) awaitOffline() DirectoryFailure {
 	}
 }
 
-// change folds a change of a partition and applies it.
+// change applies a PartitionChange record.
 func (s *testManager) change(id fsm.PartitionID, c *metadatav1.PartitionChange) {
 	s.t.Helper()
 	c.TopicId, c.PartitionId = id.Topic.Bytes(), id.Partition
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_PartitionChange{PartitionChange: c}})
 }
 
-// assign has the metadata know where a replica is.
+// assign records a replica's directory in the metadata.
 func (s *testManager) assign(id fsm.PartitionID, directory fsm.UUID) {
 	s.change(id, &metadatav1.PartitionChange{Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{directory.Bytes()}}})
 }
 
-// lead gives this broker a new leader epoch, as the first after a restart, and appends in it.
+// lead makes this broker the leader in a new epoch, as after a restart, and appends records.
 func (s *testManager) lead(id fsm.PartitionID) {
 	s.t.Helper()
 	me := int32(1)
@@ -138,7 +138,6 @@ func (s *testManager) lead(id fsm.PartitionID) {
 	s.append(id)
 }
 
-// registerBroker2 registers broker 2.
 func (s *testManager) registerBroker2() {
 	s.t.Helper()
 	epoch, unfenced := s.img.NextOffset(), false
@@ -150,8 +149,8 @@ func (s *testManager) registerBroker2() {
 	}}})
 }
 
-// TestAFailedDirectoryAffectsOnlyItsReplicas: the append that meets the failure, and what waits, are refused as a storage error;
-// the other directory's replica leads on.
+// Requests for replicas in the failed directory get a storage error. The replica in the other directory stays the
+// leader.
 func TestAFailedDirectoryAffectsOnlyItsReplicas(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	lost, well := s.create(1), s.create(2)
@@ -198,7 +197,7 @@ func TestAFailedDirectoryAffectsOnlyItsReplicas(t *testing.T) {
 	s.lead(twin)
 }
 
-// TestNoLogIsCreatedWhileTheRealOneMayBeOffline: a start without one of the directories.
+// The broker starts with offline directories.
 func TestNoLogIsCreatedWhileTheRealOneMayBeOffline(t *testing.T) {
 	s := newTestManagerWith(t, 3)
 	known, unknown, well := s.create(1), s.create(2), s.create(3)
@@ -218,7 +217,7 @@ func TestNoLogIsCreatedWhileTheRealOneMayBeOffline(t *testing.T) {
 	if err != nil || unreadableOf(list) != 2 {
 		t.Fatalf("inventory %v, %v", list, err)
 	}
-	s.append(s.create(4)) // it is new and can be nowhere
+	s.append(s.create(4)) // a new replica cannot have a log in an offline directory
 	s.dirs[0].Failed, s.dirs[1].Failed = nil, nil
 	s.restart()
 	s.lead(known)
@@ -228,11 +227,11 @@ func TestNoLogIsCreatedWhileTheRealOneMayBeOffline(t *testing.T) {
 	}
 }
 
-// TestNoLogIsCreatedInAGuessedDirectory: it was in one of two directories that failed, and only the other one comes back.
+// Two directories fail, and only the one without the log comes back.
 func TestNoLogIsCreatedInAGuessedDirectory(t *testing.T) {
 	s := newTestManagerWith(t, 3)
 	s.create(1)
-	id := s.create(2) // in the second
+	id := s.create(2) // placed in the second directory
 	s.append(id)
 	tell := func() {
 		nobody := noLeader
@@ -245,7 +244,7 @@ func TestNoLogIsCreatedInAGuessedDirectory(t *testing.T) {
 	s.dirs[0].Failed, s.dirs[1].Failed = errDisk, errDisk
 	s.restart()
 	tell()
-	s.dirs = []Directory{s.dirs[0], s.dirs[2]} // somebody takes the second out of log.dirs
+	s.dirs = []Directory{s.dirs[0], s.dirs[2]} // the operator removes the second from log.dirs
 	s.restart()
 	tell()
 	s.dirs[0].Failed = nil
@@ -271,7 +270,7 @@ func unreadableOf(list []*controllerv1.ReplicaInventory) int {
 	return n
 }
 
-// TestAnEmptyLogDoesNotReplaceALostOne: the metadata counts on what was in a directory that is none of ours any more.
+// The replica is in the ISR, but its directory is no longer in log.dirs.
 func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	id := s.create(1)
@@ -283,7 +282,7 @@ func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 		t.Fatalf("append to a log that begins anew: %v", err)
 	}
 	s.registerBroker2()
-	// Out of the ISR it begins anew, copies, and comes back.
+	// Once the replica has left the ISR, it may start again with an empty log.
 	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{1, 2}}, Directories: &metadatav1.DirectoryIDs{Uuids: [][]byte{old.ID.Bytes(), make([]byte, 16)}}})
 	two := int32(2)
 	s.change(id, &metadatav1.PartitionChange{Leader: &two, Isr: &metadatav1.BrokerIDs{Ids: []int32{2}}})
@@ -292,7 +291,7 @@ func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 	}
 }
 
-// TestAnUnreadableLogDoesNotFailItsDirectory: it is reported as unreadable, and as lost, so that another replica leads.
+// The replica is reported as unreadable and lost, so that another replica becomes the leader.
 func TestAnUnreadableLogDoesNotFailItsDirectory(t *testing.T) {
 	s := newTestManager(t)
 	bad, well := s.create(1), s.create(2)
@@ -331,7 +330,7 @@ func TestAnUnreadableLogDoesNotFailItsDirectory(t *testing.T) {
 	}
 }
 
-// TestTooManyOpenFilesIsNotADiskFailure: the replica alone is told as lost, so that others lead, and is tried again.
+// Only the affected replica is reported as lost, and opening it is retried.
 func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 	s := newTestManager(t)
 	starved, well := s.create(1), s.create(2)
@@ -365,7 +364,7 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 		t.Fatalf("told %v", got)
 	}
 
-	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir)) // a log that was never begun is not lost
+	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir)) // a log that was never created is not lost
 	fresh := s.create(3)
 	if got := s.Misplaced(); len(got) != 0 {
 		t.Fatalf("told %v", got)
@@ -388,7 +387,7 @@ func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	}
 }
 
-// TestTheNewestStrayIsRestored, whichever directory it is in.
+// The newest stray is chosen across all directories.
 func TestTheNewestStrayIsRestored(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	id := s.create(1)
@@ -415,7 +414,7 @@ func TestTheNewestStrayIsRestored(t *testing.T) {
 	}
 }
 
-// TestAnOldStrayDoesNotReplaceAnOfflineLog: a replica was here before, and its present log is in a directory that failed.
+// The broker has a stray from an earlier assignment, and the current log is in a failed directory.
 func TestAnOldStrayDoesNotReplaceAnOfflineLog(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	id := s.create(1)
@@ -425,7 +424,7 @@ func TestAnOldStrayDoesNotReplaceAnOfflineLog(t *testing.T) {
 		leader := replicas[0]
 		s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: replicas}, Isr: &metadatav1.BrokerIDs{Ids: replicas}, Leader: &leader})
 	}
-	give(2) // what was here is a stray of the first directory
+	give(2) // the log becomes a stray in the first directory
 	s.dirs[0].Failed = errDisk
 	s.restart()
 	give(1)
@@ -446,7 +445,7 @@ func TestAnOldStrayDoesNotReplaceAnOfflineLog(t *testing.T) {
 	}
 }
 
-// TestAHighWatermarkThatCannotBeWrittenIsAFailure of its directory, and the last one ends with everything.
+// A failed checkpoint takes its directory offline.
 func TestAHighWatermarkThatCannotBeWrittenIsAFailure(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)

@@ -7,26 +7,28 @@ import (
 )
 
 const (
-	// spaceInterval is how old the knowledge of the free space may be. In between, appends are counted.
+	// spaceInterval is how long a measurement of the free space is reused. Appends are subtracted from it in between.
 	spaceInterval = time.Second
-	// reserveShare and spaceKeptMax are what partitions that have no other replica leave free: a part of the disk, at most so many
-	// bytes. Metadata and committed offsets go on in it, and topics can be deleted.
+	// reserveShare and reserveBytesMax define the space that a leader without in-sync followers leaves free: 1/32 of
+	// the disk, at most 64 MiB. The broker needs it to write metadata and committed offsets, and to delete topics.
 	reserveShare    = 32
 	reserveBytesMax = 64 << 20
 )
 
-// space is what is known of the free space under a log directory.
+// space is an estimate of the free space in a log directory.
 type space struct {
-	// checkedAt is when it was last asked for, in nanoseconds since 1970.
+	// checkedAt is the time of the last measurement, in Unix nanoseconds.
 	checkedAt atomic.Int64
-	// free is what was free then, less what was appended since; kept is what must stay free.
+	// free is the measured free space minus later appends. reserve is the space that must stay free.
 	free, reserve atomic.Int64
-	// low is set while records are refused.
+	// low is true while appends are rejected, so that only changes are logged.
 	low atomic.Bool
 }
 
-// reserveSpace takes the room for an append, or returns ErrNoSpace. An urgent one may use half of what is kept free. It is for the leader that
-// is alone in the ISR: others write until the disk fails, so that a broker with room becomes the leader (ADR 0035).
+// reserveSpace accounts for an append, or returns ErrNoSpace. An urgent append may use half of the reserve.
+//
+// Only a leader that is alone in the ISR calls it. Other leaders write until the disk is full and the directory fails,
+// because a replica with free space then takes over (ADR 0035).
 func (d *directory) reserveSpace(bytes int, urgent bool, now time.Time) error {
 	if d == nil {
 		return nil

@@ -10,8 +10,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestTheLastReplicaRefusesRecordsBeforeItsDiskIsFull: a broker that fails with its disk cannot be told to delete a topic. One that
-// is not alone in the ISR writes on: when its disk fails, another leads.
+// The last in-sync replica must stay online, so that the operator can still delete topics. A leader with in-sync
+// followers keeps writing, because one of them takes over when its disk is full.
 func TestTheLastReplicaRefusesRecordsBeforeItsDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the time of the records

@@ -1,29 +1,40 @@
-// Package replica holds the replicas of one broker: their roles, the in-sync replicas and the high watermark of
-// those it leads, and the fetching of those it follows.
+// Package replica implements Kafka's partition replication for one broker. As a leader, it appends records and maintains
+// the ISR and the high watermark. As a follower, it fetches from the leader.
 //
-// The rules are in a pure core that takes time and metadata as arguments: leader and follower (role.go), the
-// ISR's three phases (isr.go) and the high watermark (watermark.go). Partition is the shell around one role and
-// one log; Manager holds the partitions and turns metadata deltas into roles. The package never asks the
-// controller on the path of a request: wishes for another ISR go out through the proposer and come back as
-// metadata, like everybody's news.
+// # Structure
 //
-// Who calls: Manager.Apply, Confirm on the goroutine of the metadata follower, one delta after another; Append,
-// AwaitReplicated, Fetch, ListOffset, EpochEnd on any goroutine. Goroutines of its own: one fetcher for each
-// broker that leads something we follow, one proposer, one housekeeper (ISR shrinking, high watermark
-// checkpoint, retention), one watcher of log directories: the first I/O error of a log takes the directory that it is in
-// offline, and with it every replica there, for the life of the process.
+// The rules are pure state machines that get the time and the metadata as arguments: role.go, isr.go and watermark.go.
+// Partition combines one role with one log. Manager owns the partitions and applies metadata deltas to them (apply.go).
 //
-// Locks: Manager.mu guards the map of partitions only; Partition.mu guards role, high watermark and waiters, and
-// covers the append. They never nest with each other, and neither is held across a wait, an fsync or the network.
-// Partition.mu is held while the log's own lock is taken, never the other way round.
+// A record with acks=all takes this path:
 //
-// Invariants (numbers as in ARCHITECTURE.md):
+//  1. The leader validates and appends it (append.go), and the request waits (await.go).
+//  2. The followers' waiting fetches wake up and read it (fetch.go, fetchsession.go, read.go).
+//  3. Each follower appends it and fetches again at the next offset (fetcher.go, follower.go).
+//  4. Those fetches raise the high watermark (watermark.go), which completes the request.
 //
-//	I12  high watermark <= end offset of every member of the maximal ISR; within a leader epoch it never falls
-//	I13  acks=all answered => the record is on every ISR member of that moment, and there were min.insync.replicas
-//	I14  only the leader of the current leader epoch appends; a follower truncates before it fetches
-//	I15  a joiner counts for the high watermark as soon as it is wished for, a leaver until its leaving is committed
-//	I16  start <= high watermark <= end
-//	I17  nothing below the high watermark changes while one ISR member keeps its bytes
-//	I22  nothing is put away on the strength of metadata that the quorum has not confirmed
+// No request calls the controller. ISR changes are proposed in the background (isr_proposer.go), so partitions keep
+// working while the quorum is unavailable.
+//
+// # Concurrency
+//
+// Manager.Apply and Manager.Reopen must be called from one goroutine. The other methods are safe for concurrent use. The
+// manager runs one fetcher for each leader, and one goroutine each for ISR proposals, maintenance, compaction and
+// directory failures.
+//
+// Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
+// during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own
+// lock and FetchSession.mu are acquired after Partition.mu.
+//
+// # Invariants
+//
+// The numbers are those of ARCHITECTURE.md.
+//
+//	I12  Every member of the maximal ISR has reached the high watermark, which never falls within a leader epoch.
+//	I13  An acks=all record is acknowledged only when all ISR members, at least min.insync.replicas, have it.
+//	I14  Only the leader of the current epoch appends. A follower truncates a diverging log before it appends.
+//	I15  A joining replica counts from its proposal on. A leaving replica counts until its removal is committed.
+//	I16  Log start offset <= high watermark <= log end offset.
+//	I17  No record below the high watermark changes as long as one ISR member keeps its data.
+//	I22  No data is deleted because of metadata that is invalid or unconfirmed.
 package replica

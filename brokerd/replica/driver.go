@@ -11,12 +11,14 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// PartitionDriver drives one Partition by hand, for a caller who brings clock, metadata and network of his own and is the only
-// goroutine: the simulator. Its methods are what Manager, the fetchers and the proposer do with a partition, without
-// their goroutines. The high watermark's checkpoint and the strays are Manager's and not here.
+// PartitionDriver lets the simulator (cmd/sim) run a real Partition on one goroutine, with its own clock, metadata and
+// network (ADR 0020). Brokers do not use it.
+//
+// Its methods are the calls that Manager, the fetchers and the proposer make. Checkpoints, strays and fetch sessions
+// are not included.
 type PartitionDriver struct{ p *Partition }
 
-// DriverEnv is what a partition may know of the world at the moment of a call.
+// DriverEnv is the time and the metadata that the partition sees during a call.
 type DriverEnv struct {
 	Now    time.Time
 	LagMax time.Duration
@@ -24,7 +26,8 @@ type DriverEnv struct {
 	Image *fsm.Image
 }
 
-// NewPartitionDriver wraps an open log. High is the checkpointed high watermark, a hint. World is asked in every call.
+// NewPartitionDriver wraps an open log. high is the checkpointed high watermark. The partition calls env whenever it
+// needs the time or the metadata.
 func NewPartitionDriver(id fsm.PartitionID, topic string, log *partlog.Log, high int64, env func() DriverEnv) *PartitionDriver {
 	p := newPartition(id, topic, log, high)
 	p.newView = func(s topicconfig.Settings) view {
@@ -41,35 +44,35 @@ func NewPartitionDriver(id fsm.PartitionID, topic string, log *partlog.Log, high
 	return &PartitionDriver{p: p}
 }
 
-// Lead takes the role of the leader, or news of it; see Manager.Apply.
+// Lead makes the replica the leader, or updates its leader state. See Manager.Apply.
 func (d *PartitionDriver) Lead(part fsm.Partition, settings topicconfig.Settings, self int32) error {
 	return d.p.becomeLeader(registration{Partition: part, settings: settings, self: self})
 }
 
-// Follow takes the role of a follower, or news of it, and tells whether fetching starts anew.
+// Follow makes the replica a follower, or updates its follower state. It reports whether a new leader epoch began.
 func (d *PartitionDriver) Follow(part fsm.Partition, settings topicconfig.Settings, self int32) (newEpoch bool, err error) {
 	return d.p.becomeFollower(registration{Partition: part, settings: settings, self: self})
 }
 
-// RecheckHighWatermark judges the high watermark anew because brokers changed.
+// RecheckHighWatermark recomputes the high watermark after brokers have changed.
 func (d *PartitionDriver) RecheckHighWatermark() { d.p.recheckHighWatermark() }
 
-// Configure takes the topic's new configs.
+// Configure applies new topic configs.
 func (d *PartitionDriver) Configure(settings topicconfig.Settings) { d.p.configure(settings) }
 
 // Close ends the role and closes the log.
 func (d *PartitionDriver) Close() error { return d.p.close() }
 
-// Append is Manager.Append of this partition.
+// Append is Manager.Append for this partition.
 func (d *PartitionDriver) Append(records []byte, o AppendOptions) (Appended, error) {
 	return d.p.append(records, o)
 }
 
-// Replicated tells whether an append is decided, and how; nil when the ISR has it (I13).
+// Replicated reports whether the result of an append is known. The error is nil if the ISR has the records (I13).
 func (d *PartitionDriver) Replicated(a Appended) (decided bool, err error) { return d.p.replicated(a) }
 
-// Read is one look of Manager.Fetch at this partition. Who and epoch are the follower's, note is set on the first look
-// at a request. A wish is returned when the follower may join the ISR.
+// Read is one pass of Manager.Fetch over this partition. replicaID and epoch identify the follower. It returns a
+// proposal if the follower may join the ISR.
 func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, firstPass bool) (FetchResult, *ISRProposal) {
 	res, ip := d.p.read(f, reader{replicaID: replicaID, replicaEpoch: epoch, firstPass: firstPass}, readLimit{bytes: f.MaxBytes, atLeastOne: true})
 	if ip == nil {
@@ -78,13 +81,13 @@ func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, f
 	return res, &ISRProposal{*ip}
 }
 
-// Position tells what to fetch next in a leader epoch.
+// Position returns the follower's next fetch position in a leader epoch.
 func (d *PartitionDriver) Position(leaderEpoch int32) (FetchPartition, error) {
 	return d.p.position(leaderEpoch)
 }
 
-// ApplyFetchResult takes the leader's answer to a fetch that was sent in a leader epoch, and tells whether it cut records that
-// had been below the high watermark.
+// ApplyFetchResult applies the response to a fetch that was sent in leaderEpoch. It reports whether the log was
+// truncated below the high watermark.
 func (d *PartitionDriver) ApplyFetchResult(leaderEpoch int32, res FetchResult) (cutBelowHigh bool, err error) {
 	c := fetchedData{leaderEpoch: leaderEpoch, records: res.Records, high: res.HighWatermark, logStart: res.LogStartOffset, diverging: res.Diverging}
 	switch {
@@ -97,10 +100,10 @@ func (d *PartitionDriver) ApplyFetchResult(leaderEpoch int32, res FetchResult) (
 	return !t.none() && t.belowHigh(), err
 }
 
-// ISRProposal is an ISR that a leader asks the controller for.
+// ISRProposal is an ISR change that a leader requests from the controller.
 type ISRProposal struct{ proposal isrProposal }
 
-// Item is the wish as the controller hears it from broker self in its broker epoch.
+// Item returns the proposal as an element of an AlterPartitions request from broker self.
 func (ip ISRProposal) Item(id fsm.PartitionID, self int32, brokerEpoch int64) *controllerv1.AlterPartition {
 	a := &controllerv1.AlterPartition{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LeaderEpoch: ip.proposal.leaderEpoch, PartitionEpoch: ip.proposal.partitionEpoch,
@@ -115,12 +118,12 @@ func (ip ISRProposal) Item(id fsm.PartitionID, self int32, brokerEpoch int64) *c
 	return a
 }
 
-// AheadOf tells whether an answer that is true at a metadata offset has to wait for that metadata.
+// AheadOf reports whether the leader must wait for the metadata at offset instead of applying r.
 func (ip ISRProposal) AheadOf(img *fsm.Image, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	return ip.proposal.aheadOf(img, r, offset)
 }
 
-// Shrink wishes late members out of the ISR.
+// Shrink returns a proposal that removes lagging followers from the ISR, or nil.
 func (d *PartitionDriver) Shrink() *ISRProposal {
 	ip, ok := d.p.shrink()
 	if !ok {
@@ -129,45 +132,45 @@ func (d *PartitionDriver) Shrink() *ISRProposal {
 	return &ISRProposal{ip}
 }
 
-// ProposalPending tells whether ip is still what the partition waits for.
+// ProposalPending reports whether the partition is still waiting for the result of ip.
 func (d *PartitionDriver) ProposalPending(ip *ISRProposal) bool {
 	return d.p.proposalPending(ip.proposal)
 }
 
-// ProposalAccepted takes the controller's answer to a wish: the partition as committed.
+// ProposalAccepted applies the ISR that the controller committed.
 func (d *PartitionDriver) ProposalAccepted(ip *ISRProposal, r *controllerv1.AlterPartitionResult) {
 	d.p.proposalAccepted(ip.proposal, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
 }
 
-// ProposalRejected drops a wish that the controller refused for good.
+// ProposalRejected discards a proposal that the controller rejected.
 func (d *PartitionDriver) ProposalRejected(ip *ISRProposal) { d.p.proposalRejected(ip.proposal) }
 
-// DriverState is what a partition believes.
+// DriverState is a copy of a partition's state, for the simulator's checks.
 type DriverState struct {
-	// Leader and Follower tell the role; neither is set while there is none.
+	// Leader and Follower give the role. Both are false if the replica has no role.
 	Leader, Follower bool
-	// LeaderID is the broker that is copied, -1 if there is none.
+	// LeaderID is the partition's leader, or -1.
 	LeaderID                    int32
 	LeaderEpoch, PartitionEpoch int32
-	// ISR is the committed one and MaximalISR the one that the high watermark waits for; a leader's only.
+	// ISR is the committed ISR. MaximalISR also includes a follower that is joining. Both are set only on the leader.
 	ISR, MaximalISR []int32
-	// EnoughInSync tells a leader that the ISR has min.insync.replicas.
+	// EnoughInSync is true on a leader whose ISR has at least min.insync.replicas members.
 	EnoughInSync bool
 	// Start, High and End are log start, high watermark and log end.
 	Start, High, End int64
-	// Followers is what a leader knows of the others.
+	// Followers is the leader's record of each follower.
 	Followers map[int32]FollowerState
 }
 
-// FollowerState is what a leader knows of a follower by its fetches.
+// FollowerState is what the leader recorded from a follower's last fetch.
 type FollowerState struct {
-	// End is its log end, -1 until it fetched in this leader epoch.
+	// End is the follower's log end offset, or -1 before its first fetch in this leader epoch.
 	End int64
-	// BrokerEpoch of its last fetch, -1 until it fetched.
+	// BrokerEpoch is the follower's broker epoch, or -1 before its first fetch.
 	BrokerEpoch int64
 }
 
-// State tells what the partition believes.
+// State returns a copy of the partition's state.
 func (d *PartitionDriver) State() DriverState {
 	d.p.mu.Lock()
 	defer d.p.mu.Unlock()

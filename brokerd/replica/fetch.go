@@ -114,6 +114,7 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	return pass
 }
 
+// readOne reads one partition. A throttled follower gets no records, but its position is still recorded.
 func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
 	p, err := m.partition(f.ID)
 	if err != nil {
@@ -133,6 +134,8 @@ func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) Fetc
 	return res
 }
 
+// addWaiter registers w with every partition of req. Consumers wait for the high watermark, and followers for the log
+// end offset. It returns false if a wait list is full.
 func (m *Manager) addWaiter(w *waiter, req FetchRequest) bool {
 	ev := highWatermarkMoved
 	if req.ReplicaID != ConsumerReplicaID {

@@ -16,33 +16,34 @@ import (
 const (
 	fetchBytesMax          = 10 << 20 // replica.fetch.response.max.bytes
 	fetchPartitionBytesMax = 1 << 20  // replica.fetch.max.bytes
-	// fetchGrace is how much longer than the leader may park it a fetch may take.
+	// fetchGrace is added to the leader's maximum wait to get the timeout of a fetch.
 	fetchGrace = 10 * time.Second
-	// fetchBackoffMin and fetchBackoffMax bound the pause after a connection failed. The first is short: a broker
-	// that was just elected may need a moment to open its port.
+	// fetchBackoffMin and fetchBackoffMax limit the delay after a connection error. The first delay is short, because a
+	// newly elected leader may not have opened its port yet.
 	fetchBackoffMin = 20 * time.Millisecond
 	fetchBackoffMax = time.Second
-	// registrationPoll is how often a broker that waits to be registered again looks whether it is. No leader takes a
-	// fetch that does not say which registration it is of.
+	// registrationPoll is how often the fetcher checks whether this broker has registered. Leaders reject a fetch
+	// without a broker epoch.
 	registrationPoll = 20 * time.Millisecond
-	// warnInterval is how often the log says that a leader cannot be reached.
+	// warnInterval is the minimum time between two warnings about an unreachable leader.
 	warnInterval = 30 * time.Second
-	// partitionBackoff is the pause of one partition after the leader refused it (replica.fetch.backoff.ms is 1 s;
-	// most refusals are a leader that has not read the metadata yet, which takes milliseconds).
+	// partitionBackoff is the delay for one partition after the leader returned an error for it. Kafka waits 1 s
+	// (replica.fetch.backoff.ms), but usually the leader is only milliseconds behind in applying the metadata.
 	partitionBackoff = 50 * time.Millisecond
 )
 
-// errInterrupted is returned when a parked fetch was given up because partitions came to the fetcher: they would
-// otherwise wait for as long as the leader may park it.
+// errInterrupted is returned when a fetch was cancelled because partitions were added. Otherwise the new partitions
+// would wait for the long poll to end, which adds up to 500 ms to a failover.
 var errInterrupted = errors.New("the fetcher's partitions changed")
 
-// fetcher copies partitions from one leader: one loop, one connection, one request at a time.
+// fetcher replicates partitions from one leader, like Kafka's ReplicaFetcherThread. It has one goroutine and one
+// connection. It sends one request at a time, because each fetch offset depends on the previous response.
 type fetcher struct {
 	m      *Manager
 	leader int32
 	cancel context.CancelFunc // set by fetchers
 
-	// wake has room for one: the partitions changed.
+	// wake signals that partitions were added.
 	wake chan struct{}
 
 	mu sync.Mutex
@@ -50,13 +51,13 @@ type fetcher struct {
 	set map[fsm.PartitionID]*assignment
 	// changed lists the partitions that were added or removed since the last round.
 	changed []fsm.PartitionID
-	// grown is set by add and cleared by update, which counts generations of the set.
+	// grown is set by add. update clears it and increments generation.
 	grown      bool
 	generation int
-	// interrupt gives up the request that is under way; nil if none is.
+	// interrupt cancels the request in flight. It is nil between requests.
 	interrupt context.CancelCauseFunc
 
-	// loop: owned by run.
+	// The following fields are owned by run.
 	conn    *wire.Conn
 	session followerSession
 	backoff time.Duration
@@ -64,11 +65,11 @@ type fetcher struct {
 	lastWarning time.Time
 }
 
-// assignment is a partition that is copied in a leader epoch.
+// assignment is a partition to replicate in one leader epoch.
 type assignment struct {
 	p           *Partition
 	leaderEpoch int32
-	notBefore   time.Time // loop: owned by run
+	notBefore   time.Time // end of a backoff or throttle delay; owned by fetcher.run
 }
 
 func newFetcher(m *Manager, leader int32) *fetcher {
@@ -90,7 +91,7 @@ func (f *fetcher) remove(id fsm.PartitionID) {
 	f.changed = append(f.changed, id)
 }
 
-// update wakes the loop if partitions were added, and returns how many there are.
+// update interrupts the fetcher if partitions were added, and returns the number of its partitions.
 func (f *fetcher) update() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -108,6 +109,8 @@ func (f *fetcher) update() int {
 	return len(f.set)
 }
 
+// run fetches until ctx ends. After a failed request it reconnects and starts a new session, because the leader may or
+// may not have processed the request.
 func (f *fetcher) run(ctx context.Context) {
 	defer f.disconnect()
 	for ctx.Err() == nil {
@@ -133,7 +136,7 @@ func (f *fetcher) run(ctx context.Context) {
 	}
 }
 
-// backOff waits after a failure of the connection, longer each time.
+// backOff waits after a connection error. The delay doubles with each consecutive error.
 func (f *fetcher) backOff(ctx context.Context, err error) {
 	f.m.counters.fetchFail.Add(1)
 	if now := time.Now(); now.Sub(f.lastWarning) >= warnInterval {
@@ -144,7 +147,7 @@ func (f *fetcher) backOff(ctx context.Context, err error) {
 	pause(ctx, f.backoff)
 }
 
-// sleep waits until partitions come or the next one is due; zero means none will be.
+// sleep waits until partitions are added, or until next if that is not zero.
 func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 	var timer <-chan time.Time
 	if !next.IsZero() {
@@ -159,7 +162,7 @@ func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 	}
 }
 
-// fetchOnce sends one request and brings its answer into the logs.
+// fetchOnce sends one request and applies the response to the logs.
 func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	ctx, done := f.interruptible(ctx, r.generation)
 	defer done()
@@ -179,8 +182,8 @@ func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	return nil
 }
 
-// interruptible derives the context of one request. It is interrupted at once if partitions came since its round was
-// made.
+// interruptible returns the context for one request. The context is already cancelled if partitions were added after
+// the round was built.
 func (f *fetcher) interruptible(ctx context.Context, generation int) (context.Context, func()) {
 	ctx, cancel := context.WithTimeout(ctx, f.m.cfg.FetchWaitMax+fetchGrace)
 	ctx, interrupt := context.WithCancelCause(ctx)
@@ -199,7 +202,7 @@ func (f *fetcher) interruptible(ctx context.Context, generation int) (context.Co
 	}
 }
 
-// cause prefers the reason why the request was given up to what the connection says of it.
+// cause returns errInterrupted if the request was interrupted, and otherwise wraps err.
 func (f *fetcher) cause(ctx context.Context, err error) error {
 	if errors.Is(context.Cause(ctx), errInterrupted) {
 		return errInterrupted
@@ -207,7 +210,8 @@ func (f *fetcher) cause(ctx context.Context, err error) error {
 	return fmt.Errorf("fetch from broker %d: %w", f.leader, err)
 }
 
-// connect dials the leader where its registration says, unless there is a connection.
+// connect dials the leader's inter-broker listener if there is no connection. It looks up the address each time,
+// because a restarted broker may have a new one.
 func (f *fetcher) connect(ctx context.Context) error {
 	if f.conn != nil {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// handleResponse takes a whole answer: each partition stands alone, and one that failed rests for a moment.
+// handleResponse applies a Fetch response. An error for one partition delays only that partition.
 func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
@@ -39,6 +39,8 @@ func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	return nil
 }
 
+// handlePartition applies the response for one partition. Errors from the leader are normal during a leader change, so
+// they are logged at debug level.
 func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) {
 	c, err := parseFetchedPartition(item, q)
 	var t truncation
@@ -47,7 +49,7 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	}
 	switch {
 	case errors.Is(err, errNotFollowing):
-		return // the next assignment knows better
+		return // the role changed while the fetch was in flight
 	case errors.Is(err, ErrStorage):
 		f.m.logError("a log failed while copying", err)
 	case err != nil:
@@ -62,7 +64,8 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	f.reportTruncation(item, t)
 }
 
-// parseFetchedPartition reads the leader's answer for one partition, or the error that it is.
+// parseFetchedPartition converts the response for one partition. OFFSET_OUT_OF_RANGE is not an error if it includes the
+// leader's log start offset, because the follower can continue from there.
 func parseFetchedPartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) (fetchedData, error) {
 	c := fetchedData{leaderEpoch: item.leaderEpoch, records: q.RecordBatches, high: q.HighWatermark, logStart: q.LogStartOffset}
 	err := kerr.ErrorForCode(q.ErrorCode)
@@ -77,8 +80,8 @@ func parseFetchedPartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) 
 	return c, nil
 }
 
-// reportTruncation says what was cut; records that were below the high watermark only go after an unclean
-// election, and never in silence (I17).
+// reportTruncation logs a truncation. Truncating below the high watermark loses committed records. That is expected
+// only after an unclean election, so it is a warning (I17).
 func (f *fetcher) reportTruncation(item fetchItem, t truncation) {
 	if t.none() {
 		return

@@ -7,7 +7,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// fetchers are one fetcher for each broker that leads something we follow.
+// fetchers manages one fetcher for each broker that this broker replicates from.
 type fetchers struct {
 	m       *Manager
 	ctx     context.Context //nolint:containedctx // the life of the goroutines, not of a call
@@ -23,7 +23,8 @@ func newFetchers(ctx context.Context, m *Manager) *fetchers {
 	return &fetchers{m: m, ctx: ctx, byLeader: map[int32]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
 }
 
-// assign lets the partition be copied from a leader in a leader epoch. The fetcher learns of it in changed.
+// assign adds a partition to the leader's fetcher, and starts the fetcher if necessary. Call notify after the last
+// assign, so that a large delta interrupts each fetcher only once.
 func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -39,7 +40,8 @@ func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
 	fs.byPartition[p.id] = f
 }
 
-// release ends the copying of a partition. What is on its way is dropped when it arrives: the role has changed.
+// release stops replicating a partition. It does not wait for a fetch in flight: applyFetch discards the response if
+// the role has changed.
 func (fs *fetchers) release(id fsm.PartitionID) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -49,7 +51,7 @@ func (fs *fetchers) release(id fsm.PartitionID) {
 	}
 }
 
-// notify tells the fetchers that their partitions changed, and ends those that have none left.
+// notify wakes the fetchers that have new partitions, and stops those that have none left.
 func (fs *fetchers) notify() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
@@ -61,7 +63,7 @@ func (fs *fetchers) notify() {
 	}
 }
 
-// wait returns when every fetcher has ended; their context must have.
+// wait waits until all fetchers have exited. Their context must already be cancelled.
 func (fs *fetchers) wait() { fs.running.Wait() }
 
 // responseBytesMax returns each fetcher's share of Config.FetchMemory.

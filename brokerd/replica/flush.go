@@ -7,20 +7,22 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
-// flusher flushes a log before its appends are answered, where this broker has the only replica. Appends that
-// wait at the same time share a flush. What is not flushed does not count for the high watermark, so nobody reads
-// what a power cut could take back.
+// flusher syncs each append before it is acknowledged, if this broker has the partition's only replica. Kafka relies on
+// replication for durability, so with one replica a power cut loses acknowledged records there (ADR 0008).
+//
+// Concurrent appends share one fsync (group commit). The high watermark stops at the synced offset, so consumers never
+// read a record that a power cut could remove.
 type flusher struct {
 	mu sync.Mutex
 	// mu guards the following.
 	log     *partlog.Log
-	batches bool          // each append is flushed before its answer
-	end     int64         // everything below is on disk; meaningful with batches
-	running chan struct{} // closed when the flush that is running ends; nil if none runs
-	err     error         // a flush failed: what is on disk is no longer known
+	batches bool          // whether each append is synced before it is acknowledged
+	end     int64         // all offsets below it are on disk; valid only if batches is true
+	running chan struct{} // closed when the current sync ends; nil if there is no sync in progress
+	err     error         // the error of a failed sync
 }
 
-// reset begins a leader epoch. With batches the log is flushed at once, so that all of it counts.
+// reset starts a leader epoch. If batches is true, it syncs the log, so that the existing records become readable.
 func (f *flusher) reset(log *partlog.Log, batches bool) error {
 	end := log.EndOffset()
 	if batches {
@@ -34,21 +36,22 @@ func (f *flusher) reset(log *partlog.Log, batches bool) error {
 	return nil
 }
 
-// stop ends flushing by batches: other replicas have the records now.
+// stop turns off syncing, because the partition now has other replicas.
 func (f *flusher) stop() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.batches = false
 }
 
-// durable returns how far the log is on disk, and whether only that counts.
+// durable returns the synced end offset, and whether that offset limits the high watermark.
 func (f *flusher) durable() (end int64, only bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.end, f.batches
 }
 
-// flush returns when everything below end is on disk, or at once if the log is not flushed by batches.
+// flush waits until all offsets below end are on disk. It returns immediately if syncing is off. A sync that is already
+// running may have started before the caller's append, so flush checks again afterwards.
 func (f *flusher) flush(end int64) error {
 	for {
 		f.mu.Lock()
@@ -71,8 +74,8 @@ func (f *flusher) flush(end int64) error {
 	}
 }
 
-// run flushes once for everybody who waits. A failed fsync is final: the kernel may have dropped the pages, and
-// a second fsync would report success for them.
+// run syncs once for all waiting appends. A failed fsync is not retried: the kernel may have dropped the dirty pages,
+// and a second fsync would then report success.
 func (f *flusher) run(log *partlog.Log) {
 	end := log.EndOffset()
 	err := log.Flush()

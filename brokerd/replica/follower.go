@@ -8,10 +8,10 @@ import (
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
-// errNotFollowing is returned when the role changed while a fetch was under way: its answer means nothing now.
+// errNotFollowing is returned when the role changed while a fetch was in flight. The response is discarded.
 var errNotFollowing = errors.New("no longer following in that leader epoch")
 
-// position tells what to fetch next in a leader epoch.
+// position returns the next fetch position, if this replica is still a follower in leaderEpoch.
 func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	if err := p.checkFollower(leaderEpoch); err != nil {
 		return FetchPartition{}, err
@@ -23,9 +23,10 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	return f, nil
 }
 
-// lastRecordEpoch is the leader epoch of the last record, noEpoch in an empty log. A leader that was deposed before
-// it appended anything has an epoch in its history without a record: to fetch under that one would let the next
-// leader find a divergence that no truncation can end.
+// lastRecordEpoch returns the leader epoch of the last record, or noEpoch if the log is empty.
+//
+// This may differ from the latest epoch in the log's history. For example, a broker leads in epoch 5 but appends
+// nothing. If it then fetched with epoch 5, the next leader would report a divergence that no truncation can resolve.
 func lastRecordEpoch(log *partlog.Log) int32 {
 	end := log.EndOffset()
 	latest, ok := log.LatestEpoch()
@@ -38,6 +39,7 @@ func lastRecordEpoch(log *partlog.Log) int32 {
 	return latest
 }
 
+// checkFollower returns an error unless this replica is a follower in leaderEpoch.
 func (p *Partition) checkFollower(leaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,17 +53,17 @@ func (p *Partition) checkFollower(leaderEpoch int32) error {
 	}
 }
 
-// fetchedData is a leader's answer to a fetch.
+// fetchedData is the leader's response for one partition.
 type fetchedData struct {
-	leaderEpoch    int32 // that the fetch was sent in
+	leaderEpoch    int32 // the epoch in which the fetch was sent
 	records        []byte
-	high, logStart int64 // -1 if the leader did not tell
+	high, logStart int64 // -1 if the response does not include them
 	diverging      *EpochEnd
 	outOfRange     bool
 }
 
-// applyFetch brings a leader's answer into the log: the truncation it asks for, or its records (I14). It holds the turn,
-// so that the role cannot change meanwhile.
+// applyFetch truncates the log or appends records, as the response demands (I14). It holds roleLock, so that a late
+// response cannot change the log after this broker has become the leader.
 func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -77,6 +79,8 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 	return t, err
 }
 
+// updateLog does the work of applyFetch. It appends before it updates the high watermark, which must not pass the local
+// log end offset (I16).
 func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()
@@ -106,8 +110,9 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	return truncation{}, p.followStart(start)
 }
 
-// handleOutOfRange starts anew where the leader's log starts, when ours ends before it. In the other direction, an
-// end beyond the leader's, the leader answers with where the logs diverge.
+// handleOutOfRange restarts the log at the leader's start offset. That is necessary when retention on the leader has
+// deleted the records that this follower needs next. A follower that is ahead of the leader gets a diverging epoch
+// instead.
 func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	if c.logStart <= end {
@@ -116,8 +121,7 @@ func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, err
 	return truncation{from: end, to: c.logStart, high: high}, p.restartAt(c.logStart)
 }
 
-// followStart moves the start of the log up to start: the leader's, but at most the high watermark. It writes to disk, so
-// the caller holds the turn and not mu.
+// followStart advances the log start offset to start. It writes to disk, so the caller must hold roleLock and not mu.
 func (p *Partition) followStart(start int64) error {
 	if start <= p.log.StartOffset() {
 		return nil

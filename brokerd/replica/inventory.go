@@ -12,36 +12,38 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// inventoryTracker are the partitions of this broker whose leader waits for inventories.
+// inventoryTracker tracks when this broker must report its inventory: the logs it has and their end offsets. After a
+// restore or an undelete, the ISR in the metadata is out of date, so the controller waits for inventories and elects
+// the longest log.
 type inventoryTracker struct {
 	mu sync.Mutex
-	// mu guards the following.
+	// mu guards the following. set holds the local partitions that are waiting for inventories.
 	set map[fsm.PartitionID]struct{}
-	// changes counts partitions that began to wait, and times that replicas were taken away: whoever brings a topic back waits for
-	// a report that is younger than its deletion, and a replica that was offline leaves no stray that would cause one.
+	// changes counts the events that require a new report. Removing a replica is such an event, because an undelete
+	// waits for a report that is newer than the deletion.
 	changes uint64
-	// late are logs as they were when this broker learned that their partition got a leader without its report. It then
-	// cuts them to the leader's, and what it had is still wanted: it says what the election cost.
+	// late holds the state of logs whose leader was elected without this broker's report. The logs are about to be
+	// truncated, but the controller needs their old end offsets to show how many records were lost.
 	late map[fsm.PartitionID]*controllerv1.ReplicaInventory
-	// moved are the replicas that partitions had when the last lineage ended, where this one began with others.
+	// moved holds the last known replicas of partitions that were reassigned after the restored snapshot was taken.
 	moved map[fsm.PartitionID][]int32
 }
 
-// begin begins anew with a lineage.
+// begin resets the tracker for a new lineage.
 func (a *inventoryTracker) begin(moved map[fsm.PartitionID][]int32) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.set, a.moved = nil, moved
 }
 
-// movedTo returns the replicas that a partition had when the last lineage ended, nil if they are known.
+// movedTo returns a partition's replicas before the restore, or nil if the restored metadata already lists them.
 func (a *inventoryTracker) movedTo(id fsm.PartitionID) []int32 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.moved[id]
 }
 
-// note takes in what changed.
+// note updates the tracker from a metadata delta.
 func (a *inventoryTracker) note(local fsm.LocalChanges) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -86,7 +88,7 @@ func (a *inventoryTracker) noteOne(id fsm.PartitionID, waits bool) {
 	}
 }
 
-// saveLate remembers a log as it is, unless it is remembered already.
+// saveLate saves the current state of a log, unless a state is already saved.
 func (a *inventoryTracker) saveLate(p *Partition) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -99,7 +101,7 @@ func (a *inventoryTracker) saveLate(p *Partition) {
 	a.late[p.id] = p.inventory()
 }
 
-// savedLate returns what was remembered of a log, nil if nothing was. What is not wanted any longer is forgotten.
+// savedLate returns the saved state of a log, or nil. If wanted is false, it deletes the state first.
 func (a *inventoryTracker) savedLate(id fsm.PartitionID, wanted bool) *controllerv1.ReplicaInventory {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,27 +117,28 @@ func (a *inventoryTracker) get() (waiting int, changes uint64) {
 	return len(a.set), a.changes
 }
 
-// InventoryState tells what a report of the inventory would be about.
+// InventoryState lets the caller decide whether to send an inventory report, without building one.
 type InventoryState struct {
-	// Image is the metadata that every role of this broker stands by, nil before the first. A report speaks for it.
+	// Image is the metadata that all roles reflect, or nil before the first Apply.
 	Image *fsm.Image
-	// Generation grows when partitions newly await inventories, when replicas are taken away, and when the strays change.
+	// Generation increases when a partition loses its leader or starts to wait for inventories, when a replica is
+	// removed, and when the strays change.
 	Generation uint64
-	// Awaiting is how many partitions of this broker await inventories.
+	// Awaiting is the number of local partitions that are waiting for inventories.
 	Awaiting int
-	// Strays tells whether there are any.
+	// Strays is true if this broker has any strays.
 	Strays bool
 }
 
-// InventoryState may be called from any goroutine and does not wait.
+// InventoryState returns the current state. It is safe for concurrent use and does not block.
 func (m *Manager) InventoryState() InventoryState {
-	img := m.applied.Load() // first: what is asked after it is at least as new
+	img := m.applied.Load() // loaded first, so that the other values are at least as new
 	waiting, changes := m.inventory.get()
 	return InventoryState{Image: img, Generation: m.generation(changes), Awaiting: waiting, Strays: m.anyStrays()}
 }
 
-// generation of the inventory, with came partitions that began to wait. That of a directory that fails stands still, and its
-// failure counts.
+// generation adds the stray changes and the failures of all directories to changes. No term ever decreases, so every
+// event increases the sum.
 func (m *Manager) generation(changes uint64) uint64 {
 	for _, d := range m.dirs {
 		if d.strays != nil {
@@ -152,8 +155,8 @@ func (m *Manager) anyStrays() bool {
 	return slices.ContainsFunc(m.online(), func(d *directory) bool { return d.strays.Any() })
 }
 
-// notifyInventory tells whoever reports the inventory that there may be news: the broker's own registration, partitions
-// that wait, strays, a controller that has not been told anything yet.
+// notifyInventory calls Config.InventoryChanged if the generation changed, this broker's registration changed, or a new
+// controller became active. A new controller does not have the earlier reports.
 func (m *Manager) notifyInventory(d *fsm.Delta) {
 	_, changes := m.inventory.get()
 	generation := m.generation(changes)
@@ -164,10 +167,11 @@ func (m *Manager) notifyInventory(d *fsm.Delta) {
 	}
 }
 
-// Inventory lists the logs that this broker holds and the controller may ask for, and every stray. While partitions await
-// inventories it lists all logs; else those without a leader and those that also names: their partitions got a leader
-// without this broker's report, and they are told as they were then. The log of a partition that
-// awaits inventories stands still: the role that let it grow ended before the partition began to wait.
+// Inventory lists all strays and the logs that the controller may need for an election. While any partition is waiting
+// for inventories, that means all logs. Otherwise it means the logs without a leader, and those for which also returns
+// true.
+//
+// The log of a waiting partition cannot grow, because its role was stopped before the wait began.
 func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.ReplicaInventory, error) {
 	waiting, _ := m.inventory.get()
 	held := m.openPartitions()
@@ -203,20 +207,20 @@ func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.Re
 	return list, nil
 }
 
-// unreadableInventory says that there may be a log of which nothing is known.
+// unreadableInventory describes a replica that may have a log but cannot be read.
 func unreadableInventory(id fsm.PartitionID) *controllerv1.ReplicaInventory {
 	return &controllerv1.ReplicaInventory{
 		TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: partlog.NoEpoch, Unreadable: true,
 	}
 }
 
-// withoutLeader tells whether the metadata has no leader for a partition that is not held.
+// withoutLeader reports whether a partition has no leader in the metadata.
 func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
 	p, ok := m.image.Load().Partition(id)
 	return ok && p.Leader == noLeader
 }
 
-// maybeSaveLate remembers the log of a partition that is about to be followed, if its leader was elected without our report.
+// maybeSaveLate saves a follower's log state before truncation, if the leader was elected without this broker's report.
 func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
 	e, ok := img.RecoveryElection(p.id)
 	if ok && LateIn(e, m.cfg.NodeID) {
@@ -224,20 +228,20 @@ func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
 	}
 }
 
-// LateIn tells whether an election was made without a broker's report, and still is.
+// LateIn reports whether an election took place without a broker's inventory, and that inventory is still missing.
 func LateIn(e *fsm.RecoveryElection, broker int32) bool {
 	reported := slices.ContainsFunc(e.Late, func(l fsm.LateInventory) bool { return l.Broker == broker })
 	return slices.Contains(e.Missing, broker) && !reported
 }
 
-// leaderless tells whether the partition has no leader as far as this broker knows.
+// leaderless reports whether the partition has no leader.
 func (p *Partition) leaderless() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leaderID == noLeader
 }
 
-// inventory of a log. Once its directory failed nobody knows what of it can be read back.
+// inventory describes the log. A log in an offline directory is reported as unreadable.
 func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 	if p.offline() {
 		return unreadableInventory(p.id)
@@ -249,8 +253,8 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 	}
 }
 
-// strayInventory describes a stray; nil if it is gone meanwhile. Of a log that says nothing of itself only the topic is
-// told.
+// strayInventory describes a stray, or returns nil if it was just purged. If its log is unreadable, the result has the
+// topic but no offsets.
 func (m *Manager) strayInventory(d *directory, st stray.Stray) *controllerv1.ReplicaInventory {
 	s, err := d.strays.Inspect(st.Name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -2,22 +2,22 @@ package replica
 
 import "slices"
 
-// isrPhase tells whether the leader waits for the controller.
+// isrPhase is the kind of ISR proposal that is pending, if any.
 type isrPhase uint8
 
 const (
-	isrCommitted     isrPhase = iota // nothing is wished for
-	isrPendingExpand                 // one follower is to join
-	isrPendingShrink                 // followers are to leave
+	isrCommitted     isrPhase = iota // no proposal is pending
+	isrPendingExpand                 // adding one follower
+	isrPendingShrink                 // removing followers
 )
 
-// isrState is a leader's in-sync replicas: the set that the metadata committed, and what the leader wishes.
-// It is a value; each method returns the next one. At most one wish is out at a time.
+// isrState is the leader's view of the ISR: the committed set and at most one pending proposal. Only the controller can
+// change the ISR (KIP-497). isrState is immutable; methods that change it return a new value.
 type isrState struct {
 	phase     isrPhase
 	committed []int32 // Invariant (I8): no duplicates; the leader is a member.
-	proposed  []int32 // the set asked for; nil in isrCommitted
-	// partitionEpoch of the committed set; a wish is based on it and dies with it.
+	proposed  []int32 // nil if no proposal is pending
+	// partitionEpoch belongs to the committed set. The controller rejects a proposal that is based on an older one.
 	partitionEpoch int32
 }
 
@@ -25,11 +25,14 @@ func committedISR(isr []int32, partitionEpoch int32) isrState {
 	return isrState{phase: isrCommitted, committed: slices.Clone(isr), partitionEpoch: partitionEpoch}
 }
 
-// pending tells whether a wish is out.
+// pending reports whether a proposal is waiting for the controller.
 func (s isrState) pending() bool { return s.phase != isrCommitted }
 
-// maximal is the set that the high watermark waits for (I15): a joiner counts as soon as it is wished for,
-// because the controller may already have committed it; a leaver counts until its leaving is committed.
+// maximal returns the replicas that the high watermark waits for: the union of the committed and the proposed ISR
+// (I15). The leader cannot know which of the two the controller has at this moment.
+//
+// For example, the ISR is [1 2] and the leader proposes to add 3. The controller may commit that and elect 3 before the
+// response arrives. Broker 3 must therefore have every record that is acknowledged after the proposal was sent.
 func (s isrState) maximal() []int32 {
 	if s.phase == isrPendingExpand {
 		return s.proposed
@@ -37,22 +40,22 @@ func (s isrState) maximal() []int32 {
 	return s.committed
 }
 
-// has tells whether the committed set contains id.
+// has reports whether the committed ISR contains id.
 func (s isrState) has(id int32) bool { return slices.Contains(s.committed, id) }
 
-// expand wishes for id to join. The order of the committed set is kept, the joiner comes last.
+// expand proposes to add id at the end of the ISR.
 func (s isrState) expand(id int32) isrState {
 	s.phase = isrPendingExpand
 	s.proposed = append(slices.Clone(s.committed), id)
 	return s
 }
 
-// shrink wishes for the members in out to leave.
+// shrink proposes to remove the members in out.
 func (s isrState) shrink(out []int32) isrState {
 	s.phase = isrPendingShrink
 	s.proposed = slices.DeleteFunc(slices.Clone(s.committed), func(id int32) bool { return slices.Contains(out, id) })
 	return s
 }
 
-// revert drops the wish: the controller refused it and nothing changed.
+// revert discards the pending proposal.
 func (s isrState) revert() isrState { return committedISR(s.committed, s.partitionEpoch) }

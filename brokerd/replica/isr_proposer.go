@@ -12,15 +12,17 @@ import (
 const (
 	// proposalsPerRequestMax bounds the partitions in one request (I20).
 	proposalsPerRequestMax = 1000
-	// alterTimeout ends a request whose answer does not come; the wishes are then asked again.
+	// alterTimeout is the timeout of one request. Its proposals are then sent again.
 	alterTimeout = 5 * time.Second
-	// alterRetry is the pause after a request that failed as a whole.
+	// alterRetry is the delay before proposals are sent again.
 	alterRetry = 50 * time.Millisecond
 )
 
-// proposer carries ISR wishes to the active controller: batched, one request in flight. A wish stays in the queue
-// until it is granted, refused for good, or overtaken by metadata; there is no deadline, since a wish that may
-// have been committed must count until its fate is known (I15). At most one wish a partition is in the queue.
+// proposer sends ISR proposals to the active controller in batches, one request at a time, like Kafka's
+// AlterPartitionManager. The queue holds at most one proposal for each partition.
+//
+// A proposal is retried until it is accepted, rejected or superseded by newer metadata. It never expires, because a
+// request that timed out may still have been committed (I15).
 type proposer struct {
 	m    *Manager
 	wake chan struct{}
@@ -39,7 +41,7 @@ func newProposer(m *Manager) *proposer {
 	return &proposer{m: m, wake: make(chan struct{}, 1), queue: map[fsm.PartitionID]queuedProposal{}}
 }
 
-// propose queues a wish; an older one of the partition is dead by then. It never blocks.
+// propose queues a proposal and replaces any older one for the same partition. It does not block.
 func (o *proposer) propose(p *Partition, proposal isrProposal) {
 	o.mu.Lock()
 	o.queue[p.id] = queuedProposal{p, proposal}
@@ -65,7 +67,7 @@ func (o *proposer) run(ctx context.Context) {
 	}
 }
 
-// pause waits and returns false when ctx ended.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -77,7 +79,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// nextBatch lists the wishes that are still wished for; the others leave the queue.
+// nextBatch returns proposals that are still pending, and drops the superseded ones. It copies the queue first, so that
+// it does not acquire a partition's mutex while holding its own.
 func (o *proposer) nextBatch() []queuedProposal {
 	o.mu.Lock()
 	queued := make([]queuedProposal, 0, len(o.queue))
@@ -96,7 +99,7 @@ func (o *proposer) nextBatch() []queuedProposal {
 	return batch
 }
 
-// drop takes a wish out of the queue unless a newer one is in its place.
+// drop removes a proposal from the queue, unless a newer one has replaced it.
 func (o *proposer) drop(q queuedProposal) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -105,7 +108,7 @@ func (o *proposer) drop(q queuedProposal) {
 	}
 }
 
-// send sends one request and handles its answer; false asks for a pause.
+// send sends one request and handles the response. It returns false if some proposals must be retried.
 func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 	ctx, cancel := context.WithTimeout(ctx, alterTimeout)
 	defer cancel()
@@ -125,6 +128,8 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 	return done
 }
 
+// request builds an AlterPartitions request. Each member carries the broker epoch of its last fetch, so the controller
+// can reject a follower that has restarted since then (KIP-903).
 func (o *proposer) request(batch []queuedProposal) *controllerv1.AlterPartitionsRequest {
 	epoch := o.m.cfg.BrokerEpoch()
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: o.m.cfg.NodeID, BrokerEpoch: epoch}
@@ -145,16 +150,19 @@ func (o *proposer) request(batch []queuedProposal) *controllerv1.AlterPartitions
 	return req
 }
 
-// aheadOf tells whether an answer that is true at a metadata offset must not be taken before that metadata: an ISR that got
-// smaller may already be judged by another min.insync.replicas than the one that this broker knows, and those who left it
-// may be eligible (KIP-966) for what would be acknowledged without them. The metadata brings the same ISR, behind the
-// configs that it was decided on, and ends the wish. Unlike Kafka's leaders, which take it at once.
+// aheadOf reports whether the leader must wait for the metadata at offset instead of applying a smaller ISR from the
+// response. Kafka applies it immediately.
+//
+// For example, min.insync.replicas was raised from 1 to 2, but this broker has not seen that yet. The ISR shrinks to
+// one member, and the controller makes the removed follower an eligible leader (KIP-966). With the old setting, this
+// leader would acknowledge records that the eligible follower lacks. The metadata delivers the config and the ISR in
+// the right order.
 func (proposal isrProposal) aheadOf(img *fsm.Image, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	return !proposal.grows && r.GetPartitionEpoch() > proposal.partitionEpoch && img != nil && img.AppliedOffset() < offset
 }
 
-// handle takes one partition's answer, true at a metadata offset, and tells whether the wish is settled; the others are
-// asked again.
+// handle processes the result for one partition, which is valid as of the given metadata offset. It returns false if
+// the proposal must be retried.
 func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	switch code := r.GetError().GetCode(); code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
@@ -169,7 +177,7 @@ func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:
-		// Our metadata is behind: what is true now is on its way, and ends the wish.
+		// The local metadata is out of date. The proposal stays pending until a newer delta supersedes it.
 		o.m.logger.Info("an ISR change waits for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 	default:
 		o.m.logger.Warn("an ISR change was not decided; it will be asked again", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())

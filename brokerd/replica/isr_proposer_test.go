@@ -12,7 +12,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// fakeController is a controller that answers as the test says and remembers what it was asked.
+// fakeController returns scripted responses and records the requests.
 type fakeController struct {
 	requests []*controllerv1.AlterPartitionsRequest
 	answer   func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
@@ -39,8 +39,7 @@ func accepting(req *controllerv1.AlterPartitionsRequest) *controllerv1.AlterPart
 	return &out
 }
 
-// propose lets broker 2 become a candidate for the ISR and returns when the proposer has nothing more to do for a
-// minute.
+// propose makes broker 2 catch up, and then lets the proposer run for a minute of virtual time.
 func propose(t *testing.T, c *fakeController) *testReplica {
 	t.Helper()
 	m, err := Open(Config{NodeID: 1, Directories: []Directory{{ID: fsm.UUID{15: 109}, Path: t.TempDir()}}, BrokerEpoch: func() int64 { return 11 }, Alter: c.alter})

@@ -6,7 +6,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ListOffset answers by time, as leader.
+// ListOffset looks up an offset by timestamp in a partition that this broker leads.
 func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetResult, error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -15,7 +15,8 @@ func (m *Manager) ListOffset(id fsm.PartitionID, q ListOffsetQuery) (ListOffsetR
 	return p.listOffset(q)
 }
 
-// EpochEnd tells, as leader, where a leader epoch ended (Kafka's OffsetForLeaderEpoch).
+// EpochEnd returns the offset at which a leader epoch ended (Kafka's OffsetForLeaderEpoch). Consumers use it to detect
+// a truncated log (KIP-320).
 func (m *Manager) EpochEnd(id fsm.PartitionID, currentLeaderEpoch, epoch int32) (EpochEnd, error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -24,7 +25,7 @@ func (m *Manager) EpochEnd(id fsm.PartitionID, currentLeaderEpoch, epoch int32) 
 	return p.epochEnd(currentLeaderEpoch, epoch)
 }
 
-// listOffset answers a ListOffsets query as leader.
+// listOffset implements ListOffset. The lookup may read from disk, so it runs without mu.
 func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 	high, err := p.checkListOffset(q)
 	if err != nil {
@@ -42,8 +43,9 @@ func (p *Partition) listOffset(q ListOffsetQuery) (ListOffsetResult, error) {
 	}
 }
 
-// checkListOffset checks the leadership and returns the high watermark. A new leader whose high watermark has not reached
-// its leader epoch could answer with an offset that its predecessor's consumers are past (KIP-207).
+// checkListOffset checks the leadership and returns the high watermark. A new leader's high watermark can be lower than
+// the old leader's was. Until it has caught up, the query fails, so that clients never see the latest offset decrease
+// (KIP-207).
 func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -56,7 +58,7 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 	return p.leader.high, nil
 }
 
-// offsetResult is the answer for an offset that was not found by time.
+// offsetResult builds the result for the earliest or the latest offset, which has no timestamp.
 func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 	res := ListOffsetResult{Offset: offset, Timestamp: -1, LeaderEpoch: noEpoch}
 	if latest, ok := p.log.LatestEpoch(); ok {
@@ -65,7 +67,8 @@ func (p *Partition) offsetResult(offset int64) ListOffsetResult {
 	return res
 }
 
-// lookupResult is the answer for a look-up by time; what is not below the high watermark is not there yet.
+// lookupResult returns a function that converts the result of a lookup by timestamp. Records at or above the high
+// watermark are treated as not found.
 func (p *Partition) lookupResult(high int64) func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 	return func(offset, timestamp int64, epoch int32, found bool, err error) (ListOffsetResult, error) {
 		if err != nil {
@@ -78,7 +81,7 @@ func (p *Partition) lookupResult(high int64) func(offset, timestamp int64, epoch
 	}
 }
 
-// epochEnd answers OffsetForLeaderEpoch as leader.
+// epochEnd implements EpochEnd.
 func (p *Partition) epochEnd(currentLeaderEpoch, epoch int32) (EpochEnd, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

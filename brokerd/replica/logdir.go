@@ -10,30 +10,28 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// LogDir is a log directory with what is in it.
+// LogDir describes a log directory and its replicas, for DescribeLogDirs.
 type LogDir struct {
-	// Path of the directory.
 	Path string
-	// Err is why it is offline, or why it could not be looked at; nil if all is well. Then nothing else is told of it.
+	// Err is set if the directory is offline or could not be queried. The fields below are then zero.
 	Err error
-	// TotalBytes of its file system, and how many of them are still usable.
+	// TotalBytes and UsableBytes are the size and the free space of the file system.
 	TotalBytes, UsableBytes int64
-	// Replicas by topic and partition.
+	// Replicas is sorted by topic and partition.
 	Replicas []Held
 }
 
-// Held is one replica that this broker holds.
+// Held describes one replica on this broker.
 type Held struct {
-	// ID of the partition, Topic its name.
 	ID    fsm.PartitionID
 	Topic string
-	// SizeBytes of its record batches on disk.
+	// SizeBytes is the size of the log's record batches on disk.
 	SizeBytes int64
-	// Lag is how many offsets it is behind the high watermark that it knows of.
+	// Lag is the number of offsets between the log end offset and the high watermark, if the log is behind.
 	Lag int64
 }
 
-// LogDirs describes what this broker holds, directory by directory in the order of the configuration.
+// LogDirs describes the log directories in the order of log.dirs.
 func (m *Manager) LogDirs() []LogDir {
 	held := map[*directory][]*Partition{}
 	for _, p := range m.openPartitions() {

@@ -5,10 +5,12 @@ import (
 	"time"
 )
 
-// strayInterval is how often old strays are looked for. A new stray and a confirmation are reasons to look at once: space may be low.
+// strayInterval is how often expired strays are deleted. A new stray triggers an immediate check, because the disk may
+// be full.
 const strayInterval = 10 * time.Minute
 
-// runMaintenance does what no request does: it shrinks ISRs, writes high watermarks, deletes old segments and strays.
+// runMaintenance runs the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
+// and strays.
 func (m *Manager) runMaintenance(ctx context.Context) {
 	lag := time.NewTicker(m.cfg.LagMax / 2) // Kafka's period for the same check
 	defer lag.Stop()
@@ -36,7 +38,7 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 	}
 }
 
-// purge removes old strays, and those that there is no space for.
+// purge deletes strays, and requests a new inventory report if any were deleted.
 func (m *Manager) purge() {
 	before := m.generation(0)
 	m.logIfError("strays were not purged", m.purgeStrays(time.Now()))
@@ -45,7 +47,7 @@ func (m *Manager) purge() {
 	}
 }
 
-// purgeSoon wakes the housekeeper to look at the strays.
+// purgeSoon makes runMaintenance check the strays now. It does not block.
 func (m *Manager) purgeSoon() {
 	select {
 	case m.purgeWake <- struct{}{}:
@@ -59,6 +61,8 @@ func (m *Manager) logIfError(what string, err error) {
 	}
 }
 
+// shrinkAll proposes to remove lagging followers from the ISRs. It needs a timer, because a stopped follower sends no
+// request that could trigger the check.
 func (m *Manager) shrinkAll() {
 	for _, p := range m.openPartitions() {
 		if proposal, ok := p.shrink(); ok {

@@ -18,7 +18,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Defaults of Config, Kafka's where Kafka has the key.
+// Default values for Config. They match Kafka's, unless noted or Kafka has no such setting.
 const (
 	DefaultLagMax             = 30 * time.Second // replica.lag.time.max.ms
 	DefaultFetchWaitMax       = 500 * time.Millisecond
@@ -27,14 +27,14 @@ const (
 	DefaultCleanInterval      = 15 * time.Second // log.cleaner.backoff.ms
 	DefaultCleanMemory        = 128 << 20        // log.cleaner.dedupe.buffer.size
 	DefaultStrayAge           = 24 * time.Hour
-	// DefaultCleanBytesPerSecond leaves most of a disk to those who wait for it; Kafka's log.cleaner.io.max.bytes.per.second
-	// has no bound.
+	// DefaultCleanBytesPerSecond leaves most of the disk's bandwidth to clients. Kafka's
+	// log.cleaner.io.max.bytes.per.second is unlimited by default.
 	DefaultCleanBytesPerSecond = 32 << 20
-	// DefaultStrayFreeBytesMin leaves room to work in when a disk fills up with replicas that nobody asked to keep.
+	// DefaultStrayFreeBytesMin keeps deleted replicas from filling the disk.
 	DefaultStrayFreeBytesMin = 1 << 30
 )
 
-// Config of a Manager.
+// Config configures a Manager.
 type Config struct {
 	// NodeID is this broker's id.
 	NodeID int32
@@ -46,40 +46,41 @@ type Config struct {
 	Listener string
 	// Dial connects to a broker; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// Alter asks the active controller for other ISRs.
+	// Alter sends ISR proposals to the active controller.
 	Alter func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
-	// Trusted tells whether the metadata passed all its checks. While it did not, no replica is put away and no
-	// stray is purged (I22). Nil means always.
+	// Trusted reports whether the metadata passed validation. While it returns false, no replica is moved to stray/ and
+	// no stray is deleted (I22). If it is nil, the metadata is always trusted.
 	Trusted func() bool
-	// LagMax is how long a follower may be behind before it is wished out of the ISR.
+	// LagMax is how long a follower may lag before the leader proposes to remove it from the ISR.
 	LagMax time.Duration
-	// FetchWaitMax is how long a leader may park a follower's fetch.
+	// FetchWaitMax is how long the leader may wait for new records before it responds to this broker's fetch.
 	FetchWaitMax time.Duration
 	// FetchMemory limits the bytes that all fetchers together request at a time. Zero means 10 MiB for each fetcher.
 	FetchMemory int64
 	// CheckpointInterval is how often high watermarks are written to disk.
 	CheckpointInterval time.Duration
-	// RetentionInterval is how often old segments are looked for.
+	// RetentionInterval is how often expired segments are deleted.
 	RetentionInterval time.Duration
-	// CleanInterval is how often compacted logs are looked at; CleanMemory bounds the bytes that the keys of one may take
-	// while it is cleaned, CleanBytesPerSecond what is read and written for it.
+	// CleanInterval is how often logs are checked for compaction. CleanMemory limits the size of the cleaner's key map,
+	// and CleanBytesPerSecond its disk I/O.
 	CleanInterval       time.Duration
 	CleanMemory         int64
 	CleanBytesPerSecond int64
 	// StrayAge is how long a stray is kept.
 	StrayAge time.Duration
-	// StrayFreeBytesMin is the free space below which the oldest strays are purged before their time; negative for never.
+	// StrayFreeBytesMin is the free space below which the oldest strays are deleted early. A negative value disables
+	// that.
 	StrayFreeBytesMin int64
-	// Past is the metadata that the last process left, for the names of replicas that the present one does not know; nil
-	// if there is none. It is asked once, by the first Apply.
+	// Past returns the metadata that the previous process stored, or nil. The first Apply calls it once, for example to
+	// find the names of topics that no longer exist.
 	Past func() *fsm.Image
-	// Misplaced tells that Misplaced may have news; it does not block. Nil tells nobody.
+	// Misplaced, if not nil, is called when the result of Manager.Misplaced may have changed. It must not block.
 	Misplaced func()
-	// InventoryChanged tells that a report of the broker's inventory may be due; it does not block. Nil tells nobody.
+	// InventoryChanged, if not nil, is called when a new inventory report may be needed. It must not block.
 	InventoryChanged func()
-	// Static are the broker's own values for topic configs that are not set on the topic or the cluster.
+	// Static holds this broker's defaults for topic configs that are set neither on the topic nor on the cluster.
 	Static topicconfig.Static
-	// Space returns the free bytes and all bytes of the disk under a directory; nil asks the operating system.
+	// Space returns the free and total bytes of a directory's disk. If it is nil, the operating system is queried.
 	Space func(dir string) (free, total int64, err error)
 	// Log is the template of each log's options.
 	Log    partlog.Options
@@ -129,54 +130,58 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Manager holds the replicas of this broker.
+// Manager owns the replicas of this broker, like Kafka's ReplicaManager.
 type Manager struct {
 	cfg    Config
 	logger hclog.Logger
 	image  atomic.Pointer[fsm.Image]
-	// applied is the image that every role stands by; image is one step ahead of it during Apply.
+	// applied is the image that all roles reflect. During Apply, image is one delta ahead of it.
 	applied atomic.Pointer[fsm.Image]
-	// dirs are the log directories; which they are does not change.
+	// dirs lists the log directories. The slice does not change after Open.
 	dirs      []*directory
 	inventory inventoryTracker
 	misplaced misplacedSet
 	fetchers  *fetchers
 	proposer  *proposer
 	counters  counters
-	// sending and receiving bound the replication of partitions that are being moved.
+	// sending and receiving throttle replication as leader and as follower.
 	sending, receiving throttle
-	// broken has the directories that failed and are not yet taken offline, failures those that are. Both have room for all.
+	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are
+	// stopped. Both channels have one slot for each directory.
 	broken   <-chan *directory
 	failures chan DirectoryFailure
-	// purgeWake has room for one: strays may have to be purged.
+	// purgeWake signals runMaintenance to check the strays.
 	purgeWake chan struct{}
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
-	// apply: owned by the goroutine that calls Apply. checkpointed are the high watermarks read at start, of partitions
-	// not yet held. beginning tells that the first delta of a lineage is being applied. standsStill tells that the metadata is
-	// not confirmed: no stray may be purged, and spared are the followers that would be cut. told is the generation of the
-	// inventory that was last told of. starved waits for files.
-	checkpointed       map[fsm.PartitionID]int64
-	firstDelta         bool
-	unconfirmed        bool
-	paused             []*Partition
+	// The following fields are owned by the goroutine that calls Apply.
+	//
+	// checkpointed holds the high watermarks read at startup, until the logs are open.
+	checkpointed map[fsm.PartitionID]int64
+	// firstDelta is true while the first delta of a lineage is applied.
+	firstDelta bool
+	// unconfirmed is true from a restore until its confirmation has been handled.
+	unconfirmed bool
+	// paused lists the followers that must not fetch until then; see maybePause.
+	paused []*Partition
+	// notifiedGeneration is the inventory generation at the last call of notifyInventory.
 	notifiedGeneration uint64
 	openRetries        openRetries
 
 	mu sync.RWMutex
 	// mu guards the following.
 	partitions map[fsm.PartitionID]*Partition
-	// unopened holds why a partition that the metadata gives us could not be opened. There may be a log of it.
+	// unopened holds the error of each assigned replica that could not be opened.
 	unopened map[fsm.PartitionID]error
 	// sessions counts the open fetch sessions of each follower.
 	sessions map[int32]int
 	closed   bool
 }
 
-// Open prepares the log directories and starts the manager's goroutines. It holds no partition before Apply. The error is
-// ErrStorage if the only directory fails, and a *DoubleReplicaError if a replica is in two of them.
+// Open prepares the log directories and starts the manager's goroutines. Logs are opened by the first Apply. Open
+// returns ErrStorage if the only directory fails, and a *DoubleReplicaError if a replica exists in two directories.
 func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
@@ -198,8 +203,8 @@ func Open(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// Close stops fetching and closes every log cleanly, but those of directories that failed. The high watermarks are on
-// disk when it returns.
+// Close stops replication, writes the high watermarks and closes all logs. Logs in online directories are marked clean,
+// so the next start need not scan them.
 func (m *Manager) Close() error {
 	m.mu.Lock()
 	if m.closed {
@@ -216,14 +221,14 @@ func (m *Manager) Close() error {
 	return errors.Join(err, closeAll(held))
 }
 
-// closersMax is how many logs are closed at the same time. Closing one waits for the disk several times and reads nothing,
-// so that a disk takes many together in hardly more than the time of one.
+// closersMax is the number of logs that are closed in parallel. Closing a log mostly waits for fsync, and the file
+// system combines concurrent syncs.
 const closersMax = 32
 
 // bulkCloseMin is the number of changed logs from which a clean stop syncs the whole file system instead of each file.
 const bulkCloseMin = 128
 
-// closeAll closes logs side by side and waits for all; one that fails does not keep the others from it.
+// closeAll closes all logs, even if some fail, and returns their errors.
 func closeAll(held []*Partition) error {
 	var logs []*partlog.Log
 	for _, p := range held {
@@ -242,8 +247,7 @@ func closeAll(held []*Partition) error {
 	return errors.Join(all...)
 }
 
-// Abandon ends the manager's goroutines and writes nothing more, as a killed process does. Tests use it to see what a
-// kill leaves behind.
+// Abandon stops the manager's goroutines without writing anything. Tests use it to simulate a crash.
 func (m *Manager) Abandon() {
 	m.mu.Lock()
 	m.closed = true
@@ -253,7 +257,7 @@ func (m *Manager) Abandon() {
 	m.running.Wait()
 }
 
-// openPartitions lists the partitions of this moment.
+// openPartitions returns a copy of the partition list, so that callers can iterate without holding mu.
 func (m *Manager) openPartitions() []*Partition {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -264,7 +268,7 @@ func (m *Manager) openPartitions() []*Partition {
 	return list
 }
 
-// partition looks one up; its error is why this broker cannot serve it.
+// partition returns an open partition, or the reason why this broker cannot serve it.
 func (m *Manager) partition(id fsm.PartitionID) (*Partition, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -280,7 +284,7 @@ func (m *Manager) partition(id fsm.PartitionID) (*Partition, error) {
 	}
 }
 
-// newView gives partitions the view of this moment.
+// newView captures the current time and metadata for the leader's decisions.
 func (m *Manager) newView(s topicconfig.Settings) view {
 	img := m.image.Load()
 	return view{now: time.Now(), lag: m.cfg.LagMax, minISR: int(s.MinInSyncReplicas), member: func(id int32) (int64, bool) {
@@ -292,5 +296,5 @@ func (m *Manager) newView(s topicconfig.Settings) view {
 	}}
 }
 
-// logError logs a failure. That of a log has taken its directory offline by itself.
+// logError only logs. A storage error has already taken its directory offline where it occurred.
 func (m *Manager) logError(what string, err error) { m.logger.Error(what, "error", err) }

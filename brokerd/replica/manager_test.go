@@ -20,23 +20,23 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// testManager is metadata that a test writes record by record, and the manager of broker 1 that is told of it.
+// testManager is the manager of broker 1, with metadata that the test writes record by record.
 type testManager struct {
 	t   *testing.T
 	img *fsm.Image
 	*Manager
 	dir     string
 	trusted bool
-	// dirs are the log directories, dir the first of them; their uuids are registered from 109 on.
+	// dirs lists the log directories, and dir is the first one. Their UUIDs start at 109.
 	dirs []Directory
 	disk *badDisk
-	// past is what the manager is told that the last process left.
+	// past is the result of Config.Past.
 	past *fsm.Image
-	// notifications counts how often the inventory was said to have changed.
+	// notifications counts the calls of Config.InventoryChanged.
 	notifications atomic.Int64
 	// strayFree is the free space below which strays are purged; 0 for never.
 	strayFree int64
-	// space is asked for the free space and the size of the disk; nil is the real disk.
+	// space is Config.Space.
 	space func(string) (free, total int64, err error)
 }
 
@@ -45,7 +45,7 @@ func newTestManager(t *testing.T) *testManager {
 	return newTestManagerWith(t, 1)
 }
 
-// newTestManagerWith is a story on several log directories.
+// newTestManagerWith returns a testManager with the given number of log directories.
 func newTestManagerWith(t *testing.T, directories int) *testManager {
 	t.Helper()
 	s := &testManager{t: t, trusted: true, disk: &badDisk{}}
@@ -143,7 +143,7 @@ func (s *testManager) files(dir string) []string {
 	return list(s.t, filepath.Join(s.dir, dir))
 }
 
-// list names what is in a directory.
+// list returns the names in a directory.
 func list(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -176,10 +176,8 @@ func TestADeletedReplicaIsKeptForADay(t *testing.T) {
 	}
 }
 
-// TestUntrustedMetadataDeletesNothing doubts the metadata while a topic goes: nothing moves until a start with metadata
-// that is trusted.
-// TestADeletedTopicGivesItsSpaceBack at once if space is low, and at the next start if the broker ended before: a broker with a full
-// disk may never run for as long as the housekeeper waits.
+// If space is low, strays are purged immediately and at startup. A broker with a full disk may not survive until the
+// periodic check.
 func TestADeletedTopicGivesItsSpaceBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epochZero)) // the time of the records
@@ -293,7 +291,7 @@ func TestAClosedManagerServesNothing(t *testing.T) {
 	}
 }
 
-// FuzzHighWatermarks reads arbitrary bytes as a checkpoint; what is read writes back to something that reads the same.
+// FuzzHighWatermarks checks that every decodable checkpoint survives a round trip.
 func FuzzHighWatermarks(f *testing.F) {
 	f.Add(encodeHighWatermarks(map[string]int64{stray.PartitionName(testPartition): 5}))
 	f.Add([]byte("skiff-high-watermarks 1\ncrc32c 00000000\n"))

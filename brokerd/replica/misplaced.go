@@ -12,20 +12,21 @@ import (
 // Place is the log directory of a replica.
 type Place struct {
 	ID fsm.PartitionID
-	// Directory is its uuid.
+	// Directory is the directory's UUID.
 	Directory fsm.UUID
 }
 
-// misplacedSet are the replicas whose directory the metadata does not have, or has wrong.
+// misplacedSet holds the replicas whose directory is missing or wrong in the metadata. The broker reports them, because
+// the controller must know which replicas go offline when a directory fails (KIP-858).
 type misplacedSet struct {
 	mu sync.Mutex
 	// mu guards the following.
 	set map[fsm.PartitionID]fsm.UUID
-	// changed tells that something came that was not told of.
+	// changed is true if an entry was added or updated since the last resetChanged.
 	changed bool
 }
 
-// note compares where a replica is with where the metadata has it.
+// note adds a replica if its actual directory differs from the assigned one, and removes it otherwise.
 func (s *misplacedSet) note(id fsm.PartitionID, is, assigned fsm.UUID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +48,7 @@ func (s *misplacedSet) forget(id fsm.PartitionID) {
 	delete(s.set, id)
 }
 
-// resetChanged tells once whether something came.
+// resetChanged returns the changed flag and clears it.
 func (s *misplacedSet) resetChanged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,8 +57,8 @@ func (s *misplacedSet) resetChanged() bool {
 	return changed
 }
 
-// checkAssignment takes in where the metadata has a replica that is held. A broker with one directory need not say that it is
-// there. Of one that is offline it has to be said all the same: without it the metadata does not know that the replica is too.
+// checkAssignment compares an open replica's directory with the one in the metadata. A broker with a single directory
+// reports nothing for unassigned replicas, because it exits when that directory fails.
 func (m *Manager) checkAssignment(p *Partition, assigned fsm.UUID) {
 	if len(m.dirs) == 1 && assigned == fsm.UnassignedDirectory {
 		m.misplaced.forget(p.id)
@@ -66,7 +67,8 @@ func (m *Manager) checkAssignment(p *Partition, assigned fsm.UUID) {
 	m.misplaced.note(p.id, p.dir.ID, assigned)
 }
 
-// recordOpenFailure takes in that a replica could not be opened.
+// recordOpenFailure arranges for an unopened replica to be reported as offline or lost. If the process ran out of file
+// descriptors, it also schedules a retry.
 func (m *Manager) recordOpenFailure(c fsm.LocalPartition, err error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	if outOfFiles(err) && !slices.Contains(m.openRetries.ids, id) {
@@ -80,15 +82,15 @@ func (m *Manager) recordOpenFailure(c fsm.LocalPartition, err error) {
 	}
 }
 
-// notifyMisplaced tells whoever reports places that there is something to report.
+// notifyMisplaced calls Config.Misplaced if there is something new to report.
 func (m *Manager) notifyMisplaced() {
 	if m.misplaced.resetChanged() {
 		m.cfg.Misplaced()
 	}
 }
 
-// Misplaced lists the replicas whose directory the metadata does not have, or has wrong, in a fixed order. It may be called from
-// any goroutine and does not wait.
+// Misplaced returns the replicas whose directory is missing or wrong in the metadata, sorted by partition. It is safe
+// for concurrent use and does not block.
 func (m *Manager) Misplaced() []Place {
 	m.misplaced.mu.Lock()
 	defer m.misplaced.mu.Unlock()
@@ -102,7 +104,8 @@ func (m *Manager) Misplaced() []Place {
 	return list
 }
 
-// Placed takes in that the metadata has a place, or that it is of no use there.
+// Placed drops replicas whose directory the controller has recorded or rejected. A replica that has moved again since
+// the report stays in the set.
 func (m *Manager) Placed(list ...Place) {
 	m.misplaced.mu.Lock()
 	defer m.misplaced.mu.Unlock()

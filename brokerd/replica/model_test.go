@@ -9,16 +9,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-// model is a dumb model of one partition: every replica's true end, the controller's committed ISR and every
-// ISR that the controller might yet commit. It knows nothing of how the leader computes.
+// model is a simple model of one partition, independent of the leader's code. It tracks the real end offset of each
+// replica, the committed ISR, and every ISR that the controller might still commit.
 type model struct {
 	t        *rapid.T
 	now      time.Time
 	l        *leader
-	ends     map[int32]int64 // what each follower's log truly holds
+	ends     map[int32]int64 // the real log end offset of each follower
 	epochs   map[int32]int64 // registered broker epochs
 	active   map[int32]bool
-	isr      []int32 // as the controller committed
+	isr      []int32 // the ISR that the controller committed
 	epoch    int32   // partition epoch at the controller
 	minISR   int
 	wish     *isrProposal
@@ -67,7 +67,7 @@ func (w *model) append() {
 	w.l.advance(w.view())
 }
 
-// fetch lets a follower copy some records first; its fetch then tells where its log ends.
+// fetch makes a follower replicate some records and then report its log end offset.
 func (w *model) fetch() {
 	id, ok := w.follower("fetcher")
 	if !ok {
@@ -100,7 +100,7 @@ func (w *model) toggle() {
 	}
 }
 
-// respond is the controller's answer to the wish that is out. It may also commit and not say so.
+// respond makes the controller handle the pending proposal. The response may be lost after a commit.
 func (w *model) respond() {
 	if w.wish == nil {
 		return
@@ -120,7 +120,7 @@ func (w *model) respond() {
 	w.l.advance(w.view())
 }
 
-// fence lets the controller take a follower out of the ISR by itself.
+// fence makes the controller remove a follower from the ISR without a proposal.
 func (w *model) fence() {
 	id, ok := w.follower("fenced")
 	if !ok || !slices.Contains(w.isr, id) {
@@ -135,8 +135,7 @@ func (w *model) fence() {
 
 func (w *model) replicas() []int32 { return append([]int32{1}, slices.Sorted(maps.Keys(w.ends))...) }
 
-// check holds the leader against the model: everything below the high watermark is on every member of each ISR
-// that the controller has or may yet commit.
+// check verifies that every member of every committed or possible ISR has all records below the high watermark.
 func (w *model) check(*rapid.T) {
 	if w.l.high < w.lastHigh {
 		w.t.Fatalf("I12: high watermark fell from %d to %d", w.lastHigh, w.l.high)
@@ -174,7 +173,7 @@ func (w *model) checkAdvance() {
 	}
 }
 
-// TestHighWatermarkAgainstModel drives the leader by random appends, fetches, answers, fencings and time.
+// TestHighWatermarkAgainstModel runs random appends, fetches, controller responses, fencings and clock steps.
 func TestHighWatermarkAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newModel(t)

@@ -9,21 +9,21 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// DirectoryFailure tells that a log directory is offline.
+// DirectoryFailure is a log directory and the error that took it offline.
 type DirectoryFailure struct {
 	Directory
-	// Err is why.
 	Err error
 }
 
-// Failures tells of each directory that failed while the broker runs, when its replicas have lost their roles. There is room
-// for all of them.
+// Failures returns a channel that receives each failed directory after its replicas have stopped. The channel never
+// fills up.
 func (m *Manager) Failures() <-chan DirectoryFailure { return m.failures }
 
-// pathCheckInterval is the pause between two looks at whether the log directories are still there.
+// pathCheckInterval is how often the broker checks that its log directories still exist.
 const pathCheckInterval = time.Second
 
-// watchDirectories takes directories offline that fail.
+// watchDirectories stops the replicas of failed directories. It has its own goroutine, because the code that detects an
+// I/O error may hold a partition's mutex.
 func (m *Manager) watchDirectories(ctx context.Context) {
 	tick := time.NewTicker(pathCheckInterval)
 	defer tick.Stop()
@@ -40,8 +40,8 @@ func (m *Manager) watchDirectories(ctx context.Context) {
 	}
 }
 
-// checkPaths fails the directories that were deleted, moved or unmounted. The files that are open can still be written, so that no write
-// would fail, and records would be acknowledged that are gone with this process.
+// checkPaths fails the directories that were deleted, moved or unmounted. Writes to open files would still succeed
+// there, so the broker would acknowledge records that disappear when it exits.
 func (m *Manager) checkPaths() {
 	for _, d := range m.online() {
 		if err := d.pathWatch.Check(); errors.Is(err, disk.ErrGone) {
@@ -50,8 +50,8 @@ func (m *Manager) checkPaths() {
 	}
 }
 
-// takeOffline ends the roles of all replicas in a directory. First nobody serves them any more, then their files are let go of:
-// that may wait for a disk that hangs.
+// takeOffline stops the roles of all replicas in a directory. It closes their files in the background, because that can
+// block on a hung disk.
 func (m *Manager) takeOffline(d *directory) {
 	m.logger.Error("a log directory failed: its replicas are offline, the others go on", "directory", d.Path, "directory_id", d.ID, "error", d.err())
 	var lost []*Partition
@@ -71,17 +71,17 @@ func (m *Manager) takeOffline(d *directory) {
 	})
 }
 
-// abandon lets go of the files of a log whose directory failed.
+// abandon closes the files of a log in a failed directory without writing to them.
 func (p *Partition) abandon() {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
-	_ = p.log.Abandon() // the disk has failed, and nothing can be lost by it any more
+	_ = p.log.Abandon() // the directory's failure has already been reported
 }
 
-// offline tells whether the partition's directory is.
+// offline reports whether the partition's directory has failed.
 func (p *Partition) offline() bool { return p.dir.err() != nil }
 
-// Directories tells of each log directory why it is offline, nil if it is not, in the order of the configuration.
+// Directories returns all log directories in the order of log.dirs. Err is nil for those that are online.
 func (m *Manager) Directories() []DirectoryFailure {
 	list := make([]DirectoryFailure, 0, len(m.dirs))
 	for _, d := range m.dirs {
@@ -90,7 +90,7 @@ func (m *Manager) Directories() []DirectoryFailure {
 	return list
 }
 
-// unopenedIDs lists the replicas that the metadata gives to this broker and that it could not open.
+// unopenedIDs returns the assigned replicas that could not be opened.
 func (m *Manager) unopenedIDs() []fsm.PartitionID {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -11,46 +11,49 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// noLeader is the leader of a partition that has none.
+// noLeader is the leader id of a partition without a leader.
 const noLeader int32 = -1
 
-// Partition is one replica: a log, and the role that this broker plays for it.
+// Partition is one local replica: a log, and this broker's role as its leader or follower. It adds locking, I/O and
+// waiting to the pure state machines in role.go.
 type Partition struct {
 	id    fsm.PartitionID
 	topic string
 	log   *partlog.Log
-	// dir is the log directory that the log is in, nil for a partition that is driven by hand.
+	// dir is the log's directory. It is nil under a PartitionDriver.
 	dir *directory
-	// newView gives the view that the pure core judges by.
+	// newView supplies the time and the metadata for the leader's decisions.
 	newView func(topicconfig.Settings) view
-	// directoryOnline tells of the log directories of other brokers; nil means that all are online.
+	// directoryOnline reports whether another broker's log directory is online. If it is nil, all are.
 	directoryOnline func(broker int32, directory fsm.UUID) bool
-	// flusher makes the log durable, batch by batch, where there is no other replica.
+	// flusher syncs each append if there is no other replica.
 	flusher flusher
 
-	// roleLock holds one token. Whoever changes the role, or the log as a follower, holds it meanwhile; it may be held
-	// across disk work, which mu may not. The leader's append does not take it: it appends under mu, as leader.
+	// roleLock serializes role changes, a follower's writes and DeleteRecords. Receive from it to lock, and send to
+	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
+	// mu.
 	roleLock chan struct{}
 
 	mu sync.Mutex
-	// mu guards the following. At most one of leader and follower is set; none while the role changes, after a
-	// refused role, and after the partition was closed.
+	// mu guards the following. At most one of leader and follower is set. Both are nil during a role change, after a
+	// failure and after close.
 	leader         *leader
 	follower       *follower
 	leaderID       int32
 	leaderEpoch    int32
 	partitionEpoch int32
-	// high is the high watermark while no role holds it. Invariant (I16): start <= high <= end.
+	// high is the high watermark while the replica has no role. Invariant (I16): start <= high <= end.
 	high     int64
 	settings topicconfig.Settings
 	waiters  waitList
-	// uncleanable tells that damage was found when the log was compacted; nobody tries again before the next start.
+	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
-	// failed is why the partition serves nothing: its log failed, its role was refused, or it was closed.
+	// failed is the error for requests after the log failed, the role was rejected or the partition was closed.
 	failed error
 }
 
-// newPartition wraps an open log. The checkpointed high watermark is only a hint: it is brought into the log.
+// newPartition wraps an open log. It clamps the checkpointed high watermark to the log's range, because a crash may
+// have shortened the log.
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
 	high = min(max(high, log.StartOffset()), log.EndOffset())
 	p := &Partition{
@@ -61,7 +64,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 	return p
 }
 
-// registration is the partition as the metadata has it.
+// registration is a partition's metadata, with the topic's configs and this broker's id.
 type registration struct {
 	fsm.Partition
 	settings topicconfig.Settings
@@ -72,14 +75,17 @@ func (r registration) committed() committed {
 	return committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
 }
 
-// stale tells whether the metadata is older than what this broker already knows, for example from the answer to
-// a wish (I19). Called with mu held.
+// stale reports whether r is older than the partition's state (I19). That happens when the response to an ISR proposal
+// arrives before the metadata. mu must be held.
 func (p *Partition) stale(r registration) bool {
 	return r.LeaderEpoch < p.leaderEpoch || r.PartitionEpoch < p.partitionEpoch
 }
 
-// becomeLeader takes the role of the leader, or news of it. It returns ErrLeaderEpochNotAbove when the log has
-// seen the leader epoch before (I14); the partition then serves nothing until a later one.
+// becomeLeader makes this replica the leader, or updates the ISR if the leader epoch is unchanged. The disk work runs
+// without mu, while the replica has no role and rejects requests.
+//
+// It returns ErrLeaderEpochNotAbove if the log already contains this or a later epoch (I14). The partition then stays
+// unavailable until the next leader epoch.
 func (p *Partition) becomeLeader(r registration) error {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -113,8 +119,9 @@ func (p *Partition) becomeLeader(r registration) error {
 	return nil
 }
 
-// becomeFollower takes the role of a follower of r.Leader, which may be -1, or news of it. It tells whether the
-// leader epoch is new, so that fetching starts anew.
+// becomeFollower makes this replica a follower of r.Leader, which may be -1. It reports whether a new leader epoch
+// began, in which case the caller must restart fetching. It does not truncate: the response to the first fetch shows
+// whether the logs diverge.
 func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -140,8 +147,8 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	return true, nil
 }
 
-// maybeStartEpoch leaves the present role if the metadata gives a new leader epoch, and tells whether it did. Nobody
-// appends from then on until the next role stands. Within a leader epoch the role never changes.
+// maybeStartEpoch stops the current role if r has a new leader epoch, and reports whether it did. Appends fail until
+// the caller sets the next role. The role never changes within a leader epoch.
 func (p *Partition) maybeStartEpoch(r registration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,8 +161,8 @@ func (p *Partition) maybeStartEpoch(r registration) bool {
 	return true
 }
 
-// resetEpochs leaves the role, and with it all that was known of leader epochs: another lineage begins, and what the one
-// before it said is no longer so. What the log holds stays.
+// resetEpochs stops the role and clears the epochs, but keeps the log. It runs after a restore, so that the restored
+// metadata is not ignored as stale.
 func (p *Partition) resetEpochs() {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -166,13 +173,14 @@ func (p *Partition) resetEpochs() {
 	p.waiters.wakeAll()
 }
 
-// stopRole leaves the role and keeps its high watermark. Called with mu held.
+// stopRole ends the role and keeps its high watermark. mu must be held.
 func (p *Partition) stopRole() {
 	p.high = p.highWatermark()
 	p.leader, p.follower = nil, nil
 }
 
-// updateRegistration takes a newer partition epoch in the same leader epoch.
+// updateRegistration applies a change within the same leader epoch, such as a new ISR. A smaller ISR may let the high
+// watermark advance.
 func (p *Partition) updateRegistration(r registration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -195,7 +203,7 @@ func (p *Partition) updateRegistration(r registration) {
 	p.advance()
 }
 
-// rejectRole leaves the partition without a role; requests are answered with err.
+// rejectRole leaves the partition without a role, and returns err.
 func (p *Partition) rejectRole(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,7 +211,8 @@ func (p *Partition) rejectRole(err error) error {
 	return err
 }
 
-// fail ends the role for good, or until a later leader epoch. If the log failed, its directory has. Called with mu held.
+// fail stops the role, at least until the next leader epoch, and wakes all waiting requests. A storage error also takes
+// the directory offline. mu must be held.
 func (p *Partition) fail(err error) {
 	if errors.Is(err, ErrStorage) {
 		p.dir.fail(err)
@@ -213,7 +222,7 @@ func (p *Partition) fail(err error) {
 	p.waiters.wakeAll()
 }
 
-// close ends the role and closes the log, as a kill does if its directory failed; requests are answered with
+// close stops the role and closes the log. It writes nothing if the directory is offline. Later requests get
 // ErrUnknownPartition.
 func (p *Partition) close() error {
 	<-p.roleLock
@@ -230,8 +239,8 @@ func (p *Partition) close() error {
 	return nil
 }
 
-// advance raises the high watermark as far as the leader may and wakes those who wait for it. Called with mu
-// held and as leader.
+// advance raises the high watermark if possible, and wakes the requests that wait for it. mu must be held, and this
+// broker must be the leader.
 func (p *Partition) advance() {
 	if invariants.Enabled {
 		defer p.assertLeader(p.leader.high)
@@ -241,7 +250,7 @@ func (p *Partition) advance() {
 	}
 }
 
-// highWatermark of the role, or of the last one. Called with mu held.
+// highWatermark returns the high watermark of the current or the last role. mu must be held.
 func (p *Partition) highWatermark() int64 {
 	switch {
 	case p.leader != nil:
@@ -253,8 +262,8 @@ func (p *Partition) highWatermark() int64 {
 	}
 }
 
-// checkLeader returns nil if this broker leads in the caller's leader epoch. The epoch is judged before the
-// leadership, so that a client with old metadata learns that its metadata is old. Called with mu held.
+// checkLeader returns nil if this broker leads in the caller's leader epoch. It checks the epoch first, so the error
+// shows which side has outdated metadata (KIP-320). mu must be held.
 func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
 	switch {
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch < p.leaderEpoch:
@@ -269,8 +278,8 @@ func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
 	return nil
 }
 
-// recheckHighWatermark looks again at the high watermark and at the waiting DeleteRecords requests: which brokers are active, or
-// min.insync.replicas, changed.
+// recheckHighWatermark recomputes the high watermark and wakes waiting DeleteRecords requests. It runs when the active
+// brokers or min.insync.replicas have changed.
 func (p *Partition) recheckHighWatermark() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -280,7 +289,7 @@ func (p *Partition) recheckHighWatermark() {
 	}
 }
 
-// configure takes the topic's new configs.
+// configure applies new topic configs.
 func (p *Partition) configure(s topicconfig.Settings) {
 	p.log.SetSegmentBytes(int64(s.SegmentBytes))
 	p.log.SetSegmentAge(segmentAge(s))
@@ -290,7 +299,7 @@ func (p *Partition) configure(s topicconfig.Settings) {
 	p.recheckHighWatermark()
 }
 
-// shrink wishes members out of the ISR that are late.
+// shrink returns a proposal that removes lagging followers from the ISR, if there are any.
 func (p *Partition) shrink() (isrProposal, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -301,7 +310,8 @@ func (p *Partition) shrink() (isrProposal, bool) {
 	return p.leader.maybeShrink(p.view())
 }
 
-// countedEnd is how far our own log counts for the high watermark. Called with mu held.
+// countedEnd returns the local offset that limits the high watermark: the synced offset if this is the only replica,
+// and otherwise the log end offset. mu must be held.
 func (p *Partition) countedEnd() int64 {
 	if durable, only := p.flusher.durable(); only {
 		return durable
@@ -309,14 +319,15 @@ func (p *Partition) countedEnd() int64 {
 	return p.log.EndOffset()
 }
 
-// proposalPending tells whether w is still what this partition waits for.
+// proposalPending reports whether the partition is still waiting for the result of proposal.
 func (p *Partition) proposalPending(proposal isrProposal) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leader != nil && p.leader.isPending(proposal)
 }
 
-// proposalAccepted takes the controller's answer to a wish: the partition as committed. Older news than ours is ignored.
+// proposalAccepted applies the ISR that the controller committed. The response and the metadata can arrive in either
+// order, so an outdated response is ignored.
 func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEpoch, partitionEpoch int32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -324,7 +335,7 @@ func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEp
 		return
 	}
 	if partitionEpoch == p.partitionEpoch {
-		p.leader.dropProposal(proposal) // nothing changed: the ISR was already so
+		p.leader.dropProposal(proposal) // the controller made no change, or the metadata arrived first
 		return
 	}
 	p.partitionEpoch = partitionEpoch
@@ -333,7 +344,7 @@ func (p *Partition) proposalAccepted(proposal isrProposal, isr []int32, leaderEp
 	p.advance()
 }
 
-// proposalRejected drops a wish that the controller refused for good.
+// proposalRejected discards a rejected proposal. The maximal ISR may become smaller, so the high watermark may advance.
 func (p *Partition) proposalRejected(proposal isrProposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -343,7 +354,7 @@ func (p *Partition) proposalRejected(proposal isrProposal) {
 	}
 }
 
-// view of the world at this moment. Called with mu held.
+// view returns the current time and metadata. mu must be held.
 func (p *Partition) view() view {
 	v := p.newView(p.settings)
 	v.directoryOnline = p.directoryOnline
@@ -352,6 +363,6 @@ func (p *Partition) view() view {
 
 func (p *Partition) name() string { return fmt.Sprintf("%s-%d", p.topic, p.id.Partition) }
 
-// flushesBatches tells whether an append is flushed before it is answered: where no other replica has it. Replicas that a move
-// adds do not count before it is complete; until then they may be far behind.
+// flushesBatches reports whether appends must be synced because the partition has only one replica. Replicas that a
+// reassignment is still adding do not count, because they may be far behind.
 func flushesBatches(r registration) bool { return len(r.Replicas)-len(r.Adding) == 1 }

@@ -14,7 +14,7 @@ import (
 
 var testPartition = fsm.PartitionID{Topic: fsm.UUID{15: 1}, Partition: 0}
 
-// testReplica is one partition with a world that the test sets.
+// testReplica is one partition whose time and metadata the test controls.
 type testReplica struct {
 	*Partition
 	t      *testing.T
@@ -41,7 +41,7 @@ func newTestReplica(t *testing.T) *testReplica {
 	return b
 }
 
-// lead makes broker 1 the leader in an epoch; replicas are 1, 2, 3 unless only ISR members are.
+// registration returns the partition's metadata with the given leader and ISR.
 func (b *testReplica) registration(leader, leaderEpoch int32, isr ...int32) registration {
 	b.epoch++
 	replicas := []int32{1, 2, 3}
@@ -115,7 +115,7 @@ func TestOnlyTheLeaderOfTheEpochAppends(t *testing.T) {
 	}
 }
 
-// TestTheLogHasTheTimesOfTheRecords, also if the header of a batch has none (sarama before 1.44).
+// The log must use the records' timestamps even if the batch header has none, as with sarama before 1.44.
 func TestTheLogHasTheTimesOfTheRecords(t *testing.T) {
 	b := newTestReplica(t)
 	b.lead(1)

@@ -11,33 +11,37 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// placement is what has to be known of a replica to find the directory of its log.
+// placement holds the facts that determine a replica's log directory.
 type placement struct {
 	id fsm.PartitionID
-	// assigned is the directory that the metadata has for it.
+	// assigned is the directory that the metadata records for the replica.
 	assigned fsm.UUID
-	// fresh tells that the metadata gave the broker this replica just now, so that no log of it can be anywhere.
+	// fresh is true if the replica was just assigned to this broker, so it cannot have a log yet.
 	fresh bool
-	// dataExpected tells that the metadata counts on what is in its log: it is in the ISR or among those that may lead without it.
+	// dataExpected is true if the replica is in the ISR or is an eligible leader.
 	dataExpected bool
-	// awaitingInventory tells that the partition awaits inventories: what the broker had of it is wanted.
+	// awaitingInventory is true if the controller is collecting inventories for the partition, so even an old log is
+	// useful.
 	awaitingInventory bool
 }
 
-// isAssigned tells whether the metadata names a directory.
+// isAssigned reports whether the metadata names a real directory and not one of the reserved ids of KIP-858.
 func (n placement) isAssigned() bool {
 	return n.assigned != fsm.UnassignedDirectory && n.assigned != fsm.MigratingDirectory && n.assigned != fsm.LostDirectory
 }
 
-// assignedTo tells whether the metadata names this directory.
+// assignedTo reports whether the metadata assigns the replica to d.
 func (n placement) assignedTo(d *directory) bool { return n.isAssigned() && d.ID == n.assigned }
 
-// acquireDirectory finds the directory of a replica that is not held, and counts the replica there; give back with unplace. The rule
-// is that of Kafka's LogManager and ReplicaManager: a log that is found wins over what the metadata says, and the
-// metadata is told; a replica without a log goes where the metadata names an online directory, else to the one with
-// the fewest replicas. No empty log is made while the real one may be in a directory that is offline, and no stray, which may be
-// older, is taken back for one that the metadata has elsewhere. Who joins a partition that has a leader begins empty: a stray
-// would be cut to the leader's log, and is kept instead.
+// acquireDirectory returns the directory for a replica and counts the replica there. releaseDirectory undoes the count.
+// As in Kafka's LogManager, an existing log takes precedence over the metadata. A new log goes to the assigned
+// directory, or else to the one with the fewest replicas.
+//
+// If the real log may be in an offline directory, neither an empty log nor an old stray may replace it. The replica
+// could be elected, and the followers would then truncate committed records.
+//
+// A stray is restored only if the controller needs its data. A replica that joins a partition with a leader starts
+// empty, because following that leader could truncate the stray.
 func (m *Manager) acquireDirectory(n placement) (*directory, error) {
 	if d, err := m.findLog(n); d != nil || err != nil {
 		return m.countReplica(d), err
@@ -58,7 +62,7 @@ func (m *Manager) acquireDirectory(n placement) (*directory, error) {
 	return m.chooseDirectory(n)
 }
 
-// findLog looks for the log of a replica, first where the metadata has it.
+// findLog returns the online directory that contains the replica's log, or nil.
 func (m *Manager) findLog(n placement) (*directory, error) {
 	online := m.online()
 	slices.SortStableFunc(online, func(a, b *directory) int { return n.searchOrder(a) - n.searchOrder(b) })
@@ -73,7 +77,7 @@ func (m *Manager) findLog(n placement) (*directory, error) {
 	return nil, nil
 }
 
-// searchOrder orders directories: the one that the metadata names is nearest.
+// searchOrder is a sort key that puts the assigned directory first.
 func (n placement) searchOrder(d *directory) int {
 	if d.ID == n.assigned {
 		return 0
@@ -81,7 +85,8 @@ func (n placement) searchOrder(d *directory) int {
 	return 1
 }
 
-// restoreStray gives a replica its place again from the newest of its strays.
+// restoreStray moves a replica's newest stray back to partitions/ and returns its directory, or nil if there is no
+// stray.
 func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 	var best *directory
 	var newest stray.Name
@@ -101,13 +106,13 @@ func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 	if err != nil {
 		return nil, openFailed(best, err)
 	}
-	if !taken { // somebody purged it meanwhile
+	if !taken { // it was purged concurrently
 		return nil, nil
 	}
 	return best, nil
 }
 
-// checkReplaceable is why nothing may stand for a log that was not found, nil if it may.
+// checkReplaceable returns an error if a missing log must not be replaced by a stray or an empty log.
 func (m *Manager) checkReplaceable(n placement) error {
 	online := m.online()
 	switch {
@@ -134,9 +139,11 @@ func (m *Manager) chooseDirectory(n placement) (*directory, error) {
 	return m.leastLoaded(online), nil
 }
 
-// maybeOfflineError is the error of a replica whose log may be in a directory that is offline. If the metadata does not know where it is,
-// it is told, so that others lead: the one directory that it can be in, or of several that it is lost, which it then stays
-// until it is found. After a guess it would be begun anew when that directory came back without it.
+// maybeOfflineError returns the error for a replica whose log may be in an offline directory.
+//
+// If the metadata has no directory for the replica, the broker must report one, so that the controller moves the
+// leadership. With exactly one offline directory, it reports that one. Otherwise it reports the replica as lost and
+// does not guess: if the guessed directory came back without the log, an empty log would be created there.
 func (m *Manager) maybeOfflineError(n placement) error {
 	err := fmt.Errorf("its log may be in a directory that is offline, so that none is begun elsewhere: %w", ErrStorage)
 	if n.isAssigned() {
@@ -149,8 +156,8 @@ func (m *Manager) maybeOfflineError(n placement) error {
 	return &openError{at: fsm.LostDirectory, err: err}
 }
 
-// leastLoaded picks the directory with the fewest replicas, the first of several (Kafka's LogManager.nextLogDirs). A replica
-// that is given to a broker although everything is cordoned has to be somewhere all the same.
+// leastLoaded returns the first directory with the fewest replicas, like Kafka's LogManager.nextLogDirs. It uses a
+// cordoned directory only if all directories are cordoned.
 func (m *Manager) leastLoaded(online []*directory) *directory {
 	open := slices.DeleteFunc(slices.Clone(online), func(d *directory) bool { return d.Cordoned })
 	if len(open) == 0 {

@@ -36,7 +36,7 @@ func TestNoReplicaBeginsInACordonedDirectory(t *testing.T) {
 	old := s.create(1)
 	s.dirs[0].Cordoned = true
 	s.restart()
-	s.lead(old) // what is there stays
+	s.lead(old) // existing replicas stay in a cordoned directory
 	for topic := range byte(3) {
 		if got := s.where(s.create(2 + topic)); got != 1 {
 			t.Fatalf("a new replica is in directory %d, want 1", got)
@@ -49,14 +49,14 @@ func TestNoReplicaBeginsInACordonedDirectory(t *testing.T) {
 	}
 }
 
-// TestMisplacedReplicasAreReported: only of what it does not know, and of a broker that has a choice.
+// Only missing or wrong assignments are reported, and only by a broker with several directories.
 func TestMisplacedReplicasAreReported(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	a, b := s.create(1), s.create(2)
 	if got := s.Misplaced(); len(got) != 2 || got[0] != (Place{a, s.dirs[0].ID}) || got[1] != (Place{b, s.dirs[1].ID}) {
 		t.Fatalf("misplaced %v", got)
 	}
-	s.Placed(Place{a, s.dirs[1].ID}) // an answer to an older question
+	s.Placed(Place{a, s.dirs[1].ID}) // the response to an outdated report
 	s.assign(b, s.dirs[1].ID)
 	if got := s.Misplaced(); len(got) != 1 || got[0].ID != a {
 		t.Fatalf("misplaced %v", got)
@@ -80,7 +80,7 @@ func TestMisplacedReplicasAreReported(t *testing.T) {
 	}
 }
 
-// TestAnExistingLogOverridesItsAssignment: over the directory that the metadata has, which is then corrected.
+// The broker uses the log where it finds it, and reports the correct directory.
 func TestAnExistingLogOverridesItsAssignment(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	id := s.create(1)

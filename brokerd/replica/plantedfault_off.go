@@ -2,6 +2,6 @@
 
 package replica
 
-// plantedEarlyAck is a fault that is built in to see whether verification finds it: an append with acks=all is answered
-// before anybody else has it. Only builds with the tag plantedfault have it.
+// plantedEarlyAck is a deliberate bug: the leader acknowledges acks=all before the followers have the records. It is
+// enabled by the build tag plantedfault, to prove that the verification tools detect lost records.
 const plantedEarlyAck = false

@@ -7,27 +7,29 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
-// reader says for whom a partition is read.
+// reader identifies the consumer or follower that sent a fetch.
 type reader struct {
 	replicaID    int32
 	replicaEpoch int64
-	// firstPass is set on the first look at a request: only then does a follower's fetch count as a sign of life.
+	// firstPass is true when the request has just arrived. Only then is a follower's position recorded, because the
+	// follower may have died while its request waited.
 	firstPass bool
 }
 
 func (r reader) isFollower() bool { return r.replicaID != ConsumerReplicaID }
 
-// readLimit is what a partition may still add to a response.
+// readLimit limits the records that one partition may add to a response.
 type readLimit struct {
 	bytes int
-	// atLeastOne lets the first batch in even if it is larger.
+	// atLeastOne allows a first batch that exceeds bytes, so that a large batch cannot block a consumer forever
+	// (KIP-74).
 	atLeastOne bool
 	// buffer supplies the memory; see partlog.ReadRequest.
 	buffer func(least, most int) []byte
 }
 
-// read reads one partition as its leader. A wish is returned when a follower's fetch makes it a candidate for
-// the ISR.
+// read reads one partition as its leader. It returns a proposal if the caller is a follower that may now join the ISR.
+// The disk read runs without mu, between beginRead and endRead, so a slow read does not block producers.
 func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (FetchResult, *isrProposal) {
 	res := FetchResult{ID: f.ID, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	proposal, upTo, err := p.beginRead(f, caller, &res)
@@ -48,8 +50,11 @@ func (p *Partition) read(f FetchPartition, caller reader, limit readLimit) (Fetc
 	return res, proposal
 }
 
-// beginRead judges the request, takes note of a follower's progress, and fills in what the response tells of the
-// partition. It returns the offset up to which the caller may read.
+// beginRead validates the request, records a follower's position and fills in the offsets of res. It returns the offset
+// at which the read must stop: the high watermark for consumers, and the log end offset for followers.
+//
+// The divergence check must come first. A diverged follower has other records at the same offsets, so its position must
+// not raise the high watermark.
 func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult) (proposal *isrProposal, upTo int64, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -80,14 +85,14 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	return proposal, end, nil
 }
 
-// describe fills in the offsets of the partition. There are no transactions yet, so that everything below the high
-// watermark is stable. Called with mu held.
+// describe fills in the partition's offsets. Transactions are not supported, so the last stable offset equals the high
+// watermark. mu must be held.
 func (p *Partition) describe(res *FetchResult) {
 	res.HighWatermark, res.LastStableOffset, res.LogStartOffset = p.leader.high, p.leader.high, p.log.StartOffset()
 }
 
-// divergence tells whether the caller's log is not a prefix of ours (KIP-595): the leader epoch of its last
-// record ended earlier here, or never was.
+// divergence returns where the caller must truncate, or nil if its log is a prefix of the leader's (KIP-595). The logs
+// diverge if the epoch of the caller's last record is missing here, or ended before the fetch offset.
 func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	epoch, end := p.log.EndOffsetForEpoch(f.LastFetchedEpoch)
 	if epoch == partlog.NoEpoch || end == partlog.NoOffset {
@@ -99,7 +104,8 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	return nil, nil
 }
 
-// recordFollowerFetch takes note of a follower's fetch: its log ends at f.Offset. Called with mu held, as leader.
+// recordFollowerFetch records that a follower's log ends at f.Offset. There is no separate acknowledgement: fetching at
+// an offset confirms all records below it. mu must be held, and this broker must be the leader.
 func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
 	p.leader.setLocalEnd(p.countedEnd())
@@ -119,7 +125,8 @@ func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrPr
 	return &proposal, nil
 }
 
-// endRead makes sure that what was read was the leader's log: after a change of role it may have been cut.
+// endRead checks that the leader epoch did not change during the read. Otherwise the log may have been truncated and
+// rewritten, and the records must be discarded.
 func (p *Partition) endRead(err error, leaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,8 +141,7 @@ func (p *Partition) endRead(err error, leaderEpoch int32) error {
 	return nil
 }
 
-// readFailed takes note of a read that failed. One of a log that was closed meanwhile, or of bytes that are not what they
-// were, says nothing of the disk.
+// readFailed takes the directory offline, unless the log was merely closed or contains a corrupt batch. It returns err.
 func (p *Partition) readFailed(err error) error {
 	if !errors.Is(err, partlog.ErrClosed) && !errors.Is(err, partlog.ErrCorruptBatch) {
 		p.dir.fail(err)

@@ -12,24 +12,22 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// reopenInterval is how often logs are tried again for which no file could be opened.
+// reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors.
 const reopenInterval = 5 * time.Second
 
-// openRetries are the replicas whose logs could not be opened because too many files were open. apply: owned by the goroutine that
-// calls Apply.
+// openRetries lists the replicas that Reopen retries. It is owned by the goroutine that calls Apply.
 type openRetries struct {
 	ids []fsm.PartitionID
 	// tried is when the last attempt was made.
 	tried time.Time
 }
 
-// outOfFiles tells whether an error says that too many files are open, in this process or in the system. That says nothing of the
-// disk, nor of the log.
+// outOfFiles reports whether the process or the system has run out of file descriptors. That is not a disk failure.
 func outOfFiles(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
-// hintFiles adds to such an error how many files there may be, and what to do.
+// hintFiles adds the current limit and the remedy to a "too many open files" error.
 func hintFiles(err error) error {
 	var limit syscall.Rlimit
 	if !outOfFiles(err) || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
@@ -39,8 +37,8 @@ func hintFiles(err error) error {
 		err, limit.Cur, reopenInterval)
 }
 
-// notOpened is the error of a log that did not open. One that was never begun, for want of files, is not told as lost: what is lost
-// is never begun anew.
+// notOpened classifies an error from partlog.Open. If a new log could not be created for lack of file descriptors, the
+// replica is not reported as lost, because that would prevent a later attempt from creating it.
 func notOpened(d *directory, id fsm.PartitionID, err error) error {
 	if outOfFiles(err) {
 		if _, missing := os.Stat(d.strays.PartitionDir(id)); errors.Is(missing, fs.ErrNotExist) {
@@ -50,8 +48,8 @@ func notOpened(d *directory, id fsm.PartitionID, err error) error {
 	return openFailed(d, err)
 }
 
-// Reopen tries again to open logs for which no file could be opened. It is called again and again, on the goroutine that calls
-// Apply.
+// Reopen retries the logs that could not be opened for lack of file descriptors. Call it periodically from the
+// goroutine that calls Apply.
 func (m *Manager) Reopen() {
 	if len(m.openRetries.ids) == 0 || time.Since(m.openRetries.tried) < reopenInterval {
 		return
@@ -59,7 +57,7 @@ func (m *Manager) Reopen() {
 	img, ids := m.applied.Load(), m.openRetries.ids
 	m.openRetries = openRetries{tried: time.Now()}
 	for i, id := range ids {
-		if len(m.openRetries.ids) > 0 { // there is still none
+		if len(m.openRetries.ids) > 0 { // the last attempt failed too, so postpone the others
 			m.openRetries.ids = append(m.openRetries.ids, ids[i:]...)
 			break
 		}
@@ -70,7 +68,7 @@ func (m *Manager) Reopen() {
 	m.cfg.InventoryChanged()
 }
 
-// reopen gives a replica the role that it has by the metadata, unless it got one meanwhile or is ours no more.
+// reopen opens a replica and starts its role, unless it is already open or no longer assigned to this broker.
 func (m *Manager) reopen(id fsm.PartitionID, img *fsm.Image) {
 	topic, known := img.Topic(id.Topic)
 	p, exists := img.Partition(id)

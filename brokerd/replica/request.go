@@ -6,40 +6,40 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Acks of a produce request, as Kafka numbers them.
+// The values of acks in a Produce request.
 const (
 	AcksNone   int16 = 0
 	AcksLeader int16 = 1
 	AcksAll    int16 = -1
 )
 
-// ConsumerReplicaID is the replica id in the fetch of a client.
+// ConsumerReplicaID is the replica id that consumers send in a Fetch request.
 const ConsumerReplicaID int32 = -1
 
-// AppendOptions of Manager.Append.
+// AppendOptions are the options of Manager.Append.
 type AppendOptions struct {
-	// Acks decides whether min.insync.replicas is checked before the append (AcksAll).
+	// Acks is the producer's setting. With AcksAll, Append checks min.insync.replicas first.
 	Acks int16
-	// LeaderEpoch that the caller believes in, -1 not to check.
+	// LeaderEpoch is the leader epoch that the caller expects, or -1 to skip the check.
 	LeaderEpoch int32
-	// Urgent appends may use some of the space that is kept free on a disk that is nearly full.
+	// Urgent allows the append to use part of the reserved space on a nearly full disk.
 	Urgent bool
 }
 
-// Appended tells where an append landed.
+// Appended is the result of an append.
 type Appended struct {
 	ID fsm.PartitionID
-	// LeaderEpoch in which the records were appended.
+	// LeaderEpoch is the epoch in which the records were appended.
 	LeaderEpoch int32
-	// BaseOffset and LastOffset of the records; of a duplicate, those of the first time.
+	// BaseOffset and LastOffset are the offsets of the first and the last record. A duplicate batch gets the offsets of
+	// the original.
 	BaseOffset, LastOffset int64
-	// LogAppendTimeMs is the broker's time if the topic stamps it, else -1.
+	// LogAppendTimeMs is the broker's timestamp if the topic uses LogAppendTime, and otherwise -1.
 	LogAppendTimeMs int64
-	// LogStartOffset of the partition.
-	LogStartOffset int64
+	LogStartOffset  int64
 }
 
-// FetchRequest reads partitions for a consumer or for a follower.
+// FetchRequest is the fetch of a consumer or a follower.
 type FetchRequest struct {
 	// ReplicaID is the follower's broker id, ConsumerReplicaID for a client.
 	ReplicaID int32
@@ -51,7 +51,7 @@ type FetchRequest struct {
 	MinBytes, MaxBytes int
 	// ReadCommitted reads up to the last stable offset.
 	ReadCommitted bool
-	// Partitions in the order in which they are filled.
+	// Partitions are read in this order until MaxBytes is reached.
 	Partitions []FetchPartition
 	// Buffers supplies the memory for the records. If it is nil, Fetch allocates.
 	Buffers Buffers
@@ -60,61 +60,61 @@ type FetchRequest struct {
 // FetchPartition is one partition of a fetch.
 type FetchPartition struct {
 	ID fsm.PartitionID
-	// Offset to read from: of a follower, its log end offset.
+	// Offset is the first offset to read. A follower sends its log end offset.
 	Offset int64
-	// LogStartOffset of a follower's log.
+	// LogStartOffset is the follower's log start offset.
 	LogStartOffset int64
-	// CurrentLeaderEpoch that the caller believes in, -1 not to check.
+	// CurrentLeaderEpoch is the leader epoch that the caller expects, or -1 to skip the check.
 	CurrentLeaderEpoch int32
-	// LastFetchedEpoch is the leader epoch of the record before Offset, -1 if there is none or the caller does not
-	// tell. With it the leader recognises a log that is not a prefix of its own (KIP-595).
+	// LastFetchedEpoch is the leader epoch of the record before Offset, or -1. The leader uses it to detect a diverging
+	// log (KIP-595).
 	LastFetchedEpoch int32
-	// MaxBytes for this partition.
+	// MaxBytes limits the records from this partition.
 	MaxBytes int
 }
 
-// FetchResult is what was read of one partition.
+// FetchResult is the result for one partition of a fetch.
 type FetchResult struct {
 	ID  fsm.PartitionID
 	Err error
-	// HighWatermark, LastStableOffset and LogStartOffset of the partition; -1 if they are not known. They are also
-	// set beside ErrOffsetOutOfRange, so that a follower learns where the log is.
+	// HighWatermark, LastStableOffset and LogStartOffset are -1 if unknown. They are also set with ErrOffsetOutOfRange,
+	// so that a follower can restart at the leader's start offset.
 	HighWatermark, LastStableOffset, LogStartOffset int64
-	// Records are whole record batches; never nil, and owned by the caller.
+	// Records holds whole record batches and is never nil. It is valid until the caller releases FetchRequest.Buffers.
 	Records []byte
-	// Diverging is set when the caller's log parts from the leader's; Records is then empty.
+	// Diverging is set if the caller's log diverges from the leader's. Records is then empty.
 	Diverging *EpochEnd
-	// LeaderID and LeaderEpoch as this broker knows them, -1 if it does not.
+	// LeaderID and LeaderEpoch identify the current leader, or are -1 if unknown.
 	LeaderID, LeaderEpoch int32
 	// inSync is true if the caller is in the ISR and the leader has recorded that its log is up to date.
 	inSync bool
 }
 
-// EpochEnd says that the records of Epoch, or of the greatest leader epoch below it, end before EndOffset. Both are
-// -1 when the log has no such leader epoch.
+// EpochEnd is the end of a leader epoch in a log. Epoch is the highest epoch that is not above the requested one, and
+// EndOffset is the offset after its last record. Both are -1 if the log has no such epoch.
 type EpochEnd struct {
 	Epoch     int32
 	EndOffset int64
 }
 
-// Timestamps with a meaning in ListOffsetQuery, as Kafka numbers them.
+// Special values of ListOffsetQuery.Timestamp, as in Kafka's protocol.
 const (
 	TimestampLatest   int64 = -1
 	TimestampEarliest int64 = -2
 	TimestampMax      int64 = -3
 )
 
-// ListOffsetQuery asks for an offset by time.
+// ListOffsetQuery is a lookup of an offset by timestamp.
 type ListOffsetQuery struct {
-	// CurrentLeaderEpoch that the caller believes in, -1 not to check.
+	// CurrentLeaderEpoch is the leader epoch that the caller expects, or -1 to skip the check.
 	CurrentLeaderEpoch int32
-	// Timestamp in milliseconds since 1970, or one of the Timestamp constants.
+	// Timestamp is in Unix milliseconds, or one of the Timestamp constants.
 	Timestamp int64
-	// ReadCommitted answers TimestampLatest with the last stable offset.
+	// ReadCommitted makes TimestampLatest return the last stable offset.
 	ReadCommitted bool
 }
 
-// ListOffsetResult is the first record at or after the time: -1 in all fields if there is none.
+// ListOffsetResult describes the first record at or after the timestamp. All fields are -1 if there is no such record.
 type ListOffsetResult struct {
 	Offset, Timestamp int64
 	LeaderEpoch       int32

@@ -9,15 +9,15 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// startLineage takes in that a lineage begins, the first after the start of the process or another one. No role of the last
-// lineage outlives it. It returns the metadata that was known before, nil if there was none.
+// startLineage prepares for the first delta after startup or after a restore. It stops all roles and keeps all logs. It
+// returns the previous metadata, or nil.
 func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	m.paused = nil
 	if past == nil {
 		past = m.cfg.Past()
 	}
 	if past != nil && past.Lineage().ID != img.Lineage().ID {
-		m.unconfirmed = true // also if it was confirmed while we did not hear of it
+		m.unconfirmed = true // even if the restore was confirmed while this broker was down
 	}
 	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
 	for _, p := range m.openPartitions() {
@@ -28,11 +28,12 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	return past
 }
 
-// movedSince finds what a restore does not know: the partitions of a broker, now or before, that had other replicas when the
-// last lineage ended than they have by the snapshot that this one began with. They are told with those replicas.
+// movedSince finds this broker's partitions that were reassigned after the restored snapshot was taken, and returns
+// their last known replicas. The newest records are on those brokers, so the controller must wait for their inventories
+// too (ADR 0038).
 func movedSince(past, img *fsm.Image, broker int32) map[fsm.PartitionID][]int32 {
 	if past == nil || past.ClusterID() != img.ClusterID() || !isNewer(past, img.Lineage()) {
-		return nil // in another cluster its brokers will not come
+		return nil // the previous metadata adds nothing, or lists the brokers of another cluster
 	}
 	moved := map[fsm.PartitionID][]int32{}
 	for _, either := range []*fsm.Image{past, img} {
@@ -47,8 +48,8 @@ func movedSince(past, img *fsm.Image, broker int32) map[fsm.PartitionID][]int32 
 	return moved
 }
 
-// isNewer tells whether past has seen more than the snapshot that a lineage began with: it is of the lineage that the snapshot
-// is of and newer, or of another one that began with it, which an adopted broker has left.
+// isNewer reports whether past may contain changes that the restored snapshot lacks. That is the case if past is a
+// later state of the snapshot's lineage, or belongs to another restore of that lineage.
 func isNewer(past *fsm.Image, now fsm.Lineage) bool {
 	if len(now.Ancestors) == 0 || past.Lineage().ID == now.ID {
 		return false
@@ -60,14 +61,14 @@ func isNewer(past *fsm.Image, now fsm.Lineage) bool {
 	return len(was.Ancestors) > 0 && was.Ancestors[len(was.Ancestors)-1].UUID == parent.UUID
 }
 
-// watchConfirmation lets no stray be purged while the metadata is not confirmed (I22). With the confirmation the age of
-// all strays begins to count: what a restore took away nobody may have missed until then.
+// watchConfirmation handles `skiff quorum confirm`. It resumes the paused followers and resets the age of all strays,
+// so that the operator has the full retention time to notice a topic that the restore dropped (I22).
 func (m *Manager) watchConfirmation(past, img *fsm.Image) {
 	if !img.Confirmed() || past != nil && !past.Confirmed() {
 		m.unconfirmed = true
 	}
 	if past == nil {
-		m.purgeSoon() // the disk may have been full when the last process ended
+		m.purgeSoon() // the previous process may have exited because the disk was full
 	}
 	if !m.unconfirmed || !img.Confirmed() {
 		return
@@ -79,8 +80,9 @@ func (m *Manager) watchConfirmation(past, img *fsm.Image) {
 	}
 }
 
-// maybePause leaves the log of a follower as it is while the metadata is not confirmed, if its leader was elected without it and has
-// less: to follow would cut what only this log has (I22). Whoever turns back and restores anew finds it whole.
+// maybePause keeps a follower from fetching during an unconfirmed restore, if the leader was elected without it and has
+// a shorter log. It reports whether it did. Fetching would truncate records that only this replica has, and the
+// operator may still repeat the restore to keep them (I22).
 func (m *Manager) maybePause(p *Partition, img *fsm.Image) bool {
 	e, ok := img.RecoveryElection(p.id)
 	if img.Confirmed() || !ok || !slices.Contains(e.Missing, m.cfg.NodeID) || !exceeds(p.log, e) {
@@ -92,13 +94,13 @@ func (m *Manager) maybePause(p *Partition, img *fsm.Image) bool {
 	return true
 }
 
-// exceeds tells whether a log has more than the elected one had, and nothing that was written since.
+// exceeds reports whether log is longer than the elected leader's log was, and has no records from after the election.
 func exceeds(log *partlog.Log, e *fsm.RecoveryElection) bool {
 	epoch := log.LastRecordEpoch()
 	return epoch < e.LeaderEpoch && (epoch > e.LastLeaderEpoch || epoch == e.LastLeaderEpoch && log.EndOffset() > e.LogEndOffset)
 }
 
-// resumePaused has the logs that were spared follow their leaders after all.
+// resumePaused starts fetching for the followers that maybePause held back.
 func (m *Manager) resumePaused() {
 	for _, p := range m.paused {
 		p.mu.Lock()

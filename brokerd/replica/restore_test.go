@@ -15,7 +15,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// restoredImage is the first image of a lineage that begins with the story's image.
+// restoredImage returns the image that a restore of the current metadata would produce.
 func (s *testManager) restoredImage() *fsm.Image {
 	s.t.Helper()
 	img, err := fsm.StartLineage(s.img, fsm.LineageParams{ClusterID: s.img.ClusterID(), UUID: fsm.UUID{15: 77}})
@@ -25,7 +25,7 @@ func (s *testManager) restoredImage() *fsm.Image {
 	return img
 }
 
-// follow gives the manager the first image of another lineage, as a whole.
+// follow applies the first image of a new lineage.
 func (s *testManager) follow(img *fsm.Image) {
 	s.t.Helper()
 	s.img = img
@@ -46,7 +46,7 @@ func (s *testManager) empty() *fsm.Image {
 	return empty
 }
 
-// elect ends the wait of a partition in favour of broker 1, which has registered again.
+// elect registers broker 1 again and makes it the leader of a partition that is waiting for inventories.
 func (s *testManager) elect(id fsm.PartitionID, leaderEpoch int32) {
 	s.t.Helper()
 	leader, waits, fenced, epoch := int32(1), false, false, s.img.NextOffset()
@@ -69,8 +69,7 @@ func (s *testManager) confirm() {
 	s.write(&metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}})
 }
 
-// TestNoRoleOutlivesItsLineage restores a snapshot that is older than the roles: even a leader epoch that the last lineage
-// had passed long ago ends them.
+// A restore stops every role, even if the restored epochs are lower than the ones the broker has seen.
 func TestNoRoleOutlivesItsLineage(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)
@@ -81,7 +80,7 @@ func TestNoRoleOutlivesItsLineage(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.mu.Lock()
-	p.leaderEpoch, p.partitionEpoch = 1<<20, 1<<20 // what the last lineage knew
+	p.leaderEpoch, p.partitionEpoch = 1<<20, 1<<20 // the epochs before the restore
 	p.mu.Unlock()
 	s.follow(saved)
 	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNotLeaderOrFollower) {
@@ -104,8 +103,7 @@ func TestNoRoleOutlivesItsLineage(t *testing.T) {
 	}
 }
 
-// TestARestoredClusterPurgesNothingUntilItIsConfirmed keeps what it took away, whatever its age (I22); from the confirmation
-// on the age counts.
+// Strays of any age are kept until the restore is confirmed (I22). Their retention time starts then.
 func TestARestoredClusterPurgesNothingUntilItIsConfirmed(t *testing.T) {
 	s := newTestManager(t)
 	saved := s.restoredImage()
@@ -131,7 +129,7 @@ func TestARestoredClusterPurgesNothingUntilItIsConfirmed(t *testing.T) {
 	}
 }
 
-// TestAConfirmationThatWasMissedCountsFromTheStart lets a broker start that was down when its lineage was confirmed.
+// The broker was down when the restore was confirmed, so the retention time of strays starts at its next startup.
 func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
 	s := newTestManager(t)
 	saved := s.restoredImage()
@@ -156,8 +154,7 @@ func TestAConfirmationThatWasMissedCountsFromTheStart(t *testing.T) {
 	}
 }
 
-// TestAStrayAlwaysRecordsItsTopic: by a deletion, by a new lineage, and by a start that only has what the last
-// process left.
+// The test covers strays from a deletion, from a restore, and from a startup with only the previous process's metadata.
 func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 	for name, take := range map[string]func(s *testManager, id fsm.PartitionID, saved *fsm.Image){
 		"a deletion":    func(s *testManager, id fsm.PartitionID, _ *fsm.Image) { s.remove(id) },
@@ -208,7 +205,7 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 	}
 }
 
-// TestAnUndeletedReplicaIsRestoredBeforeItIsReported gives the broker a partition that awaits inventories.
+// The broker is assigned a partition that is waiting for inventories, and has a stray of it.
 func TestAnUndeletedReplicaIsRestoredBeforeItIsReported(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)
@@ -231,7 +228,7 @@ func TestAnUndeletedReplicaIsRestoredBeforeItIsReported(t *testing.T) {
 	}
 }
 
-// TestASteadyInventoryIsShort leaves out the logs that have a leader, but for those that are asked for.
+// Normally an inventory omits logs that have a leader, unless the caller requests them.
 func TestASteadyInventoryIsShort(t *testing.T) {
 	s := newTestManager(t)
 	s.append(s.create(1))
@@ -245,9 +242,9 @@ func TestASteadyInventoryIsShort(t *testing.T) {
 	}
 }
 
-// TestAReassignmentAfterTheSnapshotIsReported: the metadata is that of before a partition was moved to this broker, which puts
-// its log away, says where it was moved to, and takes it back when it becomes a replica that leaves. While a directory is
-// offline that may have the log, no empty one stands for it.
+// The snapshot predates a reassignment to this broker. The broker moves the log to stray/ and reports the reassignment.
+// It restores the log when the controller adds it as a leaving replica. It must not create an empty log while a
+// directory is offline.
 func TestAReassignmentAfterTheSnapshotIsReported(t *testing.T) {
 	s := newTestManagerWith(t, 2)
 	id := s.create(1)
@@ -286,7 +283,7 @@ func TestAReassignmentAfterTheSnapshotIsReported(t *testing.T) {
 	}
 }
 
-// TestAnOutdatedBrokerReportsNoReassignment: it was away when the partition was moved, before the snapshot was taken.
+// The broker's metadata is older than the snapshot, so its replica list must not be reported.
 func TestAnOutdatedBrokerReportsNoReassignment(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)

@@ -8,8 +8,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog"
 )
 
-// retain deletes segments that the topic's retention no longer keeps, never at or above the high watermark. Without
-// cleanup.policy=delete there is no retention, and segments go when they are below the log's start.
+// retain deletes the segments that exceed retention.ms or retention.bytes, but never records at or above the high
+// watermark. If cleanup.policy does not include delete, it only deletes segments below the log start offset.
 //
 // Retention also pauses while the metadata is not trusted (I22). For example, a restored snapshot may have a shorter
 // retention.ms than the topic had when the quorum was lost.

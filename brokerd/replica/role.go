@@ -8,34 +8,37 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// noEpoch stands for a broker epoch or leader epoch that is not known, as in Kafka's protocol.
+// noEpoch means that a broker epoch or leader epoch is unknown, as in Kafka's protocol.
 const noEpoch = -1
 
-// view is what a leader must know of the world to judge its followers. Callers build one for each call, so
-// that the role itself has neither clock nor metadata.
+// view is the time and the metadata that a leader needs for one decision. Passing them in keeps the leader
+// deterministic, so tests and the simulator can control both.
 type view struct {
 	now time.Time
 	lag time.Duration // replica.lag.time.max.ms
 	// minISR is min.insync.replicas as configured; see leader.effectiveMinISR.
 	minISR int
-	// member tells the registered broker epoch of a broker and whether it is unfenced and not shutting down.
+	// member returns a broker's registered epoch, and whether it is active (unfenced and not shutting down).
 	member func(broker int32) (brokerEpoch int64, active bool)
-	// directoryOnline tells whether a broker serves a log directory of its own. Nil means that all do.
+	// directoryOnline reports whether a broker's log directory is online. If it is nil, all are.
 	directoryOnline func(broker int32, directory fsm.UUID) bool
 }
 
-// progress is what a leader knows of one follower in its leader epoch, from the follower's fetches alone.
+// progress is the leader's record of one follower's fetches in the current leader epoch.
 type progress struct {
-	end         int64     // its log end offset; -1 until it fetched in this leader epoch
-	start       int64     // its log start offset; -1 until it fetched
-	brokerEpoch int64     // carried in its last fetch; noEpoch until then
-	caughtUp    time.Time // the last moment at which it had everything we had; zero if never
-	fetched     time.Time // its last fetch
-	leaderEnd   int64     // our log end offset at its last fetch
+	end         int64     // log end offset; -1 before the first fetch
+	start       int64     // log start offset; -1 before the first fetch
+	brokerEpoch int64     // broker epoch of the last fetch; noEpoch before the first
+	caughtUp    time.Time // when the follower last had all of the leader's records; zero if never
+	fetched     time.Time // time of the last fetch
+	leaderEnd   int64     // the leader's log end offset at the last fetch
 }
 
-// recordFetch records a fetch at offset. A follower that reaches what was our end at its previous fetch was caught up
-// at that previous fetch: under steady writes it would otherwise never be seen caught up (Kafka's Replica).
+// recordFetch updates the progress, like Kafka's Replica.updateFetchStateOrThrow.
+//
+// Under steady writes, a healthy follower never reaches the current log end. For example, the log ends at 100 at one
+// fetch, and at 110 when the follower returns with offset 100. The follower then counts as caught up at the time of the
+// earlier fetch.
 func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) {
 	switch {
 	case f.offset >= leaderEnd:
@@ -47,7 +50,7 @@ func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) 
 	p.fetched, p.leaderEnd = now, leaderEnd
 }
 
-// withinLag tells whether the follower is or lately was caught up.
+// withinLag reports whether the follower is caught up now, or was within replica.lag.time.max.ms.
 func (p *progress) withinLag(leaderEnd int64, v view) bool {
 	return p.end == leaderEnd || (!p.caughtUp.IsZero() && v.now.Sub(p.caughtUp) <= v.lag)
 }
@@ -59,44 +62,44 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// committed is a partition as the metadata has it, as far as its leader cares.
+// committed is the part of a partition's metadata that the leader needs.
 type committed struct {
 	replicas, isr []int32
-	// directories of the replicas in their order; empty when none is known.
+	// directories is parallel to replicas, or empty if none is assigned.
 	directories    []fsm.UUID
 	partitionEpoch int32
 }
 
-// leader is the state of a partition's leader in one leader epoch (I14). It is pure: no clock, lock or I/O.
-// The shell around it, Partition, guards it with its mutex.
+// leader is the state of a partition's leader in one leader epoch (I14). It has no clock, lock or I/O. Partition.mu
+// guards it.
 type leader struct {
 	self        int32
 	leaderEpoch int32
 	// epochStart is the log end offset at which this leader epoch began.
 	epochStart int64
 	replicas   []int32
-	// directories of replicas, side by side with them; empty when none is known.
+	// directories is parallel to replicas, or empty if none is assigned.
 	directories []fsm.UUID
 	isr         isrState
-	// followers has an entry for each replica but self.
+	// followers has an entry for every replica except this broker.
 	followers map[int32]*progress
-	// end is the offset below which this broker's own records count: its log end offset, or, where each batch
-	// is flushed before it is answered, the end of what is flushed.
+	// end is the leader's own limit for the high watermark; see Partition.countedEnd.
 	end int64
-	// high is the high watermark. Invariant (I12): at most the end of every member of isr.maximal; never falls.
+	// high is the high watermark. Invariant (I12): it never decreases, and every member of the maximal ISR has reached
+	// it.
 	high int64
 }
 
-// newLeader starts a leader epoch at the log end offset end. Nothing is known of the followers' logs yet; those
-// in the ISR get a full lag window before they can be wished out.
+// newLeader starts a leader epoch at the log end offset end. The followers' offsets are unknown until they fetch. ISR
+// members get the full lag time to do so before they can be removed.
 func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.Time) *leader {
 	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, end: end, high: high, followers: map[int32]*progress{}}
 	l.commit(c, now)
 	return l
 }
 
-// commit takes a committed state of the partition in the same leader epoch. A wish that was out dies: it was
-// based on an older partition epoch.
+// commit applies committed metadata in the same leader epoch. It discards a pending proposal, which the controller can
+// no longer accept because its partition epoch is outdated.
 func (l *leader) commit(c committed, now time.Time) {
 	wasISR := l.isr
 	l.isr = committedISR(c.isr, c.partitionEpoch)
@@ -121,17 +124,17 @@ func (l *leader) commit(c committed, now time.Time) {
 	}
 }
 
-// followerFetch is the part of a follower's Fetch that tells its state.
+// followerFetch is the state that a follower reports in a Fetch request.
 type followerFetch struct {
 	broker      int32
 	brokerEpoch int64 // noEpoch from a broker that is not registered
-	offset      int64 // its log end offset
+	offset      int64 // the follower's log end offset
 	logStart    int64
 }
 
-// recordFetch takes note of a follower's fetch. It refuses a broker that is no replica, and a fetch of an earlier
-// incarnation than one already seen (I19): an old process's request must not count for the new one. Unlike Kafka
-// (KIP-903) it also refuses a fetch without a broker epoch, which could be of any incarnation: every follower sends one.
+// recordFetch records a follower's position. It rejects brokers that are not replicas, and outdated broker epochs
+// (I19). A delayed fetch from before a restart could otherwise confirm records that the restarted broker has lost
+// (KIP-903). Unlike Kafka, it also rejects a fetch without a broker epoch.
 func (l *leader) recordFetch(f followerFetch, v view) error {
 	p, ok := l.followers[f.broker]
 	if !ok {
@@ -153,7 +156,7 @@ func (l *leader) inISRAt(id int32, offset int64) bool {
 	return ok && p.end == offset && l.isr.has(id)
 }
 
-// startOf returns the log start offset that a follower reported last, -1 if it did not yet.
+// startOf returns the log start offset that a follower last reported, or -1.
 func (l *leader) startOf(id int32) int64 {
 	if p, ok := l.followers[id]; ok {
 		return p.start
@@ -161,9 +164,8 @@ func (l *leader) startOf(id int32) int64 {
 	return -1
 }
 
-// lowWatermark returns the smallest log start offset of the live replicas; start is that of this broker. Only what is below
-// it stays deleted whichever of them leads next. A member of the ISR counts even if it is shutting down, because it may
-// still be elected.
+// lowWatermark returns the smallest log start offset of the live replicas, given the leader's own. Records below it
+// stay deleted after any failover. An ISR member counts even while it shuts down, because it can still be elected.
 func (l *leader) lowWatermark(start int64, v view) int64 {
 	maximal := l.isr.maximal()
 	for id, p := range l.followers {
@@ -177,31 +179,31 @@ func (l *leader) lowWatermark(start int64, v view) int64 {
 	return start
 }
 
-// isrProposal is an ISR that the leader asks the controller for (Kafka's AlterPartition).
+// isrProposal is an ISR change that the leader requests from the controller (Kafka's AlterPartition).
 type isrProposal struct {
 	leaderEpoch, partitionEpoch int32
 	isr                         []isrMember
-	// grows tells whether a follower joins; otherwise members leave.
+	// grows is true if the proposal adds a follower, and false if it removes some.
 	grows bool
 }
 
-// isrMember is a broker with the broker epoch under which it fetched, noEpoch if it did not yet.
+// isrMember is a broker and the broker epoch of its last fetch, or noEpoch if it has not fetched.
 type isrMember struct {
 	broker      int32
 	brokerEpoch int64
 }
 
-// eligible tells whether the metadata lets a follower join the ISR: active, its log in a directory that is online, and the
-// broker epoch in its fetches is the registered one, so that a process that lost its log cannot be counted for what its
-// predecessor had.
+// eligible reports whether a follower may join the ISR. It must be active (KIP-841), its directory must be online, and
+// it must fetch with its registered broker epoch. The last rule keeps a broker that restarted with an empty disk from
+// joining with its old position.
 func (l *leader) eligible(id int32, v view) bool {
 	registered, active := v.member(id)
 	seen := l.followers[id].brokerEpoch
 	return active && (seen == noEpoch || seen == registered) && l.directoryOnline(id, v)
 }
 
-// directoryOnline tells whether the directory that a replica is in is online, as far as the metadata knows. The high watermark would
-// else wait, for as long as a follower may be late, for one whose disk has just failed.
+// directoryOnline reports whether a replica's directory is online in the metadata. Without this check, the high
+// watermark would wait the whole lag time for a follower whose disk has just failed.
 func (l *leader) directoryOnline(id int32, v view) bool {
 	i := slices.Index(l.replicas, id)
 	if v.directoryOnline == nil || i < 0 || i >= len(l.directories) {
@@ -210,8 +212,9 @@ func (l *leader) directoryOnline(id int32, v view) bool {
 	return v.directoryOnline(id, l.directories[i])
 }
 
-// maybeExpand wishes a follower into the ISR if it is not in it, may be, and has every record below the high
-// watermark and the start of this leader epoch.
+// maybeExpand proposes to add an eligible follower that has caught up to the high watermark. The follower must also
+// have reached the start of this leader epoch: a new leader's high watermark can be below records that the previous
+// leader already acknowledged (KAFKA-7128).
 func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 	p, ok := l.followers[id]
 	if !ok || l.isr.pending() || l.isr.has(id) {
@@ -224,7 +227,7 @@ func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 	return l.pendingProposal(), true
 }
 
-// maybeShrink wishes out every member that has not been caught up for the lag time.
+// maybeShrink proposes to remove all ISR members that have lagged for longer than replica.lag.time.max.ms.
 func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	if l.isr.pending() {
 		return isrProposal{}, false
@@ -242,7 +245,7 @@ func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	return l.pendingProposal(), true
 }
 
-// pendingProposal writes the wish that is out.
+// pendingProposal builds the proposal for the pending ISR.
 func (l *leader) pendingProposal() isrProposal {
 	proposal := isrProposal{leaderEpoch: l.leaderEpoch, partitionEpoch: l.isr.partitionEpoch, grows: l.isr.phase == isrPendingExpand}
 	for _, id := range l.isr.proposed {
@@ -255,29 +258,30 @@ func (l *leader) pendingProposal() isrProposal {
 	return proposal
 }
 
-// isPending tells whether w is the wish that is out.
+// isPending reports whether proposal is the pending one.
 func (l *leader) isPending(proposal isrProposal) bool {
 	return l.isr.pending() && l.isr.partitionEpoch == proposal.partitionEpoch && l.leaderEpoch == proposal.leaderEpoch
 }
 
-// dropProposal drops the wish w if it is still the one that is out.
+// dropProposal discards proposal if it is still pending.
 func (l *leader) dropProposal(proposal isrProposal) {
 	if l.isPending(proposal) {
 		l.isr = l.isr.revert()
 	}
 }
 
-// follower is the state of a replica that copies another broker's log, or waits for a leader.
+// follower is the state of a replica that replicates from the leader, or waits for one to be elected.
 type follower struct {
-	// leaderID is the broker to copy, or -1 while the partition has none.
+	// leaderID is the broker to fetch from, or -1 if the partition has no leader.
 	leaderID    int32
 	leaderEpoch int32
-	// high is what the leader said of its high watermark, as far as our log goes. Never falls in a leader epoch
-	// but for truncation, which the leader's epoch history demands (I12, I17).
+	// high is the leader's high watermark, limited to the local log end offset. Only truncation lowers it (I12, I17).
+	// It becomes the initial high watermark if this replica is elected.
 	high int64
 }
 
-// updateHigh takes the leader's high watermark from a fetch after which our log ends at end.
+// updateHigh applies the high watermark from a Fetch response, given the local log end offset. It reports whether the
+// local high watermark advanced.
 func (f *follower) updateHigh(leaderHigh, end int64) bool {
 	high := min(leaderHigh, end)
 	if high <= f.high {
@@ -287,5 +291,5 @@ func (f *follower) updateHigh(leaderHigh, end int64) bool {
 	return true
 }
 
-// truncated tells that the log now ends at end.
+// truncated lowers the high watermark to the new log end offset if necessary.
 func (f *follower) truncated(end int64) { f.high = min(f.high, end) }

@@ -106,7 +106,7 @@ func TestFetchOfAnEarlierIncarnationIsRefused(t *testing.T) {
 	}
 }
 
-// TestFetchWithoutABrokerEpochCountsForNothing lets a follower fetch that is not registered: its incarnation is not known.
+// Without a broker epoch, a fetch could come from an earlier incarnation of the follower.
 func TestFetchWithoutABrokerEpochCountsForNothing(t *testing.T) {
 	l := ledBy1(1, 2)
 	mustFetch(t, l, fetchAt(2, 90), at(1))
@@ -142,7 +142,7 @@ func TestNewLeaderGivesAFullLagWindow(t *testing.T) {
 
 func TestFollowerUnderSteadyWritesStaysInSync(t *testing.T) {
 	l := ledBy1(1, 2)
-	for s := 1; s < 120; s++ { // each fetch reaches what was the end at the fetch before
+	for s := 1; s < 120; s++ { // each fetch reaches the log end offset of the previous fetch
 		mustFetch(t, l, fetchAt(2, l.end), at(s))
 		l.setLocalEnd(l.end + 10)
 		if _, ok := l.maybeShrink(at(s)); ok {
@@ -182,7 +182,7 @@ func TestFollowerHighWatermarkFallsOnlyByTruncation(t *testing.T) {
 	}
 }
 
-// TestHighWatermarkIgnoresAReplicaInAFailedDirectory: it has left the ISR, was in time a moment ago, and its broker lives.
+// The follower has left the ISR, but it was recently caught up and its broker is still active.
 func TestHighWatermarkIgnoresAReplicaInAFailedDirectory(t *testing.T) {
 	well, bad := fsm.UUID{15: 200}, fsm.UUID{15: 201}
 	l := newLeader(1, 5, committed{replicas: []int32{1, 2, 3}, isr: []int32{1, 2, 3}, directories: []fsm.UUID{well, well, bad}, partitionEpoch: 9}, 100, 80, epochZero)

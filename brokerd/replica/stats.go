@@ -2,7 +2,7 @@ package replica
 
 import "sync/atomic"
 
-// counters count since the start of the process.
+// counters holds the totals since the process started.
 type counters struct {
 	batches, bytesIn, appendErrors    atomic.Int64
 	bytesCopied, truncations          atomic.Int64
@@ -19,7 +19,7 @@ func (c *counters) appended(bytes int, err error) {
 	c.bytesIn.Add(int64(bytes))
 }
 
-// altered counts a granted wish by whether the ISR has grown or shrunk in it.
+// altered counts an accepted ISR proposal.
 func (c *counters) altered(proposal isrProposal) {
 	if proposal.grows {
 		c.isrExpands.Add(1)
@@ -28,27 +28,27 @@ func (c *counters) altered(proposal isrProposal) {
 	}
 }
 
-// Stats are the manager's figures of this moment. Counters count since the start of the process.
+// Stats holds the values for the broker's metrics. Counters start at zero when the process starts.
 type Stats struct {
-	// Partitions held here, of which Led and Followed have that role; Failed serve nothing, among them those
-	// that could not be opened and are not held.
+	// Partitions counts the open replicas, and Led and Followed count them by role. Failed counts the replicas that
+	// cannot serve requests, including those that could not be opened.
 	Partitions, Led, Followed, Failed int
-	// UnderReplicated are led here with an ISR smaller than the replicas, UnderMinISR with one smaller than
-	// min.insync.replicas.
+	// UnderReplicated counts the led partitions with a replica outside the ISR. UnderMinISR counts those whose ISR is
+	// smaller than min.insync.replicas.
 	UnderReplicated, UnderMinISR int
-	// DirectoriesOffline is how many log directories are.
+	// DirectoriesOffline is the number of failed log directories.
 	DirectoriesOffline int
 	// Batches and BytesIn were appended as leader, BytesCopied as follower.
 	Batches, BytesIn, BytesCopied int64
 	// AppendErrors, Truncations, FetchErrors, ISRExpands and ISRShrinks count events.
 	AppendErrors, Truncations, FetchErrors, ISRExpands, ISRShrinks int64
-	// Cleanings of compacted logs, and the bytes by which they made them smaller. Uncleanable are the partitions here whose
-	// log cannot be compacted.
+	// Cleanings counts compactions, and BytesCleaned the bytes they removed. Uncleanable is the number of logs that
+	// cannot be compacted.
 	Cleanings, BytesCleaned int64
 	Uncleanable             int
 }
 
-// Stats counts.
+// Stats returns the current values. It briefly locks every partition.
 func (m *Manager) Stats() Stats {
 	c := &m.counters
 	s := Stats{

@@ -10,8 +10,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// removeReplica closes a replica that the metadata no longer gives us and moves it to the strays. Past is the metadata that
-// still knew its topic.
+// removeReplica closes a replica that is no longer assigned to this broker and moves it to stray/. Kafka deletes it
+// after a minute; keeping it allows a mistaken deletion to be undone. past is the metadata that still contains the
+// topic.
 func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	m.fetchers.release(id)
 	m.inventory.savedLate(id, false)
@@ -33,8 +34,8 @@ func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 	m.moveToStray(p.dir, id, past, img)
 }
 
-// removeUnassigned looks, once at the beginning of a lineage, for replicas here that the metadata does not give us: those
-// that are held, and those that are only on disk.
+// removeUnassigned moves all local replicas that img does not assign to this broker to stray/. It runs after startup
+// and after a restore, because the first delta does not list removals.
 func (m *Manager) removeUnassigned(past, img *fsm.Image) {
 	for _, p := range m.openPartitions() {
 		if !isReplica(img, p.id, m.cfg.NodeID) {
@@ -46,7 +47,7 @@ func (m *Manager) removeUnassigned(past, img *fsm.Image) {
 	}
 }
 
-// removeUnassignedIn puts away what is only on disk, in one directory.
+// removeUnassignedIn handles the unassigned logs in one directory that are not open.
 func (m *Manager) removeUnassignedIn(d *directory, past, img *fsm.Image) {
 	ids, err := d.strays.Partitions()
 	if err != nil {
@@ -65,14 +66,14 @@ func (m *Manager) removeUnassignedIn(d *directory, past, img *fsm.Image) {
 	}
 }
 
-// isReplica tells whether the metadata gives a replica to a broker.
+// isReplica reports whether img assigns a replica of the partition to broker.
 func isReplica(img *fsm.Image, id fsm.PartitionID, broker int32) bool {
 	p, ok := img.Partition(id)
 	return ok && slices.Contains(p.Replicas, broker)
 }
 
-// recoverLog leaves a log on disk that nobody holds as a clean stop leaves it, so that a stray says where it ends. One that
-// cannot be opened is put away as it is.
+// recoverLog opens and closes a log that was not closed cleanly, so that the stray's end offset can be read without a
+// scan. A log that cannot be opened is left unchanged.
 func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
 	if s, err := partlog.Inspect(m.cfg.Log.FS, d.strays.PartitionDir(id)); err == nil && s.Clean {
 		return
@@ -84,8 +85,8 @@ func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
 	m.logIfError("a replica that is not ours any more cannot be opened; it is put away as it is", err)
 }
 
-// moveToStray moves a closed replica to the strays, unless the metadata is in doubt or its directory is offline: then it stays
-// where it is until the next start looks again.
+// moveToStray moves a closed log to stray/. If the directory is offline or the metadata failed validation (I22), the
+// log stays in place until the next start.
 func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
 	if d.err() != nil {
 		m.logger.Warn("a replica is no longer ours, but its directory is offline: it stays there", "topic_id", id.Topic, "partition", id.Partition, "directory", d.Path)
@@ -108,7 +109,8 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	m.logger.Info("a replica is no longer ours and was put away", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "to", to, "metadata_offset", img.AppliedOffset())
 }
 
-// purgeStrays removes strays that are old, or that there is no space for.
+// purgeStrays deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is
+// unconfirmed or invalid (I22).
 func (m *Manager) purgeStrays(now time.Time) error {
 	if img := m.image.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
 		return nil

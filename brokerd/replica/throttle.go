@@ -9,17 +9,18 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// throttleDebtMax bounds how long a throttled replica waits after a copy that was larger than the rate allows. Kafka measures the
-// rate over about as long (replication.quota.window.num).
+// throttleDebtMax limits the delay after one large transfer. Kafka measures the rate over a similar window
+// (replication.quota.window.num).
 const throttleDebtMax = 10 * time.Second
 
-// throttle bounds how many bytes a second are copied of the partitions that an operator named, usually because they are being moved
-// (KIP-73). A copy is not cut: after a large one the next waits for longer.
+// throttle limits the replication rate of the replicas that an operator has listed, usually during a reassignment
+// (KIP-73). The size of a response is not known in advance, so a large transfer delays the next one instead of being
+// split.
 type throttle struct {
 	mu sync.Mutex
-	// mu guards the following. rate is in bytes a second.
+	// mu guards the following. rate is in bytes per second.
 	rate int64
-	// next is when the next copy may begin. It lies up to a second in the past, so that a second's worth may be copied at once.
+	// next is when the next transfer may start. It can be up to one second in the past, which allows a burst.
 	next time.Time
 }
 
@@ -29,14 +30,14 @@ func (t *throttle) set(rate int64) {
 	t.rate = rate
 }
 
-// delay returns how long the next copy has to wait, at most 0 if it may begin now.
+// delay returns how long the next transfer must wait. Zero or less means that it may start now.
 func (t *throttle) delay(now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.next.Sub(now)
 }
 
-// record counts bytes that were copied.
+// record accounts for a completed transfer.
 func (t *throttle) record(bytes int, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,22 +54,22 @@ func (t *throttle) record(bytes int, now time.Time) {
 	}
 }
 
-// readThrottles reads the rates of this broker.
+// readThrottles loads this broker's leader and follower rates from the dynamic configs.
 func (m *Manager) readThrottles(img *fsm.Image) {
 	static := m.cfg.Static.On(m.cfg.NodeID)
 	m.sending.set(topicconfig.ServerNumber(img, static, topicconfig.LeaderThrottledRate))
 	m.receiving.set(topicconfig.ServerNumber(img, static, topicconfig.FollowerThrottledRate))
 }
 
-// throttledFor reports whether what a broker fetches of a partition that we lead counts for the leader's rate. Replicas in the ISR are
-// never throttled: they would leave it.
+// throttledFor reports whether leader.replication.throttled.rate applies to a follower's fetch. ISR members are never
+// throttled, because that would delay producers and could push them out of the ISR.
 func (p *Partition) throttledFor(follower int32) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leader != nil && p.settings.LeaderThrottled.Has(p.id.Partition, p.leader.self) && !p.leader.isr.has(follower)
 }
 
-// throttledHere reports whether what we copy of a partition counts for the follower's rate.
+// throttledHere reports whether follower.replication.throttled.rate applies to the local replica.
 func (m *Manager) throttledHere(p *Partition) bool {
 	p.mu.Lock()
 	named := p.settings.FollowerThrottled.Has(p.id.Partition, m.cfg.NodeID)

@@ -18,7 +18,7 @@ func (s *testManager) set(resource fsm.ConfigResource, key, value string) {
 	}}})
 }
 
-// TestThrottledReplicasAreCopiedSlowly, by the leader that sends and by the follower that receives, unless they are in the ISR.
+// Both the leader and the follower throttle, except for replicas in the ISR.
 func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	s := newTestManager(t)
 	id := s.replicated(1)
@@ -64,7 +64,7 @@ func TestThrottledReplicasAreCopiedSlowly(t *testing.T) {
 	}
 }
 
-// TestAThrottleKeepsItsRate, and waits no longer than 10 s for a copy that was too large.
+// The test also checks that one large transfer delays the next by at most 10 s.
 func TestAThrottleKeepsItsRate(t *testing.T) {
 	var throttled throttle
 	throttled.set(1000)

@@ -2,12 +2,13 @@ package replica
 
 import "fmt"
 
-// truncationPoint is where a follower cuts its log when the leader answered that it diverges: the leader's records
-// of leader epoch diverging.Epoch, or of the greatest below, end at diverging.EndOffset. own tells the same of the
-// follower's log, which ends at end; it answers (-1, -1) if it knows no such leader epoch. KIP-595, KIP-279.
+// truncationPoint returns the offset to which a follower truncates after the leader reported a diverging epoch
+// (KIP-101, KIP-279). own looks up the end of an epoch in the follower's log, or returns (-1, -1). end is the
+// follower's log end offset.
 //
-// When the follower has nothing of the leader's epoch it cuts to the end of the greatest epoch below and asks
-// again: where the two logs part is still not known, only that it is not later.
+// Truncation may take several rounds. For example, the leader has epochs 1 and 3, and the follower has 1, 2 and 4. The
+// leader reports the end of epoch 3, which the follower lacks, so the follower truncates to the end of its epoch 2. The
+// next fetch returns the end of epoch 1, which both have.
 func truncationPoint(diverging EpochEnd, own func(leaderEpoch int32) (int32, int64), end int64) int64 {
 	ownEpoch, ownEnd := own(diverging.Epoch)
 	switch {
@@ -20,8 +21,8 @@ func truncationPoint(diverging EpochEnd, own func(leaderEpoch int32) (int32, int
 	}
 }
 
-// truncate cuts a follower's log where it parts from the leader's. Cutting below the high watermark is right only
-// after an unclean election, and is never done silently (I17).
+// truncate removes the diverging end of a follower's log. It reaches below the high watermark only after an unclean
+// election, and the caller logs that (I17).
 func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	to := truncationPoint(diverging, p.log.EndOffsetForEpoch, end)
@@ -29,7 +30,8 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 		return truncation{from: end, to: to, high: high}, p.restartAt(to)
 	}
 	if to < p.log.CleanedOffset() {
-		// Only after an unclean election. Records below were compacted away because of some that go now: the leader has them.
+		// This happens only after an unclean election. Compaction removed older values in favour of records that are
+		// now being truncated, so the follower must fetch the whole log again.
 		start := p.log.StartOffset()
 		return truncation{from: end, to: start, high: high}, p.restartAt(start)
 	}
@@ -44,7 +46,7 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 	return truncation{from: end, to: p.log.EndOffset(), high: high}, nil
 }
 
-// restartAt drops the log: the leader no longer has the record that would be next.
+// restartAt deletes all records and continues with an empty log at offset.
 func (p *Partition) restartAt(offset int64) error {
 	if err := p.log.TruncateFullyAndStartAt(offset); err != nil {
 		return fmt.Errorf("restart %s at %d: %w: %w", p.name(), offset, ErrStorage, err)
@@ -57,11 +59,11 @@ func (p *Partition) restartAt(offset int64) error {
 	return nil
 }
 
-// truncation tells what a truncation took, for the log.
+// truncation records the log end offset before and after a truncation, and the high watermark before it.
 type truncation struct{ from, to, high int64 }
 
-// none tells whether nothing was cut.
+// none reports whether the log end offset is unchanged.
 func (t truncation) none() bool { return t.from == t.to }
 
-// belowHigh tells whether records went that had been below the high watermark.
+// belowHigh reports whether committed records were removed.
 func (t truncation) belowHigh() bool { return t.to < t.high }

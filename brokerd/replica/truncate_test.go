@@ -10,8 +10,8 @@ import (
 // modelLog is a log as a list of leader epochs, one for each record.
 type modelLog []int32
 
-// endOffsetFor is where the records of epoch, or of the greatest epoch below, end; an epoch below all of the log's
-// ends where the log starts, and one above all is not known (Kafka's LeaderEpochFileCache).
+// endOffsetFor models Kafka's LeaderEpochFileCache.endOffsetFor. An epoch below all epochs in the log ends at the log's
+// start, and an epoch above them is unknown.
 func (l modelLog) endOffsetFor(epoch int32) (int32, int64) {
 	if len(l) == 0 || epoch > l[len(l)-1] {
 		return noEpoch, -1
@@ -25,8 +25,7 @@ func (l modelLog) endOffsetFor(epoch int32) (int32, int64) {
 	return found, end
 }
 
-// TestTruncationEndsAtTheCommonPrefix gives two logs that part somewhere and lets the follower ask and cut as often
-// as it needs: what stays is exactly the common prefix, and it comes to an end.
+// For any two diverging logs, repeated truncation must terminate and leave exactly the common prefix.
 func TestTruncationEndsAtTheCommonPrefix(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		epochs := func(label string, from int32) []int32 {
@@ -35,7 +34,7 @@ func TestTruncationEndsAtTheCommonPrefix(t *testing.T) {
 			return list
 		}
 		common := epochs("common", 0)
-		// Two leaders never share an epoch, so that what comes after the common part is odd here and even there.
+		// Two leaders never share an epoch, so after the common prefix one log uses odd epochs and the other even ones.
 		own, theirs := epochs("own", 10), epochs("theirs", 10)
 		for i := range own {
 			own[i] = own[i]*2 + 1

@@ -1,12 +1,12 @@
 package replica
 
-// waitersMax bounds those who wait on one partition (I20). Each is a parked request, so connections bound them
-// too; whoever finds no place is answered at once with what there is.
+// waitersMax limits the requests that wait on one partition (I20). Further requests return immediately.
 const waitersMax = 1 << 14
 
-// waiter is a parked request. It may wait on many partitions and is woken by any of them; it then looks again.
+// waiter wakes a waiting request. It can be registered with many partitions. A signal carries no data, so the request
+// checks its partitions again.
 type waiter struct {
-	// wake has room for one: a second reason to look before the first look is no news.
+	// wake has a buffer of one, so signalling never blocks and repeated signals are merged.
 	wake chan struct{}
 }
 
@@ -19,13 +19,13 @@ func (w *waiter) signal() {
 	}
 }
 
-// event says which news a waiter looks for. A change of role wakes everybody.
+// event is the kind of change that a waiter waits for. A role change wakes all waiters.
 type event uint8
 
 const (
-	highWatermarkMoved event = iota // the high watermark: consumers, producers with acks=all
-	logChanged                      // the log end offset, or the start: followers
-	followersChanged                // the log start of a follower, or which followers count: DeleteRecords
+	highWatermarkMoved event = iota // wakes consumers and producers with acks=all
+	logChanged                      // the log start or end offset moved; wakes followers
+	followersChanged                // a follower's start offset or status changed; wakes DeleteRecords
 )
 
 // waitList holds the waiters of one partition; Partition.mu guards it.
@@ -35,7 +35,7 @@ type waitList struct {
 	sessions []*sessionEntry
 }
 
-// add enlists w and returns false when the list is full.
+// add registers w. It returns false if the list is full.
 func (l *waitList) add(w *waiter, ev event) bool {
 	if len(l.waiting) >= waitersMax {
 		return false
@@ -49,7 +49,7 @@ func (l *waitList) add(w *waiter, ev event) bool {
 
 func (l *waitList) remove(w *waiter) { delete(l.waiting, w) }
 
-// wake wakes those who wait for the news.
+// wake signals the waiters that wait for ev.
 func (l *waitList) wake(ev event) {
 	for _, e := range l.sessions {
 		e.notify(ev == logChanged)
@@ -61,7 +61,7 @@ func (l *waitList) wake(ev event) {
 	}
 }
 
-// wakeAll wakes everybody: the role changed.
+// wakeAll signals all waiters after a role change.
 func (l *waitList) wakeAll() {
 	for _, e := range l.sessions {
 		e.notify(true)

@@ -2,18 +2,20 @@ package replica
 
 import "slices"
 
-// effectiveMinISR is min.insync.replicas, but never more than there are replicas (KIP-966).
+// effectiveMinISR returns min.insync.replicas, limited to the number of replicas (KIP-966).
 func (l *leader) effectiveMinISR(v view) int { return max(1, min(v.minISR, len(l.replicas))) }
 
-// underMinISR tells whether the committed ISR is too small for acks=all.
+// underMinISR reports whether the committed ISR is too small for acks=all.
 func (l *leader) underMinISR(v view) bool { return len(l.isr.committed) < l.effectiveMinISR(v) }
 
-// advance raises the high watermark to the smallest end offset that it must wait for, and tells whether it
-// moved. It waits for this broker, for the maximal ISR (I12, I15), and for a follower outside it that is in
-// time and may join: if the watermark ran ahead of that one, it could never catch up with it.
+// advance raises the high watermark to the smallest log end offset in the maximal ISR (I12, I15), and reports whether
+// it moved. See Kafka's Partition.maybeIncrementLeaderHW.
 //
-// It does not move at all while the committed ISR is under min ISR (KIP-966): what is below the watermark is
-// then on enough replicas for an eligible leader to be found among them.
+// It also waits for an eligible follower outside the ISR that was recently caught up. Such a follower must reach the
+// high watermark to join, and under steady writes it would otherwise always be one fetch behind.
+//
+// The high watermark stops while the ISR is below min.insync.replicas. A replica that leaves such an ISR therefore
+// keeps all committed records, and remains eligible as a leader (KIP-966).
 func (l *leader) advance(v view) bool {
 	if l.underMinISR(v) {
 		return false
@@ -35,5 +37,5 @@ func (l *leader) advance(v view) bool {
 	return true
 }
 
-// setLocalEnd tells how far this broker's own log counts now.
+// setLocalEnd sets the leader's own limit for the high watermark.
 func (l *leader) setLocalEnd(end int64) { l.end = end }

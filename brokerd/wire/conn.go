@@ -13,27 +13,27 @@ import (
 )
 
 const (
-	// defaultResponseBytesMax leaves room for the largest record batch a topic may allow, and more.
+	// defaultResponseBytesMax is larger than the largest record batch that a topic can allow.
 	defaultResponseBytesMax = 128 << 20
-	// defaultTimeout ends a request whose caller set no deadline.
+	// defaultTimeout is the default of Options.Timeout.
 	defaultTimeout = 30 * time.Second
 )
 
-// ErrConnClosed is returned by [Conn.Request] when the connection was closed, by us or by an earlier error.
+// ErrConnClosed is returned by [Conn.Request] after Close or after an earlier error.
 var ErrConnClosed = errors.New("connection closed")
 
-// errNoResponse is returned for the one request that has no answer to wait for.
+// errNoResponse is returned for a Produce request with acks=0, which Conn does not support.
 var errNoResponse = errors.New("a Produce request with acks=0 is not answered")
 
-// Options of a [Conn]. The zero value is usable.
+// Options configures a [Conn]. The zero value is usable.
 type Options struct {
-	// ClientID is what we call ourselves in every request.
+	// ClientID is sent in the header of every request.
 	ClientID string
 	// Dial connects to host:port; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// ResponseBytesMax is the largest response that is read; 0 means 128 MiB.
 	ResponseBytesMax int
-	// Timeout bounds each request besides its context; 0 means 30 s.
+	// Timeout limits each request, in addition to its context; 0 means 30 s.
 	Timeout time.Duration
 }
 
@@ -52,15 +52,15 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Conn is the client side of a connection to a broker: one request in flight, answers in order.
+// Conn is a client connection to a broker. It is safe for concurrent use, and sends one request at a time.
 //
-// Its methods may be called from any goroutine; concurrent requests wait for each other. The first error of any kind, a
-// context that ends included, closes the connection, because what would come next on it could answer an older request.
+// Any error during a request closes the connection, including a cancelled context. The response might still arrive and
+// be mistaken for the next one.
 type Conn struct {
 	opts Options
 	nc   net.Conn
 
-	// inUse holds one token; whoever has it owns correlationID and both directions of nc.
+	// inUse is a lock that can be used in a select. Its holder owns correlationID, br and nc.
 	inUse         chan struct{}
 	correlationID int32
 	br            *bufio.Reader
@@ -70,7 +70,7 @@ type Conn struct {
 	closeErr  error
 }
 
-// Dial connects to address (host:port). The context bounds the dialing only.
+// Dial connects to address (host:port). The context applies only to connecting.
 func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 	opts = opts.withDefaults()
 	nc, err := opts.Dial(ctx, address)
@@ -80,15 +80,15 @@ func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 	return NewConn(nc, opts), nil
 }
 
-// NewConn returns a Conn on nc, which it owns from now on. The Dial of opts is not used.
+// NewConn returns a Conn that takes ownership of nc. It ignores opts.Dial.
 func NewConn(nc net.Conn, opts Options) *Conn {
 	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), inUse: make(chan struct{}, 1), closed: make(chan struct{})}
 	c.inUse <- struct{}{}
 	return c
 }
 
-// Request sends req, whose version the caller has set, and returns its answer, which has the type of req.ResponseKind().
-// The answer owns its memory. Any error closes the connection; after one it is unknown whether the broker acted.
+// Request sends req and returns the response, which has the type of req.ResponseKind(). The caller must set the version
+// of req. After an error, the broker may or may not have processed the request.
 func (c *Conn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	return c.request(ctx, req, func() *[]byte { return new([]byte) })
 }
@@ -121,12 +121,12 @@ func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]b
 	case <-c.closed:
 		return nil, ErrConnClosed
 	case <-ctx.Done():
-		return nil, ctx.Err() // nothing was sent: the connection stays good
+		return nil, ctx.Err() // nothing was sent, so the connection is still usable
 	}
 	defer func() { c.inUse <- struct{}{} }()
 	resp, err := c.exchange(ctx, req, buffer)
 	if err != nil {
-		_ = c.Close() // the error that matters is err
+		_ = c.Close() // err is the more useful error
 		return nil, fmt.Errorf("%s v%d to %s: %w", kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), err)
 	}
 	return resp, nil
@@ -141,7 +141,7 @@ func (c *Conn) Close() error {
 	return c.closeErr
 }
 
-// exchange writes one request and reads its answer. The caller holds the turn.
+// exchange runs roundTrip, and closes the connection if ctx ends or the timeout passes. The caller must hold inUse.
 func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]byte) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
@@ -181,7 +181,6 @@ func (c *Conn) roundTrip(req kmsg.Request, buffer func() *[]byte) (kmsg.Response
 	return resp, nil
 }
 
-// isClosed tells whether Close was called.
 func (c *Conn) isClosed() bool {
 	select {
 	case <-c.closed:

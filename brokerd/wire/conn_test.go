@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// connTo returns a Conn whose other end answers each request frame with what serve returns; nil means no answer.
+// connTo returns a Conn whose peer responds to each request with the result of serve. A nil result sends nothing.
 func connTo(t *testing.T, opts Options, serve func(frame []byte) []byte) *Conn {
 	t.Helper()
 	client, server := net.Pipe()
@@ -43,7 +43,7 @@ func metadataRequest() kmsg.Request {
 	return req
 }
 
-// responseTo answers the Metadata request in frame with the given node id as controller.
+// responseTo builds a response to the Metadata request in frame, with the given controller id.
 func responseTo(t *testing.T, frame []byte, controller int32) []byte {
 	t.Helper()
 	h, _, err := ParseRequestHeader(frame)

@@ -8,19 +8,20 @@ import (
 )
 
 const (
-	// sizeBytes is the length of the size that opens a frame.
+	// sizeBytes is the length of a frame's size prefix.
 	sizeBytes = 4
-	// FirstChunkBytes is what a frame may cost before any of it has arrived. Most requests fit.
+	// FirstChunkBytes is the most memory that is allocated for a frame before its bytes arrive. Most requests fit in
+	// it.
 	FirstChunkBytes = 64 << 10
-	// growth is how many times what has arrived a frame may cost. A larger factor copies less.
+	// growth is the factor by which a frame's buffer grows when it is full. A larger factor means less copying.
 	growth = 8
 )
 
-// FrameSizeError says that a peer announced a frame which is not going to be read.
+// FrameSizeError is returned when a frame's size prefix is negative or too large.
 type FrameSizeError struct {
-	// Size is what the peer announced; negative sizes are never legal.
+	// Size is the value of the size prefix.
 	Size int
-	// Limit is the greatest size that was acceptable.
+	// Limit is the largest allowed size.
 	Limit int
 }
 
@@ -29,8 +30,8 @@ func (e *FrameSizeError) Error() string {
 	return fmt.Sprintf("frame of %d bytes announced, the limit is %d", e.Size, e.Limit)
 }
 
-// ReadSize reads the size that opens a frame and refuses a negative one and one above limit with a *FrameSizeError.
-// It returns io.EOF, and nothing else, when the peer closed the connection between two frames.
+// ReadSize reads a frame's size prefix. It returns a *FrameSizeError if the size is negative or above limit, and io.EOF
+// if the peer closed the connection between frames.
 func ReadSize(r io.Reader, limit int) (int, error) {
 	var b [sizeBytes]byte
 	if _, err := io.ReadFull(r, b[:]); err != nil {
@@ -48,7 +49,7 @@ func CheckSize(size, limit int) error {
 	return nil
 }
 
-// ReadRest appends to buf what is missing of a frame of size bytes, of which buf holds the beginning.
+// ReadRest reads from r and appends to buf until buf has size bytes. The buffer grows only as data arrives.
 func ReadRest(r io.Reader, buf []byte, size int) ([]byte, error) {
 	for len(buf) < size {
 		filled := len(buf)
@@ -61,7 +62,7 @@ func ReadRest(r io.Reader, buf []byte, size int) ([]byte, error) {
 	return buf, nil
 }
 
-// ReadFrame reads one frame of at most limit bytes, without its size. Errors are those of [ReadSize] and [ReadRest].
+// ReadFrame reads one frame of at most limit bytes, and returns it without the size prefix.
 func ReadFrame(r io.Reader, limit int) ([]byte, error) {
 	size, err := ReadSize(r, limit)
 	if err != nil {
@@ -70,7 +71,7 @@ func ReadFrame(r io.Reader, limit int) ([]byte, error) {
 	return ReadRest(r, nil, size)
 }
 
-// extend returns buf with length n, reallocated if it must be.
+// extend returns buf with length n, and reallocates it if necessary.
 func extend(buf []byte, n int) []byte {
 	if n <= cap(buf) {
 		return buf[:n]
@@ -80,7 +81,7 @@ func extend(buf []byte, n int) []byte {
 	return longer
 }
 
-// unexpectedEOF turns the end of the stream inside a frame into what it is: a frame cut short.
+// unexpectedEOF converts io.EOF in the middle of a frame to io.ErrUnexpectedEOF.
 func unexpectedEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF

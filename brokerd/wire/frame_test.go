@@ -59,7 +59,7 @@ func TestReadSizeDistinguishesEOFFromATruncatedFrame(t *testing.T) {
 	}
 }
 
-// TestAnnouncedBytesAreNotAllocated: memory follows the bytes that arrived (I20).
+// Memory use must depend on the bytes received, not on the size prefix (I20).
 func TestAnnouncedBytesAreNotAllocated(t *testing.T) {
 	in := binary.BigEndian.AppendUint32(nil, 100<<20)
 	allocated := func(read func()) uint64 {
@@ -105,7 +105,7 @@ func FuzzFrame(f *testing.F) {
 			}
 			return
 		}
-		// What was read, framed again, is what was sent.
+		// Encoding the frame again must reproduce the input.
 		again := append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...)
 		if !bytes.Equal(again, in[:len(in)-r.Len()]) {
 			t.Fatalf("%x read from %x", frame, in)

@@ -11,26 +11,26 @@ import (
 // apiVersionsKey is the one API whose response header never has tags.
 const apiVersionsKey = 18
 
-// RequestPrefixBytes is how much of a frame tells key, version and correlation id.
+// RequestPrefixBytes is the length of the API key, the version and the correlation id at the start of a request.
 const RequestPrefixBytes = 8
 
-// ErrMalformed is returned when bytes are not the message that they claim to be.
+// ErrMalformed is returned when a message cannot be decoded.
 var ErrMalformed = errors.New("malformed message")
 
-// RequestHeader opens every request.
+// RequestHeader is the header of every request.
 type RequestHeader struct {
 	// Key is the API key.
 	Key int16
-	// Version is the version of the request and of its answer.
+	// Version is the API version of the request and its response.
 	Version int16
-	// CorrelationID comes back in the answer.
+	// CorrelationID is repeated in the response.
 	CorrelationID int32
-	// ClientID is what the client calls itself; empty when it gave none.
+	// ClientID is the client's client.id, or empty.
 	ClientID string
 }
 
-// ParsePrefix reads the first [RequestPrefixBytes] of a request: all of the header but the client id.
-// They are enough to refuse a request before the rest of it is read.
+// ParsePrefix parses the first [RequestPrefixBytes] of a request. They let the server reject a request before it reads
+// the body.
 func ParsePrefix(b []byte) (RequestHeader, error) {
 	if len(b) < RequestPrefixBytes {
 		return RequestHeader{}, fmt.Errorf("%w: request header of %d bytes", ErrMalformed, len(b))
@@ -42,8 +42,8 @@ func ParsePrefix(b []byte) (RequestHeader, error) {
 	}, nil
 }
 
-// ParseRequestHeader reads the header of a request as far as it is the same in every version of every API, and returns what
-// follows it: the header's tags, when the version is flexible, and the body. See [DecodeRequest].
+// ParseRequestHeader parses the header fields that all APIs and versions share. It also returns the remaining bytes,
+// for [DecodeRequest]: the header's tags, if the version is flexible, and the body.
 func ParseRequestHeader(frame []byte) (RequestHeader, []byte, error) {
 	h, err := ParsePrefix(frame)
 	if err != nil {
@@ -65,8 +65,8 @@ func ParseRequestHeader(frame []byte) (RequestHeader, []byte, error) {
 	return h, rest[n:], nil
 }
 
-// DecodeRequest reads what follows a request's header into req, whose version must be set and must be one that kmsg knows:
-// kmsg takes odd branches for others. Bytes fields of req share memory with rest. Bytes after the body are ignored.
+// DecodeRequest decodes the bytes after the header into req. The caller must set a version that kmsg supports, because
+// kmsg does not check it. The byte slices in req share memory with rest. Trailing bytes are ignored.
 func DecodeRequest(req kmsg.Request, rest []byte) error {
 	body, err := skipTags(rest, req.IsFlexible())
 	if err != nil {
@@ -93,8 +93,8 @@ func AppendResponse(dst []byte, resp kmsg.Response, correlationID int32) []byte 
 	return dst
 }
 
-// ParseResponse reads a response frame into resp, whose version must be set, and checks that it answers correlationID.
-// Bytes fields of resp share memory with frame.
+// ParseResponse checks the correlation id of a response frame and decodes it into resp, whose version must be set. The
+// byte slices in resp share memory with frame.
 func ParseResponse(frame []byte, resp kmsg.Response, correlationID int32) error {
 	if len(frame) < 4 {
 		return fmt.Errorf("%w: response of %d bytes", ErrMalformed, len(frame))
@@ -109,13 +109,13 @@ func ParseResponse(frame []byte, resp kmsg.Response, correlationID int32) error 
 	return decode(resp, body)
 }
 
-// responseHasTags tells whether the response's header is version 1.
+// responseHasTags reports whether the response header has tagged fields (header version 1).
 func responseHasTags(resp kmsg.Response) bool {
 	return resp.IsFlexible() && resp.Key() != apiVersionsKey
 }
 
-// decode reads body into m. kmsg is not known to panic on any input; if it ever does, that is the peer's fault and must not
-// be the process's end.
+// decode decodes body into m. It converts a panic in kmsg to an error, so that a malformed message cannot crash the
+// process.
 func decode(m interface{ ReadFrom([]byte) error }, body []byte) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -137,7 +137,7 @@ func skipTags(b []byte, has bool) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for ; num > 0; num-- { // each round takes at least two bytes of b, or ends the loop
+	for ; num > 0; num-- { // bounded by len(b): each iteration consumes at least two bytes
 		var size uint32
 		if _, b, err = uvarint(b); err != nil {
 			return nil, err

@@ -12,7 +12,7 @@ import (
 func TestRequestRoundTripsAtEveryVersion(t *testing.T) {
 	for key := range int16(93) {
 		first := kmsg.RequestForKey(key)
-		if first == nil || key == 7 { // ControlledShutdown v0 has a header of its own, and nobody sends it any more
+		if first == nil || key == 7 { // ControlledShutdown v0 is obsolete and has a different header
 			continue
 		}
 		for version := range first.MaxVersion() + 1 {
@@ -23,7 +23,7 @@ func TestRequestRoundTripsAtEveryVersion(t *testing.T) {
 	}
 }
 
-// checkRoundTrip sends an empty request and an empty answer through the codec.
+// checkRoundTrip encodes and decodes an empty request and an empty response.
 func checkRoundTrip(t *testing.T, key, version int16) {
 	t.Helper()
 	req := kmsg.RequestForKey(key)
@@ -48,7 +48,7 @@ func checkRoundTrip(t *testing.T, key, version int16) {
 	}
 }
 
-// TestApiVersionsResponseHasNoTags: a client reads it before it knows what the broker speaks (KIP-511).
+// A client must parse this response before it knows which versions the broker supports (KIP-511).
 func TestApiVersionsResponseHasNoTags(t *testing.T) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.SetVersion(3)
@@ -81,7 +81,7 @@ func TestParseRequestHeaderRefuses(t *testing.T) {
 func TestHeaderTags(t *testing.T) {
 	tests := map[string]struct {
 		in   []byte
-		left int // -1: refused
+		left int // -1 if an error is expected
 	}{
 		"none":                      {[]byte{0, 9}, 1},
 		"two":                       {[]byte{2, 0, 1, 0xaa, 1, 0, 9}, 1},
@@ -107,7 +107,7 @@ func TestHeaderTags(t *testing.T) {
 	}
 }
 
-// FuzzRequest: whatever decodes encodes to something that decodes to the same bytes again.
+// FuzzRequest checks that every decodable request survives a round trip.
 func FuzzRequest(f *testing.F) {
 	for _, key := range []int16{0, 1, 2, 3, 10, 18, 19, 20, 22, 23, 32, 60} {
 		req := kmsg.RequestForKey(key)

@@ -14,11 +14,11 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// lossPartitions are the partitions of the topic that a lost broker led a share of.
+// lossPartitions is the number of partitions in the topic that BrokerLoss creates.
 const lossPartitions = 60
 
-// BrokerLoss signals a broker and measures until every partition that it led has another live leader in the metadata of
-// every other broker. The n-th run takes the n-th broker in turn, so that each has led since its last loss.
+// BrokerLoss signals a broker, and measures how long it takes until all other brokers report new leaders for its
+// partitions. n is the number of the run, and selects the broker round-robin.
 func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time.Duration, error) {
 	brokers, err := c.nodes(ctx, localcluster.Broker)
 	if err != nil {
@@ -69,7 +69,7 @@ func adminOf(brokers []localcluster.Node) (*kadm.Client, error) {
 	return kadm.NewClient(client), nil
 }
 
-// brokerViews hold one view for each broker, so that each is asked for what it knows itself.
+// brokerViews holds a View for each broker id.
 type brokerViews map[int32]*View
 
 func openViews(brokers []localcluster.Node) (brokerViews, error) {
@@ -91,7 +91,7 @@ func (w brokerViews) close() {
 	}
 }
 
-// ledBy tells which partitions of the topic the victim leads, once every broker knows them all.
+// ledBy waits until all brokers have the topic, and returns the partitions that victim leads.
 func (w brokerViews) ledBy(ctx context.Context, victim localcluster.Node, topic string) (led []int32, err error) {
 	err = retry(ctx, func() error {
 		for id, view := range w {
@@ -114,7 +114,7 @@ func (w brokerViews) ledBy(ctx context.Context, victim localcluster.Node, topic 
 	return led, err
 }
 
-// checkNewLeaders says which broker does not yet tell of another leader for every partition.
+// checkNewLeaders returns an error unless all other brokers report a new leader for every partition in led.
 func (w brokerViews) checkNewLeaders(ctx context.Context, victim localcluster.Node, topic string, led []int32) error {
 	for id, view := range w {
 		if id == victim.ID {

@@ -14,7 +14,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// Bounds of asking a process about itself.
+// Limits for polling the status of nodes.
 const (
 	statusTimeout = 2 * time.Second
 	statusBytes   = 1 << 20
@@ -22,23 +22,23 @@ const (
 	retryTimeout  = 60 * time.Second
 )
 
-// Cluster is a cluster of `skiff up` on this machine.
+// Cluster is a local cluster that was started by `skiff up`.
 type Cluster struct {
 	up   *localcluster.Client
 	http http.Client
 }
 
-// Attach returns the cluster that `skiff up` runs on data.
+// Attach connects to the `skiff up` process that uses the directory data.
 func Attach(data string) (*Cluster, error) {
 	client, err := localcluster.NewClient(data)
 	if err != nil {
 		return nil, err
 	}
-	// No connection is kept: a node that was killed and came back must not be asked over its old one.
+	// Keep-alives are off, because a cached connection breaks when its node is killed.
 	return &Cluster{up: client, http: http.Client{Timeout: statusTimeout, Transport: &http.Transport{DisableKeepAlives: true}}}, nil
 }
 
-// nodes are the nodes of one role.
+// nodes returns the nodes that have the given role.
 func (c *Cluster) nodes(ctx context.Context, role string) ([]localcluster.Node, error) {
 	all, err := c.up.List(ctx)
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *Cluster) nodes(ctx context.Context, role string) ([]localcluster.Node, 
 	return out, nil
 }
 
-// Processes are all processes of the cluster.
+// Processes returns all processes of the cluster. It fails if a node is not running.
 func (c *Cluster) Processes(ctx context.Context) ([]Process, error) {
 	all, err := c.up.List(ctx)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *Cluster) Processes(ctx context.Context) ([]Process, error) {
 	return out, nil
 }
 
-// Brokers are the addresses that clients connect to first.
+// Brokers returns the bootstrap addresses for clients.
 func (c *Cluster) Brokers(ctx context.Context) ([]string, error) {
 	brokers, err := c.nodes(ctx, localcluster.Broker)
 	if err != nil {
@@ -99,7 +99,7 @@ func (c *Cluster) status(ctx context.Context, n localcluster.Node) (daemon.Statu
 	return status, json.NewDecoder(io.LimitReader(response.Body, statusBytes)).Decode(&status)
 }
 
-// active is the quorum node that says that it decides.
+// active waits until a quorum node reports that it is the active controller.
 func (c *Cluster) active(ctx context.Context) (localcluster.Node, error) {
 	var found localcluster.Node
 	err := retry(ctx, func() error {
@@ -118,7 +118,8 @@ func (c *Cluster) active(ctx context.Context) (localcluster.Node, error) {
 	return found, err
 }
 
-// signal sends a signal to a node after its own status has said that this pid is it, and returns when it was sent.
+// signal sends a signal to a node and returns the time of sending. It first checks the pid against the node's /status,
+// because pids can be reused.
 func (c *Cluster) signal(ctx context.Context, n localcluster.Node, s syscall.Signal) (time.Time, error) {
 	status, err := c.status(ctx, n)
 	if err != nil {
@@ -131,7 +132,7 @@ func (c *Cluster) signal(ctx context.Context, n localcluster.Node, s syscall.Sig
 	return sent, syscall.Kill(n.PID, s)
 }
 
-// revive brings a node back after a signal, and waits until the whole cluster is ready.
+// revive resumes or restarts a node after a signal, and waits until the whole cluster is ready.
 func (c *Cluster) revive(ctx context.Context, n localcluster.Node, s syscall.Signal) error {
 	if s == syscall.SIGSTOP {
 		if err := syscall.Kill(n.PID, syscall.SIGCONT); err != nil {
@@ -162,7 +163,7 @@ func (c *Cluster) awaitReady(ctx context.Context) error {
 	})
 }
 
-// retry repeats check until it returns nil, and gives its last error when that takes longer than patience.
+// retry calls check until it returns nil. After retryTimeout, it returns the last error.
 func retry(ctx context.Context, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
 	defer cancel()

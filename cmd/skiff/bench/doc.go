@@ -1,4 +1,3 @@
-// Package bench measures a cluster of `skiff up` from outside, by disturbing its processes and by the kernel's own accounting.
-//
-// A process is signalled only after it said of itself that it is the one meant. Every run is printed; nothing here is a pass or a fail.
+// Package bench measures a local cluster from the outside: it signals processes, times the recovery, and reads CPU and
+// memory use from /proc. It prints every run and asserts nothing.
 package bench

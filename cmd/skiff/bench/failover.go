@@ -14,12 +14,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// attemptTimeout bounds one CreateTopics: what is lost in a dead connection, or waits for a frozen process, is given up and
-// asked again under another name.
+// attemptTimeout limits one CreateTopics request, which may be stuck on a dead or paused controller. The retry uses a
+// new topic name.
 const attemptTimeout = time.Second
 
-// Failover signals the active controller and measures until the next CreateTopics is committed. With SIGKILL the node
-// is started again afterwards, with SIGSTOP it is resumed. The client is one that knew the old controller, as users' are.
+// Failover signals the active controller, and measures the time until the next CreateTopics is committed. Afterwards it
+// restarts or resumes the node. Like a real client, its client is connected to the old controller when the signal is
+// sent.
 func (c *Cluster) Failover(ctx context.Context, s syscall.Signal) (time.Duration, error) {
 	nodes, err := c.nodes(ctx, localcluster.Quorum)
 	if err != nil {
@@ -49,13 +50,13 @@ func (c *Cluster) Failover(ctx context.Context, s syscall.Signal) (time.Duration
 	return committed.Sub(sent), errors.Join(err, c.revive(ctx, active, s))
 }
 
-// createOne creates a topic, asking until one is committed, tells when that was, and deletes it again.
+// createOne retries until a topic is created, deletes the topic, and returns the time of the commit.
 func createOne(ctx context.Context, controller *client.Client) (time.Time, error) {
 	var committed time.Time
 	var name string
 	err := retry(ctx, func() error {
 		id := make([]byte, 16)
-		_, _ = rand.Read(id) // never fails: crypto/rand ends the process instead
+		_, _ = rand.Read(id) // never fails
 		name = "bench-" + hex.EncodeToString(id)
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()

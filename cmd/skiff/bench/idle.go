@@ -10,22 +10,21 @@ import (
 
 // Process is one process to measure.
 type Process struct {
-	// Name as the cluster calls it, for example c1 or b2.
+	// Name is the node's name in the local cluster, for example c1 or b2.
 	Name string
-	// PID of the process.
-	PID int
+	PID  int
 }
 
-// IdleFigure is what one process cost while nobody asked anything of it.
+// IdleFigure is the resource use of one idle process.
 type IdleFigure struct {
 	Process Process
 	// CorePercent is CPU time over wall time, in percent of one core.
 	CorePercent float64
-	// ResidentBytes at the end of the span.
+	// ResidentBytes is the resident memory at the end of the measurement.
 	ResidentBytes int64
 }
 
-// Idle waits for delay, then measures every process over span.
+// Idle waits for delay, and then measures every process for the duration span.
 func Idle(ctx context.Context, processes []Process, delay, span time.Duration) ([]IdleFigure, error) {
 	if err := wait(ctx, delay); err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 // clockTick is the unit of utime and stime in /proc: USER_HZ, 100 on every Linux that Go runs on.
 const clockTick = 10 * time.Millisecond
 
-// Usage is what the kernel accounts to a process.
+// Usage is the CPU time and the memory of a process.
 type Usage struct {
 	// CPU is user and system time since the process started, in steps of 10 ms.
 	CPU time.Duration
@@ -32,8 +32,8 @@ func ReadUsage(pid int) (Usage, error) {
 	return usage, nil
 }
 
-// parseStat reads fields 14, 15 (utime, stime) and 24 (rss in pages) of proc(5) stat. The command in field 2 may hold
-// blanks and brackets, so counting begins behind its last bracket.
+// parseStat parses fields 14, 15 and 24 (utime, stime, rss) of /proc/PID/stat. The command name in field 2 may contain
+// spaces and parentheses, so fields are counted from the last closing parenthesis.
 func parseStat(stat string) (Usage, error) {
 	_, rest, found := cutLast(stat, ')')
 	fields := strings.Fields(rest)

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Runs are the figures of all runs of one benchmark, in their order.
+// Runs holds the duration of each run of a benchmark, in order.
 type Runs []time.Duration
 
-// Median is the middle run, the lower of two.
+// Median returns the median. For an even number of runs, it returns the lower of the two middle values.
 func (r Runs) Median() time.Duration {
 	if len(r) == 0 {
 		return 0
@@ -19,7 +19,7 @@ func (r Runs) Median() time.Duration {
 	return sorted[(len(sorted)-1)/2]
 }
 
-// Print writes every run, and then what they come to.
+// Print writes every run, followed by the minimum, the median and the maximum.
 func (r Runs) Print(w io.Writer, what string) error {
 	if len(r) == 0 {
 		_, err := fmt.Fprintf(w, "%s: no run\n", what)

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// View asks one broker for its own metadata. A usual client asks whichever broker it likes, which hides what one of them
-// does not know yet, and waits for those that are frozen.
+// View requests metadata from one specific broker. A normal client picks any broker, so it can miss one with outdated
+// metadata, or block on one that is paused.
 type View struct {
 	client *kgo.Client
 }
 
-// NewView returns the view of the broker at a host:port. It connects when it is asked.
+// NewView returns a View of the broker at host:port. It connects on the first request.
 func NewView(address string) (*View, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	if err != nil {
@@ -24,7 +24,7 @@ func NewView(address string) (*View, error) {
 	return &View{client: client}, nil
 }
 
-// Topic returns a topic as the broker tells it; an error of the topic is an error, those of partitions stand in them.
+// Topic returns the broker's metadata for a topic. Errors of single partitions are left in the result.
 func (v *View) Topic(ctx context.Context, name string) (kmsg.MetadataResponseTopic, error) {
 	request := kmsg.NewPtrMetadataRequest()
 	topic := kmsg.NewMetadataRequestTopic()
@@ -41,7 +41,7 @@ func (v *View) Topic(ctx context.Context, name string) (kmsg.MetadataResponseTop
 	return topics[0], kerr.ErrorForCode(topics[0].ErrorCode)
 }
 
-// CreateTopic creates a topic through this broker; the cluster's defaults stand for partitions or replicas of -1.
+// CreateTopic creates a topic through this broker. Pass -1 to use the cluster's default for partitions or replicas.
 func (v *View) CreateTopic(ctx context.Context, name string, partitions int32, replicas int16) error {
 	request := kmsg.NewPtrCreateTopicsRequest()
 	topic := kmsg.NewCreateTopicsRequestTopic()
@@ -58,5 +58,5 @@ func (v *View) CreateTopic(ctx context.Context, name string, partitions int32, r
 	return kerr.ErrorForCode(topics[0].ErrorCode)
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (v *View) Close() { v.client.Close() }

@@ -19,9 +19,9 @@ import (
 const (
 	// startTimeout is how long the cluster may take to start.
 	startTimeout = 2 * time.Minute
-	// topicDelay passes after a topic was created, so that its first leaders are known everywhere.
+	// topicDelay is the wait after creating a topic, so that all brokers learn its leaders.
 	topicDelay = time.Second
-	// drainTime is how long records that were sent may wait for their answer after a run has ended.
+	// drainTime is how long a run waits for outstanding acknowledgements at its end.
 	drainTime = 30 * time.Second
 )
 
@@ -47,22 +47,22 @@ type result struct {
 	// ServerResidentMB is the memory of all server processes when the run ended.
 	ServerResidentMB float64 `json:"server_resident_mb"`
 
-	// Latencies from the moment at which a record was due to its answer; only of the workload latency.
+	// P50Ms, P99Ms and P999Ms measure from a record's scheduled send time to its acknowledgement. Only the latency
+	// workload sets them.
 	P50Ms  float64 `json:"p50_ms,omitempty"`
 	P99Ms  float64 `json:"p99_ms,omitempty"`
 	P999Ms float64 `json:"p999_ms,omitempty"`
 }
 
-// totals is what a workload did.
+// totals counts the records of one run.
 type totals struct {
 	records, errors, bytes int64
 	latencies              []time.Duration
 }
 
-// workload prepares a run, which is not measured, and returns what is.
+// workload does the unmeasured setup of a run, and returns the function to measure.
 type workload func(ctx context.Context, l *loader) (func(ctx context.Context) (totals, error), error)
 
-// workloads by name.
 var workloads = map[string]workload{
 	"produce":    produce,
 	"consume":    consume,
@@ -74,9 +74,9 @@ var workloads = map[string]workload{
 type loader struct {
 	options
 	admin *kadm.Client
-	// value is what every record carries: half of it compresses well.
+	// value is the value of every record. Half of it is random, and half is zeros.
 	value []byte
-	// created are the topics that exist.
+	// created holds the topics that are known to exist.
 	created map[string]bool
 }
 
@@ -126,7 +126,7 @@ func (l *loader) warmUp(ctx context.Context, names []string) error {
 
 func (l *loader) close() { l.admin.Close() }
 
-// ensureTopic makes a topic unless it exists.
+// ensureTopic creates a topic if it does not exist.
 func (l *loader) ensureTopic(ctx context.Context, name string, partitions int) error {
 	if l.created[name] {
 		return nil
@@ -162,7 +162,7 @@ func (l *loader) measure(ctx context.Context, w workload) (result, error) {
 	return m.result(took, after.CPU-before.CPU, after.ResidentBytes), nil
 }
 
-// usage adds up what all server processes used.
+// usage returns the total resource use of all server processes.
 func (l *loader) usage() (bench.Usage, error) {
 	var sum bench.Usage
 	for _, p := range l.processes {
@@ -196,7 +196,7 @@ func (m totals) result(took, cpu time.Duration, resident int64) result {
 	return f
 }
 
-// ackCounter counts what became of produced records.
+// ackCounter counts acknowledged and failed records.
 type ackCounter struct {
 	records, errors atomic.Int64
 }

@@ -1,20 +1,20 @@
-// Command load produces to and consumes from a Kafka or a Skiff cluster, and prints what that cost its servers.
+// Command load runs workloads against a Kafka or Skiff cluster and measures the servers' CPU time.
 //
-// Every run of a workload is one line of JSON: speed, latency, and the CPU time that the server processes used for it, from
-// /proc. The workloads run in the order in which they are named, -rounds times:
+// It runs the named workloads in order, -rounds times, and prints one line of JSON for each run:
 //
-//	produce     idempotent, acks=all, records of -record bytes to -partitions partitions
-//	consume     reads what produce wrote, from the first offset
-//	latency     2,000 records a second one by one, each timed from the moment at which it was due
-//	partitions  records of 100 bytes to each of 1,000 partitions in turn
+//	produce     writes records of -record bytes to -partitions partitions, idempotent and with acks=all
+//	consume     repeatedly reads the produced records from the beginning
+//	latency     writes 2,000 records a second without lingering, and times each one
+//	partitions  writes records of 100 bytes round-robin to 1,000 partitions
 //
-// For a cluster of `skiff up` it finds brokers and processes by itself; for others both are flags:
+// Examples:
 //
 //	load -data skiff-data produce consume
-//	load -brokers localhost:9092 -pids 4711,4712 -label kafka produce consume
+//	load -brokers localhost:9092 -pids 4711,4712 -label kafka -warm 90s produce consume
+//	load compare < results.json
 //
-// A run ends after -seconds or -mb, whichever comes first. Two clusters are comparable only when they ran on the same
-// machine one after the other, and a JVM only after a minute or two under the same load.
+// Results are comparable only if the clusters ran on the same machine, one at a time, and the JVM was warmed up.
+// `make bench-brokers` takes care of that.
 package main
 
 import (
@@ -131,7 +131,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	return o, names, o.find(ctx, data, brokers, pids)
 }
 
-// find fills in where the cluster is and which processes it has.
+// find sets the broker addresses and the server processes, from `skiff up` or from the flags.
 func (o *options) find(ctx context.Context, data, brokers, pids string) error {
 	if data != "" {
 		cluster, err := bench.Attach(data)

@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// manyPartitions is how many partitions the workload partitions writes to, records of smallRecordBytes.
+	// manyPartitions and smallRecordBytes define the partitions workload.
 	manyPartitions   = 1000
 	smallRecordBytes = 100
-	// latencyRate is how many records a second the workload latency sends.
+	// latencyRate is the number of records per second in the latency workload.
 	latencyRate = 2000
-	// clockInterval is how many records pass between two looks at the clock.
+	// clockInterval is the number of records between two checks of the clock.
 	clockInterval = 64
 )
 
-// mainTopic is the topic of produce, consume and latency.
+// mainTopic creates the topic for the produce, consume and latency workloads, and returns its name.
 func (l *loader) mainTopic(ctx context.Context) (string, error) {
 	name := fmt.Sprintf("load-%d-%d-%s", l.partitions, l.recordBytes, l.compression)
 	return name, l.ensureTopic(ctx, name, l.partitions)
 }
 
-// producer returns a client that waits for all in-sync replicas and is idempotent.
+// producer returns an idempotent client with acks=all.
 func (l *loader) producer(topic string, linger time.Duration, opts ...kgo.Opt) (*kgo.Client, error) {
 	codecs := map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "lz4": kgo.Lz4Compression(), "snappy": kgo.SnappyCompression(),
@@ -42,7 +42,7 @@ func (l *loader) producer(topic string, linger time.Duration, opts ...kgo.Opt) (
 	}, opts...)...)
 }
 
-// produce sends records as fast as they are answered.
+// produce sends records as fast as the cluster accepts them.
 func produce(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
@@ -68,7 +68,7 @@ func partitions(ctx context.Context, l *loader) (func(context.Context) (totals, 
 	return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:smallRecordBytes]) }, nil
 }
 
-// send produces value again and again until the run ends, and waits for the answers. It closes the client.
+// send produces value until the run ends, waits for the acknowledgements and closes the client.
 func (l *loader) send(ctx context.Context, client *kgo.Client, value []byte) (totals, error) {
 	defer client.Close()
 	var a ackCounter
@@ -93,8 +93,8 @@ func flush(ctx context.Context, client *kgo.Client) error {
 	return nil
 }
 
-// latency sends records at a steady rate, each in a request of its own if the last was answered. It never waits for an
-// answer before it sends the next record: a slow answer does not hide that others would have been slow too.
+// latency sends records on a fixed schedule, without waiting for acknowledgements. Waiting would hide the delay of the
+// records that were due during a stall (coordinated omission).
 func latency(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
@@ -104,7 +104,7 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (totals, err
 	if err != nil {
 		return nil, err
 	}
-	// The first records find leaders and open connections.
+	// An unmeasured first record loads the metadata and opens a connection.
 	if err := client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr(); err != nil {
 		client.Close()
 		return nil, err
@@ -140,7 +140,7 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (totals, err
 	}, nil
 }
 
-// consume reads the topic from the first offset to where it ended when the run began.
+// consume reads the whole topic repeatedly for -seconds. A single pass would be too short to measure.
 func consume(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 	topic, err := l.mainTopic(ctx)
 	if err != nil {
