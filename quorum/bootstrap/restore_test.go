@@ -290,6 +290,7 @@ func TestRestoreSparesARunningQuorum(t *testing.T) {
 		img := c.Active().Image()
 		lost := c.Nodes[2]
 		c.Crash(lost)
+		c.AwaitSame() // the lost node may have been the leader
 		lost.Dir = t.TempDir()
 		c.Start(lost)
 		only := []bootstrap.Voter{{NodeID: lost.ID, Address: lost.Addr}}
