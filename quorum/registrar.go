@@ -57,6 +57,8 @@ type registrar struct {
 	recordedAt int64
 	// heard is the time of the last contact with a leader.
 	heard time.Time
+	// warned is true if the current failure has been logged as a warning.
+	warned bool
 }
 
 // registrationFailure holds the latest error and the time of the first one.
@@ -264,7 +266,7 @@ func (r *registrar) propose(found []peerStatus, address string) error {
 	return errors.Join(failures...)
 }
 
-// failed records a failed attempt and logs it.
+// failed records a failed attempt. It warns once, when the failure becomes persistent.
 func (r *registrar) failed(err error) {
 	was := r.failure.Load()
 	now := &registrationFailure{since: time.Now(), err: err}
@@ -272,16 +274,19 @@ func (r *registrar) failed(err error) {
 		now.since = was.since
 	}
 	r.failure.Store(now)
-	if !now.persistent() || was != nil && was.persistent() {
+	if !now.persistent() || r.warned {
 		r.m.logger.Debug("registration failed", "error", err)
 		return
 	}
+	r.warned = true
 	r.m.logger.Warn("this node cannot register with the active controller", "address", r.advertised(), "since", now.since.UTC().Format(time.RFC3339),
 		"error", err)
 }
 
 func (r *registrar) resolved() {
-	if was := r.failure.Swap(nil); was != nil && was.persistent() {
+	r.failure.Store(nil)
+	if r.warned {
+		r.warned = false
 		r.m.logger.Info("registered with the active controller", "address", r.advertised())
 	}
 }
