@@ -3,9 +3,9 @@
 # replicas. Usage: brokers-vs-kafka.sh [ROUNDS]. Each round starts both clusters on empty disks, one after the other, and
 # the order alternates. It prints every run, then the medians and their ratios.
 #
-# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about seven minutes.
+# Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes.
 #
-#   WARM_SECONDS=90  load on each cluster before measuring; the JVM needs that long to compile
+#   WARM_SECONDS=90  load on Kafka before measuring, so that the JVM compiles its code; Skiff gets a third of it
 #   RUN_SECONDS=5    maximum duration of one run
 #   RUN_MB=600       maximum megabytes that one run produces
 #   RUNS=3           runs of each workload in a round
@@ -69,10 +69,12 @@ start_kafka() {
 }
 
 measure() { # measure kafka|skiff
+	local warm=${WARM_SECONDS:-90}
+	[[ $1 == kafka ]] || warm=$((warm / 3))
 	mkdir "$work/data"
 	"start_$1"
 	echo "$1: warming up" >&2
-	"$bin/load" "${target[@]}" -label "$1" -warm "${WARM_SECONDS:-90}s" -seconds "${RUN_SECONDS:-5}" -mb "${RUN_MB:-600}" \
+	"$bin/load" "${target[@]}" -label "$1" -warm "${warm}s" -seconds "${RUN_SECONDS:-5}" -mb "${RUN_MB:-600}" \
 		-rounds "${RUNS:-3}" "${workloads[@]}" | tee -a "$work/results" || fail "the workloads failed on $1"
 	stop_cluster
 }

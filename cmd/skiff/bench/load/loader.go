@@ -22,7 +22,8 @@ const (
 	// topicDelay is the wait after creating a topic, so that all brokers learn its leaders.
 	topicDelay = time.Second
 	// drainTime is how long a run waits for outstanding acknowledgements at its end.
-	drainTime = 30 * time.Second
+	// A cold Kafka can need a minute to open 1,000 new partitions.
+	drainTime = 2 * time.Minute
 )
 
 // result is what one run measured.
@@ -116,10 +117,12 @@ func awaitBrokers(ctx context.Context, admin *kadm.Client, n int) error {
 func (l *loader) warmUp(ctx context.Context, names []string) error {
 	small := *l
 	small.bytesMax /= 4
-	for i, start := 0, time.Now(); time.Since(start) < l.warm; i++ {
-		if _, err := small.measure(ctx, workloads[names[i%len(names)]]); err != nil {
+	for i, left := 0, l.warm.Seconds(); left > 0; i++ {
+		r, err := small.measure(ctx, workloads[names[i%len(names)]])
+		if err != nil {
 			return err
 		}
+		left -= min(r.Seconds, 2*l.span.Seconds()) // a long wait for new partitions warms up nothing
 	}
 	return nil
 }
