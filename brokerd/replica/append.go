@@ -76,7 +76,7 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 		return err
 	}
 	if o.Acks == AcksAll && p.leader.underMinISR(v) {
-		return fmt.Errorf("append to %s: ISR %v, need %d: %w", p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
+		return fmt.Errorf("append to %s: ISR is %v, %d replicas are required: %w", p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
 	}
 	return nil
 }

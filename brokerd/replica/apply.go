@@ -39,7 +39,7 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 		m.follow(c, img)
 	}
 	if n := newEpochs(local.Followed); n > 0 {
-		m.logger.Info("following", "partitions", n, "metadata_offset", img.AppliedOffset())
+		m.logger.Info("became follower", "partitions", n, "metadata_offset", img.AppliedOffset())
 	}
 	if begins {
 		m.removeUnassigned(past, img)
@@ -75,7 +75,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.getOrOpen(c)
 	if err != nil {
 		m.recordOpenFailure(c, err)
-		m.logError("a partition that we lead cannot be opened", err)
+		m.logError("cannot open leader replica", err)
 		return
 	}
 	m.checkAssignment(p, m.assigned(c))
@@ -83,11 +83,11 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 		m.fetchers.release(p.id)
 	}
 	if err := p.becomeLeader(m.registration(c, img)); err != nil {
-		m.logRoleError(p, "a leadership was refused", err)
+		m.logRoleError(p, "cannot become leader", err)
 		return
 	}
 	if c.NewLeaderEpoch {
-		m.logger.Info("leading", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
+		m.logger.Info("became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
 }
 
@@ -97,7 +97,7 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	p, err := m.getOrOpen(c)
 	if err != nil {
 		m.recordOpenFailure(c, err)
-		m.logError("a partition that we follow cannot be opened", err)
+		m.logError("cannot open follower replica", err)
 		return
 	}
 	m.checkAssignment(p, m.assigned(c))
@@ -105,7 +105,7 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	newEpoch, err := p.becomeFollower(m.registration(c, img))
 	if err != nil {
 		m.fetchers.release(p.id)
-		m.logRoleError(p, "a role was refused", err)
+		m.logRoleError(p, "cannot become follower", err)
 		return
 	}
 	if !newEpoch {
@@ -118,7 +118,7 @@ func (m *Manager) follow(c fsm.LocalPartition, img *fsm.Image) {
 	if c.New.Leader != noLeader {
 		m.fetchers.assign(p, c.New.Leader, c.New.LeaderEpoch)
 	}
-	m.logger.Debug("following", "partition", p.name(), "leader", c.New.Leader, "leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
+	m.logger.Debug("became follower", "partition", p.name(), "leader", c.New.Leader, "leader_epoch", c.New.LeaderEpoch, "metadata_offset", img.AppliedOffset())
 }
 
 // logRoleError logs a failed role change, unless the replica's directory is already known to be offline.
@@ -219,7 +219,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
 	if r := log.Recovered(); r.CutAt >= 0 {
-		m.logger.Warn("a log was cut at its opening", "partition", p.name(), "what", r.String())
+		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}
 	return p, nil
 }

@@ -76,13 +76,13 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 		skipped[p] = err != nil || done.UpTo <= before
 		if err != nil {
 			if ctx.Err() == nil {
-				m.logIfError("a log was not compacted", p.cleanFailed(err))
+				m.logIfError("log compaction failed", p.cleanFailed(err))
 			}
 			continue
 		}
 		m.counters.cleanings.Add(1)
 		m.counters.bytesCleaned.Add(done.BytesBefore - done.BytesAfter)
-		m.logger.Debug("a log was compacted", "partition", p.name(), "up_to", done.UpTo, "bytes_before", done.BytesBefore, "bytes_after", done.BytesAfter)
+		m.logger.Debug("log compacted", "partition", p.name(), "offset", done.UpTo, "bytes_before", done.BytesBefore, "bytes_after", done.BytesAfter)
 	}
 }
 
@@ -100,7 +100,7 @@ func (m *Manager) dirtiest(skipped map[*Partition]bool) (*Partition, partlog.Cle
 		d, err := p.log.Dirtiness(policy)
 		if err != nil {
 			skipped[p] = true
-			m.logIfError("a log was not compacted", p.cleanFailed(err))
+			m.logIfError("log compaction failed", p.cleanFailed(err))
 			continue
 		}
 		late := s.CompactionLagMax >= 0 && d.OldestMs >= 0 && now.Sub(time.UnixMilli(d.OldestMs)) > s.CompactionLagMax

@@ -48,11 +48,11 @@ func TestDeletedRecordsAreGoneOnEveryLiveReplica(t *testing.T) {
 	}()
 	begun := time.Now()
 	if res := s.fetchAs2(id, 0, 3, time.Minute); res.Err != nil || res.LogStartOffset != 3 || time.Since(begun) > 30*time.Second {
-		t.Fatalf("the follower was answered %+v after %s", res, time.Since(begun))
+		t.Fatalf("the follower got %+v after %s", res, time.Since(begun))
 	}
 	select {
 	case early := <-deleted:
-		t.Fatalf("answered %+v before the follower had moved its start", early)
+		t.Fatalf("returned %+v before the follower had moved its start", early)
 	default:
 	}
 	s.fetchAs2(id, 3, 3, 0)

@@ -118,7 +118,7 @@ type DoubleReplicaError struct {
 
 // Error implements error.
 func (e *DoubleReplicaError) Error() string {
-	return fmt.Sprintf("one replica is in two log directories: %s and %s", e.First, e.Second)
+	return fmt.Sprintf("replica exists in two log directories: %s and %s", e.First, e.Second)
 }
 
 // checkDuplicates returns an error if a replica exists in two directories, as Kafka's LogManager does.
@@ -151,7 +151,7 @@ func (m *Manager) checkpointedHighs() map[fsm.PartitionID]int64 {
 	for _, d := range m.online() {
 		highs, err := readHighWatermarks(d.Path)
 		if err != nil {
-			m.logger.Warn("a high watermark checkpoint is unreadable; logs begin at their start", "directory", d.Path, "error", err)
+			m.logger.Warn("cannot read the high watermark checkpoint; using log start offsets", "dir", d.Path, "error", err)
 		}
 		maps.Copy(all, highs)
 	}

@@ -174,8 +174,8 @@ func TestAFailedDirectoryAffectsOnlyItsReplicas(t *testing.T) {
 		}
 	}
 	s.append(well)
-	nobody := noLeader
-	s.change(lost, &metadatav1.PartitionChange{Leader: &nobody})
+	none := noLeader
+	s.change(lost, &metadatav1.PartitionChange{Leader: &none})
 	if _, err := s.Append(lost, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) {
 		t.Errorf("after a change of leader: %v", err)
 	}
@@ -211,7 +211,7 @@ func TestNoLogIsCreatedWhileTheRealOneMayBeOffline(t *testing.T) {
 	}
 	s.lead(well)
 	if got := s.Misplaced(); len(got) != 2 || got[0] != (Place{unknown, fsm.LostDirectory}) || got[1] != (Place{well, s.dirs[2].ID}) {
-		t.Fatalf("told %v; the one that the metadata has in no directory may be in either that is offline", got)
+		t.Fatalf("reported %v; the unassigned replica could be in either offline directory", got)
 	}
 	list, err := s.Inventory(func(fsm.PartitionID) bool { return true })
 	if err != nil || unreadableOf(list) != 2 {
@@ -233,9 +233,9 @@ func TestNoLogIsCreatedInAGuessedDirectory(t *testing.T) {
 	s.create(1)
 	id := s.create(2) // placed in the second directory
 	s.append(id)
-	tell := func() {
-		nobody := noLeader
-		s.change(id, &metadatav1.PartitionChange{Leader: &nobody})
+	report := func() {
+		none := noLeader
+		s.change(id, &metadatav1.PartitionChange{Leader: &none})
 		for _, p := range s.Misplaced() {
 			s.assign(p.ID, p.Directory)
 		}
@@ -243,14 +243,14 @@ func TestNoLogIsCreatedInAGuessedDirectory(t *testing.T) {
 	all := slices.Clone(s.dirs)
 	s.dirs[0].Failed, s.dirs[1].Failed = errDisk, errDisk
 	s.restart()
-	tell()
+	report()
 	s.dirs = []Directory{s.dirs[0], s.dirs[2]} // the operator removes the second from log.dirs
 	s.restart()
-	tell()
+	report()
 	s.dirs[0].Failed = nil
 	s.restart()
 	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) {
-		t.Errorf("append to a log that begins anew: %v", err)
+		t.Errorf("append to a replica whose log is missing: %v", err)
 	}
 	s.dirs = all
 	if got := s.where(id); got != 1 {
@@ -279,7 +279,7 @@ func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 	s.dirs[0] = Directory{ID: fsm.UUID{15: 120}, Path: t.TempDir()} // another disk
 	s.restart()
 	if _, err := s.Append(id, records(t, 0, -1, 1), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrStorage) || !strings.Contains(err.Error(), old.ID.String()) {
-		t.Fatalf("append to a log that begins anew: %v", err)
+		t.Fatalf("append to a replica whose log is missing: %v", err)
 	}
 	s.registerBroker2()
 	// Once the replica has left the ISR, it may start again with an empty log.
@@ -287,7 +287,7 @@ func TestAnEmptyLogDoesNotReplaceALostOne(t *testing.T) {
 	two := int32(2)
 	s.change(id, &metadatav1.PartitionChange{Leader: &two, Isr: &metadatav1.BrokerIDs{Ids: []int32{2}}})
 	if got := s.where(id); got < 0 {
-		t.Fatal("no log was begun")
+		t.Fatal("no log was created")
 	}
 }
 
@@ -314,7 +314,7 @@ func TestAnUnreadableLogDoesNotFailItsDirectory(t *testing.T) {
 		t.Fatalf("inventory %v, %v", list, err)
 	}
 	if got := s.Misplaced(); len(got) != 1 || got[0] != (Place{bad, fsm.LostDirectory}) {
-		t.Fatalf("told %v", got)
+		t.Fatalf("misplaced replicas: %v", got)
 	}
 	s.assign(bad, fsm.LostDirectory)
 	if err := s.Close(); err != nil {
@@ -326,7 +326,7 @@ func TestAnUnreadableLogDoesNotFailItsDirectory(t *testing.T) {
 	s.start()
 	s.lead(bad)
 	if got := s.Misplaced(); len(got) != 1 || got[0] != (Place{bad, s.dirs[0].ID}) {
-		t.Fatalf("told %v", got)
+		t.Fatalf("misplaced replicas: %v", got)
 	}
 }
 
@@ -351,23 +351,23 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 		t.Fatalf("the directory is offline: %v", failed)
 	}
 	if got := s.Misplaced(); len(got) != 1 || got[0] != (Place{starved, fsm.LostDirectory}) {
-		t.Fatalf("told %v", got)
+		t.Fatalf("misplaced replicas: %v", got)
 	}
 	s.disk.breakBelow("")
 	s.openRetries.tried = time.Time{} // the interval is over
 	s.Reopen()
 	if _, err := s.partition(starved); err != nil {
-		t.Fatalf("there are files again: %v", err)
+		t.Fatalf("after file descriptors became available: %v", err)
 	}
 	s.lead(starved)
 	if got := s.Misplaced(); len(got) != 0 {
-		t.Fatalf("told %v", got)
+		t.Fatalf("misplaced replicas: %v", got)
 	}
 
 	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir)) // a log that was never created is not lost
 	fresh := s.create(3)
 	if got := s.Misplaced(); len(got) != 0 {
-		t.Fatalf("told %v", got)
+		t.Fatalf("misplaced replicas: %v", got)
 	}
 	s.disk.breakBelow("")
 	s.openRetries.tried = time.Time{}
@@ -410,7 +410,7 @@ func TestTheNewestStrayIsRestored(t *testing.T) {
 	give(1)
 	s.append(id)
 	if got := s.where(id); got != 1 {
-		t.Fatalf("taken back into directory %d", got)
+		t.Fatalf("restored into directory %d", got)
 	}
 }
 
@@ -432,10 +432,10 @@ func TestAnOldStrayDoesNotReplaceAnOfflineLog(t *testing.T) {
 	s.assign(id, s.dirs[1].ID)
 	s.dirs[0].Failed, s.dirs[1].Failed = nil, errDisk
 	s.restart()
-	nobody := noLeader
-	s.change(id, &metadatav1.PartitionChange{Leader: &nobody})
+	none := noLeader
+	s.change(id, &metadatav1.PartitionChange{Leader: &none})
 	if got := s.Misplaced(); len(got) != 0 {
-		t.Errorf("told %v of a log that the metadata has right", got)
+		t.Errorf("reported %v, but the assignment is correct", got)
 	}
 	s.dirs[1].Failed = nil
 	s.restart()

@@ -49,12 +49,12 @@ func (d *directory) reserveSpace(bytes int, urgent bool, now time.Time) error {
 	if left := s.free.Add(-int64(bytes)); left < kept {
 		s.free.Add(int64(bytes))
 		if !s.low.Swap(true) {
-			d.logger.Warn("a log directory is nearly full: partitions without another in-sync replica refuse records", "directory", d.Path, "free_bytes", left, "kept_free_bytes", kept)
+			d.logger.Warn("log directory nearly full; rejecting writes to partitions with no other in-sync replica", "dir", d.Path, "free_bytes", left, "reserved_bytes", kept)
 		}
-		return fmt.Errorf("%w: %d bytes are left, %d stay free; delete topics or records", ErrNoSpace, max(left, 0), kept)
+		return fmt.Errorf("%w: %d bytes would be left and %d are reserved; free disk space, or delete topics or records", ErrNoSpace, max(left, 0), kept)
 	}
 	if !urgent && s.low.Swap(false) {
-		d.logger.Info("a log directory has room again", "directory", d.Path)
+		d.logger.Info("log directory has free space again", "dir", d.Path)
 	}
 	return nil
 }

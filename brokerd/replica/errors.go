@@ -10,36 +10,36 @@ var (
 	// ErrNotLeaderOrFollower is returned when this broker is not the leader. If AwaitReplicated returns it, the outcome
 	// is unknown: the next leader may or may not have the records.
 	ErrNotLeaderOrFollower = errors.New("this broker is not the leader of the partition")
-	// ErrFencedLeaderEpoch is returned when the caller's leader epoch is older than ours.
-	ErrFencedLeaderEpoch = errors.New("the caller's leader epoch is older than the broker's")
-	// ErrUnknownLeaderEpoch is returned when the caller's leader epoch is newer than ours.
-	ErrUnknownLeaderEpoch = errors.New("the caller's leader epoch is newer than the broker's")
+	// ErrFencedLeaderEpoch is returned when the request's leader epoch is older than ours.
+	ErrFencedLeaderEpoch = errors.New("the request's leader epoch is older than the broker's")
+	// ErrUnknownLeaderEpoch is returned when the request's leader epoch is newer than ours.
+	ErrUnknownLeaderEpoch = errors.New("the request's leader epoch is newer than the broker's")
 	// ErrNotEnoughReplicas is returned to acks=all when the committed ISR is smaller than min.insync.replicas.
 	ErrNotEnoughReplicas = errors.New("fewer in-sync replicas than min.insync.replicas")
 	// ErrNotEnoughReplicasAfterAppend is returned when the ISR shrank below min.insync.replicas after the
 	// append. The records stay in the log.
 	ErrNotEnoughReplicasAfterAppend = errors.New("fewer in-sync replicas than min.insync.replicas after the append")
 	// ErrRequestTimedOut is returned when the deadline passed before the ISR had the records. They stay in the log.
-	ErrRequestTimedOut = errors.New("the in-sync replicas did not confirm in time")
+	ErrRequestTimedOut = errors.New("timed out waiting for the in-sync replicas")
 	// ErrOffsetOutOfRange is returned when an offset is below the log's start or beyond what the caller may read.
-	ErrOffsetOutOfRange = errors.New("offset is out of the range of the log")
+	ErrOffsetOutOfRange = errors.New("offset out of range")
 	// ErrOffsetNotAvailable is returned by ListOffset on a new leader until the high watermark reaches the start of its
 	// leader epoch (KIP-207).
-	ErrOffsetNotAvailable = errors.New("the new leader does not know the high watermark yet")
+	ErrOffsetNotAvailable = errors.New("the new leader's high watermark has not caught up yet")
 	// ErrNotDeletable is returned by DeleteRecords when cleanup.policy is compact without delete.
-	ErrNotDeletable = errors.New("cleanup.policy of the topic does not allow to delete records")
+	ErrNotDeletable = errors.New("the topic's cleanup.policy does not include delete")
 	// ErrUnconfirmed is returned by DeleteRecords while a restore is unconfirmed, or if the metadata failed validation
 	// (I22).
-	ErrUnconfirmed = errors.New("records are not deleted before the restored metadata is confirmed: run skiff quorum confirm")
+	ErrUnconfirmed = errors.New("cannot delete records until the restore is confirmed; run `skiff quorum confirm`")
 	// ErrLeaderEpochNotAbove is returned when a role is rejected because its leader epoch is too low for the log. Using
 	// an epoch twice would hide diverging logs from the followers.
-	ErrLeaderEpochNotAbove = errors.New("the leader epoch is not above every leader epoch in the log")
+	ErrLeaderEpochNotAbove = errors.New("the log already contains this or a later leader epoch")
 	// ErrStorage is returned after an I/O error has taken the partition's log directory offline. The directory stays
 	// offline until the broker restarts.
-	ErrStorage = errors.New("the partition's log failed")
+	ErrStorage = errors.New("storage error")
 	// ErrNoSpace is returned by Append when the disk is nearly full and no other replica is in the ISR. Reads still
 	// work.
-	ErrNoSpace = errors.New("the disk of the broker is nearly full")
+	ErrNoSpace = errors.New("the broker's disk is nearly full")
 	// ErrUnreadable is returned when one log cannot be opened, for example because it is corrupt. The other logs in its
 	// directory stay online.
 	ErrUnreadable = errors.New("the partition's log cannot be opened")

@@ -235,7 +235,7 @@ func (f *fetcher) connect(ctx context.Context) error {
 func (f *fetcher) disconnect() {
 	f.session = followerSession{}
 	if f.conn != nil {
-		f.m.logIfError("a connection did not close", f.conn.Close())
+		f.m.logIfError("cannot close the connection to the leader", f.conn.Close())
 		f.conn = nil
 	}
 }

@@ -29,7 +29,7 @@ type round struct {
 	items []fetchItem
 	// forgotten are the partitions that leave the session.
 	forgotten []fsm.PartitionID
-	// next is when the first delayed partition may be fetched again, or zero if there is none.
+	// next is when the first delayed partition may be fetched again, or zero if no partition is delayed.
 	next time.Time
 	// generation is the value of fetcher.generation when the round was built.
 	generation int

@@ -51,9 +51,9 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	case errors.Is(err, errNotFollowing):
 		return // the role changed while the fetch was in flight
 	case errors.Is(err, ErrStorage):
-		f.m.logError("a log failed while copying", err)
+		f.m.logError("cannot write replicated records", err)
 	case err != nil:
-		f.m.logger.Debug("the leader refused a fetch", "partition", item.p.name(), "leader", f.leader, "error", err)
+		f.m.logger.Debug("partition fetch failed", "partition", item.p.name(), "leader", f.leader, "error", err)
 		item.notBefore = time.Now().Add(partitionBackoff)
 		return
 	}
@@ -73,7 +73,7 @@ func parseFetchedPartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) 
 	case errors.Is(err, kerr.OffsetOutOfRange) && q.LogStartOffset >= 0:
 		c.outOfRange = true
 	case err != nil:
-		return c, fmt.Errorf("leader answers: %w", err)
+		return c, fmt.Errorf("leader returned an error: %w", err)
 	case q.DivergingEpoch.EndOffset >= 0:
 		c.diverging = &EpochEnd{Epoch: q.DivergingEpoch.Epoch, EndOffset: q.DivergingEpoch.EndOffset}
 	}

@@ -10,7 +10,7 @@ import (
 // fetchers manages one fetcher for each broker that this broker replicates from.
 type fetchers struct {
 	m       *Manager
-	ctx     context.Context //nolint:containedctx // the life of the goroutines, not of a call
+	ctx     context.Context //nolint:containedctx // it controls the lifetime of the fetchers
 	running sync.WaitGroup
 
 	mu sync.Mutex

@@ -9,7 +9,7 @@ import (
 )
 
 // errNotFollowing is returned when the role changed while a fetch was in flight. The response is discarded.
-var errNotFollowing = errors.New("no longer following in that leader epoch")
+var errNotFollowing = errors.New("no longer a follower in the fetch's leader epoch")
 
 // position returns the next fetch position, if this replica is still a follower in leaderEpoch.
 func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
@@ -116,7 +116,7 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	if c.logStart <= end {
-		return truncation{}, fmt.Errorf("%s: leader's log starts at %d, ours ends at %d: %w", p.name(), c.logStart, end, ErrOffsetOutOfRange)
+		return truncation{}, fmt.Errorf("%s: the leader's log starts at %d, the local log ends at %d: %w", p.name(), c.logStart, end, ErrOffsetOutOfRange)
 	}
 	return truncation{from: end, to: c.logStart, high: high}, p.restartAt(c.logStart)
 }
@@ -134,7 +134,7 @@ func (p *Partition) followStart(start int64) error {
 
 func (p *Partition) followerLogError(err error) error {
 	if errors.Is(err, partlog.ErrStorage) {
-		return fmt.Errorf("copy to %s: %w: %w", p.name(), ErrStorage, err)
+		return fmt.Errorf("replicate %s: %w: %w", p.name(), ErrStorage, err)
 	}
-	return fmt.Errorf("copy to %s: %w", p.name(), err)
+	return fmt.Errorf("replicate %s: %w", p.name(), err)
 }

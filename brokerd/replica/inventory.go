@@ -262,7 +262,7 @@ func (m *Manager) strayInventory(d *directory, st stray.Stray) *controllerv1.Rep
 	}
 	unread := err != nil
 	if unread {
-		m.logger.Warn("the log of a stray cannot be read", "stray", st.Name, "error", err)
+		m.logger.Warn("cannot read the log of a stray replica", "stray", st.Name, "error", err)
 		s = partlog.Summary{LastEpoch: partlog.NoEpoch, GreatestEpoch: partlog.NoEpoch}
 	}
 	about := &controllerv1.StrayReplica{

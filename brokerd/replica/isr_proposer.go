@@ -114,11 +114,11 @@ func (o *proposer) send(ctx context.Context, batch []queuedProposal) bool {
 	defer cancel()
 	resp, err := o.m.cfg.Alter(ctx, o.request(batch))
 	if err != nil {
-		o.m.logger.Warn("the controller did not take an ISR change; it will be asked again", "partitions", len(batch), "error", err)
+		o.m.logger.Warn("ISR change request failed; retrying", "partitions", len(batch), "error", err)
 		return false
 	}
 	if len(resp.GetPartitions()) != len(batch) {
-		o.m.logger.Error("the controller answered for another number of partitions", "asked", len(batch), "answered", len(resp.GetPartitions()))
+		o.m.logger.Error("ISR change response has the wrong number of partitions", "expected", len(batch), "received", len(resp.GetPartitions()))
 		return false
 	}
 	done := true
@@ -172,15 +172,15 @@ func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult
 		}
 		o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
-		o.m.logger.Info("an ISR change was refused", "partition", q.p.name(), "error", r.GetError().GetMessage())
+		o.m.logger.Info("ISR change rejected", "partition", q.p.name(), "error", r.GetError().GetMessage())
 		q.p.proposalRejected(q.proposal)
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:
 		// The local metadata is out of date. The proposal stays pending until a newer delta supersedes it.
-		o.m.logger.Info("an ISR change waits for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.m.logger.Info("ISR change is outdated; waiting for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 	default:
-		o.m.logger.Warn("an ISR change was not decided; it will be asked again", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
+		o.m.logger.Warn("ISR change failed; retrying", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 		return false
 	}
 	o.drop(q)

@@ -15,12 +15,12 @@ import (
 // fakeController returns scripted responses and records the requests.
 type fakeController struct {
 	requests []*controllerv1.AlterPartitionsRequest
-	answer   func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
+	respond  func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
 }
 
 func (a *fakeController) alter(_ context.Context, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 	a.requests = append(a.requests, req)
-	return a.answer(len(a.requests), req)
+	return a.respond(len(a.requests), req)
 }
 
 func rejecting(code controllerv1.ErrorCode) *controllerv1.AlterPartitionsResponse {
@@ -51,7 +51,7 @@ func propose(t *testing.T, c *fakeController) *testReplica {
 	f := FetchPartition{ID: testPartition, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
 	_, w := b.read(f, reader{replicaID: 2, replicaEpoch: 12, firstPass: true}, readLimit{bytes: 1 << 20})
 	if w == nil {
-		t.Fatal("no wish")
+		t.Fatal("no proposal")
 	}
 	m.proposer.propose(b.Partition, *w)
 	time.Sleep(time.Minute)
@@ -69,7 +69,7 @@ func (b *testReplica) isr() (committed []int32, pending bool) {
 
 func TestAnAcceptedProposalChangesTheISR(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &fakeController{answer: func(_ int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+		c := &fakeController{respond: func(_ int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return accepting(req), nil
 		}}
 		b := propose(t, c)
@@ -81,14 +81,14 @@ func TestAnAcceptedProposalChangesTheISR(t *testing.T) {
 		}
 		got := c.requests[0].GetPartitions()[0].GetNewIsr()
 		if got[0].GetBrokerEpoch() != 11 || got[1].GetBrokerEpoch() != 12 {
-			t.Fatalf("members %v: the broker epochs are ours and the one of the fetch", got)
+			t.Fatalf("members %v: want the broker epochs of the leader and of the fetch", got)
 		}
 	})
 }
 
 func TestAnUndecidedProposalIsRetriedAndStaysPending(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &fakeController{answer: func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+		c := &fakeController{respond: func(n int, req *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			switch n {
 			case 1:
 				return nil, errors.New("connection reset")
@@ -109,7 +109,7 @@ func TestAnUndecidedProposalIsRetriedAndStaysPending(t *testing.T) {
 
 func TestAnIneligibleReplicaIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &fakeController{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+		c := &fakeController{respond: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return rejecting(controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA), nil
 		}}
 		b := propose(t, c)
@@ -126,7 +126,7 @@ func TestARefusalThatMeansOldMetadataWaitsForTheMetadata(t *testing.T) {
 		controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c := &fakeController{answer: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
+			c := &fakeController{respond: func(int, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 				return rejecting(code), nil
 			}}
 			b := propose(t, c)

@@ -51,7 +51,7 @@ func (d *directory) describe(held []*Partition) LogDir {
 	}
 	var st unix.Statfs_t
 	if err := unix.Statfs(d.Path, &st); err != nil {
-		dir.Err = fmt.Errorf("ask for the space of %s: %w: %w", d.Path, ErrStorage, err)
+		dir.Err = fmt.Errorf("get the disk space of %s: %w: %w", d.Path, ErrStorage, err)
 		return dir
 	}
 	dir.TotalBytes, dir.UsableBytes = int64(st.Blocks)*int64(st.Bsize), int64(st.Bavail)*int64(st.Bsize) //nolint:gosec,unconvert // types differ between systems

@@ -27,7 +27,7 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 		case <-lag.C:
 			m.shrinkAll()
 		case <-checkpoint.C:
-			m.logIfError("high watermarks were not written", m.checkpoint())
+			m.logIfError("cannot write the high watermark checkpoint", m.checkpoint())
 		case now := <-retain.C:
 			m.retainAll(now)
 		case <-purge.C:
@@ -41,7 +41,7 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 // purge deletes strays, and requests a new inventory report if any were deleted.
 func (m *Manager) purge() {
 	before := m.generation(0)
-	m.logIfError("strays were not purged", m.purgeStrays(time.Now()))
+	m.logIfError("cannot delete stray replicas", m.purgeStrays(time.Now()))
 	if m.generation(0) != before {
 		m.cfg.InventoryChanged()
 	}
@@ -66,7 +66,7 @@ func (m *Manager) logIfError(what string, err error) {
 func (m *Manager) shrinkAll() {
 	for _, p := range m.openPartitions() {
 		if proposal, ok := p.shrink(); ok {
-			m.logger.Info("followers are late: asking for a smaller ISR", "partition", p.name(), "members", len(proposal.isr))
+			m.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
 			m.proposer.propose(p, proposal)
 		}
 	}
@@ -76,6 +76,6 @@ func (m *Manager) retainAll(now time.Time) {
 	for _, p := range m.openPartitions() {
 		img := m.image.Load()
 		trusted := img != nil && img.Confirmed() && m.cfg.Trusted()
-		m.logIfError("old segments were not deleted", p.retain(now, trusted))
+		m.logIfError("cannot delete expired segments", p.retain(now, trusted))
 	}
 }

@@ -21,7 +21,7 @@ type model struct {
 	isr      []int32 // the ISR that the controller committed
 	epoch    int32   // partition epoch at the controller
 	minISR   int
-	wish     *isrProposal
+	proposal *isrProposal
 	lastHigh int64
 }
 
@@ -58,7 +58,7 @@ func (w *model) follower(label string) (int32, bool) {
 
 func (w *model) submit(x isrProposal, ok bool) {
 	if ok {
-		w.wish = &x
+		w.proposal = &x
 	}
 }
 
@@ -102,11 +102,11 @@ func (w *model) toggle() {
 
 // respond makes the controller handle the pending proposal. The response may be lost after a commit.
 func (w *model) respond() {
-	if w.wish == nil {
+	if w.proposal == nil {
 		return
 	}
-	x := *w.wish
-	w.wish = nil
+	x := *w.proposal
+	w.proposal = nil
 	if !rapid.Bool().Draw(w.t, "granted") || x.partitionEpoch != w.epoch {
 		w.l.dropProposal(x)
 		return
@@ -128,7 +128,7 @@ func (w *model) fence() {
 	}
 	w.isr = slices.DeleteFunc(slices.Clone(w.isr), func(x int32) bool { return x == id })
 	w.epoch++
-	w.wish = nil
+	w.proposal = nil
 	w.l.commit(committed{replicas: w.replicas(), isr: w.isr, partitionEpoch: w.epoch}, w.now)
 	w.l.advance(w.view())
 }
@@ -157,9 +157,9 @@ func (w *model) checkAdvance() {
 		w.t.Fatalf("high watermark moved to %d with ISR %v under min ISR %d", w.l.high, w.isr, w.minISR)
 	}
 	possible := [][]int32{w.isr}
-	if w.wish != nil {
+	if w.proposal != nil {
 		var ids []int32
-		for _, m := range w.wish.isr {
+		for _, m := range w.proposal.isr {
 			ids = append(ids, m.broker)
 		}
 		possible = append(possible, ids)
@@ -180,7 +180,7 @@ func TestHighWatermarkAgainstModel(t *testing.T) {
 		step := func(f func()) func(*rapid.T) { return func(*rapid.T) { f() } }
 		t.Repeat(map[string]func(*rapid.T){
 			"": w.check, "append": step(w.append), "fetch": step(w.fetch), "pass": step(w.advanceClock),
-			"restart": step(w.restart), "toggle": step(w.toggle), "answer": step(w.respond), "fence": step(w.fence),
+			"restart": step(w.restart), "toggle": step(w.toggle), "respond": step(w.respond), "fence": step(w.fence),
 		})
 	})
 }

@@ -53,7 +53,7 @@ func (m *Manager) checkPaths() {
 // takeOffline stops the roles of all replicas in a directory. It closes their files in the background, because that can
 // block on a hung disk.
 func (m *Manager) takeOffline(d *directory) {
-	m.logger.Error("a log directory failed: its replicas are offline, the others go on", "directory", d.Path, "directory_id", d.ID, "error", d.err())
+	m.logger.Error("log directory failed; its replicas are offline", "dir", d.Path, "directory_id", d.ID, "error", d.err())
 	var lost []*Partition
 	for _, p := range m.openPartitions() {
 		if p.dir == d {

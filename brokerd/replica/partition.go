@@ -267,9 +267,9 @@ func (p *Partition) highWatermark() int64 {
 func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
 	switch {
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch < p.leaderEpoch:
-		return fmt.Errorf("%s: leader epoch %d, here %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)
+		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch > p.leaderEpoch:
-		return fmt.Errorf("%s: leader epoch %d, here %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrUnknownLeaderEpoch)
+		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrUnknownLeaderEpoch)
 	case p.failed != nil && !errors.Is(p.failed, ErrLeaderEpochNotAbove):
 		return p.failed
 	case p.leader == nil:

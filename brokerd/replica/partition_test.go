@@ -110,7 +110,7 @@ func TestOnlyTheLeaderOfTheEpochAppends(t *testing.T) {
 	b.follow(2, 6)
 	for epoch, want := range map[int32]error{5: ErrFencedLeaderEpoch, 6: ErrNotLeaderOrFollower, 7: ErrUnknownLeaderEpoch} {
 		if _, err := b.append(records(t, 0, -1, 1), AppendOptions{LeaderEpoch: epoch}); !errors.Is(err, want) {
-			t.Errorf("the epoch is judged before the leadership: append in %d: %v, want %v", epoch, err, want)
+			t.Errorf("the epoch must be checked before the leadership: append in %d: %v, want %v", epoch, err, want)
 		}
 	}
 }
@@ -212,7 +212,7 @@ func TestARoleChangeWakesWaiters(t *testing.T) {
 	select {
 	case <-w.wake:
 	default:
-		t.Fatal("nobody was woken")
+		t.Fatal("the waiter was not woken")
 	}
 	if decided, err := b.replicated(a); !decided || !errors.Is(err, ErrNotLeaderOrFollower) {
 		t.Fatalf("decided %v, %v", decided, err)
@@ -275,11 +275,11 @@ func TestTheOnlyReplicaCountsWhatIsFlushed(t *testing.T) {
 	moving.Replicas, moving.ISR, moving.Adding = []int32{2, 1}, []int32{1}, []int32{2}
 	b.updateRegistration(moving)
 	if _, only := b.flusher.durable(); !only {
-		t.Fatal("nobody else has the records yet, and batches are not flushed any more")
+		t.Fatal("syncing stopped before another replica had the records")
 	}
 	b.updateRegistration(b.registration(1, 5, 1))
 	if _, only := b.flusher.durable(); only {
-		t.Fatal("other replicas came and each batch is still flushed")
+		t.Fatal("batches are still synced although there are other replicas")
 	}
 }
 
@@ -307,11 +307,11 @@ func TestAFollowerIgnoresResponsesOfOtherEpochs(t *testing.T) {
 	b.follow(2, 4)
 	b.follow(3, 5)
 	if _, err := b.applyFetch(fetchedData{leaderEpoch: 4, records: records(t, 0, 4, 3), high: 3}); !errors.Is(err, errNotFollowing) {
-		t.Fatalf("I14: an answer of the last leader: %v", err)
+		t.Fatalf("I14: response from the previous leader: %v", err)
 	}
 	b.lead(6, 1, 2)
 	if _, err := b.applyFetch(fetchedData{leaderEpoch: 5, records: records(t, 0, 5, 3), high: 3}); !errors.Is(err, errNotFollowing) {
-		t.Fatalf("I14: an answer after the election: %v", err)
+		t.Fatalf("I14: response after the election: %v", err)
 	}
 	if b.log.EndOffset() != 0 {
 		t.Fatalf("log ends at %d", b.log.EndOffset())

@@ -121,8 +121,8 @@ func (m *Manager) checkReplaceable(n placement) error {
 	case len(online) < len(m.dirs) && (n.isAssigned() || !n.fresh):
 		return m.maybeOfflineError(n)
 	case n.dataExpected && (n.isAssigned() || n.assigned == fsm.LostDirectory):
-		return fmt.Errorf("its log was in directory %s, which is none of log.dirs, and the metadata counts on what it held; "+
-			"bring that log back, or have other replicas lead: %w", n.assigned, ErrStorage)
+		return fmt.Errorf("the log may hold committed records, but its directory %s is not in log.dirs; "+
+			"add that directory to log.dirs again, or move the leadership to another replica: %w", n.assigned, ErrStorage)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (m *Manager) chooseDirectory(n placement) (*directory, error) {
 // leadership. With exactly one offline directory, it reports that one. Otherwise it reports the replica as lost and
 // does not guess: if the guessed directory came back without the log, an empty log would be created there.
 func (m *Manager) maybeOfflineError(n placement) error {
-	err := fmt.Errorf("its log may be in a directory that is offline, so that none is begun elsewhere: %w", ErrStorage)
+	err := fmt.Errorf("the log may be in an offline directory, so no new log is created; repair the directory and restart the broker: %w", ErrStorage)
 	if n.isAssigned() {
 		return err
 	}

@@ -45,7 +45,7 @@ func TestNoReplicaBeginsInACordonedDirectory(t *testing.T) {
 	s.dirs[1].Cordoned = true
 	s.restart()
 	if got := s.where(s.create(5)); got != 0 {
-		t.Fatalf("the replica of a broker without an open directory is in %d; it has to be somewhere, with the fewest", got)
+		t.Fatalf("with all directories cordoned, the replica is in %d, want the least loaded one", got)
 	}
 }
 
@@ -71,12 +71,12 @@ func TestMisplacedReplicasAreReported(t *testing.T) {
 	}
 	s.remove(a)
 	if got := s.Misplaced(); len(got) != 0 {
-		t.Fatalf("misplaced %v, which is nobody's", got)
+		t.Fatalf("misplaced %v, but the replica was removed", got)
 	}
 	one := newTestManager(t)
 	one.create(1)
 	if got := one.Misplaced(); len(got) != 0 {
-		t.Fatalf("a broker with one directory tells of %v", got)
+		t.Fatalf("a broker with one directory reports %v", got)
 	}
 }
 
@@ -96,7 +96,7 @@ func TestAnExistingLogOverridesItsAssignment(t *testing.T) {
 	s.start()
 	s.lead(id)
 	if got := s.Misplaced(); s.where(id) != 1 || len(got) != 1 || got[0].Directory != s.dirs[1].ID {
-		t.Fatalf("it is in %d, told %v", s.where(id), got)
+		t.Fatalf("the log is in directory %d, reported %v", s.where(id), got)
 	}
 	if got, _ := s.LogDirs(), 0; len(got) != 2 || len(got[0].Replicas) != 0 || len(got[1].Replicas) != 1 {
 		t.Fatalf("described as %+v", got)

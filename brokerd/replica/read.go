@@ -70,7 +70,7 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 		}
 	}
 	if start := p.log.StartOffset(); f.Offset < start || f.Offset > end {
-		return nil, 0, fmt.Errorf("%s: offset %d, log has %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
+		return nil, 0, fmt.Errorf("%s: requested offset %d, valid range is %d to %d: %w", p.name(), f.Offset, start, end, ErrOffsetOutOfRange)
 	}
 	if !caller.isFollower() {
 		return nil, p.leader.high, nil
@@ -96,7 +96,7 @@ func (p *Partition) describe(res *FetchResult) {
 func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	epoch, end := p.log.EndOffsetForEpoch(f.LastFetchedEpoch)
 	if epoch == partlog.NoEpoch || end == partlog.NoOffset {
-		return nil, fmt.Errorf("%s: leader epoch %d is not known here: %w", p.name(), f.LastFetchedEpoch, ErrOffsetOutOfRange)
+		return nil, fmt.Errorf("%s: the leader's log has no leader epoch %d: %w", p.name(), f.LastFetchedEpoch, ErrOffsetOutOfRange)
 	}
 	if epoch < f.LastFetchedEpoch || end < f.Offset {
 		return &EpochEnd{Epoch: epoch, EndOffset: end}, nil

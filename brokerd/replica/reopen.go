@@ -33,7 +33,7 @@ func hintFiles(err error) error {
 	if !outOfFiles(err) || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
 		return err
 	}
-	return fmt.Errorf("%w: this process may have %d open; start it with a higher limit (`ulimit -n`, or LimitNOFILE= of its service); it is tried again every %s",
+	return fmt.Errorf("%w: the limit is %d; raise it with `ulimit -n` or systemd's LimitNOFILE= (retrying every %s)",
 		err, limit.Cur, reopenInterval)
 }
 

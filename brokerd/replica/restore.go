@@ -76,7 +76,7 @@ func (m *Manager) watchConfirmation(past, img *fsm.Image) {
 	m.unconfirmed = false
 	m.resumePaused()
 	for _, d := range m.online() {
-		m.logIfError("the age of strays does not count anew", d.strays.Recount(time.Now()))
+		m.logIfError("cannot restart the retention time of stray replicas", d.strays.Recount(time.Now()))
 	}
 }
 
@@ -89,8 +89,8 @@ func (m *Manager) maybePause(p *Partition, img *fsm.Image) bool {
 		return false
 	}
 	m.paused = append(m.paused, p)
-	m.logger.Warn("a log has more than the leader that was elected without it: it does not follow before the quorum is confirmed",
-		"partition", p.name(), "leader", e.Leader, "log_end_offset", p.log.EndOffset(), "leader_had", e.LogEndOffset)
+	m.logger.Warn("replica has more records than the elected leader; replication is paused until the restore is confirmed",
+		"partition", p.name(), "leader", e.Leader, "log_end_offset", p.log.EndOffset(), "leader_log_end_offset", e.LogEndOffset)
 	return true
 }
 

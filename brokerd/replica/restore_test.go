@@ -182,7 +182,7 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 				ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: "b", Key: "retention.ms", Value: &value,
 			}}})
 			s.append(id)
-			told := s.notifications.Load()
+			notifications := s.notifications.Load()
 			take(s, id, saved)
 			list, err := s.Inventory(func(fsm.PartitionID) bool { return false })
 			if err != nil || len(list) != 1 {
@@ -190,16 +190,16 @@ func TestAStrayAlwaysRecordsItsTopic(t *testing.T) {
 			}
 			about, log := list[0].GetStray(), list[0]
 			if about.GetTopicName() != "b" || about.GetNumPartitions() != 1 || about.GetReplicationFactor() != 1 || about.GetSizeBytes() == 0 || about.GetSinceMs() == 0 {
-				t.Fatalf("the stray knows %v", about)
+				t.Fatalf("the stray records %v", about)
 			}
 			if c := about.GetConfigs(); len(c) != 1 || c[0].GetKey() != "retention.ms" || c[0].GetValue() != value {
-				t.Fatalf("the stray knows the configs %v", c)
+				t.Fatalf("the stray records the configs %v", c)
 			}
 			if log.GetLogEndOffset() != 3 || log.GetLastLeaderEpoch() != 0 || !log.GetClean() {
 				t.Fatalf("the stray's log is %v", log)
 			}
-			if s.notifications.Load() == told || !s.InventoryState().Strays {
-				t.Fatal("nobody was told that the strays changed")
+			if s.notifications.Load() == notifications || !s.InventoryState().Strays {
+				t.Fatal("InventoryChanged was not called for the new stray")
 			}
 		})
 	}
@@ -274,7 +274,7 @@ func TestAReassignmentAfterTheSnapshotIsReported(t *testing.T) {
 	s.restart()
 	s.change(id, &metadatav1.PartitionChange{Replicas: &metadatav1.BrokerIDs{Ids: []int32{2, 1}}, RemovingReplicas: &metadatav1.BrokerIDs{Ids: []int32{1}}})
 	if r := reported(); !r.GetUnreadable() {
-		t.Fatalf("its directory is offline, and reported is %v", r)
+		t.Fatalf("with the directory offline, the inventory is %v", r)
 	}
 	s.dirs[at].Failed = nil
 	s.restart()
@@ -292,6 +292,6 @@ func TestAnOutdatedBrokerReportsNoReassignment(t *testing.T) {
 	two := &metadatav1.BrokerIDs{Ids: []int32{2}}
 	s.change(id, &metadatav1.PartitionChange{Replicas: two, Isr: two, Leader: &two.Ids[0]})
 	if moved := movedSince(past, s.restoredImage(), 1); len(moved) != 0 {
-		t.Fatalf("told %v of a time that the snapshot knows", moved)
+		t.Fatalf("reported %v, which is older than the snapshot", moved)
 	}
 }

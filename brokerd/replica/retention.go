@@ -32,7 +32,7 @@ func (p *Partition) retain(now time.Time, trusted bool) error {
 			p.fail(err)
 			p.mu.Unlock()
 		}
-		return fmt.Errorf("retain %s: %w", p.name(), err)
+		return fmt.Errorf("apply retention to %s: %w", p.name(), err)
 	}
 	if p.log.StartOffset() != start {
 		p.mu.Lock()

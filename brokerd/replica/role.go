@@ -141,10 +141,10 @@ func (l *leader) recordFetch(f followerFetch, v view) error {
 		return fmt.Errorf("broker %d is not a replica: %w", f.broker, ErrNotLeaderOrFollower)
 	}
 	if f.brokerEpoch == noEpoch {
-		return fmt.Errorf("broker %d fetches before it is registered: %w", f.broker, ErrNotLeaderOrFollower)
+		return fmt.Errorf("broker %d fetched without a broker epoch: %w", f.broker, ErrNotLeaderOrFollower)
 	}
 	if p.brokerEpoch > f.brokerEpoch {
-		return fmt.Errorf("broker %d fetches with broker epoch %d after %d: %w", f.broker, f.brokerEpoch, p.brokerEpoch, ErrNotLeaderOrFollower)
+		return fmt.Errorf("broker %d fetched with stale broker epoch %d, expected at least %d: %w", f.broker, f.brokerEpoch, p.brokerEpoch, ErrNotLeaderOrFollower)
 	}
 	p.recordFetch(f, l.end, v.now)
 	return nil

@@ -74,12 +74,12 @@ func TestExpandNeedsTheEpochStart(t *testing.T) {
 	l := ledBy1(1)
 	mustFetch(t, l, fetchAt(2, 99), at(1))
 	if _, ok := l.maybeExpand(2, at(1)); ok {
-		t.Fatal("a follower below the start of the leader epoch was wished for")
+		t.Fatal("a follower below the start of the leader epoch was proposed for the ISR")
 	}
 	mustFetch(t, l, fetchAt(2, 100), at(1))
 	w, ok := l.maybeExpand(2, at(1))
 	if !ok || w.partitionEpoch != 9 || len(w.isr) != 2 || w.isr[1] != (isrMember{broker: 2, brokerEpoch: 12}) {
-		t.Fatalf("wish %+v, %v", w, ok)
+		t.Fatalf("proposal %+v, %v", w, ok)
 	}
 	if !slices.Equal(l.isr.maximal(), []int32{1, 2}) {
 		t.Fatalf("I15: maximal ISR %v", l.isr.maximal())
@@ -92,7 +92,7 @@ func TestExpandNeedsTheRegisteredBrokerEpoch(t *testing.T) {
 	f.brokerEpoch = 11
 	mustFetch(t, l, f, at(1))
 	if _, ok := l.maybeExpand(2, at(1)); ok {
-		t.Fatal("I19: a follower with another broker epoch than the registered one was wished for")
+		t.Fatal("I19: a follower with another broker epoch than the registered one was proposed for the ISR")
 	}
 }
 
@@ -121,19 +121,19 @@ func TestFetchWithoutABrokerEpochCountsForNothing(t *testing.T) {
 		t.Fatalf("broker 2 counts up to %d in broker epoch %d", end, epoch)
 	}
 	if _, ok := l.maybeExpand(3, at(1)); ok || l.followers[3].end >= 0 {
-		t.Fatal("I19: broker 3 was wished for on the strength of a fetch without a broker epoch")
+		t.Fatal("I19: broker 3 was proposed for the ISR after a fetch without a broker epoch")
 	}
 }
 
 func TestNewLeaderGivesAFullLagWindow(t *testing.T) {
 	l := ledBy1(1, 2, 3)
 	if _, ok := l.maybeShrink(at(30)); ok {
-		t.Fatal("a follower was wished out within its lag window")
+		t.Fatal("a follower was proposed for removal within its lag window")
 	}
 	mustFetch(t, l, fetchAt(2, 100), at(30))
 	w, ok := l.maybeShrink(at(31))
 	if !ok || len(w.isr) != 2 || w.isr[1].broker != 2 {
-		t.Fatalf("wish %+v, %v", w, ok)
+		t.Fatalf("proposal %+v, %v", w, ok)
 	}
 	if !slices.Equal(l.isr.maximal(), []int32{1, 2, 3}) {
 		t.Fatalf("I15: a leaver no longer counts before its leaving is committed: %v", l.isr.maximal())
@@ -146,7 +146,7 @@ func TestFollowerUnderSteadyWritesStaysInSync(t *testing.T) {
 		mustFetch(t, l, fetchAt(2, l.end), at(s))
 		l.setLocalEnd(l.end + 10)
 		if _, ok := l.maybeShrink(at(s)); ok {
-			t.Fatalf("wished out at second %d", s)
+			t.Fatalf("removal proposed at second %d", s)
 		}
 	}
 }
@@ -157,15 +157,15 @@ func TestOneISRProposalAtATime(t *testing.T) {
 	mustFetch(t, l, fetchAt(3, 100), at(1))
 	w, _ := l.maybeExpand(2, at(1))
 	if _, ok := l.maybeExpand(3, at(1)); ok {
-		t.Fatal("two wishes are out")
+		t.Fatal("two proposals are pending")
 	}
 	l.dropProposal(isrProposal{leaderEpoch: 5, partitionEpoch: 8})
 	if !l.isr.pending() {
-		t.Fatal("the refusal of another wish dropped this one")
+		t.Fatal("rejecting another proposal dropped this one")
 	}
 	l.dropProposal(w)
 	if _, ok := l.maybeExpand(3, at(1)); !ok {
-		t.Fatal("no wish after the refusal")
+		t.Fatal("no proposal after the rejection")
 	}
 }
 
@@ -201,7 +201,7 @@ func TestHighWatermarkIgnoresAReplicaInAFailedDirectory(t *testing.T) {
 	}
 	mustFetch(t, l, fetchAt(3, 100), v)
 	if _, ok := l.maybeExpand(3, v); ok {
-		t.Fatal("a replica whose directory failed is wished into the ISR")
+		t.Fatal("a replica whose directory failed was proposed for the ISR")
 	}
 	failed = false
 	if _, ok := l.maybeExpand(3, v); !ok {

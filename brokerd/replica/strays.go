@@ -29,7 +29,7 @@ func (m *Manager) removeReplica(id fsm.PartitionID, past, img *fsm.Image) {
 		return
 	}
 	if err := p.close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
-		m.logError("a log that is no longer ours did not close", err)
+		m.logError("cannot close the log of a removed replica", err)
 	}
 	m.moveToStray(p.dir, id, past, img)
 }
@@ -51,7 +51,7 @@ func (m *Manager) removeUnassigned(past, img *fsm.Image) {
 func (m *Manager) removeUnassignedIn(d *directory, past, img *fsm.Image) {
 	ids, err := d.strays.Partitions()
 	if err != nil {
-		m.logError("a log directory cannot be listed", openFailed(d, err))
+		m.logError("cannot list log directory", openFailed(d, err))
 		return
 	}
 	var unassigned []fsm.PartitionID
@@ -82,18 +82,18 @@ func (m *Manager) recoverLog(d *directory, id fsm.PartitionID) {
 	if err == nil {
 		err = log.Close()
 	}
-	m.logIfError("a replica that is not ours any more cannot be opened; it is put away as it is", err)
+	m.logIfError("cannot recover an unassigned replica; moving it to stray/ unchanged", err)
 }
 
 // moveToStray moves a closed log to stray/. If the directory is offline or the metadata failed validation (I22), the
 // log stays in place until the next start.
 func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.Image) {
 	if d.err() != nil {
-		m.logger.Warn("a replica is no longer ours, but its directory is offline: it stays there", "topic_id", id.Topic, "partition", id.Partition, "directory", d.Path)
+		m.logger.Warn("unassigned replica left in place: its log directory is offline", "topic_id", id.Topic, "partition", id.Partition, "dir", d.Path)
 		return
 	}
 	if !m.cfg.Trusted() {
-		m.logger.Warn("a replica is no longer ours, but the metadata failed its checks: it stays (I22)", "topic_id", id.Topic, "partition", id.Partition)
+		m.logger.Warn("unassigned replica left in place: the metadata failed validation", "topic_id", id.Topic, "partition", id.Partition)
 		return
 	}
 	topic := stray.TopicOf(past, id)
@@ -102,11 +102,11 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	}
 	to, err := d.strays.Put(id, stray.Taken{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
 	if err != nil {
-		m.logError("a replica could not be put away", err)
+		m.logError("cannot move replica to stray/", err)
 		return
 	}
 	m.purgeSoon()
-	m.logger.Info("a replica is no longer ours and was put away", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "to", to, "metadata_offset", img.AppliedOffset())
+	m.logger.Info("replica moved to stray/: it is no longer assigned to this broker", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition, "path", to, "metadata_offset", img.AppliedOffset())
 }
 
 // purgeStrays deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is

@@ -23,7 +23,7 @@ const (
 var ErrConnClosed = errors.New("connection closed")
 
 // errNoResponse is returned for a Produce request with acks=0, which Conn does not support.
-var errNoResponse = errors.New("a Produce request with acks=0 is not answered")
+var errNoResponse = errors.New("cannot send Produce with acks=0: it has no response")
 
 // Options configures a [Conn]. The zero value is usable.
 type Options struct {

@@ -24,8 +24,8 @@ func connTo(t *testing.T, opts Options, serve func(frame []byte) []byte) *Conn {
 			if err != nil {
 				return
 			}
-			if answer := serve(frame); answer != nil {
-				if _, err := server.Write(answer); err != nil {
+			if response := serve(frame); response != nil {
+				if _, err := server.Write(response); err != nil {
 					return
 				}
 			}
@@ -74,7 +74,7 @@ func TestConnMatchesResponsesToRequests(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := resp.(*kmsg.MetadataResponse).ControllerID; got != want {
-				t.Fatalf("answer %d, want %d", got, want)
+				t.Fatalf("response %d, want %d", got, want)
 			}
 		}
 	})
@@ -82,7 +82,7 @@ func TestConnMatchesResponsesToRequests(t *testing.T) {
 
 func TestConnClosesOnAnyProtocolError(t *testing.T) {
 	tests := map[string]func(t *testing.T, frame []byte) []byte{
-		"answer to another request": func(t *testing.T, frame []byte) []byte {
+		"response to another request": func(t *testing.T, frame []byte) []byte {
 			b := responseTo(t, frame, 1)
 			binary.BigEndian.PutUint32(b[4:], 77)
 			return b

@@ -27,7 +27,7 @@ type FrameSizeError struct {
 
 // Error implements error.
 func (e *FrameSizeError) Error() string {
-	return fmt.Sprintf("frame of %d bytes announced, the limit is %d", e.Size, e.Limit)
+	return fmt.Sprintf("invalid frame size %d, the limit is %d bytes", e.Size, e.Limit)
 }
 
 // ReadSize reads a frame's size prefix. It returns a *FrameSizeError if the size is negative or above limit, and io.EOF

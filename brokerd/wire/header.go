@@ -33,7 +33,7 @@ type RequestHeader struct {
 // the body.
 func ParsePrefix(b []byte) (RequestHeader, error) {
 	if len(b) < RequestPrefixBytes {
-		return RequestHeader{}, fmt.Errorf("%w: request header of %d bytes", ErrMalformed, len(b))
+		return RequestHeader{}, fmt.Errorf("%w: request header has only %d bytes", ErrMalformed, len(b))
 	}
 	return RequestHeader{
 		Key:           int16(binary.BigEndian.Uint16(b)),
@@ -59,7 +59,7 @@ func ParseRequestHeader(frame []byte) (RequestHeader, []byte, error) {
 		return h, rest, nil
 	}
 	if n > len(rest) {
-		return h, nil, fmt.Errorf("%w: client id of %d bytes, %d are left", ErrMalformed, n, len(rest))
+		return h, nil, fmt.Errorf("%w: client id has length %d, but only %d bytes remain", ErrMalformed, n, len(rest))
 	}
 	h.ClientID = string(rest[:n])
 	return h, rest[n:], nil
@@ -97,10 +97,10 @@ func AppendResponse(dst []byte, resp kmsg.Response, correlationID int32) []byte 
 // byte slices in resp share memory with frame.
 func ParseResponse(frame []byte, resp kmsg.Response, correlationID int32) error {
 	if len(frame) < 4 {
-		return fmt.Errorf("%w: response of %d bytes", ErrMalformed, len(frame))
+		return fmt.Errorf("%w: response has only %d bytes", ErrMalformed, len(frame))
 	}
 	if got := int32(binary.BigEndian.Uint32(frame)); got != correlationID {
-		return fmt.Errorf("%w: answer to request %d, expected the one to %d", ErrMalformed, got, correlationID)
+		return fmt.Errorf("%w: response has correlation id %d, expected %d", ErrMalformed, got, correlationID)
 	}
 	body, err := skipTags(frame[4:], responseHasTags(resp))
 	if err != nil {
@@ -146,7 +146,7 @@ func skipTags(b []byte, has bool) ([]byte, error) {
 			return nil, err
 		}
 		if uint64(size) > uint64(len(b)) {
-			return nil, fmt.Errorf("%w: header tag of %d bytes, %d are left", ErrMalformed, size, len(b))
+			return nil, fmt.Errorf("%w: header tag has length %d, but only %d bytes remain", ErrMalformed, size, len(b))
 		}
 		b = b[size:]
 	}

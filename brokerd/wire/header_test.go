@@ -42,8 +42,8 @@ func checkRoundTrip(t *testing.T, key, version int16) {
 		t.Fatalf("encoded again %x, first %x", again, frame)
 	}
 	resp := req.ResponseKind()
-	answer := AppendResponse(nil, resp, 42)
-	if err := ParseResponse(answer[sizeBytes:], req.ResponseKind(), 42); err != nil {
+	response := AppendResponse(nil, resp, 42)
+	if err := ParseResponse(response[sizeBytes:], req.ResponseKind(), 42); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -133,7 +133,7 @@ func FuzzRequest(f *testing.F) {
 		again := kmsg.RequestForKey(key)
 		again.SetVersion(version)
 		if err := again.ReadFrom(once); err != nil {
-			t.Fatalf("what was decoded does not encode to what decodes: %v", err)
+			t.Fatalf("the re-encoded request does not decode: %v", err)
 		}
 	})
 }

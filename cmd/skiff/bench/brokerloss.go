@@ -25,7 +25,7 @@ func (c *Cluster) BrokerLoss(ctx context.Context, n int, s syscall.Signal) (time
 		return 0, err
 	}
 	if len(brokers) < 2 {
-		return 0, fmt.Errorf("a lost broker needs another to lead: there is %d", len(brokers))
+		return 0, fmt.Errorf("this benchmark needs at least 2 brokers, the cluster has %d", len(brokers))
 	}
 	victim := brokers[n%len(brokers)]
 	watch, err := openViews(brokers)

@@ -62,7 +62,7 @@ func (c *Cluster) Processes(ctx context.Context) ([]Process, error) {
 	var out []Process
 	for _, n := range all {
 		if n.PID == 0 {
-			return nil, fmt.Errorf("%s does not run: it is %s", n.Name, n.State)
+			return nil, fmt.Errorf("%s is not running (state: %s)", n.Name, n.State)
 		}
 		out = append(out, Process{Name: n.Name, PID: n.PID})
 	}
@@ -94,7 +94,7 @@ func (c *Cluster) status(ctx context.Context, n localcluster.Node) (daemon.Statu
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return status, fmt.Errorf("%s answers %s", n.Name, response.Status)
+		return status, fmt.Errorf("status request to %s returned %s", n.Name, response.Status)
 	}
 	return status, json.NewDecoder(io.LimitReader(response.Body, statusBytes)).Decode(&status)
 }
@@ -126,7 +126,7 @@ func (c *Cluster) signal(ctx context.Context, n localcluster.Node, s syscall.Sig
 		return time.Time{}, err
 	}
 	if status.PID != n.PID || n.PID <= 0 {
-		return time.Time{}, fmt.Errorf("%s says that its pid is %d, and it was started as %d: nothing is signalled", n.Name, status.PID, n.PID)
+		return time.Time{}, fmt.Errorf("no signal sent: %s reports pid %d, expected %d", n.Name, status.PID, n.PID)
 	}
 	sent := time.Now()
 	return sent, syscall.Kill(n.PID, s)
@@ -173,7 +173,7 @@ func retry(ctx context.Context, check func() error) error {
 			return nil
 		}
 		if waitErr := wait(ctx, pollPause); waitErr != nil {
-			return fmt.Errorf("not within %v: %w", retryTimeout, err)
+			return fmt.Errorf("timed out after %v: %w", retryTimeout, err)
 		}
 	}
 }

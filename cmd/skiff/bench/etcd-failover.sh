@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The peer of `skiff bench failover`: three etcd members on loopback, the leader killed with SIGKILL, and the time until the next put
-# is committed, N times (20). It needs etcd and etcdctl (Debian: etcd-server, etcd-client). Every run is printed. A put is a process of
-# its own, which costs each figure a few milliseconds. It ends only the processes that it started, by pid.
+# The etcd equivalent of `skiff bench failover`. Starts three members on loopback, kills the leader with SIGKILL, and measures the
+# time until the next put is committed, N times (default 20). Needs etcd and etcdctl (Debian: etcd-server, etcd-client).
+# Each put starts an etcdctl process, which adds a few milliseconds to every result.
 set -euo pipefail
 runs=${1:-20}
 dir=$(mktemp -d)
@@ -17,7 +17,7 @@ start() { # start MEMBER
 		--listen-peer-urls "$(peer "$1")" --initial-advertise-peer-urls "$(peer "$1")" --initial-cluster "$cluster" \
 		--initial-cluster-state new >"$dir/m$1.log" 2>&1 &
 	pid[$1]=$!
-	disown # a shell that waits for it tells of every kill
+	disown # keeps the shell from reporting each kill
 }
 stop() {
 	for m in 0 1 2; do kill -9 "${pid[$m]}" 2>/dev/null || true; done

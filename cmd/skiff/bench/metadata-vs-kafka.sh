@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# What Kafka's own metadata code costs beside ours: the same operations on a million partitions of three replicas, Kafka's under JMH from
-# its published jars, ours as Go benchmarks. Each is run ROUNDS times (3) in the order A B B A, and every run is printed. It needs Go,
-# mvn and a JDK of 17 or later, 6 GB of free memory and, with two free cores, about ten minutes. KAFKA_JVM_OPTS has other settings for
+# Compares Kafka's metadata code with Skiff's on a million partitions with three replicas. Kafka's code runs under JMH from
+# its published jars, Skiff's as Go benchmarks. Each runs ROUNDS times (default 3) in the order A B B A, and every run is printed. It needs Go,
+# mvn and a JDK of 17 or later, 6 GB of free memory and, with two free cores, about ten minutes. KAFKA_JVM_OPTS overrides the flags of
 # the JVM.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 rounds=${1:-3}
-# What the documentation of Kafka 4.1 gives as typical, with a heap that is touched beforehand: the first touch of a page costs more than
-# many an operation.
+# The JVM flags that Kafka 4.1's documentation recommends, plus a pre-touched heap, because a page fault costs more than
+# some of the measured operations.
 jvm=${KAFKA_JVM_OPTS:--Xms4g -Xmx4g -XX:+AlwaysPreTouch -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:G1HeapRegionSize=16M}
 
 for tool in go mvn java javac; do
 	command -v "$tool" >/dev/null || { echo "$tool is not installed: this needs Go, Maven (mvn) and a JDK of 17 or later" >&2; exit 1; }
 done
 version=$(javac -version 2>&1 | grep -oE '[0-9]+' | head -n 1)
-((version >= 17)) || { echo "the JDK is of version $version: 17 or later is needed" >&2; exit 1; }
+((version >= 17)) || { echo "found JDK $version, but 17 or later is required" >&2; exit 1; }
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -32,7 +32,7 @@ kafka() { # kafka BENCHMARK ARG...: prints "ns N", "cpu N" and "heap N"
 	awk -F, 'NR > 1 {gsub(/"/, ""); what = "ns"; if (split($1, name, ":") == 2) what = name[2]; print what, $5}' "$work/csv"
 }
 
-skiff() { # skiff PACKAGE BENCHMARK BENCHTIME: the same, with the garbage collector as quorumd has it
+skiff() { # skiff PACKAGE BENCHMARK BENCHTIME: same output as kafka(); uses quorumd's GOGC
 	GOGC=${GOGC:-200} "$work/$1" -test.run '^$' -test.bench "^Benchmark$2\$" -test.benchtime "$3" >"$work/log" 2>&1 && grep -q 'ns/op' "$work/log" || {
 		cat "$work/log" >&2
 		return 1
@@ -72,13 +72,13 @@ compare() { # compare TEXT UNIT NANOSECONDS KAFKA-COMMAND SKIFF-COMMAND
 	row ns "$2" "$3" "wall time"
 }
 
-# What takes microseconds is warmed and measured by time, what takes long by the number of times.
+# Fast operations run for a fixed time, slow ones for a fixed number of iterations.
 steady="-bm avgt -wi 4 -w 2 -i 2 -r 2"
 echo "Kafka $(basename "$work"/libs/kafka-metadata-*.jar .jar | grep -oE '[0-9.]+$'), $(java -version 2>&1 | sed -n 2p), $jvm"
 echo "Skiff $(git describe --tags --always --dirty), $(go version | cut -d' ' -f3); $(nproc) cores, load average $(cut -d' ' -f1-3 /proc/loadavg)"
 echo "ratio of the medians (smallest and greatest of a round); 1 or more: Skiff is better"
 compare "one ISR change becomes a new image" us 1e3 "kafka changeIsr $steady" "skiff fsm ApplyMillion/^topics=10000\$ 100000x"
-row heap "B a partition" 1 "heap of it"
+row heap "B a partition" 1 "image heap"
 compare "a broker is lost that leads 100,000 partitions and follows 200,000: the active controller" ms 1e6 "kafka loseBroker -bm ss -wi 1 -i 2" "skiff controller LoseBroker/^topics=10000\$ 3x"
 echo "  Kafka's controller keeps$(awk '$1 == "heap" {printf " %.0f", $2}' "$work/a") B a partition for this, besides the image; Skiff's decides on the image"
 compare "the same, if no partition named the directories of its replicas; Kafka's do since 3.7" ms 1e6 "kafka loseBroker -bm ss -wi 1 -i 2 -p directories=false" "skiff controller LoseBroker/^topics=10000\$ 3x"

@@ -23,11 +23,11 @@ type Usage struct {
 func ReadUsage(pid int) (Usage, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
-		return Usage{}, fmt.Errorf("usage of pid %d: %w", pid, err)
+		return Usage{}, fmt.Errorf("read the resource use of pid %d: %w", pid, err)
 	}
 	usage, err := parseStat(string(stat))
 	if err != nil {
-		return Usage{}, fmt.Errorf("usage of pid %d: %w", pid, err)
+		return Usage{}, fmt.Errorf("read the resource use of pid %d: %w", pid, err)
 	}
 	return usage, nil
 }

@@ -19,7 +19,7 @@ type View struct {
 func NewView(address string) (*View, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	if err != nil {
-		return nil, fmt.Errorf("view of %s: %w", address, err)
+		return nil, fmt.Errorf("create a client for %s: %w", address, err)
 	}
 	return &View{client: client}, nil
 }
@@ -36,7 +36,7 @@ func (v *View) Topic(ctx context.Context, name string) (kmsg.MetadataResponseTop
 	}
 	topics := response.(*kmsg.MetadataResponse).Topics
 	if len(topics) != 1 {
-		return kmsg.MetadataResponseTopic{}, fmt.Errorf("asked for topic %s, told of %d topics", name, len(topics))
+		return kmsg.MetadataResponseTopic{}, fmt.Errorf("metadata response for topic %s lists %d topics, expected 1", name, len(topics))
 	}
 	return topics[0], kerr.ErrorForCode(topics[0].ErrorCode)
 }
@@ -53,7 +53,7 @@ func (v *View) CreateTopic(ctx context.Context, name string, partitions int32, r
 	}
 	topics := response.(*kmsg.CreateTopicsResponse).Topics
 	if len(topics) != 1 {
-		return fmt.Errorf("asked to create topic %s, told of %d topics", name, len(topics))
+		return fmt.Errorf("response to creating topic %s lists %d topics, expected 1", name, len(topics))
 	}
 	return kerr.ErrorForCode(topics[0].ErrorCode)
 }

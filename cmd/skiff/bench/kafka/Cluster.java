@@ -28,7 +28,7 @@ import java.util.stream.IntStream;
 public class Cluster {
     static final MetadataProvenance PROVENANCE = new MetadataProvenance(1_000_000, 1, 0, true);
 
-    /** The broker that some benchmarks lose: of ten it leads a tenth of the partitions and follows two tenths. */
+    /** The broker that fails in some benchmarks. It leads a tenth of the partitions and follows two tenths. */
     static final int LOST = 9;
 
     @Param("10000")
@@ -53,7 +53,7 @@ public class Cluster {
         return uuid("directory-" + broker);
     }
 
-    /** A uuid that lies as a random one does: hash tables live by that. */
+    /** Returns a deterministic UUID that is distributed like a random one, so that hash tables behave realistically. */
     private static Uuid uuid(String name) {
         UUID hash = UUID.nameUUIDFromBytes(name.getBytes(StandardCharsets.UTF_8));
         return new Uuid(hash.getMostSignificantBits(), hash.getLeastSignificantBits());
@@ -65,7 +65,7 @@ public class Cluster {
         return List.of(i % brokers, (i + 1) % brokers, (i + 2) % brokers);
     }
 
-    /** Hands over the records that make the cluster, in the order of a log. */
+    /** Emits the cluster's metadata records in log order. */
     void records(Consumer<ApiMessage> log) {
         log.accept(new FeatureLevelRecord().setName(MetadataVersion.FEATURE_NAME)
             .setFeatureLevel(MetadataVersion.latestProduction().featureLevel()));

@@ -27,9 +27,9 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 
-/** What Kafka's active controller decides, without its event queue and its log. */
+/** Benchmarks Kafka's active controller, without its event queue and its log. */
 public class ControllerBenchmark {
-    /** The part of QuorumController that knows brokers and partitions; it has a state of its own besides the image. */
+    /** The part of QuorumController that manages brokers and partitions. Its state is separate from the image. */
     @State(Scope.Benchmark)
     public static class Controller extends Cluster {
         final SnapshotRegistry registry = new SnapshotRegistry(new LogContext());
@@ -79,7 +79,7 @@ public class ControllerBenchmark {
         }
     }
 
-    /** A controller whose broker comes back between two losses. */
+    /** A controller in which the failed broker recovers between iterations. */
     @State(Scope.Benchmark)
     public static class Restored extends Controller {
         @Setup(Level.Invocation)
@@ -90,8 +90,8 @@ public class ControllerBenchmark {
     }
 
     /**
-     * Decides the loss of a broker that leads a tenth of the partitions and follows two tenths, and takes the records into
-     * the controller's state, as it does before it hands them to the log.
+     * Handles the failure of a broker that leads a tenth of the partitions and follows two tenths, and replays the records into
+     * the controller's state, as Kafka does before they are committed.
      */
     @Benchmark
     public int loseBroker(Restored controller) {

@@ -15,9 +15,9 @@ import org.openjdk.jmh.annotations.State;
 import java.util.ArrayList;
 import java.util.List;
 
-/** What every node of a Kafka cluster does with its image of the metadata. */
+/** Benchmarks the operations on the metadata image that every Kafka node performs. */
 public class ImageBenchmark {
-    /** A thousand changes of an ISR, all decided on the same image; it also weighs that image. */
+    /** A thousand ISR changes, all based on the same image. Also measures the heap size of that image. */
     @State(Scope.Benchmark)
     public static class Changes extends Cluster {
         MetadataImage image;
@@ -28,7 +28,7 @@ public class ImageBenchmark {
         public void make() {
             brokers = 12;
             long before = Measured.heap();
-            // Through a snapshot, as a node that was started has it: no object is shared with the records that made it.
+            // Load the image from a snapshot, as a restarted node does, so that it shares no objects with the records.
             image = new Snapshot(image()).read();
             Measured.heapPerPartition = (double) (Measured.heap() - before) / topics / partitions;
             for (int i = 0; i < records.length; i++) {
@@ -42,7 +42,7 @@ public class ImageBenchmark {
         }
     }
 
-    /** One change of an ISR becomes a new image. */
+    /** Applies one ISR change and builds a new image. */
     @Benchmark
     public MetadataImage changeIsr(Changes changes) {
         MetadataDelta delta = new MetadataDelta(changes.image);
@@ -50,7 +50,7 @@ public class ImageBenchmark {
         return delta.apply(Cluster.PROVENANCE);
     }
 
-    /** What the controller wrote when it lost a broker that led a tenth of the partitions and followed two tenths. */
+    /** The records for the failure of a broker that led a tenth of the partitions and followed two tenths. */
     @State(Scope.Benchmark)
     public static class Loss extends Cluster {
         MetadataImage image;
@@ -74,7 +74,7 @@ public class ImageBenchmark {
         }
     }
 
-    /** A node learns of the loss: all its records become one new image, the least that they can cost. */
+    /** Applies all records of the failure in one delta, which is Kafka's best case. */
     @Benchmark
     public MetadataImage followLoss(Loss loss) {
         MetadataDelta delta = new MetadataDelta(loss.image);
@@ -93,7 +93,7 @@ public class ImageBenchmark {
             image = image();
             snapshot = new Snapshot(image);
             if (!snapshot.read().equals(image)) {
-                throw new IllegalStateException("the snapshot is of another image");
+                throw new IllegalStateException("the snapshot does not match the image");
             }
         }
 
@@ -103,13 +103,13 @@ public class ImageBenchmark {
         }
     }
 
-    /** An image becomes the bytes of a snapshot, which are dropped. */
+    /** Writes a snapshot and discards the bytes. */
     @Benchmark
     public long writeSnapshot(Stored stored) {
         return Snapshot.write(stored.image, bytes -> { });
     }
 
-    /** The bytes of a snapshot become an image. */
+    /** Reads an image from a snapshot. */
     @Benchmark
     public MetadataImage readSnapshot(Stored stored) {
         return stored.snapshot.read();

@@ -15,8 +15,8 @@ import java.util.Collection;
 import java.util.List;
 
 /**
- * Tells besides JMH's wall time what an operation costs the whole process in processor time, with the threads that collect
- * garbage and compile, and what the image weighs.
+ * A JMH profiler that reports the CPU time of the whole process for each operation, including the garbage collector and the
+ * compiler. It also reports the heap size of the image.
  */
 public class Measured implements InternalProfiler {
     private static final OperatingSystemMXBean PROCESS = (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
@@ -26,14 +26,14 @@ public class Measured implements InternalProfiler {
     private static volatile long left;
     private long begin;
 
-    /** Does something between two operations that belongs to neither. */
+    /** Runs work between two operations without counting its CPU time. */
     static void leaveOut(Runnable work) {
         long before = PROCESS.getProcessCpuTime();
         work.run();
         left += PROCESS.getProcessCpuTime() - before;
     }
 
-    /** Takes garbage away that an earlier operation has left: the next one is not to pay for it. */
+    /** Collects the garbage of earlier operations, so that it does not count for the next one. */
     static void cleanHeap() {
         leaveOut(System::gc);
     }

@@ -24,7 +24,7 @@ import java.io.ByteArrayOutputStream;
 import java.nio.ByteBuffer;
 import java.util.function.Consumer;
 
-/** A snapshot in memory, written and read by Kafka's own code with the settings of its Raft client; no disk takes part. */
+/** A snapshot in memory, written and read by Kafka's own code with the settings of its Raft client. */
 final class Snapshot implements RawSnapshotReader {
     private static final int BATCH_BYTES = KafkaRaftClient.MAX_BATCH_SIZE_BYTES;
     private static final int BATCH_RECORDS = 1024; // of Kafka's SnapshotEmitter

@@ -5,7 +5,7 @@
   <version>1</version>
   <properties>
     <kafka.version>4.1.1</kafka.version>
-    <!-- Where the build leaves what it makes: metadata-vs-kafka.sh names a directory outside of the repository. -->
+    <!-- Build output. metadata-vs-kafka.sh sets it to a directory outside of the repository. -->
     <out>${java.io.tmpdir}/metadata-vs-kafka</out>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

@@ -99,7 +99,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	var seconds, megabytes int
 	flags := flag.NewFlagSet("load", flag.ContinueOnError)
 	flags.StringVar(&o.label, "label", "skiff", "name of the cluster in the output")
-	flags.StringVar(&data, "data", "", "data directory of a cluster of `skiff up`; replaces -brokers and -pids")
+	flags.StringVar(&data, "data", "", "data directory of a running 'skiff up'; replaces -brokers and -pids")
 	flags.StringVar(&brokers, "brokers", "", "addresses of brokers, host:port,...")
 	flags.StringVar(&pids, "pids", "", "process ids of all servers, 1,2,...; their CPU time is counted")
 	flags.IntVar(&o.partitions, "partitions", 12, "partitions of the topic that produce, consume and latency use")
@@ -109,9 +109,9 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	flags.StringVar(&o.compression, "compression", "none", "none, lz4, snappy, gzip or zstd")
 	flags.DurationVar(&o.linger, "linger", 5*time.Millisecond, "how long the producer waits for more records before it sends a batch")
 	flags.DurationVar(&o.warm, "warm", 0, "run the workloads for this long before measuring")
-	flags.IntVar(&seconds, "seconds", 10, "longest time of one run")
-	flags.IntVar(&megabytes, "mb", 2000, "most values that one run produces or consumes, in MB")
-	flags.IntVar(&o.rounds, "rounds", 1, "how often the workloads run")
+	flags.IntVar(&seconds, "seconds", 10, "maximum duration of one run, in seconds")
+	flags.IntVar(&megabytes, "mb", 2000, "maximum megabytes that one run produces")
+	flags.IntVar(&o.rounds, "rounds", 1, "number of times to run each workload")
 	if err := flags.Parse(args); err != nil {
 		return o, nil, err
 	}

@@ -88,7 +88,7 @@ func flush(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, drainTime)
 	defer cancel()
 	if err := client.Flush(ctx); err != nil {
-		return fmt.Errorf("wait for the last answers: %w", err)
+		return fmt.Errorf("wait for the last acknowledgements: %w", err)
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func consume(ctx context.Context, l *loader) (func(context.Context) (totals, err
 		left += end.Offset
 	}
 	if left == 0 {
-		return nil, errors.New("the topic is empty: name produce before consume")
+		return nil, errors.New("the topic is empty; run the produce workload before consume")
 	}
 	return func(ctx context.Context) (totals, error) {
 		ctx, cancel := context.WithTimeout(ctx, l.span)
