@@ -1,5 +1,5 @@
-// Package privatefiles keeps the other users of a machine away from the files of a process. Metadata has keys of passwords, and
-// partitions have users' data.
+// Package privatefiles makes the files of a process inaccessible to other users of the machine. The metadata contains
+// SCRAM keys, and partitions contain user data.
 package privatefiles
 
 import (
@@ -14,29 +14,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// otherUsers are the permissions of everyone but a file's owner.
+// otherUsers is the mask of the group and world permission bits.
 const otherUsers fs.FileMode = 0o077
 
-// Umask makes every file that the process creates from now on private, also those that a library creates.
+// Umask makes all files that the process creates from now on private, including files created by libraries.
 func Umask() { unix.Umask(int(otherUsers)) }
 
-// Correct does what Restrict does and logs what it changed. An error is logged only: a process may run on a volume that belongs
-// to another user.
+// Correct calls Restrict and logs the result. A failure is only a warning, because the volume may belong to another
+// user.
 func Correct(logger hclog.Logger, dir string, patterns ...string) {
 	changed, err := Restrict(dir, patterns...)
 	if changed > 0 {
-		logger.Info("other users could read files of an older version; removed their permissions", "directory", dir, "changed", changed)
+		logger.Info("files were readable by other users; removed their permissions", "dir", dir, "changed", changed)
 	}
 	if err != nil {
-		logger.Warn("cannot remove the permissions of other users; change the owner of the directory, or run chmod -R go-rwx as its owner", "directory", dir, "error", err)
+		logger.Warn("cannot make files private", "dir", dir, "error", err, "hint", "change the owner of the directory, or run chmod -R go-rwx as its owner")
 	}
 }
 
-// Restrict takes other users' permissions from the entries of a directory that match a pattern of path.Match, and from all
-// that is in them. It takes them from the directory itself only if that holds nothing else: another program may use the rest.
-// It returns the number of files and directories that it changed, and the first error. It goes on after one.
+// Restrict recursively removes group and world permissions from the entries of dir that match a [path.Match] pattern.
+// It changes dir itself only if all entries match, because another program may be using the others. It continues after
+// errors, and returns the number of changed entries and the first error.
 //
-// It does not look into a directory that is private already, so a second call costs nothing.
+// Subdirectories that are already private are skipped, so a second call is cheap.
 func Restrict(dir string, patterns ...string) (changed int, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -51,7 +51,7 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 		switch {
 		case slices.ContainsFunc(patterns, matches):
 			p.visit(e.Name())
-		case e.Name() != "lost+found": // a file system's own
+		case e.Name() != "lost+found": // belongs to the file system
 			shared = true
 		}
 	}
@@ -64,11 +64,12 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 	return p.changed, nil
 }
 
-// privacy is one run of Restrict. It stays below root, also if an entry becomes a symbolic link meanwhile.
+// walker holds the state of one Restrict call. os.Root confines it to the directory, even if an entry is replaced by a
+// symbolic link during the walk.
 type privacy struct {
 	root    *os.Root
 	changed int
-	err     error // the first one
+	err     error // first error
 }
 
 func (p *privacy) note(err error) {
@@ -77,7 +78,8 @@ func (p *privacy) note(err error) {
 	}
 }
 
-// visit changes a directory after what is in it. If the process ends in between, the next one starts again.
+// visit changes a directory after its contents. If the process crashes halfway, the directory is not yet private, so
+// the next start visits it again.
 func (p *privacy) visit(name string) {
 	info, err := p.root.Lstat(name)
 	if err != nil {
@@ -97,7 +99,7 @@ func (p *privacy) visit(name string) {
 	p.take(name)
 }
 
-// take removes other users' permissions from one file or directory.
+// restrict removes group and world permissions from one file or directory.
 func (p *privacy) take(name string) {
 	info, err := p.root.Stat(name)
 	if err == nil && info.Mode()&otherUsers != 0 {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// tree creates directories (names that end with a slash) and files, with modes as the process of an older version had them.
+// tree creates files and directories with the given modes. Directory names end with a slash.
 func tree(t *testing.T, modes map[string]fs.FileMode) string {
 	t.Helper()
 	root := t.TempDir()
@@ -63,7 +63,7 @@ func TestRestrictFindsFilesOfOlderVersions(t *testing.T) {
 	}
 }
 
-// TestRestrictLeavesFilesOfOthersAlone, in the same directory and behind a symbolic link.
+// Unrelated files keep their modes, both in the same directory and behind a symbolic link.
 func TestRestrictLeavesFilesOfOthersAlone(t *testing.T) {
 	others := map[string]fs.FileMode{"./": 0o755, "postgres/": 0o755, "postgres/file": 0o644}
 	root := tree(t, others)

@@ -14,55 +14,55 @@ type Broker struct {
 
 	// Listeners are the sockets that clients and brokers connect to.
 	Listeners []Listener
-	// Advertised has one address for each of Listeners, in their order; port 0 means the bound one.
+	// Advertised has one entry per listener, in the same order. Port 0 stands for the port that was bound.
 	Advertised []Listener
-	// InterBroker is the name of the listener that brokers use between them.
+	// InterBroker is the name of the listener used for replication.
 	InterBroker string
 	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
 	FollowerListeners []string
-	// LogDirs are the absolute data directories, at least one.
+	// LogDirs are the data directories as absolute paths. There is at least one.
 	LogDirs []string
-	// CordonedDirs are those of LogDirs that get no new replicas.
+	// CordonedDirs is the subset of LogDirs that gets no new replicas (KIP-1066).
 	CordonedDirs []string
-	// DirectoryFailureTimeout is how long the metadata may count on a directory that failed before the broker ends.
+	// DirectoryFailureTimeout is how long the broker tries to report a failed directory before it exits.
 	DirectoryFailureTimeout time.Duration
-	// MetadataDir is the absolute directory of the metadata log.
+	// MetadataDir is the absolute path of the metadata log.
 	MetadataDir string
-	// Rack of the broker; it counts only when HasRack.
-	Rack string
-	// HasRack tells that a rack was given.
+	// Rack is valid only if HasRack is set.
+	Rack    string
 	HasRack bool
-	// AutoCreateTopics on a Metadata request that allows it.
+	// AutoCreateTopics lets Metadata requests create missing topics.
 	AutoCreateTopics bool
-	// HeartbeatInterval of the session.
+	// HeartbeatInterval is the time between heartbeats to the controller.
 	HeartbeatInterval time.Duration
-	// RegistrationTimeout after which a broker that could not register gives up.
+	// RegistrationTimeout is how long a starting broker tries to register before it exits.
 	RegistrationTimeout time.Duration
-	// ControlledShutdown hands leaderships over before the broker stops.
+	// ControlledShutdown moves leadership to other brokers before this one stops.
 	ControlledShutdown bool
-	// ControlledShutdownTimeout is the longest wait for that.
+	// ControlledShutdownTimeout bounds the wait for leadership to move.
 	ControlledShutdownTimeout time.Duration
-	// ReplicaLagMax after which a follower that has not caught up leaves the ISR.
+	// ReplicaLagMax is how long a follower may lag before it is removed from the ISR.
 	ReplicaLagMax time.Duration
-	// ReplicaFetchWait is how long a follower's fetch waits for news.
+	// ReplicaFetchWait is how long a follower's fetch waits for new records.
 	ReplicaFetchWait time.Duration
-	// RetentionCheck is how often retention is looked at.
+	// RetentionCheck is how often expired segments are deleted.
 	RetentionCheck time.Duration
-	// CleanInterval is how often compacted logs are looked at.
+	// CleanInterval is how often the broker checks for logs to compact.
 	CleanInterval time.Duration
-	// CleanMemory bounds the memory for the keys of a log while it is compacted.
+	// CleanMemory is the size in bytes of the key map used for compaction.
 	CleanMemory int64
-	// CleanBytesPerSecond bounds what is read and written for compaction.
+	// CleanBytesPerSecond limits the disk I/O of compaction.
 	CleanBytesPerSecond int64
-	// StrayRetention is how long replicas are kept that the metadata no longer gives to the broker.
+	// StrayRetention is how long the broker keeps replicas that are no longer assigned to it.
 	StrayRetention time.Duration
-	// StrayFreeBytesMin is the free space below which the oldest of them go before that, 0 for never.
+	// StrayFreeBytesMin is the free space below which strays are deleted early. 0 disables that.
 	StrayFreeBytesMin int64
-	// RequestBytesMax of one request frame.
+	// RequestBytesMax is the maximum size of a request.
 	RequestBytesMax int32
-	// ConnectionIdleMax after which a silent client is disconnected; negative for never.
+	// ConnectionIdleMax is the idle timeout of client connections. A negative value disables it.
 	ConnectionIdleMax time.Duration
-	// ConnectionsMax at a time, 0 for as many as the process can serve, and ConnectionsPerAddress of one IP address.
+	// ConnectionsMax limits all connections; 0 derives the limit from the process's resources. ConnectionsPerAddress
+	// limits the connections from one IP address.
 	ConnectionsMax, ConnectionsPerAddress int32
 	// Groups are the settings of consumer groups.
 	Groups Groups
@@ -70,19 +70,19 @@ type Broker struct {
 
 // Groups are the settings of consumer groups and of the topic that holds their offsets.
 type Groups struct {
-	// InitialRebalanceDelay of the first member of an empty group.
+	// InitialRebalanceDelay is how long an empty group waits for more members before its first rebalance.
 	InitialRebalanceDelay time.Duration
-	// SessionMin and SessionMax that members may ask for.
+	// SessionMin and SessionMax bound the session timeout that a member may request.
 	SessionMin, SessionMax time.Duration
-	// MembersMax of a group.
+	// MembersMax is the maximum size of a group.
 	MembersMax int32
-	// MetadataBytesMax of one committed offset.
+	// MetadataBytesMax limits the metadata string of a committed offset.
 	MetadataBytesMax int32
-	// CommitTimeout is how long a client waits for a commit.
+	// CommitTimeout is how long an offset commit waits for replication.
 	CommitTimeout time.Duration
-	// OffsetRetention is how long the offsets of a group without members are kept, looked at each RetentionCheck.
+	// OffsetRetention is how long an empty group keeps its offsets. RetentionCheck is how often they are expired.
 	OffsetRetention, RetentionCheck time.Duration
-	// TopicPartitions, TopicReplicas (0 for as many as fit, up to three) and TopicSegmentBytes of the topic when it is made.
+	// These apply when __consumer_offsets is created. If TopicReplicas is 0, it gets one replica per broker, up to 3.
 	TopicPartitions, TopicReplicas, TopicSegmentBytes int32
 }
 
@@ -136,7 +136,7 @@ func (v *Values) broker() (*Broker, error) {
 		return nil, err
 	}
 	if b.HeartbeatInterval*2 > b.SessionTimeout {
-		return nil, v.problem("broker.heartbeat.interval.ms", "leave it out, a sixth of the session is the default", "at most half of broker.session.timeout.ms (%d)", b.SessionTimeout.Milliseconds())
+		return nil, v.problem("broker.heartbeat.interval.ms", "remove the key to use the default, one sixth of the session timeout", "must be at most half of broker.session.timeout.ms (%d)", b.SessionTimeout.Milliseconds())
 	}
 	return b, nil
 }
@@ -160,7 +160,7 @@ func (v *Values) groups() Groups {
 	return g
 }
 
-// heartbeat is a sixth of the session unless it is given.
+// heartbeat returns the configured heartbeat interval, or one sixth of the session timeout.
 func (v *Values) heartbeat(session time.Duration) time.Duration {
 	if v.given("broker.heartbeat.interval.ms") {
 		return v.millis("broker.heartbeat.interval.ms")
@@ -185,25 +185,25 @@ func (b *Broker) readDirectories(v *Values) (err error) {
 	return err
 }
 
-// checkDistinct refuses one directory under two names, as far as they exist.
+// checkDistinct rejects two paths to the same directory, for example through a symbolic link.
 func (v *Values) checkDistinct(dirs []string) error {
 	found := make([]os.FileInfo, len(dirs))
 	for i, dir := range dirs {
 		info, err := os.Stat(dir)
 		if err != nil {
-			continue // it is made, or found to be broken, when the broker starts
+			continue // the broker creates the directory, or reports the error, when it starts
 		}
 		found[i] = info
 		for j := range i {
 			if found[j] != nil && os.SameFile(found[j], info) {
-				return v.problem("log.dirs", "name each directory once", "%s and %s are one directory", dirs[j], dir)
+				return v.problem("log.dirs", "list each directory once", "%s and %s are the same directory", dirs[j], dir)
 			}
 		}
 	}
 	return nil
 }
 
-// cordoned reads cordoned.log.dirs: paths that log.dirs has, or an asterisk alone.
+// cordoned parses cordoned.log.dirs, which is either a subset of log.dirs or "*".
 func (v *Values) cordoned(dirs []string) ([]string, error) {
 	named := v.list("cordoned.log.dirs")
 	if len(named) == 1 && named[0] == "*" {
@@ -213,10 +213,10 @@ func (v *Values) cordoned(dirs []string) ([]string, error) {
 	for _, dir := range named {
 		path, err := filepath.Abs(dir)
 		if err != nil || !slices.Contains(dirs, path) {
-			return nil, v.problem("cordoned.log.dirs", "name directories as log.dirs has them, or * alone for all", "%s is none of log.dirs", dir)
+			return nil, v.problem("cordoned.log.dirs", "list entries of log.dirs, or use a single * for all", "%s is not in log.dirs", dir)
 		}
 		if slices.Contains(list, path) {
-			return nil, v.problem("cordoned.log.dirs", "name each directory once", "%s stands there twice", path)
+			return nil, v.problem("cordoned.log.dirs", "list each directory once", "%s is listed twice", path)
 		}
 		list = append(list, path)
 	}
@@ -227,11 +227,11 @@ func (b *Broker) readListeners(v *Values) (err error) {
 	if b.Listeners, err = v.listeners(); err != nil {
 		return err
 	}
-	// A file made for Kafka's combined mode binds the controller's listener too; a broker of ours has none.
+	// A file for Kafka's combined mode also lists the controller's listener. That one belongs to quorumd.
 	controllers := v.list("controller.listener.names")
 	b.Listeners = slices.DeleteFunc(b.Listeners, func(l Listener) bool { return slices.Contains(controllers, l.Name) })
 	if len(b.Listeners) == 0 {
-		return v.problem("listeners", "add a listener for clients", "all of them are named in controller.listener.names")
+		return v.problem("listeners", "add a listener for clients", "all listeners are reserved for the quorum by controller.listener.names")
 	}
 	if b.Advertised, err = v.advertised(b.Listeners); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (b *Broker) readListeners(v *Values) (err error) {
 	b.InterBroker = b.Listeners[0].Name
 	if name := strings.ToUpper(v.text("inter.broker.listener.name")); name != "" {
 		if !slices.ContainsFunc(b.Listeners, func(l Listener) bool { return l.Name == name }) {
-			return v.problem("inter.broker.listener.name", "name one of listeners", "no such listener")
+			return v.problem("inter.broker.listener.name", "use a name that appears in listeners", "no such listener")
 		}
 		b.InterBroker = name
 	}

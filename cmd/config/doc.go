@@ -1,17 +1,16 @@
-// Package config reads the configuration of the binaries.
+// Package config loads and validates the configuration of quorumd and brokerd, and defines their exit codes.
 //
-// Keys are Kafka's own where Kafka has the key, so that a server.properties file can be handed over unchanged. A value comes from
-// the first of these that has it:
+// Keys have Kafka's names where Kafka has the same setting, so Kafka's property files work unchanged. The order of
+// precedence, applied key by key, is:
 //
-//	flag         --set key=value, or a flag that stands for a key (--node-id)
+//	flag         --set key=value, or a shortcut such as --node-id
 //	environment  SKIFF_NODE_ID, then KAFKA_NODE_ID, for node.id
 //	file         .properties, or YAML with the same keys
 //	default
 //
-// The environment lies over the file key by key and never replaces it. Every value remembers its source: each refusal names key,
-// source and expectation, and `skiff config print` shows them all. Keys of Kafka that Skiff does not use are gathered in one warning;
-// a key that nobody knows is refused with the nearest match.
+// Every value records its source, so that errors and `skiff config print` can point to the file and line. Kafka keys
+// that Skiff does not use are listed in one warning. An unknown key is an error that suggests the closest match.
 //
-// [Load] reads and checks the keys, [LoadQuorum] and [LoadBroker] give them types. The package starts nothing and keeps no state;
-// what it is not told (a host name, the environment) it takes from [Input].
+// [Load] validates each key on its own. [LoadQuorum] and [LoadBroker] also check how the keys fit together, and return
+// typed structs. The environment and the host name come from [Input], so that tests can replace them.
 package config

@@ -5,26 +5,26 @@ import (
 	"strings"
 )
 
-// Prefixes of the environment's variables, in ascending precedence.
+// envPrefixes lists the prefixes of environment variables, lowest precedence first.
 var envPrefixes = []string{"KAFKA_", "SKIFF_"}
 
-// ownVariables matches variables of ours that are not keys: the tool and the tests read them.
+// ownVariables matches the SKIFF_ variables that are not config keys.
 var ownVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|CI|KEEP|BIN|TEST_.*)$`)
 
 // serviceLink matches the variables that Kubernetes puts into every pod for a Service named skiff or kafka.
 var serviceLink = regexp.MustCompile(`^(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP)(_.*)?)?)$`)
 
-// kafkaNoKeys are variables of Kafka's scripts and images that are not keys.
+// kafkaNoKeys matches variables that configure Kafka's start scripts and images, such as KAFKA_HEAP_OPTS.
 var kafkaNoKeys = regexp.MustCompile(`^(HEAP_OPTS|OPTS|HOME|VERSION|DEBUG|MODE|JMX_.*|JVM_.*|GC_.*|LOG4J_.*|CFG_.*|LOG_DIR_PATH|USER|DIR|BIN.*|ENABLE_.*)$`)
 
-// envFound is what the environment says.
+// envFound holds the settings found in the environment.
 type envFound struct {
 	settings []Setting
 	unused   []Setting // Kafka's keys that Skiff does not use
-	unknown  []Setting // nobody's
+	unknown  []Setting // keys that neither Skiff nor Kafka has
 }
 
-// readEnv reads the variables that stand for keys. Variables of the tool, of Kafka's scripts and of Kubernetes are passed over.
+// readEnv converts environment variables to settings. It skips variables that are known not to be config keys.
 func readEnv(environ []string) envFound {
 	names := make(map[string]string, len(keysByName))
 	for key := range keysByName {

@@ -17,28 +17,28 @@ const (
 	ExitUsage = 2
 	// ExitUnhealthy means that the cluster was reached and is not healthy.
 	ExitUnhealthy = 10
-	// ExitBroken means that the process met a state it must not go on from; starting it again is right.
+	// ExitBroken means that the process hit a fatal error. The service manager should restart it.
 	ExitBroken = 70
-	// ExitRefused means that identity or configuration forbid to start; starting it again cannot help.
+	// ExitRefused means that the node's identity or configuration is wrong. A restart will not help.
 	ExitRefused = 78
 )
 
-// ExitError ends a process with a code, and tells a person why and what to do.
+// ExitError is an error with an exit code and a next step for the operator.
 type ExitError struct {
 	// Code is the exit code, one of the Exit constants.
 	Code int
-	// Cause is one line: what is wrong, with the values that differ.
+	// Cause describes the problem in one line, including the offending values.
 	Cause string
-	// Fix is one line: the next step. It may be empty.
+	// Fix is the next step, in one line. It may be empty.
 	Fix string
-	// Err is the error underneath, or nil.
+	// Err is the underlying error, or nil.
 	Err error
 }
 
 // Error returns the cause.
 func (e *ExitError) Error() string { return e.Cause }
 
-// Unwrap returns the error underneath.
+// Unwrap returns the underlying error.
 func (e *ExitError) Unwrap() error { return e.Err }
 
 // Usage returns an [ExitError] with [ExitUsage].
@@ -51,7 +51,7 @@ func Failed(fix, format string, args ...any) *ExitError {
 	return &ExitError{Code: ExitFailed, Cause: fmt.Sprintf(format, args...), Fix: fix}
 }
 
-// ExitCode returns the code that err asks for: 0 for nil, 1 for an error that is no [ExitError].
+// ExitCode returns the exit code for err: 0 for nil, the code of an [ExitError], and 1 otherwise.
 func ExitCode(err error) int {
 	if err == nil {
 		return ExitOK
@@ -63,7 +63,7 @@ func ExitCode(err error) int {
 	return ExitFailed
 }
 
-// Report writes err as the binaries do: one line of cause and, if there is one, one line of fix. It returns the exit code.
+// Report prints err on one line, followed by its fix if it has one. It returns the exit code.
 func Report(w io.Writer, program string, err error) int {
 	if err == nil {
 		return ExitOK

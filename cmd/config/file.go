@@ -11,22 +11,22 @@ import (
 // fileBytesMax bounds a configuration file; Kafka's own example has 7 KB.
 const fileBytesMax = 1 << 20
 
-// readFile reads the settings of a configuration file. A file that was named and is missing, empty or without any key is refused:
-// going on with defaults would start another cluster than the one that was meant.
+// readFile reads a configuration file. A missing or empty file is an error, because a node that fell back to the
+// defaults could join the wrong cluster.
 func readFile(path string) ([]Setting, error) {
 	if path == "" {
-		return nil, Usage("name a file, or leave --config out", "--config is empty")
+		return nil, Usage("pass a file name, or omit --config", "--config is empty")
 	}
 	data, err := readBounded(path)
 	if err != nil {
-		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "give --config the path of a readable file", Err: err}
+		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("configuration file: %v", err), Fix: "pass the path of a readable file to --config", Err: err}
 	}
 	settings, err := parseFile(path, data)
 	if err != nil {
 		return nil, &ExitError{Code: ExitUsage, Cause: err.Error(), Fix: "correct the file", Err: err}
 	}
 	if len(settings) == 0 {
-		return nil, Usage("put the node's keys into it, or leave --config out", "configuration file %s has no keys", path)
+		return nil, Usage("add the node's settings to the file, or omit --config", "configuration file %s has no keys", path)
 	}
 	return settings, nil
 }
@@ -47,7 +47,7 @@ func readBounded(path string) ([]byte, error) {
 	return data, nil
 }
 
-// parseFile chooses the format by the name: .yaml and .yml are YAML, everything else is a .properties file.
+// parseFile parses .yaml and .yml files as YAML, and all others as Java properties.
 func parseFile(path string, data []byte) ([]Setting, error) {
 	switch strings.ToLower(filepath.Ext(path)) {
 	case ".yaml", ".yml":

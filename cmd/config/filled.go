@@ -10,15 +10,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// mayBeEmpty marks a flag whose empty value means something.
+// mayBeEmpty is the annotation of a flag that accepts an empty value.
 const mayBeEmpty = "skiff-may-be-empty"
 
-// errEmpty is what an empty value of a flag is refused with.
-var errEmpty = errors.New("is a variable of a script not set?")
+// errEmpty is returned for an empty flag value.
+var errEmpty = errors.New("is a shell variable unset?")
 
-// RefuseEmpty makes the flags of a set refuse empty values, and empty items of a list. They come from variables of scripts that are
-// not set; taken for "not given" they would send a command to another cluster, or widen what it removes. Flags that are not
-// text refuse them anyway.
+// RefuseEmpty makes the string flags of a set reject empty values and empty list items. These usually come from unset
+// shell variables. If --topic "$T" were treated as "no --topic", a purge would apply to every topic.
 func RefuseEmpty(set *pflag.FlagSet) {
 	set.VisitAll(func(f *pflag.Flag) {
 		_, done := f.Value.(filled)
@@ -27,15 +26,15 @@ func RefuseEmpty(set *pflag.FlagSet) {
 		}
 		f.Value = filled{f.Value}
 		if f.DefValue == "[]" {
-			f.DefValue = "" // help texts know what no value is by the type, which is hidden now
+			f.DefValue = "" // pflag does not recognise the zero value of the wrapped type, and would print it in the help
 		}
 	})
 }
 
-// filled is the value of a flag that is never empty.
+// nonEmpty wraps a flag value to reject empty strings.
 type filled struct{ pflag.Value }
 
-// Set refuses an empty text.
+// Set implements [pflag.Value].
 func (v filled) Set(text string) error {
 	items := []string{text}
 	if v.Type() == "stringSlice" {
@@ -47,14 +46,14 @@ func (v filled) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// FlagError words why a command line cannot be read. The command is its beginning, for example "skiff topic create", and flags are
-// those that the command has: a flag that does not exist is answered with the most similar one.
+// FlagError converts a flag parsing error of a command, such as "skiff topic create", to a usage error. For an unknown
+// flag it suggests the closest match.
 func FlagError(command string, flags *pflag.FlagSet, err error) error {
 	cause, fix := err.Error(), command+" --help"
 	var missing *pflag.NotExistError
 	if errors.As(err, &missing) {
 		if near := nearestFlag(flags, missing.GetSpecifiedName()); near != "" {
-			fix = "did you mean --" + near + "? " + fix + " lists all"
+			fix = "did you mean --" + near + "? See " + fix
 		}
 	}
 	var invalid *pflag.InvalidValueError
@@ -64,7 +63,7 @@ func FlagError(command string, flags *pflag.FlagSet, err error) error {
 	return &ExitError{Code: ExitUsage, Cause: cause, Fix: fix, Err: err}
 }
 
-// flagCause is what was expected, without the names of Go's functions.
+// flagCause describes the expected value. The errors of strconv are not shown, because they name Go functions.
 func flagCause(err error) string {
 	var number *strconv.NumError
 	var invalid *pflag.InvalidValueError
@@ -78,7 +77,7 @@ func flagCause(err error) string {
 	case errors.As(err, &number):
 		return "want a number"
 	case errors.As(err, &invalid) && invalid.GetFlag().Value.Type() == "duration":
-		return "want a time such as 30s, 5m or 2h"
+		return "want a duration such as 30s, 5m or 2h"
 	}
 	return errors.Unwrap(err).Error()
 }

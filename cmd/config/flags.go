@@ -15,7 +15,7 @@ type Flags struct {
 	shortcuts []shortcut
 }
 
-// shortcut is a flag that stands for a key.
+// shortcut is a flag that sets one config key, as --node-id sets node.id.
 type shortcut struct {
 	flag, key string
 	value     *string
@@ -25,18 +25,18 @@ type shortcut struct {
 func AddFlags(set *pflag.FlagSet, role Role) *Flags {
 	f := &Flags{set: set}
 	set.StringVarP(&f.file, "config", "c", "", "configuration `FILE`: Kafka's .properties, or YAML with the same keys")
-	set.StringArrayVar(&f.settings, "set", nil, "`KEY=VALUE` of the configuration, may be repeated")
-	f.add("node-id", "node.id", "`ID` of the node")
-	f.add("listeners", "listeners", "sockets to bind, `NAME://host:port`")
-	f.add("advertised-listeners", "advertised.listeners", "addresses that others are told, `NAME://host:port`")
-	f.add("controllers", "controller.quorum.bootstrap.servers", "quorum nodes, `host:port,...`")
-	f.add("admin", "admin.listeners", "`host:port` of the admin HTTP server, empty for none")
-	f.add("log-format", "log.format", "text or json")
-	f.add("log-level", "log.level", "trace, debug, info, warn or error")
-	set.Lookup("admin").Annotations = map[string][]string{mayBeEmpty: {}} // empty for none
+	set.StringArrayVar(&f.settings, "set", nil, "set a config key, as `KEY=VALUE` (repeatable)")
+	f.add("node-id", "node.id", "unique `ID` of this node")
+	f.add("listeners", "listeners", "addresses to listen on, as `NAME://host:port`")
+	f.add("advertised-listeners", "advertised.listeners", "addresses that clients and other nodes connect to, as `NAME://host:port`")
+	f.add("controllers", "controller.quorum.bootstrap.servers", "addresses of the quorum nodes, as `host:port,...`")
+	f.add("admin", "admin.listeners", "`host:port` for health checks and metrics; empty disables them")
+	f.add("log-format", "log.format", "log format: text or json")
+	f.add("log-level", "log.level", "log level: trace, debug, info, warn or error")
+	set.Lookup("admin").Annotations = map[string][]string{mayBeEmpty: {}} // an empty value disables the admin server
 	if role == RoleQuorum {
 		f.add("data", "metadata.log.dir", "data `DIRECTORY`")
-		f.add("peer", "controller.quorum.peers", "addresses of quorum nodes, `id@host:port,...`, before any other knowledge")
+		f.add("peer", "controller.quorum.peers", "addresses to try first for other quorum nodes, as `id@host:port,...`")
 	} else {
 		f.add("data", "log.dirs", "data `DIRECTORY`")
 		f.add("rack", "broker.rack", "`RACK` of the broker")
@@ -50,7 +50,7 @@ func (f *Flags) add(flag, key, usage string) {
 	f.shortcuts = append(f.shortcuts, shortcut{flag: flag, key: key, value: value})
 }
 
-// Input gathers the command line and this process's environment.
+// Input returns the settings of the command line together with the environment of this process.
 func (f *Flags) Input() (Input, error) {
 	in := Input{File: f.file, FileGiven: f.set.Changed("config"), Env: os.Environ()}
 	seen := make(map[string]string)
@@ -67,7 +67,7 @@ func (f *Flags) Input() (Input, error) {
 			continue
 		}
 		if other, twice := seen[s.key]; twice {
-			return Input{}, Usage("give it once", "%s is given by --%s and by %s", s.key, s.flag, other)
+			return Input{}, Usage("remove one of the flags", "%s is set by both --%s and %s", s.key, s.flag, other)
 		}
 		in.Flags = append(in.Flags, Setting{Key: s.key, Value: strings.TrimSpace(*s.value), Source: Source{Kind: SourceFlag, Name: "--" + s.flag}})
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// These are the settings of the example files that Kafka 4 comes with: each role's own, and what all of them have.
+// The settings of Kafka 4's example files. kafkaAll is the part that they share.
 const (
 	kafkaBroker = `process.roles=broker
 node.id=2
@@ -65,8 +65,7 @@ func kafkaFile(t *testing.T, text string, flags ...Setting) Input {
 	return Input{File: path, FileGiven: true, Flags: flags}
 }
 
-// TestKafkasFilesAreTakenUnchanged: each role's file is taken as it is. That of both roles is refused, and taken by each process
-// when it is told which one it is.
+// Kafka's broker and controller files work unchanged. The combined file works once a flag selects one role.
 func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 	b, err := LoadBroker(kafkaFile(t, kafkaBroker))
 	if err != nil {
@@ -83,9 +82,9 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 		t.Errorf("%+v", q)
 	}
 	_, err = LoadBroker(kafkaFile(t, kafkaServer))
-	refused(t, err, ExitUsage, "one process has one role")
+	refused(t, err, ExitUsage, "only one role")
 	_, err = LoadQuorum(kafkaFile(t, kafkaServer))
-	refused(t, err, ExitUsage, "one process has one role")
+	refused(t, err, ExitUsage, "only one role")
 	b, err = LoadBroker(kafkaFile(t, kafkaServer, flagged("process.roles", "broker")))
 	if err != nil || len(b.Listeners) != 1 || b.Advertised[0].String() != "PLAINTEXT://localhost:9092" {
 		t.Errorf("%+v, %v", b, err)
@@ -96,7 +95,7 @@ func TestKafkasFilesAreTakenUnchanged(t *testing.T) {
 	}
 }
 
-// TestTheQuorumIsFoundByKafkasVoters: where Kafka's static list is all there is, its addresses are those of the quorum.
+// Without bootstrap servers, the addresses in controller.quorum.voters are used.
 func TestTheQuorumIsFoundByKafkasVoters(t *testing.T) {
 	static := strings.Replace(kafkaBroker, "controller.quorum.bootstrap.servers=localhost:9093", "controller.quorum.voters=1@a:9093, 2@b:9093", 1)
 	b, err := LoadBroker(kafkaFile(t, static))
@@ -108,7 +107,7 @@ func TestTheQuorumIsFoundByKafkasVoters(t *testing.T) {
 	}
 	b, err = LoadBroker(kafkaFile(t, static, flagged("controller.quorum.bootstrap.servers", "c:1")))
 	if err != nil || !slices.Equal(b.BootstrapServers, []string{"c:1"}) {
-		t.Errorf("bootstrap servers do not go first: %v, %v", b.BootstrapServers, err)
+		t.Errorf("bootstrap servers did not take precedence: %v, %v", b.BootstrapServers, err)
 	}
 	_, err = LoadBroker(kafkaFile(t, strings.Replace(static, "1@a:9093", "a:9093", 1)))
 	refused(t, err, ExitUsage, "controller.quorum.voters", "id@host:port")

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Role is the process that a configuration is for.
+// Role is the kind of process: quorum node or broker.
 type Role int
 
-// The roles; a key belongs to one or to both.
+// Roles are bit flags, because a key can apply to both.
 const (
 	RoleQuorum Role = 1 << iota
 	RoleBroker
@@ -24,10 +24,10 @@ func (r Role) String() string {
 	return "brokerd"
 }
 
-// other is the role that it is not.
+// other returns the opposite role.
 func (r Role) other() Role { return roleBoth &^ r }
 
-// kafkaRole is how Kafka's process.roles calls the role.
+// kafkaRole returns the role's name in Kafka's process.roles.
 func (r Role) kafkaRole() string {
 	if r == RoleQuorum {
 		return "controller"
@@ -35,20 +35,20 @@ func (r Role) kafkaRole() string {
 	return "broker"
 }
 
-// Key is one key that Skiff uses.
+// Key describes a config key.
 type Key struct {
-	// Name as Kafka has it, or ours.
+	// Name is the same as in Kafka, if Kafka has the setting.
 	Name string
-	// Default is the value when no source has one; empty means none.
+	// Default is empty if the key has no fixed default.
 	Default string
-	// Doc is one sentence.
+	// Doc describes the key. It must make sense on its own, because users see one key at a time.
 	Doc string
-	// Secret tells that the value is printed nowhere.
+	// Secret hides the value in all output.
 	Secret bool
 
 	kind    kind
 	roles   Role
-	aliases []string // older or finer names of Kafka's that mean the same key
+	aliases []string // other Kafka names of the same key, such as broker.id for node.id
 }
 
 const (
@@ -56,108 +56,107 @@ const (
 	maxInt64 = math.MaxInt64
 )
 
-// secretFileSuffix after the name of a secret key names a file that holds the value.
+// secretFileSuffix is appended to a secret key to read its value from a file: delegation.token.secret.key.file.
 const secretFileSuffix = ".file"
 
-// keys are all keys that Skiff uses, in the order in which they are printed. Defaults are Kafka's where Kafka has the key and the
-// last column of docs/divergence.md says nothing else.
+// keys lists all config keys in print order. Defaults are Kafka's, except where docs/divergence.md notes a difference.
 var keys = []Key{
-	{Name: "node.id", aliases: []string{"broker.id"}, kind: whole(0, maxInt32), roles: roleBoth, Doc: "Id of the node, unique over both roles."},
-	{Name: "process.roles", kind: rolesOf, roles: roleBoth, Doc: "Checked against the binary: controller for quorumd, broker for brokerd."},
-	{Name: "listeners", kind: listenerList, roles: roleBoth, Doc: "Sockets to bind. Default: CONTROLLER://127.0.0.1:9093 (quorumd), PLAINTEXT://127.0.0.1:9092 (brokerd)."},
-	{Name: "advertised.listeners", kind: listenerList, roles: roleBoth, Doc: "Addresses that others are told. Default: those of listeners."},
-	{Name: "listener.security.protocol.map", kind: protocolMap, roles: roleBoth, Doc: "Security protocol of each listener name."},
-	{Name: "inter.broker.listener.name", Default: "", kind: anyText, roles: RoleBroker, Doc: "Listener that brokers use between them. Default: the first."},
+	{Name: "node.id", aliases: []string{"broker.id"}, kind: whole(0, maxInt32), roles: roleBoth, Doc: "Id of this node. Use a different id for every broker and quorum node."},
+	{Name: "process.roles", kind: rolesOf, roles: roleBoth, Doc: "Role of this process. If set, it must be controller for quorumd and broker for brokerd."},
+	{Name: "listeners", kind: listenerList, roles: roleBoth, Doc: "Addresses to listen on, as NAME://host:port,... Default: CONTROLLER://127.0.0.1:9093 (quorumd), PLAINTEXT://127.0.0.1:9092 (brokerd)."},
+	{Name: "advertised.listeners", kind: listenerList, roles: roleBoth, Doc: "Addresses that clients and other nodes use to reach this node, as NAME://host:port,... Default: the value of listeners."},
+	{Name: "listener.security.protocol.map", kind: protocolMap, roles: roleBoth, Doc: "Security protocol of each listener, as NAME:PROTOCOL,... Only PLAINTEXT is supported."},
+	{Name: "inter.broker.listener.name", Default: "", kind: anyText, roles: RoleBroker, Doc: "Name of the listener for replication between brokers. Default: the first listener."},
 	{Name: "follower.listeners", kind: anyList, roles: RoleBroker, Doc: "Listeners that accept fetches from followers in addition to the inter-broker listener. Set it to the old and the new name during a rolling change of inter.broker.listener.name."},
-	{Name: "controller.listener.names", kind: anyList, roles: roleBoth, Doc: "Which of listeners is the quorum's."},
-	{Name: "controller.quorum.bootstrap.servers", kind: addressList, roles: roleBoth, Doc: "host:port of quorum nodes, to find the quorum by."},
-	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static list, id@host:port. Its addresses stand for controller.quorum.bootstrap.servers where that is not given; who votes is decided by `skiff quorum init`."},
-	{Name: "controller.quorum.peers", kind: peerList, roles: RoleQuorum, Doc: "id@host:port of quorum nodes whose known address is not to be used."},
-	{Name: "log.dirs", aliases: []string{"log.dir"}, kind: someText, roles: roleBoth, Doc: "Data directory, of brokerd also several: a replica goes to the one that has the fewest."},
-	{Name: "cordoned.log.dirs", kind: anyList, roles: RoleBroker, Doc: "Those of log.dirs that get no new replicas, * for all (KIP-1066)."},
-	{Name: "log.dir.failure.timeout.ms", Default: "30000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "Time after which a broker ends whose failed log directory the metadata still counts on."},
-	{Name: "metadata.log.dir", kind: someText, roles: roleBoth, Doc: "Directory of the metadata log. Default: the first of log.dirs."},
-	{Name: "broker.rack", kind: anyText, roles: RoleBroker, Doc: "Rack of the broker."},
-	{Name: "num.partitions", Default: "1", kind: whole(1, 10_000), roles: roleBoth, Doc: "Partitions of a topic that does not say."},
-	{Name: "default.replication.factor", Default: "1", kind: whole(1, math.MaxInt16), roles: roleBoth, Doc: "Replicas of a topic that does not say."},
-	{Name: "min.insync.replicas", Default: "1", kind: whole(1, maxInt32), roles: roleBoth, Doc: "Members the ISR needs for acks=all, of a topic that does not say."},
-	{Name: "auto.create.topics.enable", Default: "true", kind: boolean, roles: RoleBroker, Doc: "Whether asking for the metadata of an unknown topic creates it."},
-	{Name: "unclean.leader.election.enable", Default: "false", kind: boolean, roles: roleBoth, Doc: "Whether a replica out of the ISR may lead when no other is left, at the price of records."},
-	{Name: "broker.session.timeout.ms", Default: "9000", kind: whole(100, maxInt32), roles: roleBoth, Doc: "Silence after which the controller fences a broker."},
-	{Name: "broker.heartbeat.interval.ms", kind: whole(10, maxInt32), roles: RoleBroker, Doc: "Default: a sixth of broker.session.timeout.ms."},
-	{Name: "initial.broker.registration.timeout.ms", Default: "60000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Time after which a broker that could not register says so and exits."},
-	{Name: "controlled.shutdown.enable", Default: "true", kind: boolean, roles: RoleBroker, Doc: "Whether a broker hands its leaderships over before it stops."},
-	{Name: "controlled.shutdown.timeout.ms", Default: "30000", kind: whole(0, maxInt32), roles: RoleBroker, Doc: "Longest wait for that."},
-	{Name: "replica.lag.time.max.ms", Default: "30000", kind: whole(100, maxInt32), roles: RoleBroker, Doc: "A follower that has not caught up for so long leaves the ISR."},
-	{Name: "replica.fetch.wait.max.ms", Default: "500", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long a follower's fetch waits for news."},
-	{Name: "message.max.bytes", Default: "1048588", kind: whole(0, maxInt32), roles: roleBoth, Doc: "Largest record batch, of a topic that does not say."},
-	{Name: "log.segment.bytes", Default: "1073741824", kind: whole(1<<20, maxInt32), roles: roleBoth, Doc: "Size at which a segment is closed."},
-	{Name: "log.retention.ms", kind: whole(-1, maxInt64), roles: roleBoth, Doc: "Age at which a closed segment is deleted, -1 for never. Where it is not given: log.retention.minutes, else log.retention.hours."},
-	{Name: "log.retention.minutes", kind: whole(-1, maxInt32), roles: roleBoth, Doc: "See log.retention.ms."},
-	{Name: "log.retention.hours", Default: "168", kind: whole(-1, maxInt32), roles: roleBoth, Doc: "See log.retention.ms."},
-	{Name: "log.retention.bytes", Default: "-1", kind: whole(-1, maxInt64), roles: roleBoth, Doc: "Size over which the oldest segments of a partition are deleted, -1 for never."},
-	{Name: "log.retention.check.interval.ms", Default: "300000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often retention is looked at."},
-	{Name: "log.roll.ms", Default: "604800000", kind: whole(1, maxInt64), roles: roleBoth, Doc: "Age of its first record at which a segment is closed by the next append. Where it is not given: log.roll.hours."},
-	{Name: "log.roll.hours", Default: "168", kind: whole(1, maxInt32), roles: roleBoth, Doc: "See log.roll.ms."},
-	{Name: "log.cleanup.policy", Default: "delete", kind: policyList, roles: roleBoth, Doc: "What is done with old segments, of a topic that does not say: delete, compact, or both."},
-	{Name: "log.cleaner.min.cleanable.ratio", Default: "0.5", kind: ratio, roles: roleBoth, Doc: "Part of a compacted log that must be new since the last compaction for the next one."},
-	{Name: "log.cleaner.min.compaction.lag.ms", Default: "0", kind: whole(0, maxInt64), roles: roleBoth, Doc: "Age below which a record is not compacted."},
-	{Name: "log.cleaner.max.compaction.lag.ms", Default: "9223372036854775807", kind: whole(1, maxInt64), roles: roleBoth, Doc: "Age above which a record is compacted however little is new."},
-	{Name: "log.cleaner.delete.retention.ms", Default: "86400000", kind: whole(0, maxInt64), roles: roleBoth, Doc: "How long the tombstone of a deleted key stays after the first compaction that met it."},
-	{Name: "log.cleaner.backoff.ms", Default: "15000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often compacted logs are looked at."},
-	{Name: "log.cleaner.dedupe.buffer.size", Default: "134217728", kind: whole(1<<20, maxInt64), roles: RoleBroker, Doc: "Memory for the keys of a log while it is compacted; a log of more keys takes several passes."},
-	{Name: "log.cleaner.io.max.bytes.per.second", Default: "33554432", kind: amount, roles: RoleBroker, Doc: "Most that is read and written for compaction in a second."},
-	{Name: "log.stray.retention.ms", Default: "86400000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How long replicas are kept that the metadata no longer gives to the broker."},
-	{Name: "log.stray.free.bytes.min", Default: "1073741824", kind: whole(0, maxInt64), roles: RoleBroker, Doc: "Free space below which the oldest of them go before that, 0 for never."},
-	{Name: "log.message.timestamp.type", Default: "CreateTime", kind: oneOf("CreateTime", "LogAppendTime"), roles: roleBoth, Doc: "Whose clock stamps a record, of a topic that does not say."},
-	{Name: "log.message.timestamp.after.max.ms", Default: "3600000", kind: whole(0, maxInt64), roles: roleBoth, Doc: "How far a record's time may be ahead of the broker's clock, of a topic that does not say. A record beyond it is refused."},
-	{Name: "log.message.timestamp.before.max.ms", Default: "9223372036854775807", kind: whole(0, maxInt64), roles: roleBoth, Doc: "How far a record's time may be behind the broker's clock, of a topic that does not say. A record beyond it is refused."},
-	{Name: "socket.request.max.bytes", Default: "104857600", kind: whole(1024, maxInt32), roles: RoleBroker, Doc: "Largest request; a larger one closes the connection before it is read."},
-	{Name: "connections.max.idle.ms", Default: "600000", kind: whole(-1, maxInt64), roles: RoleBroker, Doc: "Silence after which a client's connection is closed, -1 for never."},
-	{Name: "max.connections", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Most connections of clients at a time. Default: what the limit of open files (ulimit -n) and the memory allow."},
-	{Name: "max.connections.per.ip", Default: "2147483647", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Most connections from one IP address at a time."},
-	{Name: unenforced, Default: "refuse", kind: oneOf("refuse", "accept"), roles: roleBoth, Doc: "What happens to keys of Kafka that ask for protection which Skiff does not have, such as authorizer.class.name: refuse to start, or accept them without effect."},
-	{Name: "group.initial.rebalance.delay.ms", Default: "3000", kind: whole(0, maxInt32), roles: RoleBroker, Doc: "How long the first member of an empty group waits for others before partitions are shared out."},
-	{Name: "group.min.session.timeout.ms", Default: "6000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Shortest session timeout that a member of a group may ask for."},
-	{Name: "group.max.session.timeout.ms", Default: "1800000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Longest one."},
-	{Name: "group.max.size", Default: "10000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Most members of a group."},
-	{Name: "offset.metadata.max.bytes", Default: "4096", kind: whole(1, 1<<15-1), roles: RoleBroker, Doc: "Longest text that a client may commit with an offset."},
-	{Name: "offsets.commit.timeout.ms", Default: "5000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long a client waits until the in-sync replicas have what it commits."},
-	{Name: "offsets.retention.minutes", Default: "10080", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long committed offsets are kept after their group has lost its last member."},
-	{Name: "offsets.retention.check.interval.ms", Default: "600000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often that is looked at."},
-	{Name: "offsets.topic.num.partitions", Default: "50", kind: whole(1, 10_000), roles: RoleBroker, Doc: "Partitions of __consumer_offsets when it is made. Groups are spread over them, and the number stays."},
-	{Name: "offsets.topic.replication.factor", kind: whole(1, math.MaxInt16), roles: RoleBroker, Doc: "Replicas of them. Default: 3, or as many as there are brokers."},
-	{Name: "offsets.topic.segment.bytes", Default: "104857600", kind: whole(1<<20, maxInt32), roles: RoleBroker, Doc: "Size at which a segment of them is closed."},
-	{Name: "metadata.log.max.record.bytes.between.snapshots", Default: "20971520", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "Log bytes after which a snapshot is taken."},
-	{Name: "metadata.log.max.snapshot.interval.ms", Default: "3600000", kind: whole(0, maxInt64), roles: RoleQuorum, Doc: "Age of the last snapshot after which one is taken if anything changed, 0 for never."},
-	{Name: "auto.leader.rebalance.enable", Default: "true", kind: boolean, roles: RoleQuorum, Doc: "Whether partitions go back to their preferred leaders by themselves."},
-	{Name: "leader.imbalance.check.interval.seconds", Default: "30", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "How often that is looked at. Only a replica in the ISR is given a leadership."},
+	{Name: "controller.listener.names", kind: anyList, roles: roleBoth, Doc: "Name of the listener that quorumd uses. Brokers do not bind listeners named here."},
+	{Name: "controller.quorum.bootstrap.servers", kind: addressList, roles: roleBoth, Doc: "Addresses used to find the quorum, as host:port,..."},
+	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static voter list, as id@host:port,... Used only as a fallback for controller.quorum.bootstrap.servers; `skiff quorum init` sets the actual voters."},
+	{Name: "controller.quorum.peers", kind: peerList, roles: RoleQuorum, Doc: "Addresses to try first when connecting to other quorum nodes, as id@host:port,..."},
+	{Name: "log.dirs", aliases: []string{"log.dir"}, kind: someText, roles: roleBoth, Doc: "Data directory. A broker may have several, separated by commas; a new replica goes to the directory with the fewest replicas."},
+	{Name: "cordoned.log.dirs", kind: anyList, roles: RoleBroker, Doc: "Log directories that get no new replicas, or * for all (KIP-1066)."},
+	{Name: "log.dir.failure.timeout.ms", Default: "30000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "The broker shuts down if it cannot report a failed log directory to the controller within this time."},
+	{Name: "metadata.log.dir", kind: someText, roles: roleBoth, Doc: "Directory of the metadata log. Default: the first entry of log.dirs."},
+	{Name: "broker.rack", kind: anyText, roles: RoleBroker, Doc: "Rack of this broker. The replicas of a partition are spread over different racks."},
+	{Name: "num.partitions", Default: "1", kind: whole(1, 10_000), roles: roleBoth, Doc: "Default number of partitions of a new topic."},
+	{Name: "default.replication.factor", Default: "1", kind: whole(1, math.MaxInt16), roles: roleBoth, Doc: "Default replication factor of a new topic."},
+	{Name: "min.insync.replicas", Default: "1", kind: whole(1, maxInt32), roles: roleBoth, Doc: "Minimum number of in-sync replicas for a write with acks=all. Topics can override it."},
+	{Name: "auto.create.topics.enable", Default: "true", kind: boolean, roles: RoleBroker, Doc: "Create a topic automatically when a client requests its metadata."},
+	{Name: "unclean.leader.election.enable", Default: "false", kind: boolean, roles: roleBoth, Doc: "Elect an out-of-sync replica when no in-sync replica is available. This can lose acknowledged records. Topics can override it."},
+	{Name: "broker.session.timeout.ms", Default: "9000", kind: whole(100, maxInt32), roles: roleBoth, Doc: "The controller fences a broker that sends no heartbeat for this long."},
+	{Name: "broker.heartbeat.interval.ms", kind: whole(10, maxInt32), roles: RoleBroker, Doc: "Interval between a broker's heartbeats to the controller. Default: one sixth of broker.session.timeout.ms."},
+	{Name: "initial.broker.registration.timeout.ms", Default: "60000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "A starting broker exits if it cannot register with the controller within this time."},
+	{Name: "controlled.shutdown.enable", Default: "true", kind: boolean, roles: RoleBroker, Doc: "Move partition leadership to other brokers before this broker stops."},
+	{Name: "controlled.shutdown.timeout.ms", Default: "30000", kind: whole(0, maxInt32), roles: RoleBroker, Doc: "How long a stopping broker waits for partition leadership to move to other brokers."},
+	{Name: "replica.lag.time.max.ms", Default: "30000", kind: whole(100, maxInt32), roles: RoleBroker, Doc: "A follower is removed from the ISR if it has not caught up with the leader for this long."},
+	{Name: "replica.fetch.wait.max.ms", Default: "500", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long a follower's fetch request waits on the leader for new records."},
+	{Name: "message.max.bytes", Default: "1048588", kind: whole(0, maxInt32), roles: roleBoth, Doc: "Maximum size of a record batch. Topics can override it with max.message.bytes."},
+	{Name: "log.segment.bytes", Default: "1073741824", kind: whole(1<<20, maxInt32), roles: roleBoth, Doc: "Size at which a partition starts a new log segment. Topics can override it with segment.bytes."},
+	{Name: "log.retention.ms", kind: whole(-1, maxInt64), roles: roleBoth, Doc: "How long records are kept; -1 means forever. Takes precedence over log.retention.minutes and log.retention.hours. Topics can override it with retention.ms."},
+	{Name: "log.retention.minutes", kind: whole(-1, maxInt32), roles: roleBoth, Doc: "How long records are kept; -1 means forever. Used if log.retention.ms is not set."},
+	{Name: "log.retention.hours", Default: "168", kind: whole(-1, maxInt32), roles: roleBoth, Doc: "How long records are kept; -1 means forever. Used if neither log.retention.ms nor log.retention.minutes is set."},
+	{Name: "log.retention.bytes", Default: "-1", kind: whole(-1, maxInt64), roles: roleBoth, Doc: "Size of a partition above which its oldest segments are deleted; -1 means no limit. Topics can override it with retention.bytes."},
+	{Name: "log.retention.check.interval.ms", Default: "300000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often the broker deletes log segments that exceed their retention."},
+	{Name: "log.roll.ms", Default: "604800000", kind: whole(1, maxInt64), roles: roleBoth, Doc: "A partition starts a new log segment when the first record of the current one is this old. Takes precedence over log.roll.hours."},
+	{Name: "log.roll.hours", Default: "168", kind: whole(1, maxInt32), roles: roleBoth, Doc: "A partition starts a new log segment when the first record of the current one is this old. Used if log.roll.ms is not set."},
+	{Name: "log.cleanup.policy", Default: "delete", kind: policyList, roles: roleBoth, Doc: "What happens to old log segments: delete, compact, or compact,delete. Topics can override it with cleanup.policy."},
+	{Name: "log.cleaner.min.cleanable.ratio", Default: "0.5", kind: ratio, roles: roleBoth, Doc: "A log is compacted when at least this fraction of it was written since the last compaction."},
+	{Name: "log.cleaner.min.compaction.lag.ms", Default: "0", kind: whole(0, maxInt64), roles: roleBoth, Doc: "Minimum age of a record before it may be compacted."},
+	{Name: "log.cleaner.max.compaction.lag.ms", Default: "9223372036854775807", kind: whole(1, maxInt64), roles: roleBoth, Doc: "A log is compacted when an uncompacted record reaches this age, regardless of log.cleaner.min.cleanable.ratio."},
+	{Name: "log.cleaner.delete.retention.ms", Default: "86400000", kind: whole(0, maxInt64), roles: roleBoth, Doc: "How long a tombstone is kept after its first compaction."},
+	{Name: "log.cleaner.backoff.ms", Default: "15000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often the broker checks for logs to compact."},
+	{Name: "log.cleaner.dedupe.buffer.size", Default: "134217728", kind: whole(1<<20, maxInt64), roles: RoleBroker, Doc: "Bytes of memory for the keys of the log being compacted. A log with more keys needs several passes."},
+	{Name: "log.cleaner.io.max.bytes.per.second", Default: "33554432", kind: amount, roles: RoleBroker, Doc: "Limit on the bytes that log compaction reads and writes per second."},
+	{Name: "log.stray.retention.ms", Default: "86400000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How long a broker keeps stray replicas (those of deleted topics, or no longer assigned to it) before it deletes them."},
+	{Name: "log.stray.free.bytes.min", Default: "1073741824", kind: whole(0, maxInt64), roles: RoleBroker, Doc: "When free disk space falls below this many bytes, stray replicas (such as those of deleted topics) are deleted early, oldest first. 0 disables this."},
+	{Name: "log.message.timestamp.type", Default: "CreateTime", kind: oneOf("CreateTime", "LogAppendTime"), roles: roleBoth, Doc: "Source of record timestamps: CreateTime (the producer) or LogAppendTime (the broker). Topics can override it with message.timestamp.type."},
+	{Name: "log.message.timestamp.after.max.ms", Default: "3600000", kind: whole(0, maxInt64), roles: roleBoth, Doc: "Reject records with a timestamp more than this far ahead of the broker's clock. Topics can override it with message.timestamp.after.max.ms."},
+	{Name: "log.message.timestamp.before.max.ms", Default: "9223372036854775807", kind: whole(0, maxInt64), roles: roleBoth, Doc: "Reject records with a timestamp more than this far behind the broker's clock. Topics can override it with message.timestamp.before.max.ms."},
+	{Name: "socket.request.max.bytes", Default: "104857600", kind: whole(1024, maxInt32), roles: RoleBroker, Doc: "Maximum size of a client request. The broker closes a connection that announces a larger one."},
+	{Name: "connections.max.idle.ms", Default: "600000", kind: whole(-1, maxInt64), roles: RoleBroker, Doc: "Close a client connection after it has been idle for this long; -1 means never."},
+	{Name: "max.connections", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Maximum number of client connections. Default: derived from the open file limit (ulimit -n) and the available memory."},
+	{Name: "max.connections.per.ip", Default: "2147483647", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Maximum number of client connections from one IP address."},
+	{Name: unenforced, Default: "refuse", kind: oneOf("refuse", "accept"), roles: roleBoth, Doc: "What to do with Kafka security settings that Skiff cannot enforce, such as authorizer.class.name: refuse (do not start) or accept (start without that protection)."},
+	{Name: "group.initial.rebalance.delay.ms", Default: "3000", kind: whole(0, maxInt32), roles: RoleBroker, Doc: "How long an empty consumer group waits for more members before its first rebalance."},
+	{Name: "group.min.session.timeout.ms", Default: "6000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Minimum session timeout that a consumer may request."},
+	{Name: "group.max.session.timeout.ms", Default: "1800000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Maximum session timeout that a consumer may request."},
+	{Name: "group.max.size", Default: "10000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "Maximum number of members of a consumer group."},
+	{Name: "offset.metadata.max.bytes", Default: "4096", kind: whole(1, 1<<15-1), roles: RoleBroker, Doc: "Maximum size of the metadata string that a consumer may commit with an offset."},
+	{Name: "offsets.commit.timeout.ms", Default: "5000", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long an offset commit waits to be replicated to the in-sync replicas."},
+	{Name: "offsets.retention.minutes", Default: "10080", kind: whole(1, maxInt32), roles: RoleBroker, Doc: "How long committed offsets are kept after their consumer group becomes empty."},
+	{Name: "offsets.retention.check.interval.ms", Default: "600000", kind: whole(1, maxInt64), roles: RoleBroker, Doc: "How often expired committed offsets are deleted."},
+	{Name: "offsets.topic.num.partitions", Default: "50", kind: whole(1, 10_000), roles: RoleBroker, Doc: "Number of partitions of __consumer_offsets. Applies only when that topic is created."},
+	{Name: "offsets.topic.replication.factor", kind: whole(1, math.MaxInt16), roles: RoleBroker, Doc: "Replication factor of __consumer_offsets when that topic is created. Default: 3, or the number of brokers if there are fewer."},
+	{Name: "offsets.topic.segment.bytes", Default: "104857600", kind: whole(1<<20, maxInt32), roles: RoleBroker, Doc: "Log segment size of __consumer_offsets when that topic is created."},
+	{Name: "metadata.log.max.record.bytes.between.snapshots", Default: "20971520", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "Take a metadata snapshot after this many bytes were written to the Raft log."},
+	{Name: "metadata.log.max.snapshot.interval.ms", Default: "3600000", kind: whole(0, maxInt64), roles: RoleQuorum, Doc: "Take a metadata snapshot when the last one is this old and the metadata has changed. 0 disables this."},
+	{Name: "auto.leader.rebalance.enable", Default: "true", kind: boolean, roles: RoleQuorum, Doc: "Move partition leadership back to the preferred replicas automatically."},
+	{Name: "leader.imbalance.check.interval.seconds", Default: "30", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "How often the controller moves partition leadership back to preferred replicas that are in sync."},
 	{Name: "unclean.recovery.timeout.ms", Default: "300000", kind: whole(-1, maxInt32), roles: RoleQuorum, Doc: "After a power failure of all in-sync replicas, how long a partition waits for the missing ones. Then the longest available log leads, and unflushed records may be lost. -1 waits forever."},
-	{Name: "recovery.election.wait.ms", Default: "60000", kind: whole(0, maxInt32), roles: RoleQuorum, Doc: "After a restore: how long an operator who wants leaders elected without the inventories of all brokers is asked to wait for them."},
-	{Name: "controller.quota.window.num", Default: "11", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "How many windows of a quota of controller_mutation_rate a client may save up."},
-	{Name: "controller.quota.window.size.seconds", Default: "1", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "Length of such a window."},
-	{Name: "create.topic.policy.max.partitions", Default: "0", kind: whole(0, maxInt32), roles: RoleQuorum, Doc: "Most partitions that a topic is created with, 0 for no rule."},
-	{Name: "create.topic.policy.min.replication.factor", Default: "0", kind: whole(0, math.MaxInt16), roles: RoleQuorum, Doc: "Least replicas that a topic is created with, 0 for no rule."},
-	{Name: "create.topic.policy.max.replication.factor", Default: "0", kind: whole(0, math.MaxInt16), roles: RoleQuorum, Doc: "Most replicas that a topic is created with, 0 for no rule."},
-	{Name: "create.topic.policy.name.pattern", kind: pattern, roles: RoleQuorum, Doc: "Regular expression that the whole name of a topic matches when it is created."},
-	{Name: "delegation.token.secret.key", kind: anyText, roles: RoleQuorum, Secret: true, Doc: "Key that proofs of delegation tokens are computed with, the same on every quorum node. Without one there are no tokens. delegation.token.secret.key.file names a file that holds it."},
-	{Name: "delegation.token.max.lifetime.ms", Default: "604800000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "Age beyond which a delegation token cannot be renewed."},
-	{Name: "delegation.token.expiry.time.ms", Default: "86400000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "How long a delegation token is valid until it is renewed."},
-	{Name: "delegation.token.expiry.check.interval.ms", Default: "3600000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "How often delegation tokens that have ended are forgotten."},
-	{Name: "snapshot.archive.dir", kind: someText, roles: RoleQuorum, Doc: "Directory in which snapshots of the metadata are archived; none by default."},
-	{Name: "snapshot.archive.interval.ms", Default: "3600000", kind: whole(1000, maxInt64), roles: RoleQuorum, Doc: "How often a snapshot is archived, if the metadata changed."},
-	{Name: "snapshot.archive.retention.count", Default: "48", kind: whole(-1, maxInt32), roles: RoleQuorum, Doc: "How many archived snapshots stay, -1 for all. The newest good one always stays."},
-	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: whole(-1, maxInt64), roles: RoleQuorum, Doc: "Age at which an archived snapshot is removed, -1 for never. The newest good one always stays."},
-	{Name: "metadata.history.retention.bytes", Default: "1073741824", kind: whole(-1, maxInt64), roles: RoleQuorum, Doc: "Bytes of the metadata's history that a quorum node keeps, 0 for the default, -1 for no history."},
-	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "Age at which the metadata's history is removed."},
-	{Name: "raft.log.store", Default: "bolt", kind: oneOf("bolt", "wal"), roles: RoleQuorum, Doc: "Store of the Raft log; it cannot be changed afterwards."},
-	{Name: "raft.multiplier", Default: "1", kind: whole(1, 10), roles: RoleQuorum, Doc: "Factor on Raft's timeouts of 500 ms, for slow disks and links."},
-	{Name: "admin.listeners", kind: addressList, roles: roleBoth, Doc: "host:port of the admin HTTP server, empty for none. Default: 127.0.0.1:9644 (quorumd), 127.0.0.1:9645 (brokerd)."},
-	{Name: "log.format", Default: "text", kind: oneOf("text", "json"), roles: roleBoth, Doc: "Form of the process's own log."},
-	{Name: "log.level", Default: "info", kind: oneOf("trace", "debug", "info", "warn", "error"), roles: roleBoth, Doc: "Least level that is logged."},
+	{Name: "recovery.election.wait.ms", Default: "60000", kind: whole(0, maxInt32), roles: RoleQuorum, Doc: "After a restore, how long `skiff elect --awaiting` is rejected without --now, so that brokers have time to report their logs."},
+	{Name: "controller.quota.window.num", Default: "11", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "Number of time windows over which a client may accumulate unused controller_mutation_rate quota."},
+	{Name: "controller.quota.window.size.seconds", Default: "1", kind: whole(1, maxInt32), roles: RoleQuorum, Doc: "Length of one time window of the controller_mutation_rate quota."},
+	{Name: "create.topic.policy.max.partitions", Default: "0", kind: whole(0, maxInt32), roles: RoleQuorum, Doc: "Maximum number of partitions of a new topic; 0 means no limit."},
+	{Name: "create.topic.policy.min.replication.factor", Default: "0", kind: whole(0, math.MaxInt16), roles: RoleQuorum, Doc: "Minimum replication factor of a new topic; 0 means no limit."},
+	{Name: "create.topic.policy.max.replication.factor", Default: "0", kind: whole(0, math.MaxInt16), roles: RoleQuorum, Doc: "Maximum replication factor of a new topic; 0 means no limit."},
+	{Name: "create.topic.policy.name.pattern", kind: pattern, roles: RoleQuorum, Doc: "Regular expression that the whole name of a new topic must match."},
+	{Name: "delegation.token.secret.key", kind: anyText, roles: RoleQuorum, Secret: true, Doc: "Secret for computing the HMACs of delegation tokens. It must be the same on all quorum nodes; without it tokens are disabled. Set delegation.token.secret.key.file to read it from a file."},
+	{Name: "delegation.token.max.lifetime.ms", Default: "604800000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "Maximum lifetime of a delegation token, including renewals."},
+	{Name: "delegation.token.expiry.time.ms", Default: "86400000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "How long a delegation token is valid before it must be renewed."},
+	{Name: "delegation.token.expiry.check.interval.ms", Default: "3600000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "How often expired delegation tokens are deleted."},
+	{Name: "snapshot.archive.dir", kind: someText, roles: RoleQuorum, Doc: "Directory for periodic backups of the metadata. If it is not set, no backups are made."},
+	{Name: "snapshot.archive.interval.ms", Default: "3600000", kind: whole(1000, maxInt64), roles: RoleQuorum, Doc: "How often a metadata snapshot is written to snapshot.archive.dir, if the metadata has changed."},
+	{Name: "snapshot.archive.retention.count", Default: "48", kind: whole(-1, maxInt32), roles: RoleQuorum, Doc: "Number of snapshots to keep in snapshot.archive.dir; -1 keeps all. The newest valid snapshot is always kept."},
+	{Name: "snapshot.archive.retention.ms", Default: "-1", kind: whole(-1, maxInt64), roles: RoleQuorum, Doc: "How long snapshots are kept in snapshot.archive.dir; -1 means forever. The newest valid snapshot is always kept."},
+	{Name: "metadata.history.retention.bytes", Default: "1073741824", kind: whole(-1, maxInt64), roles: RoleQuorum, Doc: "Disk space for the metadata history that `skiff history` reads; 0 selects the default, and -1 disables the history."},
+	{Name: "metadata.history.retention.ms", Default: "2592000000", kind: whole(1, maxInt64), roles: RoleQuorum, Doc: "How long a quorum node keeps the metadata history that `skiff history` reads."},
+	{Name: "raft.log.store", Default: "bolt", kind: oneOf("bolt", "wal"), roles: RoleQuorum, Doc: "Storage engine of the Raft log: bolt or wal. It cannot be changed once the node is initialised."},
+	{Name: "raft.multiplier", Default: "1", kind: whole(1, 10), roles: RoleQuorum, Doc: "Multiplier for Raft's 500 ms timeouts. Raise it for slow disks or networks."},
+	{Name: "admin.listeners", kind: addressList, roles: roleBoth, Doc: "Addresses of the HTTP server for health checks and metrics, as host:port,...; empty disables it. Default: 127.0.0.1:9644 (quorumd), 127.0.0.1:9645 (brokerd)."},
+	{Name: "log.format", Default: "text", kind: oneOf("text", "json"), roles: roleBoth, Doc: "Format of the messages that the process logs to standard error: text or json."},
+	{Name: "log.level", Default: "info", kind: oneOf("trace", "debug", "info", "warn", "error"), roles: roleBoth, Doc: "Minimum level of logged messages: trace, debug, info, warn or error."},
 }
 
-// keysByName has every key under its name and its aliases.
+// keysByName indexes the keys by name and by alias.
 var keysByName = func() map[string]*Key {
 	byName := make(map[string]*Key)
 	for i := range keys {
@@ -195,7 +194,7 @@ func (k *Key) defaultFor(role Role) string {
 	return k.Default
 }
 
-// envName is the variable of a key without its prefix: node.id is NODE_ID.
+// envName returns the environment variable of a key, without prefix. For node.id it returns NODE_ID.
 func envName(key string) string {
 	return strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 }

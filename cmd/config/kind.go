@@ -10,13 +10,13 @@ import (
 	"strings"
 )
 
-// kind is the type of a key's value: what is accepted, and how the expectation is worded.
+// kind is the type of a value: a validator, and a description for error messages.
 type kind struct {
 	want string
 	ok   func(string) bool
 }
 
-// whole accepts whole numbers from least to most.
+// integer accepts integers in the range [least, most].
 func whole(least, most int64) kind {
 	want := fmt.Sprintf("a whole number from %d to %d", least, most)
 	if most == math.MaxInt64 {
@@ -28,7 +28,7 @@ func whole(least, most int64) kind {
 	}}
 }
 
-// number accepts numbers from least to most, written as Kafka's doubles are.
+// number accepts floating-point numbers in the range [least, most].
 func number(want string, least, most float64) kind {
 	return kind{want: want, ok: func(s string) bool {
 		n, err := strconv.ParseFloat(s, 64)
@@ -36,7 +36,7 @@ func number(want string, least, most float64) kind {
 	}}
 }
 
-// oneOf accepts the given words, in any case.
+// oneOf accepts the given words, ignoring case.
 func oneOf(words ...string) kind {
 	return kind{want: "one of " + strings.Join(words, ", "), ok: func(s string) bool {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.EqualFold(w, s) })
@@ -57,13 +57,13 @@ var rolesOf = kind{want: "broker or controller", ok: func(s string) bool {
 var (
 	boolean  = oneOf("true", "false")
 	anyText  = kind{want: "text", ok: func(string) bool { return true }}
-	someText = kind{want: "text that is not empty", ok: func(s string) bool { return s != "" }}
+	someText = kind{want: "a non-empty string", ok: func(s string) bool { return s != "" }}
 	anyList  = kind{want: "a comma-separated list", ok: func(string) bool { return true }}
 
 	ratio  = number("a number from 0 to 1", 0, 1)
 	amount = number("a number of at least 1", 1, math.MaxFloat64)
 
-	policyList = kind{want: "a list of compact, delete, or nothing", ok: func(s string) bool {
+	policyList = kind{want: "delete, compact, both separated by a comma, or an empty value", ok: func(s string) bool {
 		list := splitList(s)
 		return !slices.ContainsFunc(list, func(word string) bool { return word != "compact" && word != "delete" })
 	}}
@@ -87,16 +87,16 @@ var (
 		_, err := parsePeers(s)
 		return err == nil
 	}}
-	protocolMap = kind{want: "a list of NAME:PROTOCOL, of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL", ok: func(s string) bool {
+	protocolMap = kind{want: "a list of NAME:PROTOCOL, where PROTOCOL is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", ok: func(s string) bool {
 		_, err := parseProtocols(s)
 		return err == nil
 	}}
 )
 
-// compilePattern compiles a regular expression that is to match the whole of a text.
+// compilePattern compiles a regular expression that is anchored at both ends.
 func compilePattern(s string) (*regexp.Regexp, error) {
 	if _, err := regexp.Compile(s); err != nil {
-		return nil, err // a stray parenthesis must not meet ours
+		return nil, err // checked first, because "a)(b" would become valid inside the parentheses below
 	}
 	return regexp.Compile(`\A(?:` + s + `)\z`)
 }
@@ -112,7 +112,7 @@ func splitList(s string) []string {
 	return list
 }
 
-// isAddress tells whether s is host:port with a port from 0 to 65535.
+// isAddress reports whether s is host:port with a port from 0 to 65535.
 func isAddress(s string) bool {
 	_, port, err := net.SplitHostPort(s)
 	if err != nil {
@@ -122,7 +122,7 @@ func isAddress(s string) bool {
 	return err == nil
 }
 
-// parsePeers reads id@host:port, ….
+// parsePeers parses a comma-separated list of id@host:port.
 func parsePeers(s string) (map[int32]string, error) {
 	peers := make(map[int32]string)
 	for _, item := range splitList(s) {

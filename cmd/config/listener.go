@@ -7,21 +7,21 @@ import (
 	"strings"
 )
 
-// Listener is one socket, as Kafka writes it: NAME://host:port.
+// Listener is a named address in Kafka's format, NAME://host:port.
 type Listener struct {
 	// Name of the listener, in upper case: PLAINTEXT, CONTROLLER, INTERNAL, ….
 	Name string
 	// Host to bind or to advertise; empty means every interface.
 	Host string
-	// Port to bind; 0 lets the system choose. In an advertised listener 0 means: the bound one.
+	// Port 0 lets the system choose a port. In an advertised listener, 0 stands for the port that was bound.
 	Port uint16
 	// Protocol is the security protocol: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
 	Protocol string
-	// Guessed: Host is the name of this machine, because an advertised listener has none.
+	// Guessed is set if no host was configured, and Host is this machine's name instead.
 	Guessed bool
 }
 
-// protocolIDs are Kafka's numbers of the security protocols.
+// protocolIDs has the ids of Kafka's SecurityProtocol enum.
 var protocolIDs = map[string]int32{"PLAINTEXT": 0, "SSL": 1, "SASL_PLAINTEXT": 2, "SASL_SSL": 3}
 
 // Address returns host:port.
@@ -32,17 +32,17 @@ func (l Listener) Address() string {
 // String returns NAME://host:port.
 func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
-// ProtocolID returns Kafka's number of the security protocol.
+// ProtocolID returns Kafka's id of the security protocol.
 func (l Listener) ProtocolID() int32 { return protocolIDs[l.Protocol] }
 
-// wildcard tells whether the listener binds every interface.
+// wildcard reports whether the listener binds every interface.
 func (l Listener) wildcard() bool {
 	ip := net.ParseIP(l.Host)
 	return l.Host == "" || ip != nil && ip.IsUnspecified()
 }
 
-// ParseListeners reads a comma-separated list of NAME://host:port. Names and ports (but 0) are unique in it.
-// The security protocol is left empty: it depends on another key.
+// ParseListeners parses a comma-separated list of NAME://host:port with unique names. It leaves Protocol empty, because
+// that comes from listener.security.protocol.map.
 func ParseListeners(s string) ([]Listener, error) {
 	var list []Listener
 	for _, item := range splitList(s) {
@@ -90,7 +90,7 @@ func parseProtocols(s string) (map[string]string, error) {
 	return protocols, nil
 }
 
-// Advertise fills the ports that were left to the system: bound tells the port that the listener of a name got.
+// Advertise replaces each port 0 with the port that the listener was bound to.
 func Advertise(advertised []Listener, bound func(name string) uint16) []Listener {
 	list := make([]Listener, len(advertised))
 	for i, l := range advertised {

@@ -10,31 +10,29 @@ import (
 	"time"
 )
 
-// Input is everything that a configuration is made of.
+// Input holds the sources of a configuration.
 type Input struct {
-	// File is the configuration file; it counts only when FileGiven.
+	// File is the path of the configuration file. It is used only if FileGiven is set.
 	File string
-	// FileGiven tells that a file was named, even by an empty name.
+	// FileGiven distinguishes an empty --config, which is an error, from no --config.
 	FileGiven bool
-	// Env is the environment as os.Environ gives it.
+	// Env is the environment, in the format of os.Environ.
 	Env []string
 	// Flags are the settings of the command line.
 	Flags []Setting
-	// Hostname names this machine, for an advertised address that nothing else gives; nil means os.Hostname.
+	// Hostname returns the host to advertise if none is configured. If it is nil, os.Hostname is used.
 	Hostname func() (string, error)
 }
 
-// Value is what one key came to.
+// Value is the effective value of a key.
 type Value struct {
-	// Key is the key.
 	Key Key
 	// Text is the value as written, or the default.
-	Text string
-	// Source of the value.
+	Text   string
 	Source Source
 }
 
-// Shown is the value as it may be printed.
+// Shown returns the value for display, with secrets hidden.
 func (v Value) Shown() string {
 	if v.Key.Secret && v.Text != "" {
 		return "(hidden)"
@@ -42,7 +40,7 @@ func (v Value) Shown() string {
 	return v.Text
 }
 
-// Values are the values of every key of a role, each checked by itself.
+// Values holds the values of all keys of a role. Each is valid on its own, but they may contradict each other.
 type Values struct {
 	role     Role
 	values   map[string]Value
@@ -50,7 +48,7 @@ type Values struct {
 	hostname func() (string, error)
 }
 
-// Load finds the value of every key of a role. The error is an [*ExitError] with [ExitUsage] that names every key that is wrong.
+// Load resolves every key of a role. The error is an [*ExitError] with [ExitUsage] that lists all invalid keys.
 func Load(role Role, in Input) (*Values, error) {
 	v := &Values{role: role, values: make(map[string]Value), hostname: in.Hostname}
 	if v.hostname == nil {
@@ -86,8 +84,7 @@ func Load(role Role, in Input) (*Values, error) {
 	return v, nil
 }
 
-// settleBootstrap finds the quorum by the addresses of Kafka's static list of voters where no bootstrap servers are given; the
-// source is that of the list.
+// deriveBootstrap uses the addresses in controller.quorum.voters if no bootstrap servers are set.
 func (v *Values) settleBootstrap() {
 	servers, voters := v.get("controller.quorum.bootstrap.servers"), v.get("controller.quorum.voters")
 	if servers.Source.Kind != SourceDefault || voters.Source.Kind == SourceDefault {
@@ -102,8 +99,8 @@ func (v *Values) settleBootstrap() {
 	v.values[servers.Key.Name] = servers
 }
 
-// settleRetention gives log.retention.ms its value from the coarser keys where it has none of its own, as Kafka does. Whoever reads
-// it then needs to know only this one key; its source is that of the key that decided.
+// deriveRetention computes log.retention.ms from the minutes or hours if it is not set, as Kafka does. The rest of the
+// program then reads only that key.
 func (v *Values) settleRetention() {
 	ms := v.get("log.retention.ms")
 	if ms.Source.Kind != SourceDefault {
@@ -120,7 +117,7 @@ func (v *Values) settleRetention() {
 	v.values[ms.Key.Name] = ms
 }
 
-// settleRoll does the same for log.roll.ms.
+// deriveRoll computes log.roll.ms from log.roll.hours if it is not set.
 func (v *Values) settleRoll() {
 	ms, hours := v.get("log.roll.ms"), v.get("log.roll.hours")
 	if ms.Source.Kind != SourceDefault || hours.Source.Kind == SourceDefault {
@@ -130,14 +127,14 @@ func (v *Values) settleRoll() {
 	v.values[ms.Key.Name] = ms
 }
 
-// layers lays the sources over each other, the weakest first, and gathers what does not fit.
+// layers applies the sources in order of increasing precedence, and collects errors and warnings.
 type layers struct {
 	unused  []Setting // known, but not used by this process
-	unknown []Setting // nobody's: refused
-	stray   []Setting // variables KAFKA_… that are no key: warned of
-	twice   []string  // a key given more than once in one source
+	unknown []Setting // unknown keys, which are errors
+	stray   []Setting // unknown KAFKA_ variables, which are warnings
+	twice   []string  // keys that are set more than once in one source
 	exposed []string  // secrets on the command line
-	wrong   []string  // files of secrets that cannot be read
+	wrong   []string  // secret files that cannot be read
 }
 
 func (l *layers) take(v *Values, settings []Setting) {
@@ -155,7 +152,7 @@ func (l *layers) take(v *Values, settings []Setting) {
 	}
 }
 
-// readSecret turns the setting KEY.file of a secret key into the setting KEY with what the file holds.
+// readSecret replaces the setting KEY.file=path with KEY=contents, if KEY is a secret.
 func (l *layers) readSecret(s Setting) Setting {
 	name, isFile := strings.CutSuffix(s.Key, secretFileSuffix)
 	key, known := keysByName[name]
@@ -179,7 +176,7 @@ func (l *layers) readSecret(s Setting) Setting {
 	return Setting{Key: name, Value: text, Source: s.Source}
 }
 
-// set gives a key its value. Within one source the key's own name wins over an alias, and otherwise the last one wins.
+// set assigns a value. Within one source the key's own name wins over an alias; otherwise the last value wins.
 func (l *layers) set(v *Values, key Key, s Setting) {
 	before := v.values[key.Name]
 	if before.Source.Kind == s.Source.Kind && s.Source.Kind != SourceDefault {
@@ -193,7 +190,8 @@ func (l *layers) set(v *Values, key Key, s Setting) {
 	v.values[key.Name] = Value{Key: key, Text: s.Value, Source: s.Source}
 }
 
-// takeUnknownEnv judges variables that are no key: SKIFF_… is meant for us and refused; KAFKA_… may be meant for another program.
+// applyUnknownEnv sorts unknown variables. SKIFF_ variables are errors. KAFKA_ variables are only warnings, because
+// they may be meant for another program.
 func (l *layers) takeUnknownEnv(settings []Setting) {
 	for _, s := range settings {
 		if strings.HasPrefix(s.Source.Name, "SKIFF_") {
@@ -204,11 +202,11 @@ func (l *layers) takeUnknownEnv(settings []Setting) {
 	}
 }
 
-// verdict refuses unknown keys and bad values, all in one error.
+// validate reports all unknown keys and invalid values in one error, so that the operator can fix them in one pass.
 func (l *layers) verdict(v *Values) error {
 	wrong, fix := l.wrong, ""
 	if wrong != nil {
-		fix = "name a readable file that holds the secret"
+		fix = "use the path of a readable file that contains the secret"
 	}
 	for _, s := range l.unknown {
 		wrong = append(wrong, fmt.Sprintf("unknown key %q (%s)", s.Key, s.Source))
@@ -243,23 +241,23 @@ func (l *layers) verdict(v *Values) error {
 	return Usage(fix, "configuration: %s", strings.Join(wrong, "; "))
 }
 
-// quoted reports whether a value is in quotes, as a shell or YAML wants them. Files of Kafka's format keep them, so that
-// log.dirs="/data" would name a directory below the current one.
+// quoted reports whether a value is enclosed in quotes. Java properties keep the quotes, so log.dirs="/data" would be a
+// relative path.
 func quoted(text string) bool {
 	return len(text) > 1 && (text[0] == '"' || text[0] == '\'') && text[len(text)-1] == text[0]
 }
 
-// warnings words what was passed over, at most one line a reason.
+// warnings returns one line for each kind of ignored or risky setting.
 func (l *layers) warnings() []string {
 	var lines []string
 	if len(l.unused) > 0 {
-		lines = append(lines, "keys of Kafka that this process does not use: "+sourced(l.unused))
+		lines = append(lines, "these settings have no effect on this process: "+sourced(l.unused))
 	}
 	if len(l.stray) > 0 {
-		lines = append(lines, "variables that are no key: "+sourced(l.stray))
+		lines = append(lines, "these environment variables match no config key: "+sourced(l.stray))
 	}
 	if len(l.twice) > 0 {
-		lines = append(lines, "keys given more than once, the last one counts: "+strings.Join(l.twice, ", "))
+		lines = append(lines, "these keys are set more than once, and the last value is used: "+strings.Join(l.twice, ", "))
 	}
 	for _, key := range l.exposed {
 		lines = append(lines, fmt.Sprintf("%s is on the command line, where every user of this machine can read it; put it into a file and set %s%s", key, key, secretFileSuffix))
@@ -267,7 +265,7 @@ func (l *layers) warnings() []string {
 	return lines
 }
 
-// sourced lists settings with their sources, sorted and once each.
+// formatSettings lists settings with their sources, sorted and without duplicates.
 func sourced(settings []Setting) string {
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
@@ -290,11 +288,11 @@ func (v *Values) All() []Value {
 	return list
 }
 
-// Warnings are lines for the log: what was passed over, and why.
+// Warnings returns messages about ignored or risky settings.
 func (v *Values) Warnings() []string { return v.warnings }
 
-// BootstrapServers are host:port of the quorum nodes.
+// BootstrapServers returns the addresses of the quorum nodes.
 func (v *Values) BootstrapServers() []string { return v.list("controller.quorum.bootstrap.servers") }
 
-// Source tells where the value of a key came from.
+// Source returns where the value of a key came from.
 func (v *Values) Source(key string) Source { return v.get(key).Source }

@@ -19,7 +19,7 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-// fromFile is the input of a node with a file and nothing else.
+// fromFile returns an Input with a file, an optional environment and no flags.
 func fromFile(path string, env ...string) Input {
 	return Input{File: path, FileGiven: true, Env: env, Hostname: func() (string, error) { return "here.example", nil }}
 }
@@ -28,7 +28,7 @@ func flagged(key, value string) Setting {
 	return Setting{Key: key, Value: value, Source: Source{Kind: SourceFlag, Name: "--set " + key}}
 }
 
-// refused checks that err is an exit with a code whose cause has every one of the words, and returns its fix.
+// refused checks the exit code of err, and that its cause contains all the words. It returns the fix.
 func refused(t *testing.T, err error, code int, words ...string) (fix string) {
 	t.Helper()
 	var exit *ExitError
@@ -125,8 +125,8 @@ func TestUnknownVariableOfOursIsRefusedAndOfOthersListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{
-		"keys of Kafka that this process does not use: KAFKA_NUM_IO_THREADS, KAFKA_SSL_KEYSTORE_LOCATION",
-		"variables that are no key: KAFKA_BROKERS",
+		"these settings have no effect on this process: KAFKA_NUM_IO_THREADS, KAFKA_SSL_KEYSTORE_LOCATION",
+		"these environment variables match no config key: KAFKA_BROKERS",
 	}
 	if !slices.Equal(v.Warnings(), want) {
 		t.Errorf("warnings %q, want %q", v.Warnings(), want)

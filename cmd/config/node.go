@@ -13,57 +13,52 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Node is what both kinds of process are configured with.
+// Node holds the settings that quorumd and brokerd share.
 type Node struct {
-	// NodeID of the node, unique over both roles.
 	NodeID int32
-	// BootstrapServers are host:port of quorum nodes.
+	// BootstrapServers are the addresses of quorum nodes.
 	BootstrapServers []string
-	// AdminListeners are host:port of the admin HTTP server; empty for none.
+	// AdminListeners are the addresses of the admin HTTP server. An empty list disables it.
 	AdminListeners []string
-	// SessionTimeout after which a silent broker is fenced.
+	// SessionTimeout is how long a broker may miss heartbeats before it is fenced.
 	SessionTimeout time.Duration
-	// Topic are the defaults of topics that do not say.
-	Topic TopicDefaults
-	// Logging of the process.
-	Logging Logging
-	// Warnings are lines to log once at the start.
+	Topic          TopicDefaults
+	Logging        Logging
+	// Warnings should be logged once at startup.
 	Warnings []string
 	// Values are all keys with their sources.
 	Values *Values
 }
 
-// TopicDefaults hold for topics that do not say.
+// TopicDefaults apply to topics that do not override them.
 type TopicDefaults struct {
-	// NumPartitions of a new topic.
-	NumPartitions int32
-	// ReplicationFactor of a new topic.
+	NumPartitions     int32
 	ReplicationFactor int16
-	// MinInsyncReplicas that acks=all needs.
+	// MinInsyncReplicas is the smallest ISR that accepts writes with acks=all.
 	MinInsyncReplicas int32
 	// UncleanLeaderElection allows a leader from outside the ISR.
 	UncleanLeaderElection bool
-	// MessageBytesMax of one record batch.
+	// MessageBytesMax is the maximum size of a record batch.
 	MessageBytesMax int32
-	// SegmentBytes at which a segment is closed.
+	// SegmentBytes is the size at which a new segment starts.
 	SegmentBytes int64
-	// Retention of closed segments; negative for ever.
+	// Retention is how long records are kept. A negative value means forever.
 	Retention time.Duration
-	// RetentionBytes of a partition; negative for no limit.
+	// RetentionBytes limits the size of a partition. A negative value means no limit.
 	RetentionBytes int64
-	// LogAppendTime stamps records by the broker's clock.
+	// LogAppendTime replaces record timestamps with the broker's time.
 	LogAppendTime bool
 }
 
-// Logging tells how a process logs.
+// Logging configures the log of the process.
 type Logging struct {
-	// JSON rather than text.
+	// JSON selects JSON lines instead of text.
 	JSON bool
-	// Level is the least that is logged: trace, debug, info, warn or error.
+	// Level is the minimum level: trace, debug, info, warn or error.
 	Level string
 }
 
-// Logger returns a logger that writes to w in RFC 3339 UTC.
+// Logger returns a logger that writes to w, with RFC 3339 timestamps in UTC.
 func (l Logging) Logger(w io.Writer, name string) hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{
 		Name:       name,
@@ -75,7 +70,7 @@ func (l Logging) Logger(w io.Writer, name string) hclog.Logger {
 	})
 }
 
-// node reads what both roles have.
+// node reads the settings that both roles share.
 func (v *Values) node() (Node, error) {
 	c := Node{
 		BootstrapServers: v.list("controller.quorum.bootstrap.servers"),
@@ -95,7 +90,7 @@ func (v *Values) node() (Node, error) {
 	}
 	for _, address := range c.AdminListeners {
 		if !loopback(address) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("admin.listeners has %s: the admin server knows no authentication, keep it away from strangers", address))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("admin.listeners includes %s: the admin server has no authentication, so restrict access with a firewall", address))
 		}
 	}
 	c.Warnings = append(c.Warnings, v.checkMinISR("default.replication.factor")...)
@@ -115,7 +110,7 @@ func (v *Values) checkMinISR(factorKey string) []string {
 	return []string{fmt.Sprintf("min.insync.replicas=%d is larger than %s=%d: acks=all stores fewer copies than configured, and fails as soon as one replica is down; raise %s", minISR, factorKey, factor, factorKey)}
 }
 
-// checkRoles refuses a file that is meant for another process. Kafka's combined mode is two processes here.
+// checkRoles rejects a file that is meant for the other role, or for Kafka's combined mode.
 func (v *Values) checkRoles() error {
 	if !v.given("process.roles") {
 		return nil
@@ -125,10 +120,10 @@ func (v *Values) checkRoles() error {
 		return nil
 	}
 	if len(roles) > 1 {
-		return v.problem("process.roles", fmt.Sprintf("run two: this one with --set process.roles=%s, the other role as skiff %s, each with its own --node-id and --data", v.role.kafkaRole(), v.role.other()),
-			"one process has one role")
+		return v.problem("process.roles", fmt.Sprintf("run two processes: this one with --set process.roles=%s, and skiff %s for the other role, each with its own --node-id and --data", v.role.kafkaRole(), v.role.other()),
+			"a process can have only one role")
 	}
-	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s is %q", v.role, v.role.kafkaRole())
+	return v.problem("process.roles", "start the other binary with this file, or correct process.roles", "%s requires %q", v.role, v.role.kafkaRole())
 }
 
 func (v *Values) topicDefaults() TopicDefaults {
@@ -145,7 +140,7 @@ func (v *Values) topicDefaults() TopicDefaults {
 	}
 }
 
-// directories reads log.dirs, every path made absolute.
+// directories returns log.dirs as absolute paths.
 func (v *Values) directories() ([]string, error) {
 	var dirs []string
 	for _, dir := range v.list("log.dirs") {
@@ -154,14 +149,14 @@ func (v *Values) directories() ([]string, error) {
 			return nil, v.problem("log.dirs", "give an absolute path", "%v", err)
 		}
 		if slices.Contains(dirs, path) {
-			return nil, v.problem("log.dirs", "name each directory once", "%s stands there twice", path)
+			return nil, v.problem("log.dirs", "list each directory once", "%s is listed twice", path)
 		}
 		dirs = append(dirs, path)
 	}
 	return dirs, nil
 }
 
-// protocols gives every listener its security protocol and refuses what cannot be spoken.
+// protocols sets the security protocol of each listener, and rejects unsupported protocols.
 func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error) {
 	protocols, err := parseProtocols(v.text("listener.security.protocol.map"))
 	if err != nil {
@@ -179,14 +174,14 @@ func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error)
 			return nil, v.problem(key, "add it to listener.security.protocol.map", "listener %s has no security protocol", l.Name)
 		}
 		if protocol != "PLAINTEXT" {
-			return nil, v.problem(key, "use PLAINTEXT", "listener %s wants %s, which is not supported yet", l.Name, protocol)
+			return nil, v.problem(key, "use PLAINTEXT", "listener %s uses %s, which is not supported yet", l.Name, protocol)
 		}
 		listeners[i].Protocol = protocol
 	}
 	return listeners, nil
 }
 
-// listeners reads the sockets to bind.
+// listeners returns the addresses to listen on.
 func (v *Values) listeners() ([]Listener, error) {
 	list, err := ParseListeners(v.text("listeners"))
 	if err != nil {
@@ -195,7 +190,7 @@ func (v *Values) listeners() ([]Listener, error) {
 	return v.protocols("listeners", list)
 }
 
-// advertised reads the addresses that others are told: one for each bound listener, in their order.
+// advertised returns the advertised address of each bound listener, in the same order.
 func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 	var list []Listener
 	key := "listeners"
@@ -213,7 +208,7 @@ func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 	}
 	for _, l := range list {
 		if !slices.ContainsFunc(all, func(b Listener) bool { return b.Name == l.Name }) {
-			return nil, v.problem(key, "advertise only what listeners binds", "listener %s is not bound", l.Name)
+			return nil, v.problem(key, "add it to listeners, or remove it from advertised.listeners", "listener %s is not bound", l.Name)
 		}
 	}
 	told := make([]Listener, len(bound))
@@ -232,25 +227,25 @@ func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 	return v.protocols(key, told)
 }
 
-// advertisedHost gives an empty host this machine's name. 0.0.0.0 is refused: nobody can connect to it.
+// advertisedHost replaces an empty host with this machine's name. It rejects 0.0.0.0, which clients cannot connect to.
 func (v *Values) advertisedHost(key string, l Listener) (string, error) {
 	if !l.wildcard() {
 		return l.Host, nil
 	}
 	if l.Host != "" {
-		return "", v.problem(key, "set advertised.listeners to an address that clients reach", "%s cannot be advertised", l.Host)
+		return "", v.problem(key, "set advertised.listeners to an address that clients can reach", "%s cannot be advertised", l.Host)
 	}
 	name, err := v.hostname()
 	if err == nil && name == "" {
 		err = errors.New("the machine has no name")
 	}
 	if err != nil {
-		return "", v.problem(key, "set advertised.listeners", "no host is given, and %v", err)
+		return "", v.problem(key, "set advertised.listeners", "no host is configured, and the host name is unavailable: %v", err)
 	}
 	return name, nil
 }
 
-// loopback tells whether a host:port is this machine's alone.
+// loopback reports whether host:port is localhost or a loopback IP address.
 func loopback(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {

@@ -78,7 +78,7 @@ func TestFlagsAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzParseProperties: what was read is written down again in the plainest form, and that reads the same.
+// FuzzParseProperties checks that parsed settings survive a round trip through a fully escaped file.
 func FuzzParseProperties(f *testing.F) {
 	for _, text := range []string{"a=1\n", "a\\ b : c\\\n d", "#\n!\n\\u0041=\\u0042", "a", "=", "a=\\", "k=\\uD800\n", "a\f=b"} {
 		f.Add([]byte(text))
@@ -100,7 +100,7 @@ func FuzzParseProperties(f *testing.F) {
 	})
 }
 
-// plainProperty escapes everything but small letters and what an escape cannot hold.
+// plainProperty escapes all characters except a to z and those above U+FFFF, which \u cannot express.
 func plainProperty(s string) string {
 	var b strings.Builder
 	for _, r := range s {
@@ -113,7 +113,7 @@ func plainProperty(s string) string {
 	return b.String()
 }
 
-// FuzzParseYAML: the settings, written one key a line, read the same.
+// FuzzParseYAML checks that parsed settings survive a round trip through a flat YAML file.
 func FuzzParseYAML(f *testing.F) {
 	for _, text := range []string{"a: 1\n", "a: {b: [1, 2]}\nc.d: x", "---\n~\n", "a: &x 1\nb: *x", "? a\n: b", "{a: {a: {a: 1}}}", "a: |\n  text\n"} {
 		f.Add([]byte(text))

@@ -7,9 +7,10 @@ import (
 	"unicode/utf8"
 )
 
-// parseProperties reads a file in the format of java.util.Properties: "key=value", "key: value" or "key value" a line, comments
-// with # or !, a trailing backslash joins the next line, \t \n \r \f \uXXXX and \<any> are escapes. As in Java, the last of
-// several lines with one key wins; that is decided by the caller, here every line is returned.
+// parseProperties parses the format of java.util.Properties. A line is "key=value", "key: value" or "key value".
+// Comments start with # or !, and a trailing backslash continues the line.
+//
+// It returns duplicate keys too, with their line numbers, so that the caller can warn about them.
 func parseProperties(name string, data []byte) ([]Setting, error) {
 	if !utf8.Valid(data) {
 		return nil, fmt.Errorf("%s is not UTF-8 text", name)
@@ -47,12 +48,12 @@ func splitLines(text string) []string {
 // trimBlank drops the white space that Java drops before a key.
 func trimBlank(line string) string { return strings.TrimLeft(line, " \t\f") }
 
-// continues tells whether the line ends with an odd number of backslashes.
+// continues reports whether the line ends with an odd number of backslashes.
 func continues(line string) bool {
 	return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
 }
 
-// splitProperty cuts a logical line into key and value.
+// splitProperty splits a logical line into key and value.
 func splitProperty(line string) (key, value string, err error) {
 	end := 0
 	for end < len(line) && !strings.ContainsRune("=: \t\f", rune(line[end])) {
@@ -70,7 +71,7 @@ func splitProperty(line string) (key, value string, err error) {
 		return "", "", err
 	}
 	if key == "" {
-		return "", "", fmt.Errorf("a line without a key: %.40q", line)
+		return "", "", fmt.Errorf("line has no key: %.40q", line)
 	}
 	if value, err = unescape(rest); err != nil {
 		return "", "", fmt.Errorf("%s: %w", key, err)
@@ -79,7 +80,7 @@ func splitProperty(line string) (key, value string, err error) {
 	return key, strings.TrimSpace(value), nil
 }
 
-// unescape undoes the escapes.
+// unescape decodes \t, \n, \r, \f and \uXXXX. As in Java, a backslash before any other character is dropped.
 func unescape(s string) (string, error) {
 	if !strings.Contains(s, `\`) {
 		return s, nil

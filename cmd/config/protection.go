@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// unenforced is the key that lets a process start without the protection that its configuration asks for.
+// unenforced is the key that lets a process start although it cannot enforce some security settings.
 const unenforced = "unenforced.security"
 
-// protection is a key of Kafka that asks for protection which Skiff does not have. Kafka would refuse clients where Skiff serves them.
+// protection is a Kafka security setting that Skiff cannot enforce. Ignoring it would admit clients that Kafka rejects.
 type protection struct {
-	// key, also behind listener.name.NAME.
+	// key also matches with the prefix listener.name.NAME.
 	key string
-	// without are the values that ask for nothing. An empty value never asks for anything.
+	// without lists the values that turn the protection off. An empty value always does.
 	without []string
-	// lacks says what is missing.
+	// lacks describes the consequence of ignoring the setting.
 	lacks string
-	// instead says what to write, if there is something close to it.
+	// instead suggests a similar setting that Skiff enforces, if there is one.
 	instead string
 }
 
@@ -27,13 +27,13 @@ var protections = []protection{
 	{key: "allow.everyone.if.no.acl.found", without: []string{"true"}, lacks: "every client may do everything"},
 	{key: "ssl.client.auth", without: []string{"none"}, lacks: "clients are not asked for certificates"},
 	{key: "security.inter.broker.protocol", without: []string{"PLAINTEXT"}, lacks: "brokers talk to each other in plain text"},
-	{key: "max.connections.per.ip.overrides", lacks: "all addresses have one limit", instead: "set max.connections.per.ip to the largest of the limits"},
-	{key: "max.connection.creation.rate", without: []string{"2147483647"}, lacks: "clients may connect as often as they like", instead: "set max.connections.per.ip"},
+	{key: "max.connections.per.ip.overrides", lacks: "the same limit applies to all addresses", instead: "set max.connections.per.ip to the largest of the limits"},
+	{key: "max.connection.creation.rate", without: []string{"2147483647"}, lacks: "the rate of new connections is not limited", instead: "set max.connections.per.ip"},
 	{key: "create.topic.policy.class.name", lacks: "the class is not loaded", instead: "set create.topic.policy.max.partitions and the other keys of create.topic.policy"},
 	{key: "alter.config.policy.class.name", lacks: "the class is not loaded, and clients may alter all configs"},
 }
 
-// asksFor returns the protection that a setting asks for.
+// asksFor returns the protection that a setting enables, if any.
 func asksFor(s Setting) (protection, bool) {
 	key := s.Key
 	if rest, ok := strings.CutPrefix(key, "listener.name."); ok {
@@ -48,12 +48,12 @@ func asksFor(s Setting) (protection, bool) {
 	return protection{}, false
 }
 
-// unprotected refuses a configuration that asks for protection which Skiff does not have, unless the operator has accepted that.
+// checkProtections rejects security settings that Skiff cannot enforce, unless unenforced.security=accept.
 func (l *layers) unprotected(v *Values) error {
 	if v.word(unenforced) == "accept" {
 		return nil
 	}
-	last := make(map[string]Setting) // a stronger source can take a key back
+	last := make(map[string]Setting) // only the value with the highest precedence counts
 	for _, s := range l.unused {
 		last[s.Key] = s
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestProtectionThatIsAskedForIsNotIgnored: a key that keeps clients out of a Kafka does not start a broker that lets them in.
+// A setting that makes Kafka reject clients must not silently start a broker that admits them.
 func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 	const authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 	for key, value := range map[string]string{
@@ -31,7 +31,7 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 			in.Flags = append(in.Flags, flagged("unenforced.security", "accept"))
 			b, err := LoadBroker(in)
 			if err != nil || len(b.Warnings) != 1 || !strings.Contains(b.Warnings[0], key) {
-				t.Errorf("accepted, it is not a warning: %v, %v", b, err)
+				t.Errorf("want one warning with unenforced.security=accept, got %v, %v", b, err)
 			}
 		})
 	}
@@ -41,7 +41,7 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 	refused(t, err, ExitUsage, "authorizer.class.name")
 }
 
-// TestKeysThatAskForNoProtectionAreIgnored: values that are Kafka's defaults do not stop a process, and a flag takes a key back.
+// Security keys are accepted if their effective value turns the protection off.
 func TestKeysThatAskForNoProtectionAreIgnored(t *testing.T) {
 	path := write(t, "server.properties", "authorizer.class.name=\nssl.client.auth=none\nsecurity.inter.broker.protocol=PLAINTEXT\nsuper.users=User:a\n")
 	in := brokerFlags(flagged("super.users", ""))

@@ -12,75 +12,70 @@ import (
 type Quorum struct {
 	Node
 
-	// Listener is the one socket of Raft and gRPC.
+	// Listener is shared by Raft and gRPC.
 	Listener Listener
-	// Advertised is its address as other nodes reach it; port 0 means the bound one.
+	// Advertised is the address that other nodes connect to. Port 0 stands for the port that was bound.
 	Advertised Listener
-	// DataDir is absolute.
+	// DataDir is an absolute path.
 	DataDir string
-	// Peers are addresses of quorum nodes that go before every other knowledge, by node id.
+	// Peers maps node ids to the addresses to try first.
 	Peers map[int32]string
 	// LogStore is bolt or wal.
 	LogStore string
-	// Multiplier on Raft's timeouts, at least 1.
+	// Multiplier scales Raft's timeouts. It is at least 1.
 	Multiplier int
-	// SnapshotBytes of log after which a snapshot is taken.
+	// SnapshotBytes is the log growth that triggers a snapshot.
 	SnapshotBytes int64
-	// SnapshotInterval after which one is taken if anything changed; 0 for never.
+	// SnapshotInterval triggers a snapshot by age, if the metadata has changed. 0 disables that.
 	SnapshotInterval time.Duration
-	// AutoLeaderRebalance tells that partitions go back to their preferred leaders by themselves.
+	// AutoLeaderRebalance moves leadership back to the preferred replicas.
 	AutoLeaderRebalance bool
-	// BalanceInterval is how often that is looked at.
+	// BalanceInterval is how often leadership is rebalanced.
 	BalanceInterval time.Duration
-	// RecoveryElectionWait for inventories that are missing after a restore.
+	// RecoveryElectionWait is how long brokers get to report their inventories after a restore.
 	RecoveryElectionWait time.Duration
 	// UncleanRecoveryTimeout is unclean.recovery.timeout.ms. It is never zero, which package quorum reads as "default".
 	UncleanRecoveryTimeout time.Duration
-	// Tokens are delegation tokens.
-	Tokens Tokens
-	// MutationWindows of the length MutationWindow are what a client may save up of its quota of controller_mutation_rate.
+	Tokens                 Tokens
+	// A client may accumulate unused controller_mutation_rate quota for MutationWindows times MutationWindow.
 	MutationWindows int
 	MutationWindow  time.Duration
-	// Policy of topics that are created.
-	Policy TopicPolicy
-	// Archive of snapshots.
-	Archive Archive
-	// History of the metadata.
-	History History
+	Policy          TopicPolicy
+	Archive         Archive
+	History         History
 }
 
-// Tokens is how delegation tokens are made.
+// Tokens configures delegation tokens (KIP-48).
 type Tokens struct {
-	// SecretKey that their proofs are computed with; empty for no tokens. It is not to be printed.
+	// SecretKey is the HMAC key, and must never be printed. If it is empty, tokens are disabled.
 	SecretKey string
-	// MaxLifetime and Expiry of a token, and CheckInterval after which ended ones are looked for.
+	// A token is valid for Expiry and renewable up to MaxLifetime. Expired tokens are deleted every CheckInterval.
 	MaxLifetime, Expiry, CheckInterval time.Duration
 }
 
-// TopicPolicy is which topics may be created; a rule that is 0 or nil is none.
+// TopicPolicy restricts new topics. A zero field imposes no restriction.
 type TopicPolicy struct {
 	MaxPartitions, MinReplicationFactor, MaxReplicationFactor int
 	// NamePattern is anchored at both ends.
 	NamePattern *regexp.Regexp
 }
 
-// History is how much of what happened a node keeps.
+// History limits the metadata history that a quorum node keeps.
 type History struct {
-	// MaxBytes of it, negative for none.
+	// MaxBytes limits its size on disk. A negative value disables the history.
 	MaxBytes int64
-	// MaxAge of it.
-	MaxAge time.Duration
+	MaxAge   time.Duration
 }
 
-// Archive is where and how long snapshots are archived.
+// Archive configures periodic snapshot backups.
 type Archive struct {
-	// Dir is absolute; empty for no archive.
+	// Dir is an absolute path. If it is empty, archiving is disabled.
 	Dir string
-	// Interval between two files.
+	// Interval is the time between snapshots.
 	Interval time.Duration
-	// RetentionCount of files that stay, negative for all.
+	// RetentionCount is the number of files to keep. A negative value keeps all.
 	RetentionCount int
-	// RetentionAge of files that stay, negative for ever.
+	// RetentionAge is how long files are kept. A negative value means forever.
 	RetentionAge time.Duration
 }
 
@@ -142,7 +137,7 @@ func (v *Values) quorum() (*Quorum, error) {
 	return q, nil
 }
 
-// archive reads the keys of the archive. 0 files would be none at all, which is refused.
+// archive reads the snapshot.archive keys.
 func (v *Values) archive() (Archive, error) {
 	a := Archive{
 		Interval:       v.millis("snapshot.archive.interval.ms"),
@@ -150,7 +145,7 @@ func (v *Values) archive() (Archive, error) {
 		RetentionAge:   v.millis("snapshot.archive.retention.ms"),
 	}
 	if a.RetentionCount == 0 {
-		return a, v.problem("snapshot.archive.retention.count", "set 1 or more, or -1 for all", "an archive keeps at least one file")
+		return a, v.problem("snapshot.archive.retention.count", "set 1 or more, or -1 for all", "the archive must keep at least one file")
 	}
 	if dir := v.text("snapshot.archive.dir"); dir != "" {
 		path, err := filepath.Abs(dir)
@@ -162,7 +157,7 @@ func (v *Values) archive() (Archive, error) {
 	return a, nil
 }
 
-// quorumListener finds the quorum's listener among listeners.
+// quorumListener selects the quorum's listener from the key listeners.
 func (v *Values) quorumListener() (bound, advertised Listener, err error) {
 	all, err := v.listeners()
 	if err != nil {
@@ -173,7 +168,7 @@ func (v *Values) quorumListener() (bound, advertised Listener, err error) {
 		all = slices.DeleteFunc(all, func(l Listener) bool { return !slices.Contains(names, l.Name) })
 	}
 	if len(all) != 1 {
-		return bound, advertised, v.problem("listeners", "give quorumd one listener, or name it in controller.listener.names", "the quorum has exactly one listener, found %d", len(all))
+		return bound, advertised, v.problem("listeners", "configure one listener, or select one with controller.listener.names", "quorumd needs exactly one listener, found %d", len(all))
 	}
 	told, err := v.advertised(all)
 	if err != nil {
@@ -182,7 +177,7 @@ func (v *Values) quorumListener() (bound, advertised Listener, err error) {
 	return all[0], told[0], nil
 }
 
-// metadataDirectory is metadata.log.dir, or else the first of log.dirs.
+// metadataDirectory returns metadata.log.dir, which defaults to the first entry of log.dirs.
 func (v *Values) metadataDirectory() (string, error) {
 	if dir := v.text("metadata.log.dir"); dir != "" {
 		path, err := filepath.Abs(dir)
@@ -196,7 +191,7 @@ func (v *Values) metadataDirectory() (string, error) {
 		return "", err
 	}
 	if len(dirs) == 0 {
-		return "", Usage("set log.dirs (or --data)", "configuration: neither metadata.log.dir nor log.dirs names a directory")
+		return "", Usage("set log.dirs (or --data)", "configuration: neither metadata.log.dir nor log.dirs is set")
 	}
 	return dirs[0], nil
 }

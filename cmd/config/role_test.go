@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// quorumFlags and brokerFlags are the least that a node needs.
+// quorumFlags and brokerFlags return minimal valid configurations.
 func quorumFlags(more ...Setting) Input {
 	return Input{Flags: append([]Setting{flagged("node.id", "101"), flagged("log.dirs", "/data")}, more...), Hostname: func() (string, error) { return "here.example", nil }}
 }
@@ -76,7 +76,7 @@ func TestCompactionTakesKafkasKeys(t *testing.T) {
 	}
 	for key, value := range map[string]string{"log.cleaner.min.cleanable.ratio": "2", "log.cleanup.policy": "shred", "log.roll.hours": "0"} {
 		if _, err := LoadBroker(brokerFlags(flagged(key, value))); err == nil {
-			t.Errorf("%s=%s is taken", key, value)
+			t.Errorf("%s=%s was accepted", key, value)
 		}
 	}
 }
@@ -86,8 +86,8 @@ func TestQuorumIsRefused(t *testing.T) {
 		more  Setting
 		words string
 	}{
-		"broker's file": {flagged("process.roles", "broker"), `quorumd is "controller"`},
-		"combined":      {flagged("process.roles", "broker,controller"), "one process has one role"},
+		"broker's file": {flagged("process.roles", "broker"), `quorumd requires "controller"`},
+		"combined":      {flagged("process.roles", "broker,controller"), "only one role"},
 		"two listeners": {flagged("listeners", "A://:1,B://:2"), "exactly one listener, found 2"},
 		"other name":    {flagged("controller.listener.names", "OTHER"), "found 0"},
 		"tls":           {flagged("listener.security.protocol.map", "CONTROLLER:SSL"), "not supported yet"},
@@ -114,17 +114,17 @@ func TestBrokerIsRefused(t *testing.T) {
 		more  Setting
 		words string
 	}{
-		"controller's file":   {flagged("process.roles", "controller"), `brokerd is "broker"`},
+		"controller's file":   {flagged("process.roles", "controller"), `brokerd requires "broker"`},
 		"only the quorum's":   {flagged("controller.listener.names", "PLAINTEXT"), "controller.listener.names"},
 		"unroutable":          {flagged("listeners", "PLAINTEXT://0.0.0.0:9092"), "0.0.0.0 cannot be advertised"},
 		"unbound":             {flagged("advertised.listeners", "OTHER://a:1"), "OTHER is not bound"},
 		"inter broker":        {flagged("inter.broker.listener.name", "OTHER"), "no such listener"},
 		"follower listeners":  {flagged("follower.listeners", "plaintext,other"), "no such listener: OTHER"},
 		"directory twice":     {flagged("log.dirs", "/a,/a/"), "twice"},
-		"two names of one":    {flagged("log.dirs", dir+","+link), dir + " and " + link + " are one directory"},
-		"cordoned stranger":   {flagged("cordoned.log.dirs", "/b"), "/b is none of log.dirs"},
+		"two names of one":    {flagged("log.dirs", dir+","+link), dir + " and " + link + " are the same directory"},
+		"cordoned stranger":   {flagged("cordoned.log.dirs", "/b"), "/b is not in log.dirs"},
 		"cordoned twice":      {flagged("cordoned.log.dirs", "/data,/data/"), "twice"},
-		"all and one":         {flagged("cordoned.log.dirs", "*,/data"), "* is none of log.dirs"},
+		"all and one":         {flagged("cordoned.log.dirs", "*,/data"), "* is not in log.dirs"},
 		"heartbeat too slow":  {flagged("broker.heartbeat.interval.ms", "5000"), "at most half"},
 		"sasl":                {flagged("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"), "not supported yet"},
 		"listener not mapped": {flagged("listener.security.protocol.map", "OTHER:PLAINTEXT"), ""},
@@ -187,8 +187,7 @@ func TestAdminForAllTheWorldIsWarnedOf(t *testing.T) {
 	}
 }
 
-// TestEveryKeyHasAType reads every key of each role through its typed configuration with every default, and finds that the table's
-// own defaults are of the table's own kinds.
+// TestEveryKeyHasAType checks the key table: valid defaults, descriptions, and no duplicates.
 func TestEveryKeyHasAType(t *testing.T) {
 	for _, role := range []Role{RoleQuorum, RoleBroker} {
 		for _, k := range Keys(role) {
@@ -204,7 +203,7 @@ func TestEveryKeyHasAType(t *testing.T) {
 		}
 	}
 	if len(keysByName) < len(keys) {
-		t.Error("a key stands twice in the table")
+		t.Error("the table has a duplicate key")
 	}
 }
 

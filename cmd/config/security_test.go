@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestSecretsAreNotPrinted: a secret key is read, and shown neither among the values nor in an error.
+// A secret is loaded, but appears neither in printed values nor in errors.
 func TestSecretsAreNotPrinted(t *testing.T) {
 	path := write(t, "server.properties", "node.id=1\nlog.dirs=/d\ncontroller.quorum.bootstrap.servers=a:1\ndelegation.token.secret.key=hush\n")
 	q, err := LoadQuorum(fromFile(path))
@@ -29,12 +29,12 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	}
 	for _, value := range v.All() {
 		if value.Key.Name == "node.id" && value.Shown() != "1" {
-			t.Error("nothing else is hidden")
+			t.Error("a value that is not secret was hidden")
 		}
 	}
 }
 
-// TestSecretsAreReadFromFiles: KEY.file works in every source, and a secret on the command line is warned of.
+// KEY.file works in every source, and a secret on the command line causes a warning.
 func TestSecretsAreReadFromFiles(t *testing.T) {
 	const base, key = "node.id=1\nlog.dirs=/d\ncontroller.quorum.bootstrap.servers=a:1\n", "delegation.token.secret.key"
 	secret := write(t, "secret", "hush\n")
@@ -70,7 +70,7 @@ func TestSecretsAreReadFromFiles(t *testing.T) {
 	}
 }
 
-// TestNamePattern is anchored, whatever its alternatives, and a broken one is refused with its key.
+// The pattern must match the whole name, even if it has alternatives. An invalid pattern is rejected.
 func TestNamePattern(t *testing.T) {
 	base := "node.id=1\nlog.dirs=/d\ncontroller.quorum.bootstrap.servers=a:1\n"
 	q, err := LoadQuorum(fromFile(write(t, "server.properties", base+"create.topic.policy.name.pattern=team-[a-z]+|x\n")))

@@ -2,7 +2,7 @@ package config
 
 import "fmt"
 
-// SourceKind tells where a value comes from; a greater kind wins.
+// SourceKind is the kind of place that a value comes from. A greater kind takes precedence.
 type SourceKind int
 
 // The kinds in ascending precedence.
@@ -15,15 +15,14 @@ const (
 
 // Source is where one value was found.
 type Source struct {
-	// Kind of the source.
 	Kind SourceKind
 	// Name is the file, the variable or the flag.
 	Name string
-	// Line in the file, from 1; 0 elsewhere.
+	// Line is the line number in a file, starting at 1. It is 0 for other sources.
 	Line int
 }
 
-// String names the source as a person finds it: "server.properties:12", "env KAFKA_NODE_ID", "flag --node-id", "default".
+// String returns, for example, "server.properties:12", "env KAFKA_NODE_ID", "flag --node-id" or "default".
 func (s Source) String() string {
 	switch s.Kind {
 	case SourceFile:
@@ -40,10 +39,9 @@ func (s Source) String() string {
 
 // Setting is one key with a value, as found in one source.
 type Setting struct {
-	// Key as written, for the environment already turned into a key.
+	// Key is the config key. Names of environment variables are already converted.
 	Key string
 	// Value as written, without surrounding white space.
-	Value string
-	// Source of the setting.
+	Value  string
 	Source Source
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
-// unusedPrefixes are families of Kafka's keys of which Skiff uses none.
+// unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
 	"authorizer.", "confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
 	"principal.", "producer.id.", "remote.", "sasl.", "security.", "share.", "ssl.", "telemetry.", "transaction.", "zookeeper.",
 }
 
-// unusedKeys are Kafka's broker keys that Skiff does not use and that belong to none of unusedPrefixes. Families that Skiff
-// uses in part stand here one by one, so that a slip of the pen in them is still found.
+// unusedKeys are the other Kafka keys that Skiff ignores. They are listed one by one, because a prefix such as "log."
+// would also accept typos in keys that Skiff does use.
 var unusedKeys = []string{
 	"add.partitions.to.txn.retry.backoff.ms", "add.partitions.to.txn.retry.backoff.max.ms",
 	"advertised.host.name", "advertised.port", "allow.everyone.if.no.acl.found",
@@ -61,7 +61,7 @@ var unusedKeys = []string{
 	"transactional.id.expiration.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
 }
 
-// unusedKey tells whether key is one of Kafka's that Skiff does not use.
+// unusedKey reports whether key is a Kafka key that Skiff ignores.
 func unusedKey(key string) bool {
 	if slices.Contains(unusedKeys, key) {
 		return true
@@ -69,7 +69,7 @@ func unusedKey(key string) bool {
 	return slices.ContainsFunc(unusedPrefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
-// unusedEnv tells whether a variable KAFKA_<name> is one of Kafka's keys that Skiff does not use, and gives the key.
+// unusedEnv returns the ignored Kafka key that the variable KAFKA_<name> sets, if any.
 func unusedEnv(name string) (key string, ok bool) {
 	for _, key := range unusedKeys {
 		if envName(key) == name {

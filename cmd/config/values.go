@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// The readers below serve the typed configurations. Load has checked every value against its kind, so a value that does not parse
-// is a mistake in the table of keys, not in the input; TestEveryKeyHasAType reads them all.
+// The accessors below panic on an unknown key or an unparsable value. Load has validated all input, so either would be
+// a bug in the key table. TestEveryKeyHasAType checks the table.
 
 func (v *Values) get(key string) Value {
 	value, ok := v.values[key]
 	if !ok {
-		panic(fmt.Sprintf("config: %s is no key of %s", key, v.role))
+		panic(fmt.Sprintf("config: %s is not a key of %s", key, v.role))
 	}
 	return value
 }
@@ -36,7 +36,7 @@ func (v *Values) int64(key string) int64 {
 	return n
 }
 
-// amount reads a number that may be written as a double, and is more than any int64 for "no bound".
+// amount reads a Kafka double as an int64. It caps the value, because Kafka writes 1.8E308 for "unlimited".
 func (v *Values) amount(key string) int64 {
 	n, err := strconv.ParseFloat(v.text(key), 64)
 	if err != nil {
@@ -47,13 +47,13 @@ func (v *Values) amount(key string) int64 {
 
 func (v *Values) int32(key string) int32 { return int32(v.int64(key)) }
 
-// millis reads a key in milliseconds; a negative one stays negative.
+// millis reads a key in milliseconds. It caps large values and preserves negative ones.
 func (v *Values) millis(key string) time.Duration {
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	return time.Duration(min(v.int64(key), most)) * time.Millisecond
 }
 
-// problem words that a value does not fit with others.
+// problem returns a usage error that includes the key's value and source.
 func (v *Values) problem(key, fix, format string, args ...any) error {
 	value := v.get(key)
 	return Usage(fix, "configuration: %s = %q (%s): %s", key, value.Shown(), value.Source, fmt.Sprintf(format, args...))

@@ -13,8 +13,8 @@ import (
 // yamlDepthMax bounds the nesting of a configuration file; Kafka's longest key has eight parts.
 const yamlDepthMax = 16
 
-// parseYAML reads one YAML document whose mappings, joined with dots, are keys: "node.id: 1" and "node: {id: 1}" are the same.
-// Lists are joined with commas. Anchors are refused: a small file could otherwise grow without bound.
+// parseYAML parses one YAML document. Nested keys are joined with dots, so "node: {id: 1}" equals "node.id: 1". Lists
+// are joined with commas. Aliases are rejected, because they let a small file expand without bound.
 func parseYAML(name string, data []byte) ([]Setting, error) {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	var document yaml.Node
@@ -49,7 +49,7 @@ func (w *yamlWalk) mapping(prefix string, node *yaml.Node, depth int) error {
 		return nil
 	}
 	if node.Kind != yaml.MappingNode {
-		return fmt.Errorf("%s:%d: want keys with values", w.name, node.Line)
+		return fmt.Errorf("%s:%d: want a mapping of keys to values", w.name, node.Line)
 	}
 	if depth > yamlDepthMax {
 		return fmt.Errorf("%s:%d: nested deeper than %d", w.name, node.Line, yamlDepthMax)
@@ -90,7 +90,7 @@ func (w *yamlWalk) items(key string, node *yaml.Node) ([]string, error) {
 	items := make([]string, 0, len(node.Content))
 	for _, item := range node.Content {
 		if item.Kind != yaml.ScalarNode {
-			return nil, fmt.Errorf("%s:%d: %s: an item of a list must be plain text", w.name, item.Line, key)
+			return nil, fmt.Errorf("%s:%d: %s: list items must be plain values", w.name, item.Line, key)
 		}
 		items = append(items, strings.TrimSpace(item.Value))
 	}
@@ -99,7 +99,7 @@ func (w *yamlWalk) items(key string, node *yaml.Node) ([]string, error) {
 
 func (w *yamlWalk) add(key, value string, line int) error {
 	if first, twice := w.seen[key]; twice {
-		return fmt.Errorf("%s:%d: %s stands already at line %d", w.name, line, key, first)
+		return fmt.Errorf("%s:%d: %s is already set at line %d", w.name, line, key, first)
 	}
 	w.seen[key] = line
 	w.settings = append(w.settings, Setting{Key: key, Value: value, Source: Source{Kind: SourceFile, Name: w.name, Line: line}})

@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Limits of the server. A probe is small and quick; what is not is no probe.
+// The limits are tight, because health probes and scrapes are small requests.
 const (
 	headerTimeout  = 5 * time.Second
 	requestTimeout = 10 * time.Second
@@ -25,27 +25,26 @@ const (
 	headerBytesMax = 16 << 10
 )
 
-// Admin is what the server asks the process. Every function may be nil and may be called from any goroutine.
+// Admin holds the callbacks through which the server reads the state of the process. Each may be nil, and may be called
+// concurrently.
 type Admin struct {
-	// Live tells whether the process works, and if not, why. nil means yes.
+	// Live reports whether the process is working, or why not. If it is nil, the process is always live.
 	Live func() (ok bool, reason string)
-	// Ready tells whether the process serves, and if not, why. nil means yes.
+	// Ready reports whether the process can serve requests, or why not. If it is nil, the process is always ready.
 	Ready func() (ok bool, reason string)
-	// Checks are the parts of Ready, for ?verbose. nil means none.
+	// Checks returns the details for /readyz?verbose.
 	Checks func() []Check
-	// Status is the value to write as JSON, usually a [Status].
+	// Status returns the value that /status encodes as JSON, usually a [Status].
 	Status func() any
-	// Registry of the process's metrics; nil means an empty one.
+	// Registry holds the metrics for /metrics. It may be nil.
 	Registry *prometheus.Registry
 }
 
-// Check is one named part of being ready.
+// Check is the result of one readiness check.
 type Check struct {
-	// Name of the check.
 	Name string
-	// OK tells that it passed.
-	OK bool
-	// Reason why it did not.
+	OK   bool
+	// Reason is set if the check failed.
 	Reason string
 }
 
@@ -54,10 +53,10 @@ type Server struct {
 	http     *http.Server
 	door     *door
 	listener net.Listener
-	served   chan error // one value, when the goroutine of Serve ends
+	served   chan error // receives the result of http.Server.Serve
 }
 
-// Serve answers on the listener, in a goroutine of its own, until Close. It takes the listener over.
+// Serve starts an admin server in a new goroutine. The server owns the listener.
 func Serve(listener net.Listener, admin Admin) *Server {
 	d := newDoor()
 	s := &Server{
@@ -79,10 +78,10 @@ func Serve(listener net.Listener, admin Admin) *Server {
 	return s
 }
 
-// Addr is the bound host:port.
+// Addr returns the bound host:port.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Close lets requests in flight end, for as long as ctx allows, and returns when the server's goroutine has ended. It is called once.
+// Close waits for requests in flight until ctx is done, and then stops the server. It must be called only once.
 func (s *Server) Close(ctx context.Context) error {
 	err := s.http.Shutdown(ctx)
 	if err != nil {
@@ -130,7 +129,7 @@ func Addresses(listeners []net.Listener) string {
 	return strings.Join(bound, ",")
 }
 
-// Listen binds every address, or none.
+// Listen binds all addresses. If one fails, it closes the others.
 func Listen(addresses []string) ([]net.Listener, error) {
 	var listeners []net.Listener
 	for _, address := range addresses {
@@ -173,7 +172,7 @@ func (a Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	answer(w, checks, ask(a.Ready))
 }
 
-// ask calls a question of Admin.
+// runProbe calls Live or Ready. A nil probe succeeds.
 func ask(question func() (bool, string)) Check {
 	if question == nil {
 		return Check{OK: true}
@@ -182,7 +181,7 @@ func ask(question func() (bool, string)) Check {
 	return Check{OK: ok, Reason: reason}
 }
 
-// answer writes the checks, one a line as the Kubernetes API server does, and then the verdict.
+// writeHealth writes one line per check, in the format of the Kubernetes API server, and then the overall result.
 func answer(w http.ResponseWriter, checks []Check, verdict Check) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
@@ -215,6 +214,6 @@ func (a Admin) status(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
-	// The client may have gone; there is nobody left to tell.
+	// A write error means that the client has disconnected.
 	_, _ = w.Write(append(body, '\n'))
 }

@@ -1,13 +1,14 @@
-// Package daemon holds what quorumd and brokerd share: signals, the memory limit, the version and the admin HTTP server.
+// Package daemon holds what quorumd and brokerd share: signals, startup checks, the memory limit, the version and the
+// admin HTTP server.
 //
-// The admin server runs from the start of the process:
+// The admin server has these routes:
 //
-//	/livez    200 as long as the process works, also while it replays its log
-//	/readyz   200 when it serves, 503 with the reason on one line otherwise; ?verbose lists every check
-//	/healthz  the same as /readyz, under the name that other tools ask for
+//	/livez    200 while the process is working, even if it is not ready
+//	/readyz   200 if it can serve requests, otherwise 503 and the reason; ?verbose lists every check
+//	/healthz  alias of /readyz
 //	/status   JSON, see [Status]
-//	/metrics  Prometheus
+//	/metrics  Prometheus metrics
 //
-// The server knows no authentication, so its default address is a loopback one. It asks the process by the functions of [Admin],
-// from any number of goroutines at a time; they must not wait.
+// The server has no authentication, so it listens on loopback by default. It calls the functions of [Admin]
+// concurrently, and they must not block.
 package daemon

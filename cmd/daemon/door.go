@@ -10,11 +10,11 @@ import (
 	"github.com/skiffmq/skiff/connlimit"
 )
 
-// waitingMax bounds the connections that send no request, send it slowly, or read the answer slowly. Probes and scrapes need a
-// handful.
+// waitingMax limits the connections that are idle or slow. Probes and scrapes need only a few.
 const waitingMax = 64
 
-// door bounds the waiting connections of the server. A connection does not wait while its answer is computed.
+// connLimiter limits the connections on which the server is waiting for the client. A connection does not count while
+// its handler runs.
 type door struct{ waiting *connlimit.Queue }
 
 func newDoor() *door { return &door{waiting: connlimit.NewQueue(waitingMax, 0)} }
@@ -26,26 +26,27 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// note follows the connections from open to closed.
+// track is the server's ConnState hook.
 func (d *door) note(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew, http.StateIdle:
 		d.wait(conn)
 	case http.StateClosed, http.StateHijacked:
 		d.waiting.Remove(conn)
-	case http.StateActive: // its first byte came, and the rest may be slow
+	case http.StateActive: // still waiting: the rest of the request may arrive slowly
 	}
 }
 
-// wait adds the connection to the waiting ones, and closes an old one if there are too many.
+// wait marks a connection as waiting. If there are too many, it closes an old one.
 func (d *door) wait(conn net.Conn) {
 	d.waiting.Remove(conn)
 	if old := d.waiting.Add(conn, false); old != nil {
-		_ = old.Close() // the server notices, and ends its goroutine
+		_ = old.Close() // this also stops the connection's goroutine
 	}
 }
 
-// guard computes the whole answer before any of it is sent, so that a slow reader holds its connection and nothing else.
+// buffer runs the handler to completion before it sends the response. Otherwise four slow readers could occupy all
+// slots of the metrics handler.
 func (d *door) guard(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, ok := r.Context().Value(connKey{}).(net.Conn)
@@ -59,11 +60,11 @@ func (d *door) guard(next http.Handler) http.Handler {
 		d.wait(conn)
 		w.Header().Set("Content-Length", strconv.Itoa(a.body.Len()))
 		w.WriteHeader(a.code)
-		_, _ = w.Write(a.body.Bytes()) // an error means that the client has gone
+		_, _ = w.Write(a.body.Bytes()) // an error means that the client has disconnected
 	})
 }
 
-// computed is an answer that was not sent yet.
+// bufferedResponse is an http.ResponseWriter that keeps the response in memory.
 type computed struct {
 	header http.Header
 	code   int

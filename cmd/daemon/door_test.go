@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// TestAFloodLeavesTheAdminPortToOthers: 1,000 connections that send no request, send half of one, or do not read the answer.
+// The server stays responsive with 1,000 connections that send nothing, send half a request, or never read.
 func TestAFloodLeavesTheAdminPortToOthers(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	large := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "large", Help: "More than the buffers of a socket hold."}, []string{"l"})

@@ -7,12 +7,12 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// memoryShare of the memory that the Go runtime may use. The rest is for what it does not count: the program itself, socket buffers of
-// the kernel, and pages of files that were written and are not on disk yet.
+// memoryShare is the fraction of memory given to the Go runtime. The rest is for memory that the runtime does not
+// count: the binary, socket buffers and dirty pages.
 const memoryShare = 0.85
 
-// SetMemoryLimit sets the soft memory limit of the Go runtime and returns it. The limit is a share of the smaller of two values: the
-// limit of the control group (a container) and the memory of the machine. GOMEMLIMIT in the environment goes first.
+// SetMemoryLimit sets and returns the Go runtime's soft memory limit. It is a fraction of the container's limit or of
+// the machine's memory, whichever is smaller. GOMEMLIMIT overrides it.
 func SetMemoryLimit() (int64, error) {
 	limit, err := memlimit.Set(memlimit.WithProvider(availableMemory), memlimit.WithRatio(memoryShare))
 	if err != nil {
@@ -26,7 +26,7 @@ func availableMemory() (uint64, error) {
 	return smaller(memlimit.FromCgroup, memlimit.FromSystem)
 }
 
-// smaller returns the smaller limit of two, or the one that is known.
+// smaller returns the smaller of two limits. It fails only if both are unknown.
 func smaller(group, machine memlimit.Provider) (uint64, error) {
 	inGroup, groupErr := group()
 	onMachine, machineErr := machine()

@@ -44,7 +44,7 @@ func TestRuntimeGetsALimit(t *testing.T) {
 	}
 }
 
-// TestLimitOfTheEnvironmentGoesFirst: an operator who sets GOMEMLIMIT has a reason.
+// GOMEMLIMIT overrides the detected limit.
 func TestLimitOfTheEnvironmentGoesFirst(t *testing.T) {
 	before := debug.SetMemoryLimit(1 << 30) // as the runtime does at its start
 	defer debug.SetMemoryLimit(before)

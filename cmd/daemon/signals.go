@@ -9,9 +9,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Signals returns a context that ends at the first SIGTERM or SIGINT, after which the process stops in order. A second one ends
-// the process at once. SIGHUP does nothing but a log line: the Go runtime would end the process, and scripts for log rotation send it.
-// The caller calls stop before it returns.
+// Signals returns a context that is cancelled by the first SIGTERM or SIGINT. A second signal kills the process. The
+// caller must call stop.
+//
+// SIGHUP is logged and ignored, because log rotation scripts send it and Go's default is to exit.
 func Signals(logger hclog.Logger) (ctx context.Context, stop func()) {
 	ctx, release := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, release)

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// lines is a log that a test waits for.
+// lines is a log writer that signals each write.
 type lines struct {
 	mu      sync.Mutex
 	text    bytes.Buffer
@@ -32,7 +32,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// TestOnlyTermAndInterruptStopADaemon: a SIGHUP, as log rotation sends it, is logged and does nothing else.
+// SIGHUP, which log rotation scripts send, is logged and otherwise ignored.
 func TestOnlyTermAndInterruptStopADaemon(t *testing.T) {
 	log := &lines{written: make(chan struct{}, 1)}
 	ctx, stop := Signals(hclog.New(&hclog.LoggerOptions{Output: io.Writer(log)}))

@@ -4,27 +4,25 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Status is what /status says. Fields of the other role are left out.
+// Status is the body of /status. Either QuorumStatus or BrokerStatus is set.
 type Status struct {
 	// Role is quorum or broker.
-	Role string `json:"role"`
-	// NodeID of the node.
-	NodeID int32 `json:"node_id"`
-	// PID of the process that answers.
+	Role   string `json:"role"`
+	NodeID int32  `json:"node_id"`
+	// PID lets `skiff node kill` verify that it signals the right process.
 	PID int `json:"pid"`
-	// ClusterID, empty as long as the node belongs to none.
-	ClusterID string `json:"cluster_id"`
-	// Lineage of the image.
-	Lineage Lineage `json:"lineage"`
-	// MetadataOffset is the applied one: the offset of the last record in the image, 0 before the first.
+	// ClusterID is empty until the node has joined a cluster.
+	ClusterID string  `json:"cluster_id"`
+	Lineage   Lineage `json:"lineage"`
+	// MetadataOffset is the offset of the last applied record, or 0.
 	MetadataOffset int64 `json:"metadata_offset"`
-	// ControllerEpoch of the image, 0 before the first claim.
+	// ControllerEpoch is 0 until the first controller becomes active.
 	ControllerEpoch int64 `json:"controller_epoch"`
-	// Digest of the image in hexadecimal; equal at equal (lineage, metadata offset) on every node (I1).
+	// Digest is the checksum of the image in hex. Nodes at the same lineage and offset have the same digest (I1).
 	Digest string `json:"digest"`
-	// Ready tells that the node serves.
+	// Ready matches /readyz.
 	Ready bool `json:"ready"`
-	// NotReadyReason is a sentence, empty when the node is ready.
+	// NotReadyReason is empty if the node is ready.
 	NotReadyReason string `json:"not_ready_reason"`
 	// Version of the binary.
 	Version string `json:"version"`
@@ -40,59 +38,59 @@ func (s *Status) SetImage(img *fsm.Image) {
 	s.MetadataOffset, s.ControllerEpoch, s.Digest = img.AppliedOffset(), img.ControllerEpoch(), img.Digest().String()
 }
 
-// Lineage of an image.
+// Lineage identifies one history of the metadata log. Each restore starts a new lineage.
 type Lineage struct {
-	// Number of the lineage, 0 before the first.
+	// Number grows with each restore. It is 0 before the cluster is initialised.
 	Number uint64 `json:"number"`
-	// UUID of the lineage in 22 characters.
+	// UUID is in Kafka's 22-character base64 format.
 	UUID string `json:"uuid"`
 }
 
-// QuorumStatus is what a quorum node adds.
+// QuorumStatus holds the fields that only quorum nodes report.
 type QuorumStatus struct {
 	// RaftState is Follower, Candidate, Leader or Shutdown; empty before init.
 	RaftState string `json:"raft_state"`
-	// Term of Raft.
+	// Term is the current Raft term.
 	Term uint64 `json:"term"`
 	// LeaderID is the node id of the Raft leader, -1 if unknown.
 	LeaderID int32 `json:"leader_id"`
-	// Active tells that this node holds an open claim.
+	// Active is set on the active controller.
 	Active bool `json:"active"`
 	// ActiveController is host:port of the active controller, if known.
 	ActiveController string `json:"active_controller"`
-	// Frozen tells why the image is frozen, empty if it is not.
+	// Frozen is the reason why the node stopped applying metadata, or empty.
 	Frozen string `json:"frozen"`
-	// Unconfirmed tells that the lineage was restored and refuses its users' changes until it is confirmed. The node is ready all the same.
+	// Unconfirmed is set between a restore and `skiff quorum confirm`. It does not affect readiness.
 	Unconfirmed bool `json:"unconfirmed"`
-	// SnapshotArchive is left out where none is kept.
+	// SnapshotArchive is nil if archiving is disabled.
 	SnapshotArchive *SnapshotArchive `json:"snapshot_archive,omitempty"`
 }
 
-// SnapshotArchive is how the archive of snapshots does. Times are RFC 3339, empty for never since the process started.
+// SnapshotArchive is the state of the snapshot archiver. Times are RFC 3339, or empty if the event has not occurred
+// since the process started.
 type SnapshotArchive struct {
-	// Dir of the archive.
 	Dir string `json:"dir"`
-	// LastSuccess is when the archive last held all there was to hold, LastWritten when a file was last written.
+	// LastSuccess is when the archive was last found up to date. LastWritten is when a file was last written.
 	LastSuccess string `json:"last_success"`
 	LastWritten string `json:"last_written"`
-	// LastFile is the newest file of the present lineage.
+	// LastFile is the newest file of the current lineage.
 	LastFile string `json:"last_file"`
-	// LastError is why the last attempt that failed did; it stays after a success. Failing tells that it was the last.
+	// LastError is kept after a later success. Failing is set only if the most recent attempt failed.
 	LastError   string `json:"last_error"`
 	LastErrorAt string `json:"last_error_at"`
 	Failing     bool   `json:"failing"`
 }
 
-// BrokerStatus is what a broker adds.
+// BrokerStatus holds the fields that only brokers report.
 type BrokerStatus struct {
-	// BrokerEpoch of the registration, -1 before it.
+	// BrokerEpoch is -1 until the broker has registered.
 	BrokerEpoch int64 `json:"broker_epoch"`
-	// State of the broker's life: STARTING, RECOVERY, RUNNING, ….
+	// State is the lifecycle state, such as STARTING, RECOVERY or RUNNING.
 	State string `json:"state"`
-	// Fenced as the broker's image has it.
+	// Fenced comes from the broker's own copy of the metadata, which may be stale.
 	Fenced bool `json:"fenced"`
-	// Partitions with a replica on this broker.
+	// Partitions is the number of replicas on this broker.
 	Partitions int `json:"partitions"`
-	// Led partitions.
+	// Led is the number of partitions that this broker leads.
 	Led int `json:"led"`
 }

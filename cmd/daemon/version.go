@@ -12,7 +12,7 @@ var release string
 type BuildInfo struct {
 	// Version is the release, or "dev".
 	Version string `json:"version" yaml:"version"`
-	// Revision of the source, empty if unknown; "+" at the end means that the work tree was changed.
+	// Revision is the Git commit, or empty if unknown. A trailing "+" marks uncommitted changes.
 	Revision string `json:"revision" yaml:"revision"`
 	// Go is the toolchain.
 	Go string `json:"go" yaml:"go"`
@@ -20,7 +20,7 @@ type BuildInfo struct {
 	Platform string `json:"platform" yaml:"platform"`
 }
 
-// ReadBuildInfo reads what the toolchain wrote into the binary.
+// ReadBuildInfo returns the build information embedded in the binary.
 func ReadBuildInfo() BuildInfo {
 	info := BuildInfo{Version: Version(), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	build, ok := debug.ReadBuildInfo()
@@ -44,7 +44,7 @@ func ReadBuildInfo() BuildInfo {
 	return info
 }
 
-// Version is the release, or "dev" for a build without one.
+// Version returns the release, or "dev" for a development build.
 func Version() string {
 	if release == "" {
 		return "dev"

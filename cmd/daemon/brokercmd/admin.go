@@ -18,7 +18,7 @@ func admin(broker *brokerd.Broker) daemon.Admin {
 	}
 }
 
-// adminStatus is the broker's status as /status tells it.
+// adminStatus converts the broker's status for /status.
 func adminStatus(s brokerd.Status) daemon.Status {
 	out := daemon.Status{
 		Role: "broker", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,

@@ -56,7 +56,7 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-// run is the life of the process: admin server, broker, and the end in the opposite order.
+// run starts the broker and its admin server, and returns when both have stopped.
 func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	tuneGC()
 	daemon.LogWarnings(ctx, logger, cfg.Warnings)
@@ -69,11 +69,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	}()
 	memoryLimit, err := daemon.SetMemoryLimit()
 	if err != nil {
-		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)
+		logger.Warn("cannot determine the available memory; running without a limit", "error", err)
 	}
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
-		return config.Failed("stop the process that has the port, or set admin.listeners to another", "%v", err)
+		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
 	broker, err := brokerd.Open(brokerConfig(cfg, memoryLimit, logger))
 	if err != nil {
@@ -84,11 +84,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	}
 	stopAdmin := daemon.ServeAll(admins, admin(broker), logger)
 	defer stopAdmin()
-	logger.Info("brokerd runs", "version", daemon.Version(), "node_id", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "data", strings.Join(cfg.LogDirs, ","))
+	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	return broker.Run(ctx)
 }
 
-// brokerConfig translates the configuration of the process into the broker's.
+// brokerConfig converts the loaded configuration to a [brokerd.Config].
 func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) brokerd.Config {
 	out := brokerd.Config{
 		NodeID: cfg.NodeID, Dirs: cfg.LogDirs, Cordoned: cfg.CordonedDirs, Controllers: cfg.BootstrapServers,
@@ -121,7 +121,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 	return out
 }
 
-// groupLimits are the rules for consumer groups. No delay is negative: there 0 is the default.
+// groupLimits converts the consumer group settings. A delay of 0 becomes -1, because state.Limits treats 0 as unset.
 func groupLimits(g config.Groups) state.Limits {
 	if g.InitialRebalanceDelay == 0 {
 		g.InitialRebalanceDelay = -1
@@ -132,7 +132,7 @@ func groupLimits(g config.Groups) state.Limits {
 	}
 }
 
-// metadataDir is where the metadata log is: a directory of its own in one of log.dirs, or exactly where it was asked for.
+// metadataDir returns the directory of the metadata log. Inside a log directory it gets its own subdirectory.
 func metadataDir(cfg *config.Broker) string {
 	if slices.Contains(cfg.LogDirs, cfg.MetadataDir) {
 		return filepath.Join(cfg.MetadataDir, brokerd.MetadataName)
@@ -140,7 +140,7 @@ func metadataDir(cfg *config.Broker) string {
 	return cfg.MetadataDir
 }
 
-// freeBytesMin is negative for never.
+// freeBytesMin converts 0 (disabled) to -1, because brokerd.Config treats 0 as unset.
 func freeBytesMin(cfg *config.Broker) int64 {
 	if cfg.StrayFreeBytesMin == 0 {
 		return -1
@@ -148,7 +148,7 @@ func freeBytesMin(cfg *config.Broker) int64 {
 	return cfg.StrayFreeBytesMin
 }
 
-// givenHeartbeat is 0 unless the interval was set: the controller's session timeout then decides.
+// givenHeartbeat returns 0 for the default interval. The broker then derives it from the controller's session timeout.
 func givenHeartbeat(cfg *config.Broker) time.Duration {
 	if cfg.HeartbeatInterval == cfg.SessionTimeout/6 {
 		return 0
@@ -156,9 +156,8 @@ func givenHeartbeat(cfg *config.Broker) time.Duration {
 	return cfg.HeartbeatInterval
 }
 
-// topicDefaults are the values that the process was given of topic configs, by the names that brokers give them, and of others that
-// brokers change while they run. A value
-// that nobody gave is a default, and told as one.
+// topicDefaults returns the static values of the dynamic broker configs, such as log.retention.ms. It omits keys that
+// were not set, so that DescribeConfigs reports them as defaults.
 func topicDefaults(cfg *config.Broker) topicconfig.Static {
 	values := make(map[string]string)
 	for _, v := range cfg.Values.All() {
@@ -175,7 +174,7 @@ func topicDefaults(cfg *config.Broker) topicconfig.Static {
 	return defaults
 }
 
-// exitError gives the code of the broker's own end to the process.
+// exitError adds an exit code and a next step to the error that stopped the broker.
 func exitError(err error) error {
 	var exit *config.ExitError
 	var refused *brokerd.RefusedError
@@ -188,11 +187,11 @@ func exitError(err error) error {
 	case errors.As(err, &refused):
 		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
 	case errors.As(err, &network) && network.Op == "listen":
-		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "stop the process that has the port, or set listeners to another", Err: err}
+		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "stop the process that uses the port, or change listeners", Err: err}
 	case errors.Is(err, syscall.ENOSPC):
-		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "delete topics or free space, then start the broker again; `skiff broker purge --data-dir DIR --yes` removes what it keeps of deleted topics", Err: err}
+		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
 	case errors.Is(err, replica.ErrStorage):
-		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "look at the disk, or take the directory out of log.dirs if it is one of several; the broker recovers its logs when it starts again", Err: err}
+		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker", Err: err}
 	default:
 		return fmt.Errorf("brokerd: %w", err)
 	}

@@ -1,5 +1,5 @@
-// Package brokercmd is the command brokerd: one broker as a process. The binaries brokerd and skiff contain it.
+// Package brokercmd implements the brokerd command, which is also available as `skiff brokerd`.
 //
-// SIGTERM and SIGINT hand the broker's leaderships over, drain it and end the process with 0; a second signal ends it
-// at once. A broker that must not go on ends the process with 70 (start it again) or 78 (do not).
+// On SIGTERM or SIGINT the broker performs a controlled shutdown and exits with 0. A second signal stops it at once.
+// After a fatal error it exits with 70 if a restart can help, and with 78 otherwise.
 package brokercmd

@@ -20,7 +20,7 @@ func admin(node *quorum.Node, registry *prometheus.Registry) daemon.Admin {
 	}
 }
 
-// checks are the parts of /readyz?verbose. A node that is not registered serves, and is ready.
+// checks returns the details of /readyz?verbose. A failed registration is listed, but does not make the node unready.
 func checks(s quorum.Status) []daemon.Check {
 	return []daemon.Check{
 		{Name: "quorum", OK: s.Ready, Reason: s.NotReady},
@@ -28,7 +28,7 @@ func checks(s quorum.Status) []daemon.Check {
 	}
 }
 
-// adminStatus is the node's status as /status tells it.
+// adminStatus converts the node's status for /status.
 func adminStatus(s quorum.Status) daemon.Status {
 	out := daemon.Status{
 		Role: "quorum", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
@@ -51,7 +51,7 @@ func adminStatus(s quorum.Status) daemon.Status {
 	return out
 }
 
-// timeText is RFC 3339, empty for never.
+// timeText formats t as RFC 3339, and the zero time as "".
 func timeText(t time.Time) string {
 	if t.IsZero() {
 		return ""

@@ -56,13 +56,14 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-// run is the life of the process: port, node, admin server, and the end in the opposite order.
+// run starts the quorum node and its admin server, and returns when both have stopped. It binds the ports first, so
+// that a port conflict leaves the disk untouched.
 func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(garbagePercent)
 	}
 	if limit, err := daemon.SetMemoryLimit(); err != nil {
-		logger.Warn("no memory limit: the size of the container and of the machine are unknown", "error", err)
+		logger.Warn("cannot determine the available memory; running without a limit", "error", err)
 	} else {
 		logger.Info("memory limit", "bytes", limit)
 	}
@@ -71,12 +72,12 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
 	listener, err := net.Listen("tcp", cfg.Listener.Address())
 	if err != nil {
-		return config.Failed("stop the process that has the port, or set listeners to another", "listen for the quorum: %v", err)
+		return config.Failed("stop the process that uses the port, or change listeners", "listen for the quorum: %v", err)
 	}
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		listener.Close()
-		return config.Failed("stop the process that has the port, or set admin.listeners to another", "%v", err)
+		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
 	registry := daemon.NewRegistry()
 	if err := quorum.CollectRaftMetrics(registry); err != nil {
@@ -91,16 +92,16 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	}
 	stopAdmin := daemon.ServeAll(admins, admin(node, registry), logger)
 	defer stopAdmin()
-	logger.Info("quorumd runs", "version", daemon.Version(), "address", node.Addr().String(),
-		"admin", daemon.Addresses(admins), "data", cfg.DataDir)
+	logger.Info("quorumd starting", "version", daemon.Version(), "address", node.Addr().String(),
+		"admin", daemon.Addresses(admins), "dir", cfg.DataDir)
 	return node.Run(ctx)
 }
 
-// garbagePercent is how much garbage may gather, of what lives, before it is collected; GOGC in the environment is obeyed instead. A
-// node's heap is small, and what waits for a decision waits for the collector, too (ADR 0042).
+// garbagePercent is the default for GOGC. A quorum node's heap is small, so it trades memory for fewer collections,
+// which would delay requests (ADR 0042).
 const garbagePercent = 200
 
-// nodeConfig translates the configuration of the process into the node's.
+// nodeConfig converts the loaded configuration to a [quorum.Config].
 func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Registry) quorum.Config {
 	return quorum.Config{
 		NodeID:                 cfg.NodeID,
@@ -127,7 +128,7 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 	}
 }
 
-// defaults are what requests leave open: the process's own configuration before Kafka's defaults.
+// defaults returns the controller's defaults: Kafka's, overridden by this node's configuration.
 func defaults(cfg *config.Quorum) controller.Defaults {
 	d := controller.KafkaDefaults()
 	d.NumPartitions = cfg.Topic.NumPartitions
@@ -149,7 +150,7 @@ func defaults(cfg *config.Quorum) controller.Defaults {
 	return d
 }
 
-// topicPolicy is the policy that the configuration says, nil for none.
+// topicPolicy returns the configured policy, or nil if no rule is set.
 func topicPolicy(p config.TopicPolicy) controller.CreateTopicPolicy {
 	if p == (config.TopicPolicy{}) {
 		return nil
@@ -157,14 +158,14 @@ func topicPolicy(p config.TopicPolicy) controller.CreateTopicPolicy {
 	return controller.TopicRules(p)
 }
 
-// exitError gives the code of the node's own end to the process.
+// exitError adds an exit code and a next step to the error that stopped the node.
 func exitError(err error) error {
 	var stop *exit.Error
 	switch {
 	case errors.As(err, &stop):
 		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
-		return config.Failed("stop the other process, or give this one another directory", "%v", err)
+		return config.Failed("stop the other process, or use a different data directory", "%v", err)
 	case err == nil:
 		return nil
 	}

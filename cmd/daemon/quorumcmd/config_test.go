@@ -11,8 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// TestBalancingIsConfigured: Kafka's two keys reach the node that balances. A look every 30 s is what a rolling restart needs to end
-// with leaders that are spread evenly.
+// The leader rebalance keys reach the node. The default of 30 s evens out leadership soon after a rolling restart.
 func TestBalancingIsConfigured(t *testing.T) {
 	for _, c := range []struct {
 		lines   string

@@ -1,5 +1,5 @@
-// Package quorumcmd is the command quorumd: one quorum node as a process. The binaries quorumd and skiff contain it.
+// Package quorumcmd implements the quorumd command, which is also available as `skiff quorumd`.
 //
-// SIGTERM and SIGINT hand leadership to a peer, if there is one, and end the process with 0. A node that must not go on
-// ends it with 70 (start it again) or 78 (do not).
+// On SIGTERM or SIGINT a leader transfers leadership to a peer, and the process exits with 0. After a fatal error it
+// exits with 70 if a restart can help, and with 78 otherwise.
 package quorumcmd

@@ -40,8 +40,8 @@ func checkPrivate(t *testing.T, dir string) {
 	})
 }
 
-// TestOtherUsersCannotReadMetadata, which has the keys of passwords: neither what a node writes, the snapshots of the Raft library
-// included, nor what an older version left.
+// The metadata contains SCRAM keys, so all files must be private. That includes the Raft library's snapshots, and files
+// left by older versions.
 func TestOtherUsersCannotReadMetadata(t *testing.T) {
 	const soon = "metadata.log.max.snapshot.interval.ms=1"
 	p := run(t, 101, filepath.Join(t.TempDir(), "data"), "127.0.0.1:0", "--set", soon)

@@ -25,7 +25,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// asQuorumd makes this test binary be quorumd.
+// asQuorumd is the environment variable that makes the test binary run as quorumd.
 const asQuorumd = "SKIFF_TEST_AS_QUORUMD"
 
 func TestMain(m *testing.M) {
@@ -39,13 +39,14 @@ func TestMain(m *testing.M) {
 // patience bounds every wait.
 const patience = 30 * time.Second
 
-// process is one quorumd.
+// process is one quorumd. These tests cannot use cmd/test/harness, which starts only initialised clusters with valid
+// configurations. They need empty nodes, wrong flags and exit codes.
 type process struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	id    int
 	dir   string
-	addr  string // of the quorum's port
+	addr  string // address of the quorum listener
 	admin string
 	ended chan struct{}
 
@@ -90,7 +91,7 @@ func run(t *testing.T, id int, dir, listen string, more ...string) *process {
 	t.Helper()
 	p := launch(t, id, dir, listen, more...)
 	p.await("its start", func() bool {
-		line := p.find("quorumd runs")
+		line := p.find("quorumd starting")
 		var fields struct {
 			Address string `json:"address"`
 			Admin   string `json:"admin"`
@@ -116,14 +117,14 @@ func (p *process) signal(s os.Signal) {
 	}
 }
 
-// exitCode waits for the end.
+// exitCode waits for the process to exit.
 func (p *process) exitCode() int {
 	p.t.Helper()
 	select {
 	case <-p.ended:
 		return p.cmd.ProcessState.ExitCode()
 	case <-time.After(patience):
-		p.t.Fatalf("quorumd %d does not end:\n%s", p.id, p.log())
+		p.t.Fatalf("quorumd %d did not exit:\n%s", p.id, p.log())
 		return -1
 	}
 }
@@ -152,13 +153,13 @@ func (p *process) await(what string, ok func() bool) {
 		select {
 		case <-p.ended:
 			if !ok() {
-				p.t.Fatalf("quorumd %d ended before %s:\n%s", p.id, what, p.log())
+				p.t.Fatalf("quorumd %d exited before %s:\n%s", p.id, what, p.log())
 			}
 			return
 		case <-time.After(10 * time.Millisecond):
 		}
 		if time.Now().After(deadline) {
-			p.t.Fatalf("quorumd %d: waited in vain for %s:\n%s", p.id, what, p.log())
+			p.t.Fatalf("quorumd %d: timed out waiting for %s:\n%s", p.id, what, p.log())
 		}
 	}
 }
@@ -212,7 +213,7 @@ func startThree(t *testing.T) []*process {
 	return ps
 }
 
-// wantEnd wants an exit code, and a last word that names the values.
+// wantExit checks the exit code, that the error contains the words, and that a next step is printed.
 func wantEnd(t *testing.T, p *process, code int, words ...string) {
 	t.Helper()
 	if got := p.exitCode(); got != code {
@@ -243,7 +244,7 @@ func TestSwappedVolumesAreRefusedAndTheRestServes(t *testing.T) {
 	ps[0].awaitReady()
 }
 
-// TestNodeAmongStrangersEndsAndTheyServe: the third node of another cluster is given the addresses of this one.
+// A node of another cluster is pointed at this cluster's addresses. It must exit, and this cluster must stay ready.
 func TestNodeAmongStrangersEndsAndTheyServe(t *testing.T) {
 	ours := startThree(t)
 	theirs := startThree(t)
@@ -268,7 +269,7 @@ func TestWipedDiskIsReportedOnceAndTheOthersServe(t *testing.T) {
 	}
 	wiped := run(t, 103, ps[2].dir, ps[2].addr)
 	wiped.await("the report", func() bool { return wiped.find("wiped or replaced") != "" })
-	for range 5 { // dials of the others, each of which could repeat the line
+	for range 5 { // each connection from a peer could repeat the log line
 		dialAs(t, ps[0], ps[2], wiped.addr)
 	}
 	wiped.mu.Lock()
@@ -290,7 +291,7 @@ func TestWipedDiskIsReportedOnceAndTheOthersServe(t *testing.T) {
 	}
 }
 
-// raftID is who an initialised process said that it is.
+// raftID returns the Raft id that an initialised process has logged.
 func (p *process) raftID() transport.PeerID {
 	p.t.Helper()
 	var fields struct {
@@ -306,7 +307,7 @@ func (p *process) raftID() transport.PeerID {
 	return id
 }
 
-// dialAs opens a Raft connection to addr as from does, meaning to, and wants it refused.
+// dialAs opens a Raft connection to addr with the identities of from and to, and expects a rejection.
 func dialAs(t *testing.T, from, to *process, addr string) {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -363,7 +364,7 @@ func TestUnwritableDirectory(t *testing.T) {
 	}
 	wantEnd(t, launch(t, 101, filepath.Join(file, "data"), "127.0.0.1:0"), 1, file)
 	if os.Getuid() == 0 {
-		return // permissions do not bind root
+		return // root ignores file permissions
 	}
 	readOnly := filepath.Join(dir, "read-only")
 	if err := os.Mkdir(readOnly, 0o555); err != nil {
@@ -391,8 +392,7 @@ func TestSingleVoterEndsWithZeroAndComesBack(t *testing.T) {
 	}
 }
 
-// TestKilledLeaderIsReplacedAndComesBack kills the leader by its pid, asserted through its status, and starts it again:
-// all agree on one (lineage, metadata offset, digest).
+// After the leader is killed and restarted, all nodes agree on lineage, metadata offset and digest.
 func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 	ps := startThree(t)
 	at := -1
@@ -402,7 +402,7 @@ func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 		}
 	}
 	if at < 0 {
-		t.Fatal("nobody is active")
+		t.Fatal("no controller is active")
 	}
 	ps[at].kill()
 	other := ps[(at+1)%3]
@@ -420,7 +420,7 @@ func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 	})
 }
 
-// TestGarbageOnThePortDisturbsNobody: half frames, strangers and huge lengths while the quorum works.
+// Partial frames, other protocols and huge lengths on the quorum port must not cause an election.
 func TestGarbageOnThePortDisturbsNobody(t *testing.T) {
 	ps := startThree(t)
 	term := ps[0].status().Term

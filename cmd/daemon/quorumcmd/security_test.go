@@ -13,7 +13,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// TestPolicyTokensAndQuotasAreConfigured: the keys reach the node that decides; without them there is no policy.
+// The topic policy, token and quota keys reach the controller. By default there is no policy.
 func TestPolicyTokensAndQuotasAreConfigured(t *testing.T) {
 	load := func(lines string) controller.Defaults {
 		t.Helper()

@@ -59,7 +59,7 @@ type diskBroker struct {
 }
 
 // adminAddress finds the admin address in the broker's log.
-var adminAddress = regexp.MustCompile(`brokerd runs: .* admin=(\S+)`)
+var adminAddress = regexp.MustCompile(`brokerd starting: .* admin=(\S+)`)
 
 // startDiskBroker starts it beside a cluster, on free ports.
 func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {

@@ -148,7 +148,7 @@ func startQuorumd(t *testing.T, dir string) *quorumd {
 			Address string `json:"address"`
 			Admin   string `json:"admin"`
 		}
-		if json.Unmarshal(lines.Bytes(), &said) == nil && said.Message == "quorumd runs" {
+		if json.Unmarshal(lines.Bytes(), &said) == nil && said.Message == "quorumd starting" {
 			go func() {
 				for lines.Scan() { // drain the pipe, so that the node never blocks on it
 				}
