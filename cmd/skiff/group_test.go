@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// groupView is what describe says of a group.
+// groupView is the JSON output of `skiff group describe`.
 type groupView struct {
 	Group, State string
 	Members      []struct{ ID, Host string }
@@ -19,7 +19,7 @@ type groupView struct {
 	}
 }
 
-// groups has a consumer read half of a topic, looks at it, and lets its group go on elsewhere once it has left.
+// groups describes a group with a live consumer, and then resets and deletes the group after the consumer has left.
 func groups(k tool) {
 	k.t.Helper()
 	lookingAtGroupsMakesNoTopic(k)
@@ -52,13 +52,13 @@ func groups(k tool) {
 	if o := described[0].Offsets[0]; *o.Committed != 1 || o.End != 10 || *o.Lag != 9 || *o.Member != described[0].Members[0].ID {
 		k.t.Errorf("offset %+v", o)
 	}
-	for range 10 { // whichever broker is asked first
+	for range 10 { // repeated, because the client picks a bootstrap server at random
 		k.ask(&described, "group", "describe", "readers", "--bootstrap-server", "127.0.0.1:1,"+k.c.BootstrapServers()[0])
 	}
 	k.fails("1", "NON_EMPTY_GROUP", "group", "reset", "readers", "--to-earliest")
 	k.fails("1", "NON_EMPTY_GROUP", "group", "delete", "readers")
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "describe", "nobody")
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "nobody", "--to-earliest")
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "describe", "missing")
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "missing", "--to-earliest")
 	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "raeders", "read", "--to-earliest")
 	client.LeaveGroup()
 	resets(k)
@@ -79,12 +79,12 @@ func groups(k tool) {
 	}
 }
 
-// lookingAtGroupsMakesNoTopic: a coordinator that is asked for creates the topic of offsets, so none is asked for before there is a group.
+// lookingAtGroupsMakesNoTopic checks that the group commands do not create __consumer_offsets as a side effect.
 func lookingAtGroupsMakesNoTopic(k tool) {
 	k.t.Helper()
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "describe", "nobody")
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "delete", "nobody")
-	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "nobody", "--to-earliest")
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "describe", "missing")
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "delete", "missing")
+	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "missing", "--to-earliest")
 	var topics []struct{ Name string }
 	k.ask(&topics, "topic", "list")
 	for _, t := range topics {
@@ -94,7 +94,7 @@ func lookingAtGroupsMakesNoTopic(k tool) {
 	}
 }
 
-// resets moves the group of one committed offset, 1 of 10, to and fro.
+// resets tries each kind of reset on a group that has committed offset 1 of 10.
 func resets(k tool) {
 	k.t.Helper()
 	before := int64(1)

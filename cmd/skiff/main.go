@@ -1,4 +1,4 @@
-// Command skiff is the operator's tool. It contains the daemons too, so that this one binary is a whole cluster.
+// Command skiff is the administration tool. It also contains quorumd and brokerd, so one binary can run a cluster.
 package main
 
 import (

@@ -16,13 +16,13 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 
-// tool is one cluster with the tool's answers as JSON.
+// tool runs skiff commands against one cluster.
 type tool struct {
 	t *testing.T
 	c *harness.Cluster
 }
 
-// ask runs the tool and reads its JSON.
+// runJSON runs a command and decodes its JSON output.
 func (k tool) ask(into any, args ...string) {
 	k.t.Helper()
 	out, err := k.c.Skiff(append(args, "-o", "json")...)
@@ -34,7 +34,7 @@ func (k tool) ask(into any, args ...string) {
 	}
 }
 
-// fails runs the tool and wants an exit code and words of its error.
+// fails runs a command, and checks its exit code and error text.
 func (k tool) fails(code string, words string, args ...string) {
 	k.t.Helper()
 	_, err := k.c.Skiff(args...)
@@ -43,7 +43,7 @@ func (k tool) fails(code string, words string, args ...string) {
 	}
 }
 
-// tells runs the tool and wants words besides its answer: a warning, or that it was a rehearsal.
+// warns runs a command that must succeed, and checks the text on its standard error.
 func (k tool) tells(words string, args ...string) {
 	k.t.Helper()
 	var stdout, stderr bytes.Buffer
@@ -53,7 +53,7 @@ func (k tool) tells(words string, args ...string) {
 	}
 }
 
-// TestOperatorsWalk goes through every command on one cluster of real processes.
+// TestOperatorsWalk runs the commands against one cluster of real processes.
 func TestOperatorsWalk(t *testing.T) {
 	archive := filepath.Join(t.TempDir(), "archive")
 	c := harness.Start(t, harness.Options{Set: []string{
@@ -86,12 +86,12 @@ func checkConfig(k tool) {
 	}
 }
 
-// features: what cannot be taken back is said before it is done.
+// features checks that an upgrade warns about its irreversible effects.
 func features(k tool) {
 	k.t.Helper()
 	var lowered []any // new clusters start with the feature enabled
 	k.ask(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
-	k.tells("this cannot be taken back: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
+	k.tells("this cannot be undone: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
 }
 
 func topics(k tool) {
@@ -141,8 +141,8 @@ func topics(k tool) {
 	seesWhatWasJustTold(k)
 }
 
-// seesWhatWasJustTold: a command that reads shows what the one before it has changed, whoever is asked. The broker that is asked
-// here was paused meanwhile, and wakes up to the question.
+// readsOwnWrites checks that a command sees the previous command's change, even through a broker that was paused during
+// that change.
 func seesWhatWasJustTold(k tool) {
 	k.t.Helper()
 	first, behind := k.c.Node("b1"), k.c.Node("b3")
@@ -240,7 +240,7 @@ func brokers(k tool) {
 	k.fails("1", "no broker 9 is registered", "broker", "describe", "9")
 }
 
-// moves asks for a move that waits for broker 3, which is down: it is in the list at once, and at once out of it.
+// moves starts and cancels a reassignment to broker 3, which is down. The list must reflect each change immediately.
 func moves(k tool) {
 	k.t.Helper()
 	var list []struct{ Topic string }
@@ -302,7 +302,7 @@ func quorum(k tool) {
 	k.c.Restart("c3")
 }
 
-// fromOtherAddresses: the cluster is found without the directory, too.
+// fromOtherAddresses checks the ways to find a cluster other than --data.
 func fromOtherAddresses(k tool) {
 	k.t.Helper()
 	var list []struct{ Name string }
@@ -329,7 +329,7 @@ func logs(k tool) {
 		k.t.Errorf("deleted %q", deleted)
 	}
 	k.c.AwaitAgreement(30 * time.Second)
-	for _, node := range []string{"c1", "b1"} { // they run
+	for _, node := range []string{"c1", "b1"} { // both nodes are running
 		out, err := k.c.Skiff("log", "dump", node)
 		if err != nil {
 			k.t.Errorf("%s: %v", node, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// savedSnapshot is what save says.
+// savedSnapshot is the JSON output of `skiff snapshot save`.
 type savedSnapshot struct {
 	ClusterID      string `json:"cluster_id"`
 	Lineage        string
@@ -20,15 +20,14 @@ type savedSnapshot struct {
 	Bytes          int64
 }
 
-// snapshots saves, looks at and compares the metadata of a live cluster and of its disks. The archive is the one that all quorum
-// nodes share.
+// snapshots saves, inspects and compares snapshots of a live cluster. All quorum nodes share the archive directory.
 func snapshots(k tool, archive string) {
 	k.t.Helper()
 	k.c.AwaitAgreement(30 * time.Second)
 	file := func(name string) string { return filepath.Join(k.c.Dir(), name+".snapshot") }
 	var live savedSnapshot
 	k.ask(&live, "snapshot", "save", file("live"))
-	k.fails("2", "exists already", "snapshot", "save", file("live"))
+	k.fails("2", "already exists", "snapshot", "save", file("live"))
 	for i, controller := range k.c.Controllers() {
 		var again savedSnapshot
 		k.ask(&again, "snapshot", "save", file("again"), "--from", controller, "--overwrite")
@@ -57,12 +56,12 @@ func snapshots(k tool, archive string) {
 	archived(k, archive)
 }
 
-// disks saves from disks: of a broker that runs, and of a quorum node once it is stopped.
+// disks saves snapshots from the disks of a running broker and of a stopped quorum node.
 func disks(k tool, file func(string) string) {
 	k.t.Helper()
 	var live, stored savedSnapshot
 	harness.Eventually(k.t, 30*time.Second, "the metadata stays as it is while two disks are read", func() error {
-		var after savedSnapshot // a node that was started again registers a moment after it is ready
+		var after savedSnapshot // a restarted node registers shortly after it becomes ready
 		k.c.AwaitAgreement(30 * time.Second)
 		k.ask(&live, "snapshot", "save", file("now"), "--overwrite")
 		k.ask(&stored, "snapshot", "save", file("b1"), "--data-dir", filepath.Join(k.c.Dir(), "b1"), "--overwrite")
@@ -74,7 +73,7 @@ func disks(k tool, file func(string) string) {
 	if stored != live {
 		k.t.Errorf("the broker's disk has %+v, the quorum %+v", stored, live)
 	}
-	k.fails("1", "a node runs in", "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
+	k.fails("1", "a running node is using", "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
 	k.c.StopNode("c1")
 	k.ask(&stored, "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
 	if stored.MetadataOffset < live.MetadataOffset || stored.KnownCommitted > stored.MetadataOffset || stored.KnownCommitted < live.MetadataOffset-10 {
@@ -83,7 +82,7 @@ func disks(k tool, file func(string) string) {
 	k.c.Restart("c1")
 }
 
-// archived waits until the archive has what is so now, and verifies all of it.
+// archived waits until the archive has the current metadata, and verifies all its files.
 func archived(k tool, archive string) {
 	k.t.Helper()
 	harness.Eventually(k.t, 30*time.Second, "the archive has the last change", func() error {
@@ -97,7 +96,7 @@ func archived(k tool, archive string) {
 	if out, err := k.c.Skiff(append([]string{"snapshot", "verify"}, files...)...); err != nil {
 		k.t.Errorf("%v\n%s", err, out)
 	}
-	harness.Eventually(k.t, 30*time.Second, "c1, which was started again, has looked at the archive", func() error {
+	harness.Eventually(k.t, 30*time.Second, "the restarted c1 has checked the archive", func() error {
 		status, err := k.c.Status("c1")
 		if err != nil || status.QuorumStatus == nil || status.SnapshotArchive == nil || status.SnapshotArchive.Failing || status.SnapshotArchive.LastSuccess == "" {
 			return fmt.Errorf("status of the archive: %+v, %w", status.QuorumStatus, err)
@@ -106,7 +105,7 @@ func archived(k tool, archive string) {
 	})
 }
 
-// newestIn is the archive's last file: names sort in the order of history.
+// newestIn returns the newest file of the archive. File names sort chronologically.
 func newestIn(archive string) string {
 	entries, err := os.ReadDir(archive)
 	if err != nil || len(entries) == 0 {

@@ -18,18 +18,18 @@ import (
 )
 
 func aclCommand() *cobra.Command {
-	cmd := group("acl", "Keep access control entries; nobody obeys them yet")
+	cmd := group("acl", "Manage ACLs (stored, but not enforced yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.aclCreate(), f.aclList(), f.aclDelete())
 	return cmd
 }
 
-// notEnforced is said at each change: whoever adds an entry must not believe that somebody is kept out.
+// notEnforced prints a warning with every change, so that operators do not assume that the cluster is protected.
 func notEnforced(cmd *cobra.Command, what string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s are stored, not enforced: no broker obeys them yet\n", what)
+	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s are stored, not enforced: they have no effect on clients yet\n", what)
 }
 
-// aclFlags name entries by what they say. What is not given is any, in a filter, and in an entry as its flag says.
+// aclFlags describes ACL entries or filters. In a filter, an omitted flag matches everything.
 type aclFlags struct {
 	resource, name, pattern, principal, host, permission string
 	operations                                           []string
@@ -37,16 +37,16 @@ type aclFlags struct {
 
 func (a *aclFlags) add(cmd *cobra.Command, what string) {
 	flags := cmd.Flags()
-	flags.StringVar(&a.resource, "resource", "", "of what: "+aclWords["resource"]+what)
-	flags.StringVar(&a.name, "name", "", "name of the resource, or with --pattern prefixed what names begin with"+what)
-	flags.StringVar(&a.pattern, "pattern", "", "literal or prefixed, and in list and delete match: those that apply to the name")
-	flags.StringVar(&a.principal, "principal", "", "who, for example User:alice"+what)
-	flags.StringVar(&a.host, "host", "", "address that they come from, * for every one")
-	flags.StringVar(&a.permission, "permission", "", "allow or deny")
-	flags.StringSliceVar(&a.operations, "operation", nil, "what they do, `WORD,...` of "+aclWords["operation"]+what)
+	flags.StringVar(&a.resource, "resource", "", "resource type: "+aclWords["resource"]+what)
+	flags.StringVar(&a.name, "name", "", "resource name, or a name prefix with --pattern prefixed"+what)
+	flags.StringVar(&a.pattern, "pattern", "", "pattern type: literal (default for create) or prefixed; list and delete also accept match, which selects every ACL that applies to --name")
+	flags.StringVar(&a.principal, "principal", "", "principal, for example User:alice"+what)
+	flags.StringVar(&a.host, "host", "", "client IP address, or * for all hosts (default for create)")
+	flags.StringVar(&a.permission, "permission", "", "allow (default for create) or deny")
+	flags.StringSliceVar(&a.operations, "operation", nil, "comma-separated `OPERATIONS`: "+aclWords["operation"]+what)
 }
 
-// aclWords are the words of each enumeration that an entry can have.
+// aclWords lists the valid values of each ACL flag.
 var aclWords = map[string]string{
 	"resource": "topic, group, cluster, transactional-id, delegation-token, user",
 	"pattern":  "literal, prefixed",
@@ -55,26 +55,26 @@ var aclWords = map[string]string{
 	"permission": "allow, deny",
 }
 
-// aclNumber is Kafka's number for a word, or the given one where there is no word.
+// aclNumber returns Kafka's code for a flag value. If the value is empty, it returns otherwise.
 func aclNumber(enumeration, word string, otherwise int32) (int32, error) {
 	if word == "" {
 		return otherwise, nil
 	}
 	n, ok := fsm.ACLNumber(enumeration, word)
 	if !ok {
-		return 0, config.Usage("write one of "+aclWords[enumeration], "%q is no %s of access control entries", word, enumeration)
+		return 0, config.Usage("use one of "+aclWords[enumeration], "%q is not a valid ACL %s", word, enumeration)
 	}
 	return n, nil
 }
 
-// Kafka's numbers.
+// Codes of Kafka's ACL enums.
 const (
 	aclAny     = 1
 	aclLiteral = 3
 	aclAllow   = 3
 )
 
-// numbers reads the words; operations that are not given are the one that stands for it.
+// numbers converts the flags to Kafka's codes. The arguments are the codes to use for omitted flags.
 func (a *aclFlags) numbers(any, pattern, permission int32) (resource, patternType, permissionType int32, operations []int32, err error) {
 	if resource, err = aclNumber("resource", a.resource, any); err != nil {
 		return 0, 0, 0, nil, err
@@ -99,10 +99,10 @@ func (a *aclFlags) numbers(any, pattern, permission int32) (resource, patternTyp
 	return resource, patternType, permissionType, operations, nil
 }
 
-// entries are those to add, one an operation.
+// entries returns one ACL entry per operation.
 func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	if a.resource == "" || a.principal == "" || len(a.operations) == 0 || (a.name == "" && a.resource != "cluster") {
-		return nil, config.Usage("skiff acl create --resource topic --name orders --principal User:alice --operation read", "an entry needs --resource, --name, --principal and --operation")
+		return nil, config.Usage("skiff acl create --resource topic --name orders --principal User:alice --operation read", "an ACL needs --resource, --name, --principal and --operation")
 	}
 	resource, pattern, permission, operations, err := a.numbers(0, aclLiteral, aclAllow)
 	if err != nil {
@@ -124,7 +124,7 @@ func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	return list, nil
 }
 
-// filters match what the flags say, one an operation.
+// filters returns one ACL filter per operation.
 func (a *aclFlags) filters() ([]*controllerv1.AclFilter, error) {
 	resource, pattern, permission, operations, err := a.numbers(aclAny, aclAny, aclAny)
 	if err != nil {
@@ -158,7 +158,7 @@ func (f *finder) aclCreate() *cobra.Command {
 	var flags aclFlags
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "create", Short: "Add access control entries, which are stored and not enforced", Args: none,
+		Use: "create", Short: "Create ACLs (stored, but not enforced yet)", Args: none,
 		Example: "  skiff acl create --resource topic --name orders --principal User:alice --operation read,describe",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			entries, err := flags.entries()
@@ -176,7 +176,7 @@ func (f *finder) aclCreate() *cobra.Command {
 			}})
 		},
 	}
-	flags.add(cmd, "; needed")
+	flags.add(cmd, " (required)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
@@ -184,7 +184,7 @@ func (f *finder) aclDelete() *cobra.Command {
 	var flags aclFlags
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "delete", Short: "Remove the access control entries that match", Args: none,
+		Use: "delete", Short: "Delete the ACLs that match the flags", Args: none,
 		Example: "  skiff acl delete --principal User:alice --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filters, err := flags.filters()
@@ -192,7 +192,7 @@ func (f *finder) aclDelete() *cobra.Command {
 				return err
 			}
 			if flags.empty() {
-				return config.Usage("say which, for example --principal User:alice", "nothing says which access control entries are meant")
+				return config.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
 			}
 			notEnforced(cmd, "access control entries")
 			return f.mutate(cmd, dryRun, mutation{verb: "delete access control entries", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
@@ -229,7 +229,7 @@ var listACLs = reading[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResp
 func (f *finder) aclList() *cobra.Command {
 	var flags aclFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the access control entries that match", Args: none,
+		Use: "list", Short: "List the ACLs that match the flags", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filters, err := flags.filters()
 			if err != nil {
@@ -258,7 +258,7 @@ func (f *finder) aclList() *cobra.Command {
 	return f.asOfFlag(cmd)
 }
 
-// ask runs what a command asks of the quorum.
+// withQuorum calls do with a quorum client, within --timeout.
 func (f *finder) ask(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -273,11 +273,11 @@ func (f *finder) ask(cmd *cobra.Command, verb string, do func(context.Context, *
 	return nil
 }
 
-// principalsOrUsage wants principals as Kafka writes them.
+// principalsOrUsage checks that each principal has Kafka's format, TYPE:NAME.
 func principalsOrUsage(principals ...string) error {
 	for _, p := range principals {
 		if kind, name, ok := strings.Cut(p, ":"); !ok || kind == "" || name == "" {
-			return config.Usage("write User:alice", "%q is no principal", p)
+			return config.Usage("use TYPE:NAME, for example User:alice", "invalid principal %q", p)
 		}
 	}
 	return nil

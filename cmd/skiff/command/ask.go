@@ -13,25 +13,25 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// States of a node that did not answer.
+// Node states besides Raft's own.
 const (
-	// unreachable: nothing came back.
+	// unreachable means that the node did not respond.
 	unreachable = "unreachable"
-	// dead: its machine answers that nobody listens there.
+	// dead means that the connection was refused: the machine is up, but the process is not.
 	dead = "dead"
-	// preparedState: an init or a restore has begun on the node.
+	// preparedState means that an init or a restore has started on the node, but is not committed.
 	preparedState = "prepared"
 )
 
-// silent tells that the node did not answer.
+// silent reports whether the node failed to respond.
 func (n nodeStatus) silent() bool { return n.State == unreachable || n.State == dead }
 
-// askAll asks the quorum nodes at the addresses, and then those that their answers name besides.
+// fetchQuorumStatus queries the nodes at the known addresses, and then any other voters that they list.
 func askAll(ctx context.Context, c *client.Client, known []string) quorumStatus {
 	result := quorumStatus{ActiveID: -1}
 	asked := make(map[string]bool)
-	ids := make(map[string]int32) // by address, as the nodes name each other
-	seen := make(map[string]bool) // by directory
+	ids := make(map[string]int32) // node ids by address, from the voter lists
+	seen := make(map[string]bool) // directory ids of the nodes that have responded
 	for len(known) > 0 {
 		answers := askEach(ctx, c, known)
 		for _, a := range known {
@@ -40,7 +40,7 @@ func askAll(ctx context.Context, c *client.Client, known []string) quorumStatus 
 		known = nil
 		for _, a := range answers {
 			if a.status != nil && seen[string(a.status.GetDirectoryId())] {
-				continue // two names of one node
+				continue // a second address of the same node
 			}
 			result.add(a)
 			if a.status == nil {
@@ -67,7 +67,7 @@ func askAll(ctx context.Context, c *client.Client, known []string) quorumStatus 
 	return result
 }
 
-// identify gives nodes that did not answer the ids under which the others know their addresses.
+// identify fills in the ids of unreachable nodes from the other nodes' voter lists.
 func (s *quorumStatus) identify(ids map[string]int32) {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -77,7 +77,7 @@ func (s *quorumStatus) identify(ids map[string]int32) {
 	}
 }
 
-// idText is the id of a node for a table; that of one that nobody knows is not known.
+// idText returns the node id, or "?" if it is unknown.
 func (n nodeStatus) idText() string {
 	if n.ID < 0 {
 		return "?"
@@ -85,7 +85,7 @@ func (n nodeStatus) idText() string {
 	return strconv.Itoa(int(n.ID))
 }
 
-// leaveOutMoved removes the earlier addresses of nodes that answer at another one.
+// dropOldAddresses removes unreachable addresses of nodes that responded at another address.
 func (s *quorumStatus) leaveOutMoved() {
 	here := make(map[int32]bool)
 	for _, n := range s.Nodes {
@@ -94,7 +94,7 @@ func (s *quorumStatus) leaveOutMoved() {
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n nodeStatus) bool { return n.silent() && here[n.ID] })
 }
 
-// answered is what one address said.
+// statusResult is the response or the error from one address.
 type answered struct {
 	address string
 	status  *quorumv1.StatusResponse

@@ -9,7 +9,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// TestDeadNodeHasItsID: the others know who it is; one that nobody knows has no id.
+// An unreachable node gets its id from the other nodes' voter lists, or "?" if it is not listed.
 func TestDeadNodeHasItsID(t *testing.T) {
 	s := quorumStatus{ActiveID: -1}
 	s.add(answered{address: "a:9093", status: &quorumv1.StatusResponse{NodeId: 101, Active: true, Ready: true, RaftState: "Leader"}})

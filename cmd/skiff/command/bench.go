@@ -21,16 +21,16 @@ type benchFlags struct {
 
 func benchCommand() *cobra.Command {
 	f := &benchFlags{}
-	cmd := group("bench", "Measure a cluster of `skiff up` by disturbing it; every run is printed")
-	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the cluster (SKIFF_DATA)")
-	cmd.PersistentFlags().IntVarP(&f.runs, "runs", "n", 20, "how often")
+	cmd := group("bench", "Benchmark a local cluster started by `skiff up`")
+	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
+	cmd.PersistentFlags().IntVarP(&f.runs, "runs", "n", 20, "number of runs")
 	cmd.AddCommand(f.failover(), f.brokerLoss(), f.idle())
 	return cmd
 }
 
 func (f *benchFlags) failover() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "failover", Short: "Kill the active controller and time the next committed CreateTopics", Args: none,
+		Use: "failover", Short: "Kill the active controller and measure the time until a topic can be created", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.repeat(cmd, "active controller lost to next commit", func(c *bench.Cluster, ctx context.Context, _ int, s syscall.Signal) (time.Duration, error) {
 				return c.Failover(ctx, s)
@@ -43,7 +43,7 @@ func (f *benchFlags) failover() *cobra.Command {
 
 func (f *benchFlags) brokerLoss() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "broker-loss", Short: "Kill a broker and time until the others tell of new leaders for all it led", Args: none,
+		Use: "broker-loss", Short: "Kill a broker and measure the time until its partitions have new leaders", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.repeat(cmd, "broker lost to live leaders everywhere", (*bench.Cluster).BrokerLoss)
 		},
@@ -53,13 +53,13 @@ func (f *benchFlags) brokerLoss() *cobra.Command {
 }
 
 func (f *benchFlags) addPause(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.pause, "pause", false, "freeze the process with SIGSTOP instead of ending it with SIGKILL")
+	cmd.Flags().BoolVar(&f.pause, "pause", false, "pause the process (SIGSTOP) instead of killing it (SIGKILL)")
 }
 
-// measurement is one run of a benchmark: the n-th, with a signal. It has the shape of a method of Cluster.
+// measurement performs run number n of a benchmark, using signal s to cause the failure.
 type measurement func(c *bench.Cluster, ctx context.Context, n int, s syscall.Signal) (time.Duration, error)
 
-// repeat prints every run, those before a failed one too.
+// repeat runs a benchmark and prints the results. If a run fails, it still prints the earlier ones.
 func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) error {
 	if f.runs < 1 {
 		return config.Usage("-n 20", "-n is %d, and must be at least 1", f.runs)
@@ -76,8 +76,8 @@ func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) er
 	for n := range f.runs {
 		took, err := run(cluster, cmd.Context(), n, signal)
 		if err != nil {
-			_ = runs.Print(cmd.OutOrStdout(), what) // the error below is the one to tell
-			return config.Failed("`skiff node list` and the logs in the data directory tell more", "run %d of %d: %v", n+1, f.runs, err)
+			_ = runs.Print(cmd.OutOrStdout(), what) // the run's error is more useful than a print error
+			return config.Failed("check `skiff node list` and the logs in the data directory", "run %d of %d: %v", n+1, f.runs, err)
 		}
 		runs = append(runs, took)
 	}
@@ -87,7 +87,7 @@ func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) er
 func (f *benchFlags) idle() *cobra.Command {
 	var settle, span time.Duration
 	cmd := &cobra.Command{
-		Use: "idle", Short: "Measure what each process costs while nobody asks anything of it", Args: none,
+		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.runs < 1 || span <= 0 {
 				return config.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)
@@ -112,11 +112,11 @@ func (f *benchFlags) idle() *cobra.Command {
 func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, settle, span time.Duration) error {
 	processes, err := cluster.Processes(cmd.Context())
 	if err != nil {
-		return config.Failed("start what is stopped: `skiff node restart NAME`", "%v", err)
+		return config.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
 	}
 	figures, err := bench.Idle(cmd.Context(), processes, settle, span)
 	if err != nil {
-		return config.Failed("`skiff node list` tells which processes run", "%v", err)
+		return config.Failed("`skiff node list` shows which processes are running", "%v", err)
 	}
 	return bench.PrintIdle(cmd.OutOrStdout(), figures)
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// brokerCommand asks the quorum, which also knows the brokers that are down.
+// brokerCommand reads from the quorum, because Kafka's Metadata response omits brokers that are down.
 func brokerCommand() *cobra.Command {
-	cmd := group("broker", "Look at brokers as the quorum sees them, hold one or forget it")
+	cmd := group("broker", "Inspect, drain, fence and unregister brokers")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.brokerList()), f.asOfFlag(f.brokerDescribe()), f.brokerDrain(), f.brokerFence(), f.brokerResume(), f.brokerUnregister(),
 		f.brokerAdopt(), f.brokerPurge())
@@ -33,14 +33,14 @@ type brokerSummary struct {
 	Replicas  int      `json:"replicas"`
 	Led       int      `json:"led"`
 	OutOfISR  int      `json:"out_of_isr"`
-	// Hold is what an operator keeps the broker from: "drained", "fenced" or nothing.
+	// Hold is the restriction set by an operator: "drained", "fenced" or empty.
 	Hold string `json:"hold"`
-	// Directories are the log directories that are online, Cordoned those of them that get no new replicas.
+	// Directories are the online log directories. Cordoned is the subset that gets no new replicas.
 	Directories []string `json:"directories"`
 	Cordoned    []string `json:"cordoned_directories"`
 }
 
-// describedBroker is what describe adds.
+// describedBroker is the output of describe.
 type describedBroker struct {
 	brokerSummary
 	Incarnation string          `json:"incarnation_id"`
@@ -60,7 +60,7 @@ type brokerReplica struct {
 	Leader      int32  `json:"leader"`
 	LeaderEpoch int32  `json:"leader_epoch"`
 	InISR       bool   `json:"in_isr"`
-	// Directory that the replica is in, empty when nobody has said; Offline if the broker does not serve that directory.
+	// Directory is the id of the replica's log directory, or empty if unknown. Offline is set if it has failed.
 	Directory string `json:"directory"`
 	Offline   bool   `json:"offline"`
 }
@@ -85,7 +85,7 @@ func (f *finder) brokerList() *cobra.Command {
 	}
 }
 
-// image is the state of the cluster that the flags name, now or as of the moment that they name.
+// image returns the cluster's current metadata, or its metadata at the time of --as-of.
 func (f *finder) image(cmd *cobra.Command) (*fsm.Image, error) {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -118,7 +118,7 @@ func summariseBroker(img *fsm.Image, b *fsm.Broker) brokerSummary {
 	return s
 }
 
-// directories words how many there are, and how many of them are cordoned.
+// directories formats the number of log directories, for example "3 (1 cordoned)".
 func (s brokerSummary) directories() string {
 	if len(s.Cordoned) == 0 {
 		return strconv.Itoa(len(s.Directories))
@@ -134,7 +134,6 @@ func directoryNames(list []fsm.UUID) []string {
 	return names
 }
 
-// brokerState words what the registration says.
 func brokerState(b *fsm.Broker) string {
 	switch {
 	case b.Fenced:
@@ -186,7 +185,7 @@ func describeBroker(img *fsm.Image, b *fsm.Broker) describedBroker {
 	return d
 }
 
-// replicaDirectory is where a replica of the broker is, empty when nobody has said.
+// replicaDirectory returns the id of the log directory that holds the broker's replica, or "" if it is unknown.
 func replicaDirectory(b *fsm.Broker, p *fsm.Partition) string {
 	d := p.DirectoryOf(b.ID)
 	if d == fsm.UnassignedDirectory {
@@ -203,7 +202,7 @@ func (d describedBroker) table() output.Rows {
 	t.Add("id", d.ID)
 	t.Add("state", d.State)
 	if d.Hold != "" {
-		t.Add("hold", fmt.Sprintf("%s; `skiff broker resume %d` ends it", d.Hold, d.ID))
+		t.Add("hold", fmt.Sprintf("%s; undo with `skiff broker resume %d`", d.Hold, d.ID))
 	}
 	t.Add("broker epoch", d.Epoch)
 	t.Add("incarnation", d.Incarnation)

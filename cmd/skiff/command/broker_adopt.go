@@ -37,7 +37,7 @@ type putReplica struct {
 	Why     string `json:"why"`
 }
 
-// adopting is one run of adopt.
+// adopting holds the flags of `skiff broker adopt`.
 type adopting struct {
 	f                      *finder
 	dirs                   []string
@@ -49,37 +49,37 @@ func (f *finder) brokerAdopt() *cobra.Command {
 	a := &adopting{f: f}
 	cmd := &cobra.Command{
 		Use:   "adopt --data-dir DIR --controllers HOST:PORT,...",
-		Short: "Let a stopped broker follow a quorum whose lineage does not continue its own",
-		Long: `A broker follows a restored quorum by itself if it has followed what the snapshot was taken of. It does not if it has followed another
-restore of the same snapshot: what it was told there never happened here. This command changes its data directory so that it can.
-The broker must be stopped. No log is deleted:
+		Short: "Attach a stopped broker to a restored quorum that it refuses to join",
+		Long: `Attach a stopped broker to a restored quorum. Brokers normally join a restored quorum automatically.
+This command is needed if the broker has already joined a different restore of the same snapshot.
 
-  replicas whose partitions still wait for their replicas' reports stay as they are, and take part in the election;
-  all others become strays, with the names of their topics: those that the quorum does not know, those that it does not give to
-  this broker, and those that have a leader there already, from which they are copied;
-  the broker's metadata log is moved aside.
+The command changes the broker's data directory, but deletes no records:
+  - Replicas of partitions that still wait for a leader are kept, and take part in the election.
+  - All other replicas move to stray/. If they are still assigned to this broker, it copies them
+    again from their leaders.
+  - The broker's metadata log is moved aside.
 
-A directory of another cluster is refused, unless the quorum's cluster id is given with --cluster-id.`,
+To attach a broker that belongs to a different cluster, also pass --cluster-id.`,
 		Example: "  skiff broker adopt --data-dir /var/lib/skiff/b1 --controllers c1:9093,c2:9093,c3:9093 --dry-run\n" +
 			"  skiff broker adopt --data-dir /var/lib/skiff/b1 --controllers c1:9093,c2:9093,c3:9093 --yes",
 		Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVar(&a.dirs, "data-dir", nil, "the broker's data `DIRECTORY` (log.dirs); once for each of several, the first first")
+	flags.StringArrayVar(&a.dirs, "data-dir", nil, "the broker's data `DIRECTORY`; repeat for each entry of log.dirs, in the same order")
 	flags.StringVar(&a.metadataDir, "metadata-dir", "", "the broker's metadata.log.dir, if it is not in its first data directory")
-	flags.StringVar(&a.clusterID, "cluster-id", "", "`ID` of the quorum's cluster, for a broker that shall leave its own")
-	flags.BoolVar(&a.yes, "yes", false, "do it")
-	flags.BoolVar(&a.dryRun, "dry-run", false, "say what would be done; change nothing")
+	flags.StringVar(&a.clusterID, "cluster-id", "", "the quorum's cluster `ID`; required if the broker belongs to a different cluster")
+	flags.BoolVar(&a.yes, "yes", false, "apply the changes")
+	flags.BoolVar(&a.dryRun, "dry-run", false, "show the changes without applying them")
 	return cmd
 }
 
 func (a *adopting) run(cmd *cobra.Command) (err error) {
 	if len(a.dirs) == 0 {
-		return config.Usage(cmd.CommandPath()+" --help", "name the broker's data directory with --data-dir")
+		return config.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if a.yes && a.dryRun {
-		return config.Usage("give one of them", "--yes and --dry-run exclude each other")
+		return config.Usage("pass only one of them", "--yes and --dry-run cannot be combined")
 	}
 	theirs, err := a.f.image(cmd)
 	if err != nil {
@@ -100,7 +100,6 @@ func (a *adopting) run(cmd *cobra.Command) (err error) {
 	return a.carryOut(cmd, plan, describeAdoption(strings.Join(dirs, ","), plan, theirs))
 }
 
-// absolute makes every path absolute.
 func absolute(dirs []string) ([]string, error) {
 	list := make([]string, 0, len(dirs))
 	for _, dir := range dirs {
@@ -113,12 +112,12 @@ func absolute(dirs []string) ([]string, error) {
 	return list, nil
 }
 
-// carryOut says what is to be done, and does it if that was asked for.
+// apply prints the adoption plan. With --yes it executes the plan first.
 func (a *adopting) carryOut(cmd *cobra.Command, plan *brokerd.Adoption, result adoptResult) error {
 	result.Changed = a.yes && plan.NotNeeded == ""
 	if result.Changed {
 		if err := plan.Run(); err != nil {
-			return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it goes on where it stopped", Err: err}
+			return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("adopt: %v", err), Fix: "repeat the command; it resumes where it stopped", Err: err}
 		}
 	}
 	if err := output.Print(cmd.OutOrStdout(), a.f.format, result, result.table()); err != nil {
@@ -126,13 +125,13 @@ func (a *adopting) carryOut(cmd *cobra.Command, plan *brokerd.Adoption, result a
 	}
 	switch {
 	case plan.NotNeeded != "":
-		fmt.Fprintln(cmd.ErrOrStderr(), "nothing has to be done:", plan.NotNeeded)
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing to do:", plan.NotNeeded)
 	case result.Changed:
 		fmt.Fprintln(cmd.ErrOrStderr(), "done; start the broker")
 	case a.dryRun:
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	default:
-		return config.Usage("repeat the command with --yes", "nothing was changed: what is above is done with --yes only")
+		return config.Usage("repeat the command with --yes", "nothing was changed: the changes above require --yes")
 	}
 	return nil
 }
@@ -162,7 +161,7 @@ func describeAdoption(dir string, plan *brokerd.Adoption, theirs *fsm.Image) ado
 	return r
 }
 
-// replicaText names a replica by its topic if that is known.
+// replicaText formats a replica as orders-0. It uses the topic id if the name is unknown.
 func replicaText(id fsm.PartitionID, topic string) string {
 	if topic == "" {
 		return stray.PartitionName(id)
@@ -183,9 +182,9 @@ func (r adoptResult) table() output.Rows {
 	if r.NotNeeded != "" {
 		return t
 	}
-	t.Add("metadata log goes to", r.Aside)
-	t.Add("replicas that stay", strings.Join(r.Kept, " "))
-	t.Add("replicas that become strays", len(r.Put))
+	t.Add("metadata log moves to", r.Aside)
+	t.Add("replicas kept", strings.Join(r.Kept, " "))
+	t.Add("replicas moved to stray/", len(r.Put))
 	for _, p := range r.Put {
 		name := p.Replica
 		if p.Topic != "" {

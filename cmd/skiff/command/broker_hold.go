@@ -14,30 +14,35 @@ import (
 
 func (f *finder) brokerDrain() *cobra.Command {
 	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_DRAINED, &cobra.Command{
-		Use: "drain ID", Short: "Move a broker's leaderships to others, and keep them away",
-		Long: `The broker goes on following and stays in its ISRs. It leads only what nobody else can, and gets no new replicas, until
-skiff broker resume ID, also when its process starts again. To empty it, move its replicas as well, with
-skiff reassign plan --exclude-broker ID. A broker that is kept fenced has to be resumed first, for it would serve again.`,
+		Use: "drain ID", Short: "Move partition leadership away from a broker",
+		Long: `Move partition leadership away from a broker. The broker keeps replicating and stays in its ISRs,
+but gets no new replicas. It leads a partition only if no other replica can.
+
+The broker stays drained, even after a restart, until you run "skiff broker resume ID". To move its
+replicas too, use "skiff reassign plan --exclude-broker ID". If you have fenced the broker, resume
+it first.`,
 	})
 }
 
 func (f *finder) brokerFence() *cobra.Command {
 	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_FENCED, &cobra.Command{
-		Use: "fence ID", Short: "Keep a broker from serving, although its process may run",
-		Long: `The broker leaves its ISRs and leads nothing: partitions that only it has are without a leader. It stays fenced until
-skiff broker resume ID, also when its process starts again.`,
+		Use: "fence ID", Short: "Take a broker out of service without stopping its process",
+		Long: `Take a broker out of service. It leaves its ISRs and stops leading partitions. Partitions with no
+other in-sync replica go offline.
+
+The broker stays fenced, even after a restart, until you run "skiff broker resume ID".`,
 	})
 }
 
 func (f *finder) brokerResume() *cobra.Command {
 	return f.holdCommand(metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED, &cobra.Command{
-		Use: "resume ID", Short: "End the drain or the fence of a broker",
-		Long: `A broker that was drained gets its leaderships back with the next balancing, or at once with skiff elect --preferred.
-One that was fenced serves again when it has caught up.`,
+		Use: "resume ID", Short: "Return a drained or fenced broker to service",
+		Long: `Return a drained or fenced broker to service. A fenced broker first has to catch up. Leadership
+returns at the next automatic rebalance, or at once with "skiff elect --preferred".`,
 	})
 }
 
-// holdCommand asks for a hold, or for its end.
+// holdCommand completes a command that sets or clears a broker's hold.
 func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *cobra.Command {
 	dryRun := false
 	cmd.Args = one
@@ -57,17 +62,17 @@ func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *co
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// noteHold says what the items do not.
+// noteHold prints a note if the hold changed nothing, or if the broker still leads partitions.
 func noteHold(cmd *cobra.Command, id int32, answer *controllerv1.HoldBrokerResponse) {
 	if answer.GetAlready() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d was so already; nothing is changed\n", id)
+		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d is already in that state; nothing was changed\n", id)
 	}
 	if n := answer.GetRemainingLeaders(); n > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d leads %d partitions that nobody else can lead: no other replica is in their ISRs; `skiff broker describe %d` lists them\n", id, n, id)
+		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d still leads %d partitions that have no other in-sync replica; see `skiff broker describe %d`\n", id, n, id)
 	}
 }
 
-// brokerHold words what an operator keeps a broker from.
+// brokerHold returns the restriction that an operator has set on the broker, or "".
 func brokerHold(b *fsm.Broker) string {
 	switch {
 	case b.Drained():

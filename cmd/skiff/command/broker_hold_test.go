@@ -7,12 +7,11 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// TestHoldsRefuseBadInput name the thing, what is wrong with it, and the next step.
 func TestHoldsRefuseBadInput(t *testing.T) {
 	for _, verb := range []string{"drain", "fence", "resume"} {
 		for _, bad := range []string{"x", "1.5", "99999999999"} {
 			code, _, stderr := skiff(t, "broker", verb, bad, "--controllers", "127.0.0.1:1")
-			if code != config.ExitUsage || !strings.Contains(stderr, "is no broker id") || !strings.Contains(stderr, "skiff broker list") {
+			if code != config.ExitUsage || !strings.Contains(stderr, "is not a valid broker id") || !strings.Contains(stderr, "skiff broker list") {
 				t.Errorf("%s %q: exit %d: %s", verb, bad, code, stderr)
 			}
 		}

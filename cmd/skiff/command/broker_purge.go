@@ -25,7 +25,7 @@ type strayReplica struct {
 	Removed bool   `json:"removed"`
 }
 
-// purging is one run of purge.
+// purging holds the flags of `skiff broker purge`.
 type purging struct {
 	f                *finder
 	dir, metadataDir string
@@ -38,32 +38,35 @@ func (f *finder) brokerPurge() *cobra.Command {
 	p := &purging{f: f}
 	cmd := &cobra.Command{
 		Use:   "purge --data-dir DIR",
-		Short: "List the replicas that a broker has put away, and remove them for good",
-		Long: `A replica that the metadata no longer gives to a broker is put away for log.stray.retention.ms, or until space is low. This lists them,
-and with --yes removes them at once. It works on the broker's data directory, whether the broker runs or not.
+		Short: "List or delete a broker's stray replicas, to free disk space",
+		Long: `List a broker's stray replicas. With --yes, delete them permanently.
 
-While a restored cluster is not confirmed, what it put away may be the only copy of what the snapshot did not know: then nothing is
-removed without --force.`,
+A replica becomes a stray when its topic is deleted or it is moved to another broker. The broker
+keeps it for log.stray.retention.ms, or until disk space is low. This command works directly on the
+data directory; the broker may be running.
+
+After a restore, strays may be the only copy of topics that are newer than the snapshot. Until the
+restore is confirmed, deleting them requires --force.`,
 		Example: "  skiff broker purge --data-dir /var/lib/skiff/b1\n  skiff broker purge --data-dir /var/lib/skiff/b1 --older-than 2h --yes",
 		Args:    none,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return p.run(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&p.dir, "data-dir", "", "the broker's data `DIRECTORY` (log.dirs)")
-	flags.StringVar(&p.metadataDir, "metadata-dir", "", "the broker's metadata log, if it is not in this data directory")
-	flags.StringVar(&p.topic, "topic", "", "only strays of this topic, `NAME` or id")
-	flags.DurationVar(&p.olderThan, "older-than", 0, "only strays that were put away so long ago")
-	flags.BoolVar(&p.yes, "yes", false, "remove them for good")
-	flags.BoolVar(&p.force, "force", false, "also while the metadata is not confirmed")
+	flags.StringVar(&p.metadataDir, "metadata-dir", "", "`DIRECTORY` of the broker's metadata log, if it is not inside --data-dir")
+	flags.StringVar(&p.topic, "topic", "", "select only the topic with this `NAME` or id")
+	flags.DurationVar(&p.olderThan, "older-than", 0, "select only replicas that have been strays for at least this long")
+	flags.BoolVar(&p.yes, "yes", false, "delete the selected replicas permanently")
+	flags.BoolVar(&p.force, "force", false, "delete even if a restore is not confirmed yet")
 	return cmd
 }
 
 func (p *purging) run(cmd *cobra.Command) error {
 	if p.dir == "" {
-		return config.Usage(cmd.CommandPath()+" --help", "name the broker's data directory with --data-dir")
+		return config.Usage(cmd.CommandPath()+" --help", "--data-dir is required")
 	}
 	if _, err := os.Stat(filepath.Join(p.dir, stray.Dir)); err != nil {
-		return config.Failed("name the directory that has log.dirs of the broker", "%s is not a broker's data directory: %v", p.dir, err)
+		return config.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v", p.dir, err)
 	}
 	if p.yes && !p.force {
 		if err := p.confirmed(); err != nil {
@@ -86,12 +89,12 @@ func (p *purging) run(cmd *cobra.Command) error {
 		return err
 	}
 	if !p.yes && len(list) > 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was removed; with --yes these are removed for good")
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was removed; pass --yes to delete these replicas permanently")
 	}
 	return nil
 }
 
-// confirmed refuses while the metadata that the broker has followed is not confirmed (I22).
+// checkConfirmed returns an error if the broker's metadata comes from an unconfirmed restore (I22).
 func (p *purging) confirmed() error {
 	dir := p.metadataDir
 	if dir == "" {
@@ -99,16 +102,16 @@ func (p *purging) confirmed() error {
 	}
 	img, _, err := metadata.ReadImage(dir)
 	if err != nil {
-		return config.Failed("name it with --metadata-dir, or give --force", "the broker's metadata cannot be read, so nobody knows whether it is confirmed: %v", err)
+		return config.Failed("pass --metadata-dir, or skip the check with --force", "cannot read the broker's metadata to check for an unconfirmed restore: %v", err)
 	}
 	if !img.Confirmed() {
-		return config.Failed("look at skiff topic undelete --list and skiff quorum confirm first, or give --force",
-			"lineage %s is not confirmed: what was put away may be the only copy of what the snapshot did not know", img.Lineage().ID)
+		return config.Failed("check `skiff topic undelete --list` and run `skiff quorum confirm` first, or pass --force",
+			"the restore (lineage %s) is not confirmed: stray replicas may be the only copy of topics that are newer than the snapshot", img.Lineage().ID)
 	}
 	return nil
 }
 
-// purge lists the strays that are meant, and removes them if that was asked for.
+// purge returns the strays that match the flags. With --yes it also deletes them.
 func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 	strays, err := store.List()
 	if err != nil {
@@ -126,7 +129,7 @@ func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 		}
 		if p.yes {
 			if err := store.Remove(st.Name); err != nil {
-				return nil, config.Failed("look at the disk and repeat the command", "%v", err)
+				return nil, config.Failed("check the disk and repeat the command", "%v", err)
 			}
 			r.Removed = true
 		}

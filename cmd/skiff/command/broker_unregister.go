@@ -10,13 +10,15 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// brokerUnregister forgets a broker.
 func (f *finder) brokerUnregister() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "unregister ID", Short: "Forget a broker, alive or not", Args: one,
-		Long: `The broker leaves every ISR and leads nothing any more. It stays in the replica lists: move its replicas first, with
-skiff reassign plan --exclude-broker ID. A process that still lives registers again.`,
+		Use: "unregister ID", Short: "Remove a broker from the cluster", Args: one,
+		Long: `Remove a broker's registration. The broker leaves all ISRs and stops leading partitions, but stays
+in their replica lists.
+
+Move its replicas first with "skiff reassign plan --exclude-broker ID". Then stop the process,
+because a running broker registers again.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseBroker(args[0])
 			if err != nil {

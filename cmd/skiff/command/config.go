@@ -12,12 +12,12 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// configCommand checks and explains configurations of nodes, and shows and changes those of a running cluster. The flags of a
-// node depend on its role, so the verbs about nodes have a command a role.
+// configCommand groups the commands for node configuration and for dynamic configs. check and print have one subcommand
+// per role, because the roles have different flags.
 func configCommand() *cobra.Command {
-	cmd := group("config", "Check and explain the configuration of a node, or change those of a cluster")
-	check := group("check", "Judge a configuration as the node would when it starts")
-	show := group("print", "Print every key of a node, its value and where that came from")
+	cmd := group("config", "Check a node's configuration, or change topic and broker configs")
+	check := group("check", "Validate a node's configuration without starting the node")
+	show := group("print", "Print every config key of a node with its value and source")
 	for _, role := range []config.Role{config.RoleQuorum, config.RoleBroker} {
 		check.AddCommand(checkCommand(role))
 		show.AddCommand(printCommand(role))
@@ -28,7 +28,7 @@ func configCommand() *cobra.Command {
 }
 
 func checkCommand(role config.Role) *cobra.Command {
-	cmd := &cobra.Command{Use: role.String(), Short: "Judge the configuration of a " + role.String(), Args: none}
+	cmd := &cobra.Command{Use: role.String(), Short: "Validate the configuration and addresses of " + role.String(), Args: none}
 	flags := config.AddFlags(cmd.Flags(), role)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		in, err := flags.Input()
@@ -75,9 +75,9 @@ type printedValue struct {
 
 func printCommand(role config.Role) *cobra.Command {
 	format := output.Table
-	cmd := &cobra.Command{Use: role.String(), Short: "Print the configuration of a " + role.String(), Args: none}
+	cmd := &cobra.Command{Use: role.String(), Short: "Print the configuration of " + role.String(), Args: none}
 	flags := config.AddFlags(cmd.Flags(), role)
-	cmd.Flags().VarP(&format, "output", "o", "format of the result")
+	cmd.Flags().VarP(&format, "output", "o", "output format; json and yaml include a description of each key")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		in, err := flags.Input()
 		if err != nil {

@@ -20,34 +20,34 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// configVerbs are the verbs of `skiff config` that are about a running cluster.
+// configVerbs returns the subcommands of `skiff config` that act on a running cluster.
 func configVerbs() []*cobra.Command {
 	return []*cobra.Command{configGet(), configChange("set", "KEY=VALUE..."), configChange("unset", "KEY...")}
 }
 
-// configTarget is what a config is of.
+// configTarget is a config resource: a topic, a broker, or the cluster-wide defaults.
 type configTarget struct {
 	kind metadatav1.ConfigResourceType
 	name string
-	// rest of the arguments.
+	// rest holds the arguments after the resource.
 	rest []string
 }
 
 // parseTarget reads "topic NAME ...", "broker ID ..." or "cluster ...".
 func parseTarget(args []string) (configTarget, error) {
-	const usage = "write topic NAME, broker ID or cluster"
+	const usage = "specify topic NAME, broker ID or cluster"
 	if len(args) == 0 {
-		return configTarget{}, config.Usage(usage, "configs of what?")
+		return configTarget{}, config.Usage(usage, "missing resource")
 	}
 	if slices.Contains(args, "") {
-		return configTarget{}, config.Usage("is a variable of a script not set?", "an argument is empty")
+		return configTarget{}, config.Usage("is a shell variable unset?", "an argument is empty")
 	}
 	broker := metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER
 	switch {
 	case args[0] == "cluster":
 		return configTarget{kind: broker, rest: args[1:]}, nil
 	case len(args) < 2:
-		return configTarget{}, config.Usage(usage, "which %s?", args[0])
+		return configTarget{}, config.Usage(usage, "missing name or id after %s", args[0])
 	case args[0] == "topic":
 		return configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[1], rest: args[2:]}, nil
 	case args[0] == "broker":
@@ -56,7 +56,7 @@ func parseTarget(args []string) (configTarget, error) {
 		}
 		return configTarget{kind: broker, name: args[1], rest: args[2:]}, nil
 	}
-	return configTarget{}, config.Usage(usage, "there are no configs of %q", args[0])
+	return configTarget{}, config.Usage(usage, "unknown resource type %q", args[0])
 }
 
 func (t configTarget) String() string {
@@ -78,7 +78,7 @@ type configValue struct {
 
 func configGet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "get topic NAME|broker ID|cluster [KEY...]", Short: "Show the configs in force, and where each comes from",
+		Use: "get topic NAME|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a broker or the cluster",
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := parseTarget(args)
 			return err
@@ -112,7 +112,7 @@ func configGet() *cobra.Command {
 	return f.asOfFlag(cmd)
 }
 
-// lookup tells whether a resource of the kind can have the key.
+// lookup reports whether the key is valid for this type of resource.
 func (t configTarget) lookup(key string) (known bool) {
 	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		_, known = topicconfig.Lookup(key)
@@ -122,7 +122,7 @@ func (t configTarget) lookup(key string) (known bool) {
 	return known
 }
 
-// unknownKey refuses a key that no such resource has.
+// unknownKey returns the usage error for an invalid key.
 func (t configTarget) unknownKey(key string) error {
 	refused := topicconfig.ValidateServer(key, "")
 	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
@@ -131,7 +131,7 @@ func (t configTarget) unknownKey(key string) error {
 	return config.Usage(t.keysFix(), "%s: %v", t, refused)
 }
 
-// keysFix is where the keys of the resource are shown.
+// keysFix suggests the command that lists the valid keys.
 func (t configTarget) keysFix() string {
 	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		return "`skiff config get topic NAME` shows the keys and their values"
@@ -139,8 +139,8 @@ func (t configTarget) keysFix() string {
 	return "`skiff config get broker ID` shows the keys and their values"
 }
 
-// checkUnset refuses keys that nothing can be taken away of: a slip of the pen would be told as done. A key that is set is taken
-// away, also if only an older version knew it.
+// checkUnset rejects unknown keys, because the controller would report a typo as a success. An unknown key that is
+// currently set, for example by an older version, is accepted.
 func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []string) error {
 	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
 	if len(unknown) == 0 {
@@ -158,7 +158,7 @@ func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []stri
 	return nil
 }
 
-// printConfigs prints the values that were asked for.
+// printConfigs prints the requested keys, or all keys if none were requested.
 func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []configValue) error {
 	for _, key := range target.rest {
 		if !target.lookup(key) && !slices.ContainsFunc(values, func(v configValue) bool { return v.Key == key }) {
@@ -177,7 +177,7 @@ func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []
 	return output.Print(cmd.OutOrStdout(), f.format, wanted, table)
 }
 
-// configAsOf shows what was set in the metadata at an earlier moment. What brokers had in their files then is in no history.
+// configAsOf prints the dynamic configs at the time of --as-of. The history does not record the brokers' files.
 func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	img, err := f.image(cmd)
 	if err != nil {
@@ -200,11 +200,11 @@ func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
 	if source == kmsg.ConfigSourceDynamicBrokerConfig {
 		values = append(values, inherited(img, own)...)
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "set in the metadata then; values from the files of brokers and defaults are not in the history")
+	fmt.Fprintln(cmd.ErrOrStderr(), "showing dynamic configs only; defaults and values from broker files are not in the history")
 	return f.printConfigs(cmd, target, values)
 }
 
-// inherited are the cluster's values of the keys that the broker has no value of its own for.
+// inherited returns the cluster-wide configs that the broker does not override.
 func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
 	var values []configValue
 	for _, c := range img.Configs(fsm.BrokerResource("")) {
@@ -215,7 +215,7 @@ func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
 	return values
 }
 
-// describe asks for the configs of one resource.
+// describe sends DescribeConfigs for the resource.
 func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.ResourceConfig, error) {
 	var answers kadm.ResourceConfigs
 	var err error
@@ -231,12 +231,12 @@ func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.Re
 		return kadm.ResourceConfig{}, err
 	}
 	if len(answers) != 1 {
-		return kadm.ResourceConfig{}, fmt.Errorf("%d answers for %s", len(answers), t)
+		return kadm.ResourceConfig{}, fmt.Errorf("got %d results for %s, want 1", len(answers), t)
 	}
 	return answers[0], nil
 }
 
-// describeBrokerConfigs asks the broker itself: nobody else knows what its file says.
+// describeBrokerConfigs queries the broker itself, because the result includes values from its local file.
 func describeBrokerConfigs(ctx context.Context, admin *kadm.Client, name string) (kadm.ResourceConfigs, error) {
 	id, err := parseBroker(name)
 	if err != nil {
@@ -247,21 +247,22 @@ func describeBrokerConfigs(ctx context.Context, admin *kadm.Client, name string)
 		return nil, err
 	}
 	if !slices.Contains(served.Brokers.NodeIDs(), id) {
-		return nil, config.Failed("`skiff broker list` shows those that are; `skiff config get cluster` shows what is set for all of them",
-			"broker %d is not up, and only it knows its configuration", id)
+		return nil, config.Failed("check `skiff broker list`; `skiff config get cluster` shows the cluster-wide values",
+			"broker %d is not up, so its configuration cannot be read", id)
 	}
 	return admin.DescribeBrokerConfigs(ctx, id)
 }
 
-// configChange is set or unset.
+// configChange returns the set or the unset command.
 func configChange(verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: verb + " topic NAME|broker ID|cluster " + what, Short: map[string]string{"set": "Set configs", "unset": "Take configs away, so that defaults are in force"}[verb],
+		Use:   verb + " topic NAME|broker ID|cluster " + what,
+		Short: map[string]string{"set": "Set configs of a topic, a broker or the cluster", "unset": "Reset configs of a topic, a broker or the cluster to their defaults"}[verb],
 		Args: func(cmd *cobra.Command, args []string) error {
 			target, err := parseTarget(args)
 			if err == nil && len(target.rest) == 0 {
-				err = config.Usage(cmd.CommandPath()+" --help", "%s what?", verb)
+				err = config.Usage(cmd.CommandPath()+" --help", "no keys to %s", verb)
 			}
 			if err == nil {
 				_, err = configChanges(verb, target.rest)
@@ -309,7 +310,7 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 	return changes, nil
 }
 
-// alterConfigs changes the configs of one resource.
+// alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
 func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
 	return mutation{verb: "change configs", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.AlterConfigsRequest{
@@ -333,14 +334,14 @@ func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mut
 	}}
 }
 
-// item is what became of the configs of the resource.
+// item converts the controller's result for the resource, and adds a next step to errors.
 func (t configTarget) item(err *controllerv1.Error) itemOutcome {
 	changed := item(t.String(), err)
 	switch {
 	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
 		changed.fix = t.keysFix()
 	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.kind != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && t.name != "":
-		changed.fix = "`skiff broker list` shows which brokers there are; `skiff config set cluster KEY=VALUE` is for all of them"
+		changed.fix = "`skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
 	}
 	return changed
 }

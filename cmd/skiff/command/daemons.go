@@ -7,7 +7,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
 )
 
-// daemons are the two kinds of process, as subcommands.
+// daemons returns quorumd and brokerd as subcommands.
 func daemons() []*cobra.Command {
 	return []*cobra.Command{quorumcmd.Command(), brokercmd.Command()}
 }

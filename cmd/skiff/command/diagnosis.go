@@ -10,20 +10,20 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// quorumVoter is a voter as the members of the quorum know it.
+// quorumVoter is an entry of the quorum's voter list.
 type quorumVoter struct {
 	ID        int32
 	Directory string
 	Address   string
 }
 
-// diagnosis is why a quorum is not healthy, and the next step. Both are empty for a healthy one.
+// diagnosis holds the cause of a problem and the next step. It is the zero value for a healthy quorum.
 type diagnosis struct{ cause, fix string }
 
-// restorePage is the page for an operator whose quorum has lost a majority of its disks.
+// restorePage is the runbook for lost quorum disks.
 const restorePage = "docs/restore.md"
 
-// diagnose finds out from the answers of all nodes what is wrong. The trouble of each single node is in the table already.
+// diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
 	if !slices.ContainsFunc(s.Nodes, nodeStatus.answers) {
 		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses"}
@@ -45,8 +45,8 @@ func addressesOf(nodes []nodeStatus) string {
 	return strings.Join(list, ", ")
 }
 
-// reference is the node whose configuration counts, nil if no initialised node answers: the active controller, or else a node of the
-// cluster and lineage that most nodes have.
+// reference returns the node to take the voter list from, or nil if no initialised node responded. It prefers the
+// active controller, then the cluster with the most nodes, then the newest metadata.
 func (s quorumStatus) reference() *nodeStatus {
 	var best *nodeStatus
 	fellows := func(n *nodeStatus) (count int) {
@@ -80,7 +80,7 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// beforeInit explains a quorum of which only empty nodes answer.
+// beforeInit diagnoses a quorum in which all responding nodes are empty.
 func (s quorumStatus) beforeInit() diagnosis {
 	var silent, voters []string
 	prepared := false
@@ -94,10 +94,10 @@ func (s quorumStatus) beforeInit() diagnosis {
 	}
 	switch {
 	case prepared:
-		return diagnosis{"an init or a restore was interrupted", "repeat the same `skiff quorum init` or `skiff snapshot restore`: it goes on where it stopped"}
+		return diagnosis{"an init or a restore was interrupted", "repeat the same `skiff quorum init` or `skiff snapshot restore`: it resumes where it stopped"}
 	case len(silent) > 0:
 		return diagnosis{
-			fmt.Sprintf("the nodes that answer are not initialised, and %s may have the metadata", strings.Join(silent, ", ")),
+			fmt.Sprintf("the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", ")),
 			fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), restorePage),
 		}
 	}
@@ -107,14 +107,14 @@ func (s quorumStatus) beforeInit() diagnosis {
 	}
 }
 
-// survey is what is known of each voter of a quorum.
+// survey classifies the voters of a quorum.
 type survey struct {
 	voters int
-	// serving voters answer with the disk that the quorum knows.
+	// serving are the voters that responded with the expected directory.
 	serving []nodeStatus
-	// lost are the voters whose disks are gone: the node answers, and is empty.
+	// lost are the voters that responded with an empty directory.
 	lost []int32
-	// remarks are what is wrong with single nodes, the most urgent first.
+	// remarks are the problems of individual nodes, most urgent first.
 	remarks []diagnosis
 	active  bool
 }
@@ -129,10 +129,10 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		switch {
 		case n.silent():
 			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d does not answer", v.ID),
-				fmt.Sprintf("start node %d (%s); if it ends again, its log says why", v.ID, orUnknownAddress(n.Address))})
+				fmt.Sprintf("start node %d (%s); if it exits again, check its log", v.ID, orUnknownAddress(n.Address))})
 		case n.Lineage == "" && n.Directory == v.Directory:
-			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not carried out the init or the restore", v.ID),
-				"repeat the same `skiff quorum init` or `skiff snapshot restore`: it goes on where it stopped"})
+			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not completed the init or the restore", v.ID),
+				"repeat the same `skiff quorum init` or `skiff snapshot restore`: it resumes where it stopped"})
 		case n.Lineage == "":
 			out.lost = append(out.lost, v.ID)
 			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
@@ -152,7 +152,7 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	return out
 }
 
-// standsFor returns the node that answers with the id of a voter, or one that does not answer.
+// nodeOf returns the status of the node with the voter's id, or a placeholder if no such node responded.
 func (s quorumStatus) standsFor(v quorumVoter) nodeStatus {
 	best := nodeStatus{ID: v.ID, Address: v.Address, State: unreachable}
 	for _, n := range s.Nodes {
@@ -165,26 +165,26 @@ func (s quorumStatus) standsFor(v quorumVoter) nodeStatus {
 
 func orUnknownAddress(address string) string {
 	if address == "" {
-		return "its address is not known"
+		return "address unknown"
 	}
 	return address
 }
 
-// misplaced explains a node that has the id of a voter and a disk of something else.
+// wrongDisk diagnoses a node that has a voter's id, but not that voter's data directory.
 func (n nodeStatus) misplaced(known *nodeStatus) diagnosis {
 	switch {
 	case n.Cluster != known.Cluster:
 		return diagnosis{fmt.Sprintf("node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster),
 			fmt.Sprintf("mount the volume of cluster %s on node %d, or correct the address", known.Cluster, n.ID)}
 	case n.Lineage != known.Lineage:
-		return diagnosis{fmt.Sprintf("node %d has the metadata of before a restore", n.ID),
-			fmt.Sprintf("start node %d with the directory that it has had since the restore", n.ID)}
+		return diagnosis{fmt.Sprintf("node %d has metadata from before a restore", n.ID),
+			fmt.Sprintf("start node %d with the directory that the restore was written to", n.ID)}
 	}
-	return diagnosis{fmt.Sprintf("node %d runs with another disk than the one that the quorum knows", n.ID),
+	return diagnosis{fmt.Sprintf("node %d is running with the wrong data directory", n.ID),
 		fmt.Sprintf("start node %d with its own directory", n.ID)}
 }
 
-// stranger explains a node that is no voter.
+// notAVoter diagnoses an address that does not belong to a voter.
 func (n nodeStatus) stranger(known *nodeStatus) diagnosis {
 	switch {
 	case n.silent():
@@ -192,16 +192,16 @@ func (n nodeStatus) stranger(known *nodeStatus) diagnosis {
 	case n.Lineage != "" && n.Cluster != known.Cluster:
 		return n.misplaced(known)
 	}
-	return diagnosis{fmt.Sprintf("node %d at %s is no voter", n.ID, n.Address), fmt.Sprintf("stop node %d: a voter cannot be added while the quorum runs", n.ID)}
+	return diagnosis{fmt.Sprintf("node %d at %s is not a voter", n.ID, n.Address), fmt.Sprintf("stop node %d: a voter cannot be added while the quorum runs", n.ID)}
 }
 
-// judge names the most important cause.
+// diagnose returns the most serious problem.
 func (v survey) judge() diagnosis {
 	need := v.voters/2 + 1
 	switch {
 	case v.voters-len(v.lost) < need:
 		return diagnosis{
-			fmt.Sprintf("%d of %d voters have lost their disks (%s): %d are needed, so the quorum cannot come back by itself", len(v.lost), v.voters, ids(v.lost), need),
+			fmt.Sprintf("%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself", len(v.lost), v.voters, ids(v.lost), need),
 			fmt.Sprintf("restore the metadata: follow %s, and keep the disks that are left", restorePage),
 		}
 	case len(v.serving) < need:
@@ -210,16 +210,16 @@ func (v survey) judge() diagnosis {
 		d.fix += "; if a majority of the disks is lost, follow " + restorePage
 		return d
 	case !v.active:
-		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if no node is elected, the column trouble says why"}}, v.remarks...))
+		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column"}}, v.remarks...))
 	}
 	d := joined(append(v.remarks, v.unwell()...))
 	if len(v.serving) == need && len(v.serving) < v.voters {
-		d.cause += "; the quorum goes on, and tolerates no further failure"
+		d.cause += "; the quorum still works, but one more failure will stop it"
 	}
 	return d
 }
 
-// unwell explains the voters that have their disk and do not serve as they should.
+// degraded diagnoses the voters that have the right directory, but are not healthy.
 func (v survey) unwell() []diagnosis {
 	var list []diagnosis
 	for _, n := range v.serving {
@@ -228,7 +228,7 @@ func (v survey) unwell() []diagnosis {
 			list = append(list, diagnosis{fmt.Sprintf("node %d cannot apply the metadata", n.ID),
 				fmt.Sprintf("start the newest version on node %d; `skiff log dump DIRECTORY` shows the entry", n.ID)})
 		case !n.Ready:
-			list = append(list, diagnosis{fmt.Sprintf("node %d does not serve yet", n.ID), "repeat the command in a few seconds; the column trouble says what it waits for"})
+			list = append(list, diagnosis{fmt.Sprintf("node %d is not ready yet", n.ID), "repeat the command in a few seconds; the TROUBLE column shows what the node is waiting for"})
 		case n.DiskLow:
 			list = append(list, diagnosis{fmt.Sprintf("the disk of node %d is nearly full", n.ID), fmt.Sprintf("free space on the disk of node %d, or delete topics", n.ID)})
 		}
@@ -236,7 +236,7 @@ func (v survey) unwell() []diagnosis {
 	return list
 }
 
-// joined puts several into one; a step that several have is said once.
+// joined merges diagnoses and drops duplicate fixes.
 func joined(list []diagnosis) diagnosis {
 	var causes, fixes []string
 	for _, d := range list {
@@ -248,8 +248,8 @@ func joined(list []diagnosis) diagnosis {
 	return diagnosis{strings.Join(causes, "; "), strings.Join(fixes, "; ")}
 }
 
-// unconfirmed reports whether the metadata was restored and users' changes are refused. The active controller knows; the others may be
-// a moment behind it.
+// unconfirmed reports whether a restore awaits confirmation. It prefers the active controller's view, because followers
+// may lag.
 func (s quorumStatus) unconfirmed() bool {
 	if i := slices.IndexFunc(s.Nodes, func(n nodeStatus) bool { return n.Active }); i >= 0 {
 		return s.Nodes[i].Unconfirmed
@@ -257,8 +257,7 @@ func (s quorumStatus) unconfirmed() bool {
 	return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Unconfirmed })
 }
 
-// shortTrouble is the trouble of a node for the table. That a peer cannot be reached is left out if the peer has a line of its own
-// that says so.
+// shortTrouble returns the TROUBLE cell of a node. It omits "peer unreachable" if that peer's own row shows the cause.
 func (s quorumStatus) shortTrouble(n nodeStatus) string {
 	if n.answers() && n.Lineage == "" {
 		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
@@ -277,7 +276,6 @@ func (s quorumStatus) shortTrouble(n nodeStatus) string {
 	return short
 }
 
-// votersOf returns the voters that a node knows.
 func votersOf(list []*quorumv1.Voter) []quorumVoter {
 	voters := make([]quorumVoter, 0, len(list))
 	for _, v := range list {

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// quorumOf makes the status of a quorum of n healthy nodes, the first of which is the active controller.
+// quorumOf returns the status of n healthy nodes. The first is the active controller.
 func quorumOf(n int) quorumStatus {
 	s := quorumStatus{ActiveID: 101}
 	var voters []quorumVoter
@@ -27,7 +27,7 @@ func quorumOf(n int) quorumStatus {
 	return s
 }
 
-// silence makes a node answer nothing.
+// silence makes a node unreachable.
 func (s *quorumStatus) silence(i int) {
 	s.Nodes[i] = nodeStatus{ID: s.Nodes[i].ID, Address: s.Nodes[i].Address, State: dead, Trouble: "connection refused"}
 	s.elect()
@@ -58,8 +58,8 @@ func (s *quorumStatus) elect() {
 	}
 }
 
-// TestDiagnosisOfEveryCombination of healthy, silent and emptied nodes in quorums of 1 to 5: the advice to restore is given if and only if
-// a majority of the disks is certainly lost, and every other step is possible.
+// TestDiagnosisOfEveryCombination tries all mixes of healthy, unreachable and wiped nodes in quorums of 1 to 5. A
+// restore must be advised exactly when a majority of the disks is known to be lost.
 func TestDiagnosisOfEveryCombination(t *testing.T) {
 	for n := 1; n <= 5; n++ {
 		combinations := 1
@@ -95,14 +95,14 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 	for want, said := range map[string]bool{
 		"restore the metadata":     healthy > 0 && n-empty < need,
 		"Replace a quorum node":    healthy > 0 && n-empty >= need && empty > 0,
-		"the quorum goes on":       healthy == need && healthy < n,
+		"the quorum still works":   healthy == need && healthy < n,
 		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
 		"may have the metadata":    healthy == 0 && silent > 0 && empty > 0,
 		"skiff quorum init":        healthy == 0 && silent == 0,
 		"no quorum node answers":   silent == n,
 	} {
 		if strings.Contains(d.cause+"\n"+d.fix, want) != said {
-			t.Errorf("%s: %q is said: %t, want %t: %+v", name, want, !said, said, d)
+			t.Errorf("%s: contains %q = %t, want %t: %+v", name, want, !said, said, d)
 		}
 	}
 	for _, node := range s.Nodes {
@@ -112,7 +112,7 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 	}
 }
 
-// TestDiagnosisNamesTheCause in all other states of a node.
+// TestDiagnosisNamesTheCause covers the remaining node states.
 func TestDiagnosisNamesTheCause(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(s *quorumStatus)
@@ -122,12 +122,12 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		"two of three disks are gone": {func(s *quorumStatus) { s.wipe(1); s.wipe(2) }, "2 of 3 voters have lost their disks (102,103)", "follow docs/restore.md"},
 		"another cluster": {func(s *quorumStatus) { s.Nodes[1].Cluster, s.Nodes[1].Directory = "Y", "other" },
 			"node 102 at c2:9093 belongs to cluster Y, the others to cluster X", "mount the volume of cluster X on node 102"},
-		"before a restore": {func(s *quorumStatus) { s.Nodes[1].Lineage = "0/w" }, "node 102 has the metadata of before a restore", "start node 102 with the directory"},
-		"another disk":     {func(s *quorumStatus) { s.Nodes[1].Directory = "copy" }, "node 102 runs with another disk", "start node 102 with its own directory"},
+		"before a restore": {func(s *quorumStatus) { s.Nodes[1].Lineage = "0/w" }, "node 102 has metadata from before a restore", "start node 102 with the directory"},
+		"another disk":     {func(s *quorumStatus) { s.Nodes[1].Directory = "copy" }, "node 102 is running with the wrong data directory", "start node 102 with its own directory"},
 		"an interrupted init": {func(s *quorumStatus) {
 			s.wipe(1)
 			s.Nodes[1].State, s.Nodes[1].Directory = preparedState, "disk1"
-		}, "node 102 has not carried out the init", "repeat the same `skiff quorum init`"},
+		}, "node 102 has not completed the init", "repeat the same `skiff quorum init`"},
 		"an init that has not begun to commit": {func(s *quorumStatus) {
 			for i := range s.Nodes {
 				s.wipe(i)
@@ -138,13 +138,13 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 			"the quorum is not initialised", "skiff quorum init --voters 101@c1:9093,102@c2:9093,103@c3:9093"},
 		"no leader": {func(s *quorumStatus) { s.ActiveID, s.Nodes[0].Active = -1, false }, "no controller is active", "repeat the command"},
 		"frozen":    {func(s *quorumStatus) { s.Nodes[2].Frozen, s.Nodes[2].Ready = true, false }, "node 103 cannot apply the metadata", "newest version"},
-		"behind":    {func(s *quorumStatus) { s.Nodes[2].Ready = false }, "node 103 does not serve yet", "repeat the command"},
+		"behind":    {func(s *quorumStatus) { s.Nodes[2].Ready = false }, "node 103 is not ready yet", "repeat the command"},
 		"full disk": {func(s *quorumStatus) { s.Nodes[2].DiskLow = true }, "the disk of node 103 is nearly full", "free space"},
 		"no voter": {func(s *quorumStatus) {
 			extra := s.Nodes[2]
 			extra.ID, extra.Address, extra.Directory = 104, "c4:9093", "disk4"
 			s.Nodes = append(s.Nodes, extra)
-		}, "node 104 at c4:9093 is no voter", "stop node 104"},
+		}, "node 104 at c4:9093 is not a voter", "stop node 104"},
 		"a wrong address": {func(s *quorumStatus) {
 			s.Nodes = append(s.Nodes, nodeStatus{ID: -1, Address: "typo:1", State: unreachable})
 		}, "nothing answers at typo:1", "correct the address"},
@@ -161,24 +161,24 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 	}
 }
 
-// TestUnconfirmedIsWhatTheActiveControllerSays: a follower may not have heard of the confirmation yet.
+// A follower may not have applied the confirmation yet, so the active controller's view wins.
 func TestUnconfirmedIsWhatTheActiveControllerSays(t *testing.T) {
 	s := quorumOf(3)
 	s.Nodes[1].Unconfirmed = true
 	if s.unconfirmed() {
-		t.Error("a follower that is behind counts")
+		t.Error("a lagging follower overrode the active controller")
 	}
 	s.Nodes[0].Unconfirmed = true
 	if !s.unconfirmed() {
-		t.Error("the active controller does not count")
+		t.Error("the active controller was ignored")
 	}
 	s.ActiveID, s.Nodes[0].Active, s.Nodes[0].Unconfirmed = -1, false, false
 	if !s.unconfirmed() {
-		t.Error("without a controller nobody counts")
+		t.Error("followers were ignored although no controller is active")
 	}
 }
 
-// TestTroubleIsSaidOnce: what a line of the table says is not repeated in another one or in the error.
+// An error in one row is not repeated in other rows or in the diagnosis.
 func TestTroubleIsSaidOnce(t *testing.T) {
 	s := quorumOf(3)
 	s.silence(1)

@@ -11,23 +11,23 @@ import (
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
 
-// stored is the metadata that a data directory holds.
+// diskMetadata is the metadata read from a data directory.
 type stored struct {
-	// source words where it comes from.
+	// source describes the directory for the output.
 	source string
-	// image holds everything, committed what is certainly decided.
+	// image includes all entries on disk. committed includes only the entries known to be committed.
 	image, committed *fsm.Image
-	// unknown is the number of entries beyond committed.
+	// unknown is the number of entries that may or may not be committed.
 	unknown int
-	// trouble is why the rest of the directory could not be read; nil when all of it was.
+	// trouble is the error that stopped reading early, or nil.
 	trouble error
 }
 
-// readDirectory reads the metadata from the data directory of a quorum node, which must be stopped, or of a broker, which need
-// not be. Nothing is changed there.
+// readDirectory reads the metadata in a data directory without modifying it. A quorum node must be stopped; a broker
+// may be running.
 func readDirectory(dir string) (*stored, error) {
 	if !isDirectory(dir) {
-		return nil, config.Usage("name the data directory of a quorum node or of a broker", "%s is no directory", dir)
+		return nil, config.Usage("pass the data directory of a quorum node or a broker", "%s is not a directory", dir)
 	}
 	if isDirectory(filepath.Join(dir, "raft")) {
 		return readQuorumDirectory(dir)
@@ -39,11 +39,11 @@ func readDirectory(dir string) (*stored, error) {
 		}
 		img, trouble, err := metadata.ReadImage(filepath.Join(dir, sub))
 		if err != nil {
-			return nil, config.Failed("name the data directory of another node", "%s: %v", dir, err)
+			return nil, config.Failed("try the data directory of another node", "%s: %v", dir, err)
 		}
 		return &stored{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
 	}
-	return nil, config.Failed("name the data directory of a quorum node or of a broker", "%s holds neither a raft store nor a metadata log", dir)
+	return nil, config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
 }
 
 func readQuorumDirectory(dir string) (*stored, error) {
@@ -51,11 +51,11 @@ func readQuorumDirectory(dir string) (*stored, error) {
 	switch {
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
 		return nil, &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("a node runs in %s: %v", dir, err), Err: err,
+			Code: config.ExitFailed, Cause: fmt.Sprintf("a running node is using %s: %v", dir, err), Err: err,
 			Fix: "save from the live node (skiff snapshot save FILE --from HOST:PORT), or stop it first",
 		}
 	case err != nil:
-		return nil, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "name the data directory of another node", Err: err}
+		return nil, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "try the data directory of another node", Err: err}
 	}
 	return &stored{
 		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),

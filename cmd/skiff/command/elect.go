@@ -11,14 +11,18 @@ func electCommand() *cobra.Command {
 	var awaiting, preferred, unclean, now, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "elect --preferred|--unclean|--awaiting [TOPIC-PARTITION...]",
-		Short: "Elect leaders of partitions",
+		Short: "Elect partition leaders",
 		Args:  partitionNames,
-		Long: `With --preferred it gives partitions back to their first replicas, where those are in the ISR. With --unclean it elects, for partitions that
-have no leader, whatever replica is up: what that one does not have is lost, also what was acknowledged. Without names both are for all partitions.
+		Long: `Elect leaders for the named partitions, or for all partitions if none are named.
 
-With --awaiting it elects, after a restore, leaders of partitions that wait for the inventories of their replicas, with the reports
-there are: of the replicas that have reported the one with the most is elected, and what a missing replica has beyond it is lost.
-Without names it is for all partitions that wait. Before recovery.election.wait.ms is over it is refused unless --now is given.`,
+--preferred moves leadership to the first replica of each partition, if that replica is in sync.
+
+--unclean elects the live replica with the longest log if a partition has no leader. Records that
+this replica lacks are lost, including acknowledged ones.
+
+--awaiting is for partitions that wait for a missing broker after a restore. It elects the replica
+with the most complete log among those that have reported. Records that only the missing broker has
+are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 		Example: "  skiff elect --preferred\n  skiff elect --unclean --dry-run orders-0\n  skiff quorum awaiting\n  skiff elect --awaiting --dry-run\n  skiff elect --awaiting --now orders-0",
 	}
 	f := addFinder(cmd)
@@ -31,13 +35,13 @@ Without names it is for all partitions that wait. Before recovery.election.wait.
 		case unclean && !awaiting && !preferred && !now:
 			return f.elect(cmd, controllerv1.ElectionType_ELECTION_TYPE_UNCLEAN, names, dryRun)
 		}
-		return config.Usage("use one of --preferred, --unclean and --awaiting; --now goes with --awaiting", "which kind of election?")
+		return config.Usage("pass exactly one of --preferred, --unclean and --awaiting; --now requires --awaiting", "missing or conflicting election type")
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&preferred, "preferred", false, "elect the first replicas, where they are in the ISR")
-	flags.BoolVar(&unclean, "unclean", false, "elect any replica that is up, where there is no leader, at the cost of records")
-	flags.BoolVar(&awaiting, "awaiting", false, "elect in partitions that await inventories after a restore")
-	flags.BoolVar(&now, "now", false, "with --awaiting: do not wait any longer for brokers that have not reported")
-	flags.BoolVar(&dryRun, "dry-run", false, "say what would be elected; change nothing")
+	flags.BoolVar(&preferred, "preferred", false, "elect the first replica of each partition, if it is in sync")
+	flags.BoolVar(&unclean, "unclean", false, "where there is no leader, elect the live replica with the longest log; may lose records")
+	flags.BoolVar(&awaiting, "awaiting", false, "after a restore, elect leaders without the missing brokers; may lose records")
+	flags.BoolVar(&now, "now", false, "with --awaiting: do not wait for recovery.election.wait.ms to pass")
+	flags.BoolVar(&dryRun, "dry-run", false, "show the result of the elections without changing anything")
 	return cmd
 }

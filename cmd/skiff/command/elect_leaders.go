@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// elect holds preferred or unclean elections.
+// elect requests preferred or unclean elections.
 func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names []string, dryRun bool) error {
 	var partitions []*controllerv1.TopicPartition
 	for _, name := range names {

@@ -15,34 +15,34 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// storyEvents is how many events of a subject an explanation looks at.
+// storyEvents is the number of recent history events that an explanation considers.
 const storyEvents = 20
 
-// fencingEvents is how many registrations and fencings of brokers it looks at.
+// fencingEvents is the number of broker events that are searched for the reason of a fencing.
 const fencingEvents = 5000
 
 func explainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain TOPIC[-PARTITION] | broker ID",
-		Short: "Say why something is as it is, and what would change it",
-		Long: `Says why a partition has the leader and the ISR that it has, why a broker is fenced, or why a topic cannot be created, from the
-metadata and from the quorum's history, and what must happen before that changes.
+		Short: "Explain the state of a topic, partition or broker, and how to fix it",
+		Long: `Explain why a partition has its current leader and ISR, why a broker is fenced, or why a topic
+cannot be created. The output also shows what must happen for that state to change.
 
-The exit code is 10 when what is explained is not healthy.`,
+Exits with 10 if the topic, partition or broker is unhealthy.`,
 		Example: "  skiff explain orders-3\n  skiff explain broker 2\n  skiff explain orders --partitions 6 --replication-factor 3\n  skiff explain orders-3 --as-of 15m",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return config.Usage("write TOPIC, TOPIC-PARTITION or broker ID", "explain what?")
+				return config.Usage("specify TOPIC, TOPIC-PARTITION or broker ID", "missing argument")
 			}
-			_, err := historyRequest(args, "", "") // the same subjects
+			_, err := historyRequest(args, "", "") // explain accepts the same arguments as history
 			return err
 		},
 	}
 	f := addFinder(cmd)
 	f.asOfFlag(cmd)
 	wanted := topicWish{partitions: -1, replicas: -1}
-	cmd.Flags().Int32Var(&wanted.partitions, "partitions", wanted.partitions, "of a topic that shall be created")
-	cmd.Flags().Int16Var(&wanted.replicas, "replication-factor", wanted.replicas, "of a topic that shall be created")
+	cmd.Flags().Int32Var(&wanted.partitions, "partitions", wanted.partitions, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
+	cmd.Flags().Int16Var(&wanted.replicas, "replication-factor", wanted.replicas, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, cancel := f.within(cmd)
 		defer cancel()
@@ -55,7 +55,7 @@ The exit code is 10 when what is explained is not healthy.`,
 	return cmd
 }
 
-// topicWish is a topic that somebody wants to create.
+// newTopicSize is the size with which explain validates the creation of a missing topic.
 type topicWish struct {
 	partitions int32
 	replicas   int16
@@ -86,7 +86,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted topicWish) (
 	}
 	t, ok := img.TopicByName(topic)
 	if !ok && topic == "broker" && partition != nil {
-		return nil, config.Usage(fmt.Sprintf("skiff explain broker %d", *partition), "there is no topic broker")
+		return nil, config.Usage(fmt.Sprintf("skiff explain broker %d", *partition), "there is no topic named \"broker\"")
 	}
 	if !ok {
 		e, err := f.explainMissing(ctx, img, topic, wanted)
@@ -95,7 +95,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted topicWish) (
 	return f.explainTopic(ctx, img, t, partition)
 }
 
-// explainTopic explains one partition, or all.
+// explainTopic explains one partition, or all of them if partition is nil.
 func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic, partition *int32) ([]explain.Explanation, error) {
 	facts := explain.Facts{Image: img}
 	if img.NumLeaderless() > 0 {
@@ -118,12 +118,11 @@ func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic,
 		}
 	}
 	if len(list) == 0 {
-		return nil, config.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions and no %d", t.Name(), t.NumPartitions(), *partition)
+		return nil, config.Failed("skiff topic describe "+t.Name(), "topic %s has %d partitions; partition %d does not exist", t.Name(), t.NumPartitions(), *partition)
 	}
 	return list, nil
 }
 
-// absent are the brokers that are fenced.
 func absent(img *fsm.Image) []int32 {
 	var ids []int32
 	for b := range img.Brokers() {
@@ -134,7 +133,7 @@ func absent(img *fsm.Image) []int32 {
 	return ids
 }
 
-// fencings are the events of brokers' registrations, told in one walk through the history.
+// fencings returns the registration and fencing events of the brokers, using a single history request.
 func (f *finder) fencings(ctx context.Context, img *fsm.Image, ids []int32) ([]*quorumv1.HistoryEvent, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -143,13 +142,13 @@ func (f *finder) fencings(ctx context.Context, img *fsm.Image, ids []int32) ([]*
 	return story.events, err
 }
 
-// upTo ends a request where the image ends.
+// upTo limits a history request to the events that the image includes.
 func (f *finder) upTo(img *fsm.Image, req *quorumv1.HistoryRequest) *quorumv1.HistoryRequest {
 	req.Until = &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: img.AppliedOffset()}}
 	return req
 }
 
-// explainMissing says what became of a topic, and whether it could be created now.
+// explainMissing shows the history of a topic that does not exist, and whether it could be created now.
 func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic string, wanted topicWish) (explain.Explanation, error) {
 	e := explain.Explanation{Subject: topic, State: "does not exist", Because: []string{}, Needs: []string{}}
 	story, err := f.history(ctx, f.upTo(img, &quorumv1.HistoryRequest{Topic: topic, Newest: storyEvents}))
@@ -163,9 +162,9 @@ func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic strin
 	return e, f.kafkaWith(ctx, func(ctx context.Context, admin *kadm.Client) error {
 		groups, err := admin.ListGroups(ctx)
 		if _, ok := groups[topic]; ok {
-			e.Needs = append(e.Needs, "there is a consumer group of that name: skiff group describe "+topic)
+			e.Needs = append(e.Needs, "a consumer group has this name: skiff group describe "+topic)
 		} else if err != nil {
-			e.Needs = append(e.Needs, "whether there is a consumer group of that name is not known, as not every broker answers: skiff group list")
+			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
 		}
 		answers, err := admin.ValidateCreateTopics(ctx, wanted.partitions, wanted.replicas, nil, topic)
 		if err != nil {
@@ -176,13 +175,13 @@ func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic strin
 				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
 				continue
 			}
-			e.Because = append(e.Because, fmt.Sprintf("creating it is refused: %v: %s", a.Err, a.ErrMessage))
+			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %v: %s", a.Err, a.ErrMessage))
 		}
 		return nil
 	})
 }
 
-// printExplanations prints them; what is not healthy makes the exit code 10.
+// printExplanations prints the list, and returns exit code 10 if any subject is unhealthy.
 func printExplanations(cmd *cobra.Command, format output.Format, list []explain.Explanation) error {
 	var table output.Rows
 	unhealthy := ""
@@ -191,7 +190,7 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 		for _, part := range []struct {
 			name  string
 			lines []string
-		}{{"because", e.Because}, {"needs", e.Needs}, {"story", e.Story}} {
+		}{{"because", e.Because}, {"needs", e.Needs}, {"history", e.Story}} {
 			for _, line := range part.lines {
 				table.Add("  "+part.name, line)
 			}
@@ -204,7 +203,7 @@ func printExplanations(cmd *cobra.Command, format output.Format, list []explain.
 		return err
 	}
 	if unhealthy != "" {
-		return &config.ExitError{Code: config.ExitUnhealthy, Cause: unhealthy + " is not as it should be"}
+		return &config.ExitError{Code: config.ExitUnhealthy, Cause: unhealthy + " is unhealthy"}
 	}
 	return nil
 }

@@ -15,11 +15,11 @@ import (
 )
 
 func featureCommand() *cobra.Command {
-	cmd := group("feature", "Look at the levels of features, and change them")
+	cmd := group("feature", "List, upgrade and downgrade feature levels")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.featureList()),
-		f.featureUpdate("upgrade", "Raise levels, if every broker and quorum node supports them", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE),
-		f.featureUpdate("downgrade", "Lower levels, while nothing depends on the higher ones", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE))
+		f.featureUpdate("upgrade", "Raise feature levels; all brokers and quorum nodes must support them", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE),
+		f.featureUpdate("downgrade", "Lower feature levels, if nothing depends on the current level", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE))
 	return cmd
 }
 
@@ -34,18 +34,18 @@ type listedFeature struct {
 
 func (f *finder) featureList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the features with their levels, and the levels that all processes support", Args: none,
+		Use: "list", Short: "List features with their current and supported levels", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			img, err := f.image(cmd)
 			if err != nil {
 				return err
 			}
 			list := []listedFeature{}
-			table := output.Rows{Head: []string{"feature", "level", "supported from", "to"}}
+			table := output.Rows{Head: []string{"feature", "level", "min supported", "max supported"}}
 			for _, feature := range fsm.Supported() {
 				l := listedFeature{Name: feature.Name, Level: img.FeatureLevel(feature.Name), Min: feature.Min, Max: feature.Max}
 				if feature.Name == fsm.FeatureVersion {
-					l.Level = max(1, l.Level) // it is at 1 without a record
+					l.Level = max(1, l.Level) // level 1 is implicit and has no record
 				}
 				l.narrow(img)
 				list = append(list, l)
@@ -56,7 +56,7 @@ func (f *finder) featureList() *cobra.Command {
 	}
 }
 
-// narrow leaves the levels that every registered process supports.
+// narrow reduces the range to the levels that every registered process supports.
 func (l *listedFeature) narrow(img *fsm.Image) {
 	take := func(features []fsm.Feature) {
 		for _, f := range features {
@@ -88,7 +88,7 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 				name, text, _ := strings.Cut(arg, "=")
 				level, err := strconv.ParseInt(text, 10, 16)
 				if err != nil {
-					return config.Usage("write NAME=LEVEL; skiff feature list shows them", "%q is not NAME=LEVEL", arg)
+					return config.Usage("use NAME=LEVEL; `skiff feature list` shows the features", "%q is not NAME=LEVEL", arg)
 				}
 				updates = append(updates, &controllerv1.FeatureUpdate{Name: name, Level: int32(level), Type: kind})
 			}

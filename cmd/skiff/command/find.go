@@ -18,8 +18,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// finder finds the cluster that a command is about. The first of these that is given decides: --bootstrap-server and --controllers,
-// --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and the directory skiff-data.
+// finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
+// --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data.
 type finder struct {
 	bootstrap   []string
 	controllers []string
@@ -28,29 +28,29 @@ type finder struct {
 	config      string
 	timeout     time.Duration
 	format      output.Format
-	asOf        string // the moment that a reading command looks at; empty for now
+	asOf        string // value of --as-of; empty means now
 	stderr      io.Writer
 }
 
-// errNoCluster is returned when nothing says which cluster is meant.
-var errNoCluster = config.Usage("name it with --controllers (or SKIFF_CONTROLLERS), --bootstrap-server, --data (or SKIFF_DATA) or --config", "no cluster is named, and there is none in %s", dataDefault())
+// errNoCluster is returned when no flag, variable or default directory identifies a cluster.
+var errNoCluster = config.Usage("pass --controllers (or set SKIFF_CONTROLLERS), --bootstrap-server, --data (or set SKIFF_DATA) or --config", "no cluster was specified, and %s contains no local cluster", dataDefault())
 
-// addFinder adds the flags that name a cluster to a group of commands.
+// addFinder adds the shared flags to a command and its subcommands.
 func addFinder(cmd *cobra.Command) *finder {
 	f := &finder{format: output.Table, stderr: io.Discard}
 	flags := cmd.PersistentFlags()
-	flags.StringSliceVar(&f.bootstrap, "bootstrap-server", nil, "brokers, `host:port,...`")
-	flags.StringSliceVar(&f.controllers, "controllers", nil, "quorum nodes, `host:port,...` (SKIFF_CONTROLLERS)")
-	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a cluster of `skiff up` (SKIFF_DATA)")
-	flags.StringVarP(&f.config, "config", "c", "", "configuration `FILE` of a node, for its bootstrap servers")
+	flags.StringSliceVar(&f.bootstrap, "bootstrap-server", nil, "addresses of brokers, as `host:port,...`")
+	flags.StringSliceVar(&f.controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
+	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
+	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
 	f.timeout = 10 * time.Second
-	flags.Var((*patience)(&f.timeout), "timeout", "longest time for the whole command")
-	flags.VarP(&f.format, "output", "o", "format of the result")
+	flags.Var((*patience)(&f.timeout), "timeout", "time limit for the whole command")
+	flags.VarP(&f.format, "output", "o", "output format")
 	f.dataFlag = func() bool { return flags.Changed("data") }
 	return f
 }
 
-// addresses are where a cluster is reached; either list may be empty.
+// addresses holds the endpoints of a cluster. Either list may be empty.
 type addresses struct{ brokers, controllers []string }
 
 // find returns the addresses of the cluster.
@@ -72,21 +72,21 @@ func (f *finder) find() (addresses, error) {
 		return addresses{}, errNoCluster
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		return addresses{}, config.Usage("start one with `skiff up --data DIRECTORY`, or name another directory", "there is no cluster in %s", f.data)
+		return addresses{}, config.Usage("start one with `skiff up --data DIRECTORY`, or pass another directory", "there is no cluster in %s", f.data)
 	}
 	return addresses{}, err
 }
 
-// knownControllers returns the addresses of quorum nodes that were named or found; none if there are none.
+// knownControllers returns the quorum's addresses, or nil if no cluster can be found.
 func (f *finder) knownControllers() []string {
 	found, err := f.find()
 	if err != nil {
-		return nil // the command does not need them
+		return nil // the addresses are optional for the caller
 	}
 	return found.controllers
 }
 
-// fromConfig takes the quorum's addresses from a node's file. The file is of either role, so only this one key is judged.
+// fromConfig reads the quorum's addresses from a node's configuration file. It tries both roles.
 func (f *finder) fromConfig() (addresses, error) {
 	var first error
 	for _, role := range []config.Role{config.RoleBroker, config.RoleQuorum} {
@@ -103,20 +103,20 @@ func (f *finder) fromConfig() (addresses, error) {
 	return addresses{}, first
 }
 
-// within bounds a command by --timeout.
+// withTimeout returns the command's context, limited by --timeout.
 func (f *finder) within(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	f.stderr = cmd.ErrOrStderr()
 	return context.WithTimeout(cmd.Context(), f.timeout)
 }
 
-// quorum returns a client of the quorum and the addresses it starts from.
+// quorum returns a quorum client and its bootstrap addresses.
 func (f *finder) quorum() (*client.Client, []string, error) {
 	found, err := f.find()
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(found.controllers) == 0 {
-		return nil, nil, config.Usage("name the quorum with --controllers", "this command asks the quorum, and only brokers are named")
+		return nil, nil, config.Usage("pass --controllers", "this command needs the quorum's addresses, but only brokers were specified")
 	}
 	c, err := client.New(client.Config{Controllers: found.controllers})
 	if err != nil {
@@ -125,7 +125,7 @@ func (f *finder) quorum() (*client.Client, []string, error) {
 	return c, found.controllers, nil
 }
 
-// brokers returns bootstrap servers: those that were named, or else those that the quorum knows.
+// brokers returns the bootstrap servers. If none were specified, it gets the live brokers from the quorum.
 func (f *finder) brokers(ctx context.Context) ([]string, error) {
 	found, err := f.find()
 	if err != nil {
@@ -150,12 +150,12 @@ func (f *finder) brokers(ctx context.Context) ([]string, error) {
 		}
 	}
 	if len(servers) == 0 {
-		return nil, config.Failed("start a broker first", "the quorum at %s knows no live broker", strings.Join(controllers, ", "))
+		return nil, config.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(controllers, ", "))
 	}
 	return slices.Clip(servers), nil
 }
 
-// refusedBy words an error of the quorum's client.
+// quorumError converts an error of the quorum client to an exit error, with a next step if one is known.
 func refusedBy(what string, err error) error {
 	var exit *config.ExitError
 	if errors.As(err, &exit) {

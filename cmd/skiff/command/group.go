@@ -13,9 +13,9 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// consumersCommand is about consumer groups. Like that of topics it speaks Kafka's own protocol.
+// groupCommand manages consumer groups over the Kafka protocol.
 func consumersCommand() *cobra.Command {
-	cmd := group("group", "Look at consumer groups and how far they are, reset their offsets, and delete them")
+	cmd := group("group", "List, describe, reset and delete consumer groups")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.groupList(), f.groupDescribe(), f.groupReset(), f.groupDelete())
 	return cmd
@@ -34,7 +34,7 @@ type listedGroup struct {
 
 func (f *finder) groupList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List groups", Args: none,
+		Use: "list", Short: "List consumer groups", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
 				groups, err := admin.ListGroups(ctx)
@@ -63,7 +63,7 @@ type describedGroup struct {
 	Offsets     []describedOffset `json:"offsets"`
 }
 
-// describedMember is a member, with or without partitions.
+// describedMember is a group member. It may have no partitions assigned.
 type describedMember struct {
 	ID       string  `json:"id"`
 	Instance *string `json:"instance_id"`
@@ -71,8 +71,8 @@ type describedMember struct {
 	Host     string  `json:"host"`
 }
 
-// describedOffset is how far the group is in a partition: Committed is null before the first commit, Member while nobody has it, and End
-// and Lag where nobody can tell, because the partition has no leader or does not exist.
+// describedOffset is a group's position in one partition. Committed is nil before the first commit, and Member is nil
+// if the partition is unassigned. End and Lag are nil if the partition is offline or deleted.
 type describedOffset struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
@@ -84,7 +84,7 @@ type describedOffset struct {
 
 func (f *finder) groupDescribe() *cobra.Command {
 	return &cobra.Command{
-		Use: "describe GROUP...", Short: "Show members, what they have, committed offsets and how much is left to read", Args: some,
+		Use: "describe GROUP...", Short: "Show a group's members, their partitions, committed offsets and lag", Args: some,
 		Example: "  skiff group describe readers",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
@@ -111,7 +111,7 @@ func (f *finder) groupDescribe() *cobra.Command {
 	}
 }
 
-// firstError is the first error that there is.
+// firstError returns the first non-nil error.
 func firstError(errs ...error) error {
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 		return errs[i]
@@ -146,7 +146,7 @@ func describeGroup(lag kadm.DescribedGroupLag) describedGroup {
 	return g
 }
 
-// known is an offset, or a dash where there is none.
+// offsetText formats an offset, and nil as "-".
 func known(offset *int64) string {
 	if offset == nil {
 		return "-"
@@ -154,7 +154,7 @@ func known(offset *int64) string {
 	return fmt.Sprint(*offset)
 }
 
-// tabulate adds a row for each partition, and one for each member without any.
+// tabulate adds a row for each partition, and one for each member that has no partitions.
 func (g describedGroup) tabulate(table *output.Rows) {
 	hosts, busy := map[string]string{}, map[string]bool{}
 	for _, m := range g.Members {
@@ -181,7 +181,7 @@ func (g describedGroup) tabulate(table *output.Rows) {
 func (f *finder) groupDelete() *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "delete GROUP...", Short: "Delete groups without members, and their committed offsets", Args: some,
+		Use: "delete GROUP...", Short: "Delete inactive groups and their committed offsets", Args: some,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if !yes && !dryRun {
 				if err := confirm(cmd, fmt.Sprintf("delete %s with all committed offsets?", strings.Join(names, ", "))); err != nil {
@@ -210,11 +210,11 @@ func (f *finder) groupDelete() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask; without a terminal nobody is asked")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// deleteGroup deletes a group, or only says whether it could be.
+// deleteGroup deletes a group. A dry run only checks that the group exists and is empty.
 func deleteGroup(ctx context.Context, admin *groupAdmin, name string, dryRun bool) error {
 	if err := admin.withoutMembers(ctx, name); err != nil || dryRun {
 		return err

@@ -16,14 +16,14 @@ import (
 	groups "github.com/skiffmq/skiff/brokerd/group"
 )
 
-// groupAdmin asks the coordinators of groups.
+// groupAdmin sends requests to group coordinators.
 type groupAdmin struct {
 	*kadm.Client
 	f  *finder
 	cl *kgo.Client
 }
 
-// ofGroups runs do with a client that asks about groups.
+// withGroupAdmin calls do with a groupAdmin, within --timeout.
 func (f *finder) ofGroups(cmd *cobra.Command, do func(context.Context, *groupAdmin) error) error {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -34,8 +34,8 @@ func (f *finder) ofGroups(cmd *cobra.Command, do func(context.Context, *groupAdm
 	})
 }
 
-// DescribeGroups tells of the groups that there are; the others have the error GROUP_ID_NOT_FOUND. No coordinator is looked for as long
-// as no group was ever there: that alone would create the topic of their offsets.
+// DescribeGroups describes groups, and reports missing ones as GROUP_ID_NOT_FOUND. If __consumer_offsets does not
+// exist, it skips the request, because FindCoordinator would create that topic.
 func (a *groupAdmin) DescribeGroups(ctx context.Context, names ...string) (kadm.DescribedGroups, error) {
 	described := kadm.DescribedGroups{}
 	there, err := a.anyGroup(ctx)
@@ -56,21 +56,21 @@ func (a *groupAdmin) DescribeGroups(ctx context.Context, names ...string) (kadm.
 	return described, nil
 }
 
-// anyGroup tells whether the cluster has the topic of groups' offsets. A broker that is behind may not know it yet.
+// hasOffsetsTopic reports whether __consumer_offsets exists. Before it returns false, it lets lagging brokers catch up.
 func (a *groupAdmin) anyGroup(ctx context.Context) (bool, error) {
 	topics, err := a.ListTopicsWithInternal(ctx, groups.OffsetsTopic)
 	if err != nil || topics.Has(groups.OffsetsTopic) {
 		return err == nil, err
 	}
 	if behind := a.f.awaitBrokers(ctx, a.cl); behind != nil {
-		fmt.Fprintln(a.f.stderr, "warning: this may be old:", behind)
+		fmt.Fprintln(a.f.stderr, "warning: the result may be stale:", behind)
 	}
 	topics, err = a.ListTopicsWithInternal(ctx, groups.OffsetsTopic)
 	return topics.Has(groups.OffsetsTopic), err
 }
 
-// reach repeats a request as long as a broker cannot be connected to. A client looks for a coordinator at one broker only, which may be
-// down, and then keeps to the one that it has found, which may be down too and be replaced: so each time a new client asks.
+// retryDial retries a request while it fails to connect. Each retry uses a new client, because franz-go queries only
+// one broker for the coordinator and caches the result. Either broker may be down.
 func (a *groupAdmin) reach(ctx context.Context, ask func() error) error {
 	ticker := time.NewTicker(presentPoll)
 	defer ticker.Stop()
@@ -94,7 +94,7 @@ func (a *groupAdmin) reach(ctx context.Context, ask func() error) error {
 	}
 }
 
-// lags tells of groups and how much they have left to read.
+// lags returns the members, offsets and lag of the groups.
 func (a *groupAdmin) lags(ctx context.Context, names []string) (kadm.DescribedGroupLags, error) {
 	described, err := a.DescribeGroups(ctx, names...)
 	if err != nil {
@@ -110,14 +110,14 @@ func (a *groupAdmin) lags(ctx context.Context, names []string) (kadm.DescribedGr
 		there = append(there, g.Group)
 	}
 	if len(there) == 0 {
-		return lags, nil // the client would take none for all
+		return lags, nil // kadm treats an empty list as "all groups"
 	}
 	found, err := a.Lag(ctx, there...)
 	maps.Copy(lags, found)
 	return lags, err
 }
 
-// withoutMembers returns an error unless there is such a group and nobody is in it.
+// checkEmpty returns an error unless the group exists and has no members.
 func (a *groupAdmin) withoutMembers(ctx context.Context, name string) error {
 	described, err := a.DescribeGroups(ctx, name)
 	g := described[name]

@@ -16,14 +16,14 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// resetTarget says where a group is to go on: exactly one of its fields is set.
+// resetTarget is the position to reset a group to. Exactly one field is set.
 type resetTarget struct {
 	earliest, latest bool
-	offset           int64 // -1 for not given
+	offset           int64 // -1 if unset
 	time             string
 }
 
-// check refuses none and several.
+// check verifies that exactly one valid target is set.
 func (r resetTarget) check() error {
 	given := 0
 	for _, is := range []bool{r.earliest, r.latest, r.offset >= 0, r.time != ""} {
@@ -34,9 +34,9 @@ func (r resetTarget) check() error {
 	const ways = "--to-earliest, --to-latest, --to-offset N and --to-time TIME"
 	switch {
 	case given == 0:
-		return config.Usage("write one of "+ways, "where to?")
+		return config.Usage("pass one of "+ways, "missing reset target")
 	case given > 1:
-		return config.Usage("choose one of "+ways, "a group can go to one place only, and %d are given", given)
+		return config.Usage("choose one of "+ways, "want one reset target, got %d", given)
 	}
 	if r.time != "" {
 		_, err := pastTime(r.time, time.Now())
@@ -45,7 +45,7 @@ func (r resetTarget) check() error {
 	return nil
 }
 
-// pastTime reads a time, or a duration before now.
+// pastTime parses an RFC 3339 time, or a duration that is subtracted from now.
 func pastTime(text string, now time.Time) (time.Time, error) {
 	if d, err := time.ParseDuration(text); err == nil && d >= 0 {
 		return now.Add(-d), nil
@@ -53,10 +53,10 @@ func pastTime(text string, now time.Time) (time.Time, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return t, nil
 	}
-	return time.Time{}, config.Usage("write a time (2026-01-31T15:04:05Z) or a duration before now (15m)", "%q is no time", text)
+	return time.Time{}, config.Usage("use a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "invalid time %q", text)
 }
 
-// movedOffset is one partition in the output of reset. Before is null where nothing was committed.
+// movedOffset is one partition in the output of reset. Before is nil if the group had no committed offset.
 type movedOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -69,9 +69,11 @@ func (f *finder) groupReset() *cobra.Command {
 	dryRun, create := false, false
 	cmd := &cobra.Command{
 		Use: "reset GROUP [TOPIC[-PARTITION]...]", Short: "Reset the committed offsets of an inactive group",
-		Long: `Commits other offsets for a group: in the topics or partitions that are named, otherwise in all partitions that the group has
-committed. The group must have no members, because they would continue from their own position. A group that does not exist is
-refused unless --create is given.`,
+		Long: `Reset a group's committed offsets in the named topics or partitions. If none are named, reset all of
+its committed offsets.
+
+Stop the group's consumers first, because they would overwrite the new offsets. The group must
+exist, unless you pass --create.`,
 		Example: "  skiff group reset readers --to-earliest --dry-run\n  skiff group reset readers orders --to-time 15m\n  skiff group reset readers orders-0 --to-offset 1200",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := some(cmd, args); err != nil {
@@ -83,7 +85,7 @@ refused unless --create is given.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("to-offset") && to.offset < 0 {
-			return config.Usage("write 0 or more, or --to-earliest", "--to-offset %d: no offset is negative", to.offset)
+			return config.Usage("write 0 or more, or --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
 		}
 		if err := to.check(); err != nil {
 			return err
@@ -112,18 +114,18 @@ refused unless --create is given.`,
 		})
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&create, "create", false, "commit offsets for a group that does not exist yet; name its topics")
-	flags.BoolVar(&to.earliest, "to-earliest", false, "to the first record that there is")
-	flags.BoolVar(&to.latest, "to-latest", false, "to the end")
-	flags.Int64Var(&to.offset, "to-offset", -1, "to `OFFSET`, or the nearest that there is")
-	flags.StringVar(&to.time, "to-time", "", "to the first record at or after `TIME`, or so long ago (15m)")
+	flags.BoolVar(&create, "create", false, "create the group if it does not exist; requires TOPIC arguments")
+	flags.BoolVar(&to.earliest, "to-earliest", false, "reset to the oldest available record")
+	flags.BoolVar(&to.latest, "to-latest", false, "reset to the end of each partition")
+	flags.Int64Var(&to.offset, "to-offset", -1, "reset to `OFFSET`, limited to the range of each partition")
+	flags.StringVar(&to.time, "to-time", "", "reset to the first record at or after `TIME`: RFC 3339, or a duration (15m means 15 minutes ago)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// reach is a choice of partitions by topic: nil is all of a topic.
+// partitionSet maps topics to selected partitions. A nil value selects the whole topic.
 type reach map[string]map[int32]bool
 
-// parseReach reads the names of topics and partitions. Those that exists reports are topics.
+// parsePartitionSet parses topic and partition names. It uses exists to resolve ambiguous names such as orders-0.
 func parseReach(words []string, exists func(topic string) bool) (reach, error) {
 	named := reach{}
 	for _, word := range words {
@@ -154,23 +156,23 @@ func (n reach) add(topic string, partition int32) {
 	}
 }
 
-// covers tells whether a partition is meant.
+// covers reports whether the set includes a partition.
 func (n reach) covers(topic string, partition int32) bool {
 	set, ok := n[topic]
 	return ok && (set == nil || set[partition])
 }
 
-// reset is one request to move a group.
+// reset is a request to reset a group's offsets.
 type reset struct {
 	group  string
 	named  reach
-	all    bool // nothing was named, so that named is what the group has committed
+	all    bool // no partitions were specified, so named holds all partitions with a committed offset
 	to     resetTarget
 	create bool // accept a group that does not exist
 	dryRun bool
 }
 
-// resetGroup commits other offsets for a group that has no members. It returns the offsets before and after.
+// resetGroup commits new offsets for an empty group. It returns the old and the new offsets.
 func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset, error) {
 	var committed kadm.OffsetResponses
 	err := admin.withoutMembers(ctx, r.group)
@@ -200,12 +202,12 @@ func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset,
 	}
 	err = admin.reach(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
 	if errors.Is(err, kerr.UnknownMemberID) {
-		err = kerr.NonEmptyGroup // somebody has just joined
+		err = kerr.NonEmptyGroup // a consumer joined after the check above
 	}
 	return moved, err
 }
 
-// targets are the offsets to commit.
+// targets returns the offsets to commit.
 func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, error) {
 	if len(r.named) == 0 {
 		return nil, nil
@@ -243,7 +245,8 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 	return targets, nil
 }
 
-// refused names the first partition that a group cannot be moved in. One that is gone since the group has committed it is left out.
+// listError returns the first ListOffsets error of the selected partitions. A deleted partition is an error only if the
+// user named it.
 func (r reset) refused(listed kadm.ListedOffsets) error {
 	for _, topic := range slices.Sorted(maps.Keys(r.named)) {
 		partitions := r.named[topic]

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// TestUnknownEndsAndLagsAreDashes: a partition without a leader has an end that nobody tells, which is not 0.
+// The end offset and lag of an offline partition are unknown, and must not be shown as 0.
 func TestUnknownEndsAndLagsAreDashes(t *testing.T) {
 	lag := func(p int32, err error, end, left int64) kadm.GroupMemberLag {
 		return kadm.GroupMemberLag{

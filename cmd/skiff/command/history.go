@@ -40,13 +40,16 @@ func historyCommand() *cobra.Command {
 	newest := int32(100)
 	cmd := &cobra.Command{
 		Use:   "history [TOPIC[-PARTITION] | broker ID]",
-		Short: "Tell what changed, when, by whose decision and why",
-		Long: `Tells the changes of the metadata, oldest first, out of the history that a quorum node keeps: of all of it, of a topic, of a
-partition, or of a broker and the partitions that it leads or replicates. Many partitions of a topic that one decision changed are one
-line, unless that topic is asked for; -o json has all of them.
+		Short: "Show metadata changes with their time and reason",
+		Long: `Show metadata changes, oldest first. An argument limits the output to one topic, one partition, or
+one broker and its partitions.
 
---since and --until take a metadata offset, a time (RFC 3339), or a duration before now (15m).`,
-		Example: "  skiff history\n  skiff history orders/3 --since 1h\n  skiff history broker 2 -o json",
+If many partitions of a topic changed at once, the table summarises them in one line. To see each
+one, name the topic or use -o json.
+
+--since and --until accept a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes
+ago).`,
+		Example: "  skiff history\n  skiff history orders-3 --since 1h\n  skiff history broker 2 -o json",
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := historyRequest(args, "", "")
 			return err
@@ -72,10 +75,10 @@ line, unless that topic is asked for; -o json has all of them.
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", told.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
 		}
 		if first := told.end.GetFirstMetadataOffset(); told.beginsLate(req) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "node %d keeps nothing of what was before metadata offset %d\n", told.end.GetNodeId(), first)
+			fmt.Fprintf(cmd.ErrOrStderr(), "the history of node %d starts at metadata offset %d\n", told.end.GetNodeId(), first)
 		}
 		if n := told.end.GetLeftOut(); n > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are left out; see them with --newest or --until\n", n)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are not shown; raise --newest or use --until\n", n)
 		}
 		note, err := silence(req, told)
 		if err != nil {
@@ -87,13 +90,13 @@ line, unless that topic is asked for; -o json has all of them.
 		lines, table := historyLines(told.events, req.GetTopic())
 		return output.Print(cmd.OutOrStdout(), f.format, lines, table)
 	}
-	cmd.Flags().Var(&since, "since", "first `MOMENT`: an offset, a time, or a duration before now")
-	cmd.Flags().Var(&until, "until", "last `MOMENT`")
-	cmd.Flags().Int32Var(&newest, "newest", newest, "most events that are told, the newest ones")
+	cmd.Flags().Var(&since, "since", "start at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
+	cmd.Flags().Var(&until, "until", "stop at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
+	cmd.Flags().Int32Var(&newest, "newest", newest, "show only this many of the newest events")
 	return cmd
 }
 
-// historyRequest reads the subject and the span.
+// historyRequest builds a request from the arguments, --since and --until.
 func historyRequest(args []string, since, until moment) (*quorumv1.HistoryRequest, error) {
 	req := &quorumv1.HistoryRequest{}
 	if err := span(req, since, until, time.Now()); err != nil {
@@ -101,7 +104,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 	}
 	switch {
 	case len(args) > 2:
-		return nil, config.Usage("one subject at a time", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, config.Usage("specify one topic, partition or broker", "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 2 && args[0] == "broker":
 		id, err := parseBroker(args[1])
 		if err != nil {
@@ -109,7 +112,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 		}
 		req.BrokerId = &id
 	case len(args) == 2:
-		return nil, config.Usage("for a topic write its name alone: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
+		return nil, config.Usage("for a topic, pass only its name: "+args[1], "want TOPIC, TOPIC-PARTITION or broker ID, got %q", args)
 	case len(args) == 1:
 		topic, partition, err := parseSubject(args[0])
 		if err != nil {
@@ -120,7 +123,7 @@ func historyRequest(args []string, since, until moment) (*quorumv1.HistoryReques
 	return req, nil
 }
 
-// findPartition makes the request about a partition where the topic that it names is one, such as orders-0.
+// findPartition resolves a name such as orders-0 to a partition, unless a topic has exactly that name.
 func (f *finder) findPartition(ctx context.Context, req *quorumv1.HistoryRequest) error {
 	if _, _, may := cutPartition(req.GetTopic()); !may || req.PartitionId != nil {
 		return nil
@@ -132,7 +135,7 @@ func (f *finder) findPartition(ctx context.Context, req *quorumv1.HistoryRequest
 	return err
 }
 
-// span reads the first and the last moment.
+// setRange parses --since and --until into the request.
 func span(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err error) {
 	if since != "" {
 		if req.From, err = parseMoment(string(since), now); err != nil {
@@ -149,7 +152,7 @@ func span(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err
 		return nil
 	}
 	if from.GetMetadataOffset() > last.GetMetadataOffset() || from.GetTimeMs() > last.GetTimeMs() {
-		return config.Usage("give the earlier moment to --since", "--since %s is behind --until %s", since, until)
+		return config.Usage("swap the two values", "--since %s is after --until %s", since, until)
 	}
 	return nil
 }
@@ -157,16 +160,16 @@ func span(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err
 func parseBroker(text string) (int32, error) {
 	id, err := strconv.ParseInt(text, 10, 32)
 	if err != nil || id < 0 {
-		return 0, config.Usage("skiff broker list", "%q is no broker id", text)
+		return 0, config.Usage("skiff broker list", "%q is not a valid broker id", text)
 	}
 	return int32(id), nil
 }
 
-// foldedFrom is how many partitions of a topic, changed by one decision, are one line in the table.
+// collapseMin is the number of partition changes of one topic and event from which the table shows a single row.
 const foldedFrom = 4
 
-// historyLines lists every change. In the table the partitions of a topic are folded unless that topic was asked for: a broker's own
-// events would be buried under them.
+// historyLines returns every change, and a table. The table collapses the partitions of all topics except the requested
+// one, because they would bury a broker's own events.
 func historyLines(events []*quorumv1.HistoryEvent, topic string) ([]historyLine, output.Rows) {
 	lines := []historyLine{}
 	table := output.Rows{Head: []string{"time", "offset", "epoch", "change"}}
@@ -208,7 +211,7 @@ func addEventNotes(table *output.Rows, e *quorumv1.HistoryEvent) {
 	}
 }
 
-// fold makes one line of the first ones that are about partitions of the same topic, and tells how many those are.
+// collapse merges the leading lines that concern partitions of one topic. It also returns how many lines it consumed.
 func fold(lines []historyLine, topic string) (historyLine, int) {
 	first := lines[0]
 	of, _, _ := cutPartition(first.Subject)
@@ -229,14 +232,14 @@ func fold(lines []historyLine, topic string) (historyLine, int) {
 	return first, n
 }
 
-// told is what a quorum node told of its history.
+// historyResult is one quorum node's response to a history request.
 type told struct {
 	events []*quorumv1.HistoryEvent
 	gaps   []*quorumv1.HistoryGap
 	end    *quorumv1.HistoryEnd
 }
 
-// missing is how many metadata offsets the node knows nothing of.
+// missing returns the number of metadata offsets in the gaps.
 func (t told) missing() int64 {
 	n := int64(0)
 	for _, g := range t.gaps {
@@ -245,7 +248,7 @@ func (t told) missing() int64 {
 	return n
 }
 
-// beginsLate tells that the node's history begins behind what is asked for.
+// beginsLate reports whether the node's history starts after the start of the requested range.
 func (t told) beginsLate(req *quorumv1.HistoryRequest) bool {
 	first, from := t.end.GetFirstMetadataOffset(), req.GetFrom()
 	if first <= 1 || t.end.GetFromMetadataOffset() > first || t.end.GetLeftOut() > 0 {
@@ -254,11 +257,10 @@ func (t told) beginsLate(req *quorumv1.HistoryRequest) bool {
 	return from == nil || !isOffset(from) || from.GetMetadataOffset() < first
 }
 
-// errHoles is given by a node that knows a part only; another one may know more.
-var errHoles = errors.New("the history has holes there")
+// errHistoryGaps makes tryNodes continue with the next node, which may have the missing events.
+var errHoles = errors.New("the history has gaps in the requested range")
 
-// history asks the quorum's nodes in turn, the active controller first, until one can tell all of it. If none can, the one that
-// misses least is heard.
+// history returns the first complete response of a quorum node, or else the response with the smallest gaps.
 func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (told, error) {
 	var best *told
 	err := f.oneThatCan(ctx, "history", func(c *client.Client, address string) error {
@@ -289,29 +291,29 @@ func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (tol
 	return told{}, err
 }
 
-// silence says what is known where there is no event. It is an error if what is asked for was never there.
+// explainEmpty returns a note for a result without events. It returns an error if the subject or offset never existed.
 func silence(req *quorumv1.HistoryRequest, t told) (string, error) {
 	end := t.end
 	if from := req.GetFrom(); isOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.events) == 0 {
-		return "", config.Failed(fmt.Sprintf("--since at most %d", end.GetNextMetadataOffset()-1),
-			"metadata offset %d is not there yet: the newest is %d, of %s", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+		return "", config.Failed(fmt.Sprintf("pass --since %d or less", end.GetNextMetadataOffset()-1),
+			"metadata offset %d does not exist yet: the newest is %d (%s)", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
 	}
 	looked := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
 		wordTime(end.GetFromTimeMs()), wordTime(end.GetNextTimeMs()))
 	if end.GetFromMetadataOffset() >= end.GetNextMetadataOffset() {
-		looked = fmt.Sprintf("in that span; the newest metadata offset of all is %d (%s)", end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+		looked = fmt.Sprintf("in that range; the newest metadata offset is %d (%s)", end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
 	}
 	switch {
 	case !end.GetKnown() && len(t.events) == 0:
-		return "", config.Failed("`skiff history` without a name tells of everything; `skiff topic list` and `skiff broker list` show what there is",
-			"no %s was ever seen %s", subjectOf(req), looked)
+		return "", config.Failed("check the name with `skiff topic list` or `skiff broker list`; `skiff history` without arguments shows all changes",
+			"%s not found %s", subjectOf(req), looked)
 	case len(t.events) == 0:
-		return fmt.Sprintf("no change of %s %s", subjectOf(req), looked), nil
+		return fmt.Sprintf("no changes to %s %s", subjectOf(req), looked), nil
 	}
 	return "", nil
 }
 
-// subjectOf names what a request asks for.
+// subjectOf describes the subject of a request, for example "broker 2".
 func subjectOf(req *quorumv1.HistoryRequest) string {
 	switch {
 	case req.BrokerId != nil:
@@ -321,10 +323,10 @@ func subjectOf(req *quorumv1.HistoryRequest) string {
 	case req.GetTopic() != "":
 		return "topic " + req.GetTopic()
 	}
-	return "anything"
+	return "the metadata"
 }
 
-// oneThatCan asks the quorum's nodes in turn, the active controller first, until one answers without an error.
+// tryNodes calls send for each reachable quorum node until it succeeds, starting with the active controller.
 func (f *finder) oneThatCan(ctx context.Context, what string, ask func(c *client.Client, address string) error) error {
 	c, controllers, err := f.quorum()
 	if err != nil {
@@ -346,21 +348,22 @@ func (f *finder) oneThatCan(ctx context.Context, what string, ask func(c *client
 		}
 	}
 	if faults == nil {
-		return config.Failed("are they up? `skiff quorum status` asks each", "no answer from the quorum at %s", strings.Join(controllers, ", "))
+		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(controllers, ", "))
 	}
 	return refusedBy(what, faults)
 }
 
 // asOfFlag adds --as-of to a command that reads the metadata.
 func (f *finder) asOfFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().Var((*moment)(&f.asOf), "as-of", "look at an earlier `MOMENT`: a metadata offset, a time, or a duration before now")
+	cmd.Flags().Var((*moment)(&f.asOf), "as-of", "show the state at an earlier `MOMENT`: a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes ago)")
 	return cmd
 }
 
-// clocksDiffer is how far the clock of this machine may be behind that of the controller, whose times `skiff history` shows.
+// maxClockSkew is how far --as-of may be in the future. Times copied from `skiff history` come from the controller's
+// clock, which may be ahead of this machine's.
 const clocksDiffer = time.Minute
 
-// imageAsOf is the metadata of a moment.
+// imageAsOf returns the metadata at an earlier offset or time.
 func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, error) {
 	now := time.Now()
 	at, err := parseMoment(moment, now)
@@ -368,17 +371,17 @@ func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, erro
 		return nil, err
 	}
 	if ms := at.GetTimeMs(); ms > now.Add(clocksDiffer).UnixMilli() {
-		return nil, config.Usage("leave --as-of out for the present", "--as-of %s is in the future: it is %s", moment, wordTime(now.UnixMilli()))
+		return nil, config.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, wordTime(now.UnixMilli()))
 	}
 	var img *fsm.Image
 	err = f.oneThatCan(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
 		img, err = c.ImageAsOf(ctx, address, at)
 		return err
 	})
-	return img, withFix(err, "`skiff history` tells what there was, and when")
+	return img, withFix(err, "`skiff history` shows the available offsets and times")
 }
 
-// withFix adds the next step to an error that names none.
+// withFix adds a next step to an exit error that has none.
 func withFix(err error, fix string) error {
 	var exit *config.ExitError
 	if !errors.As(err, &exit) || exit.Fix != "" {

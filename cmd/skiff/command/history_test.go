@@ -13,7 +13,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// TestMomentThatIsNoneIsAUsageError: an empty --as-of is a script's mistake, and never the present.
+// Invalid moments are usage errors. In particular, an empty --as-of does not mean "now".
 func TestMomentThatIsNoneIsAUsageError(t *testing.T) {
 	for _, args := range [][]string{
 		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
@@ -27,7 +27,7 @@ func TestMomentThatIsNoneIsAUsageError(t *testing.T) {
 	}
 }
 
-// TestSilenceOfTheHistoryIsExplained: without an event the tool says what was looked at, and fails for what was never there.
+// An empty result names the range that was searched. It is an error if the subject never existed.
 func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
 	partition, broker := int32(3), int32(9)
 	end := &quorumv1.HistoryEnd{NodeId: 101, FirstMetadataOffset: 1, FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000}
@@ -42,14 +42,14 @@ func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
 		t          told
 		note, fail string
 	}{
-		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: end}, fail: "no topic x was ever seen " + span},
-		{req: &quorumv1.HistoryRequest{Topic: "x", PartitionId: &partition}, t: told{end: end}, fail: "no partition x-3 was ever seen " + span},
-		{req: &quorumv1.HistoryRequest{BrokerId: &broker}, t: told{end: end}, fail: "no broker 9 was ever seen " + span},
-		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known}, note: "no change of topic x " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: end}, fail: "topic x not found " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x", PartitionId: &partition}, t: told{end: end}, fail: "partition x-3 not found " + span},
+		{req: &quorumv1.HistoryRequest{BrokerId: &broker}, t: told{end: end}, fail: "broker 9 not found " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known}, note: "no changes to topic x " + span},
 		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known, events: make([]*quorumv1.HistoryEvent, 1)}},
-		{req: &quorumv1.HistoryRequest{}, t: told{end: nothing}, note: "no change of anything in that span; the newest metadata offset of all is 89 (1970-01-01T00:01:01.000Z)"},
-		{req: &quorumv1.HistoryRequest{From: from(90)}, t: told{end: nothing}, fail: "metadata offset 90 is not there yet: the newest is 89, of 1970-01-01T00:01:01.000Z"},
-		{req: &quorumv1.HistoryRequest{From: from(89)}, t: told{end: known}, note: "no change of anything " + span},
+		{req: &quorumv1.HistoryRequest{}, t: told{end: nothing}, note: "no changes to the metadata in that range; the newest metadata offset is 89 (1970-01-01T00:01:01.000Z)"},
+		{req: &quorumv1.HistoryRequest{From: from(90)}, t: told{end: nothing}, fail: "metadata offset 90 does not exist yet: the newest is 89 (1970-01-01T00:01:01.000Z)"},
+		{req: &quorumv1.HistoryRequest{From: from(89)}, t: told{end: known}, note: "no changes to the metadata " + span},
 	} {
 		note, err := silence(c.req, c.t)
 		if note != c.note || (err != nil) != (c.fail != "") {
@@ -63,7 +63,6 @@ func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
 	}
 }
 
-// TestTheNodeThatMissesLeastIsHeard.
 func TestTheNodeThatMissesLeastIsHeard(t *testing.T) {
 	a := told{gaps: []*quorumv1.HistoryGap{{From: 3, Next: 9}, {From: 20, Next: 21}}}
 	if got := a.missing(); got != 7 {
@@ -71,7 +70,7 @@ func TestTheNodeThatMissesLeastIsHeard(t *testing.T) {
 	}
 }
 
-// TestHistoryThatBeginsLateSaysSo: what was before is not there, and silence would look like peace.
+// A truncated history must be reported, or the user would conclude that nothing happened earlier.
 func TestHistoryThatBeginsLateSaysSo(t *testing.T) {
 	from := func(offset int64) *quorumv1.HistoryRequest {
 		return &quorumv1.HistoryRequest{From: &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}}
@@ -94,7 +93,7 @@ func TestHistoryThatBeginsLateSaysSo(t *testing.T) {
 	}
 }
 
-// TestPartitionsOfATopicAreOneLine: a topic of many partitions does not bury what happened to a broker. JSON has all of them.
+// The table collapses a topic's partitions, so that they do not bury broker events. The JSON output lists them all.
 func TestPartitionsOfATopicAreOneLine(t *testing.T) {
 	e := &quorumv1.HistoryEvent{Changes: []*quorumv1.HistoryChange{{Kind: "broker", Subject: "1", Text: "broker 1 was fenced"}}}
 	for _, topic := range []string{"many", "few"} {

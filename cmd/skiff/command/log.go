@@ -23,12 +23,12 @@ import (
 )
 
 func logCommand() *cobra.Command {
-	cmd := group("log", "Look at the metadata log on a node's disk")
+	cmd := group("log", "Inspect the metadata log on a node's disk")
 	cmd.AddCommand(logDump())
 	return cmd
 }
 
-// dump prints the entries of one log as they are read, so that a long one needs no memory.
+// dump prints log entries as they are read, so that memory use does not grow with the log.
 type dump struct {
 	w       io.Writer
 	json    bool
@@ -39,7 +39,7 @@ type dump struct {
 	printed int
 }
 
-// errEnough ends reading when the limit or the last offset is reached.
+// errEnough stops reading when --limit or --to is reached.
 var errEnough = errors.New("enough")
 
 func logDump() *cobra.Command {
@@ -50,12 +50,13 @@ func logDump() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dump NODE|DIRECTORY",
 		Short: "Print the entries of a node's metadata log",
-		Long: `Prints the Raft log of a quorum node or the metadata log of a broker: what was decided, when, by whom and why. NODE is a name of a
-cluster of ` + "`skiff up`" + ` (c1, b1), DIRECTORY any node's data directory. The disk is only read, without a lock: the node may run and does
-not notice. Entries of a Raft log need not be committed, and an entry that is not may be replaced while the log is read.
+		Long: `Print the Raft log of a quorum node, or the metadata log of a broker. Pass a data directory, or the
+name of a node in a local cluster, such as c1 or b1.
 
-With --topic only entries that concern one topic are printed. A name is known from the entry that created the topic on; for a
-topic whose creation is no longer in the log, give its id.`,
+The command only reads, so the node may be running. The last entries of a Raft log may be
+uncommitted, and may be replaced later.
+
+--topic finds a topic by name only if its creation is still in the log. Otherwise pass the topic id.`,
 		Example: "  skiff log dump c1 --from 20\n  skiff log dump b1 --topic orders\n  skiff log dump /var/lib/skiff/quorum -o json",
 		Args:    one,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,7 +65,7 @@ topic whose creation is no longer in the log, give its id.`,
 				return config.Usage("use table or json", "log dump does not print YAML")
 			}
 			if d.to > 0 && d.to < d.from {
-				return config.Usage("give --to an offset that is not before --from", "--from %d is after --to %d", d.from, d.to)
+				return config.Usage("swap the two values", "--from %d is after --to %d", d.from, d.to)
 			}
 			if topic != "" {
 				d.topic = newTopicWatch(topic)
@@ -77,16 +78,16 @@ topic whose creation is no longer in the log, give its id.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&data, "data", data, "`DIRECTORY` of a cluster of `skiff up` (SKIFF_DATA)")
-	f.Int64Var(&d.from, "from", 0, "first metadata `OFFSET`")
-	f.Int64Var(&d.to, "to", 0, "last metadata `OFFSET`; 0 for the end")
-	f.StringVar(&topic, "topic", "", "`NAME` or id of the topic to print the entries of")
-	f.IntVar(&d.limit, "limit", 0, "number of entries; 0 for all")
-	f.VarP(&format, "output", "o", "format of the result: table, or json with one entry a line")
+	f.StringVar(&data, "data", data, "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
+	f.Int64Var(&d.from, "from", 0, "start at this metadata `OFFSET`")
+	f.Int64Var(&d.to, "to", 0, "stop at this metadata `OFFSET`; 0 means the end of the log")
+	f.StringVar(&topic, "topic", "", "print only entries about the topic with this `NAME` or id")
+	f.IntVar(&d.limit, "limit", 0, "maximum number of entries; 0 means no limit")
+	f.VarP(&format, "output", "o", "output format: table, or json (one entry per line)")
 	return cmd
 }
 
-// nodeDirectory finds what is meant: a path that exists, or a node of an `up` cluster.
+// nodeDirectory resolves the name of a local cluster's node, such as c1. It returns other arguments unchanged.
 func nodeDirectory(arg, data string) string {
 	if !strings.ContainsRune(arg, filepath.Separator) {
 		if named := filepath.Join(data, arg); isDirectory(named) {
@@ -101,10 +102,10 @@ func isDirectory(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// directory prints the log that a data directory holds, of whichever role.
+// directory prints the log in the data directory of a quorum node or a broker.
 func (d *dump) directory(dir string) error {
 	if !isDirectory(dir) {
-		return config.Usage("name a node (c1, b1) or its data directory", "%s is no directory", dir)
+		return config.Usage("pass a node name (c1, b1) or a data directory", "%s is not a directory", dir)
 	}
 	err := raftstore.ReadLog(dir, 0, d.raftEntry)
 	if !errors.Is(err, raftstore.ErrNoRaftLog) {
@@ -116,14 +117,14 @@ func (d *dump) directory(dir string) error {
 			return d.verdict(metadata.ReadLog(filepath.Join(dir, sub), d.brokerEntry))
 		}
 	}
-	return config.Failed("name the data directory of a quorum node or of a broker", "%s holds neither a raft log nor a metadata log", dir)
+	return config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft log nor a metadata log", dir)
 }
 
 func (d *dump) verdict(err error) error {
 	if err == nil || errors.Is(err, errEnough) {
 		return err
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "what could be read is printed above", Err: err}
+	return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "the readable part of the log is printed above", Err: err}
 }
 
 // dumped is one entry in the output.
@@ -157,7 +158,8 @@ func (d *dump) brokerEntry(_ string, e *controllerv1.EntryApplied) error {
 	return d.print(out)
 }
 
-// decode reads an envelope. One that does not decode is shown as such: this is a tool for bad days.
+// decode parses an envelope. It records errors in the entry instead of failing, because damaged logs are the main
+// reason to run this command.
 func (o *dumped) decode(data []byte) {
 	envelope, err := fsm.DecodeEnvelope(data)
 	if err != nil {
@@ -172,7 +174,7 @@ func (o *dumped) decode(data []byte) {
 	}
 }
 
-// last is the metadata offset of the entry's last record, or -1 where the entry does not tell offsets (a claim).
+// last returns the metadata offset of the entry's last record, or -1 if the entry has no offsets, as in a claim.
 func (o *dumped) last() int64 {
 	if o.FirstOffset == 0 {
 		return -1
@@ -210,7 +212,7 @@ func (d *dump) failed(err error) error {
 	return nil
 }
 
-// text writes the entry for a person: one line of its own, one a batch, one a record.
+// text prints one line for the entry, one per batch, and one per record.
 func (o *dumped) text(w io.Writer) error {
 	var b strings.Builder
 	if o.Index > 0 {
@@ -246,7 +248,7 @@ func (o *dumped) text(w io.Writer) error {
 	return err
 }
 
-// recordText is the record as compact JSON: its one field is its kind.
+// recordText formats a record as compact JSON.
 func recordText(r *metadatav1.Record) string {
 	data, err := protojson.Marshal(r)
 	if err != nil {

@@ -5,14 +5,14 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// topicWatch finds what concerns one topic in a log that is read from its start.
+// topicFilter selects the log entries about one topic. It must see the log from the start, to learn the topic's id.
 type topicWatch struct {
 	name string
-	// ids that the topic has, or had: one that is deleted and created again has several.
+	// ids has several entries if the topic was deleted and created again.
 	ids map[string]bool
 }
 
-// newTopicWatch looks for a name, which may also be a topic's id.
+// newTopicFilter accepts a topic name or a topic id.
 func newTopicWatch(topic string) *topicWatch {
 	w := &topicWatch{name: topic, ids: make(map[string]bool)}
 	if id, err := fsm.ParseUUID(topic); err == nil {
@@ -21,7 +21,7 @@ func newTopicWatch(topic string) *topicWatch {
 	return w
 }
 
-// concerns tells whether a record of the batches is about the topic.
+// concerns reports whether any record in the batches is about the topic.
 func (w *topicWatch) concerns(batches []*metadatav1.Batch) (found bool) {
 	for _, b := range batches {
 		for _, r := range b.GetRecords() {
@@ -34,7 +34,7 @@ func (w *topicWatch) concerns(batches []*metadatav1.Batch) (found bool) {
 	return found
 }
 
-// about tells whether one record is about the topic.
+// about reports whether a record is about the topic.
 func (w *topicWatch) about(r *metadatav1.Record) bool {
 	if c := r.GetConfig(); c != nil {
 		return c.GetResourceType() == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && c.GetResourceName() == w.name
@@ -42,7 +42,7 @@ func (w *topicWatch) about(r *metadatav1.Record) bool {
 	return w.ids[string(topicIDOf(r))]
 }
 
-// topicIDOf is the id of the topic that a record is about; nil for none.
+// topicIDOf returns the topic id in a record, or nil.
 func topicIDOf(r *metadatav1.Record) []byte {
 	for _, k := range []interface{ GetTopicId() []byte }{
 		r.GetTopic(), r.GetRemoveTopic(), r.GetPartition(), r.GetPartitionChange(), r.GetRecoveryElected(),

@@ -8,16 +8,16 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// moment is the value of a flag: empty if it is not given, and never empty if it is.
+// moment is the value of --as-of, --since or --until. It is empty if the flag is not set.
 type moment string
 
-// String is what was given.
+// String implements pflag.Value.
 func (m *moment) String() string { return string(*m) }
 
-// Type names the value in the help.
+// Type implements pflag.Value.
 func (m *moment) Type() string { return "MOMENT" }
 
-// Set takes what is a moment. An empty one comes from a variable of a script that is not set, and is not the present.
+// Set implements pflag.Value. It rejects an empty value, so that an unset shell variable does not mean "now".
 func (m *moment) Set(text string) error {
 	if _, err := parseMoment(text, time.Now()); err != nil {
 		return err
@@ -26,7 +26,7 @@ func (m *moment) Set(text string) error {
 	return nil
 }
 
-// parseMoment reads a metadata offset, a time, or a duration before now.
+// parseMoment parses a metadata offset, an RFC 3339 time, or a duration that is subtracted from now.
 func parseMoment(text string, now time.Time) (*quorumv1.AsOf, error) {
 	if offset, err := strconv.ParseInt(text, 10, 64); err == nil && offset >= 0 {
 		return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}, nil
@@ -40,7 +40,7 @@ func parseMoment(text string, now time.Time) (*quorumv1.AsOf, error) {
 	if t, err := time.Parse(time.RFC3339Nano, text); err == nil {
 		return at(t), nil
 	}
-	return nil, config.Usage("write a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration before now (15m)", "%q is no moment", text)
+	return nil, config.Usage("use a metadata offset (8123), a time (2026-01-31T15:04:05Z) or a duration (15m means 15 minutes ago)", "%q is not a metadata offset, a time or a duration", text)
 }
 
 // isOffset reports whether a moment is a metadata offset.
@@ -49,7 +49,7 @@ func isOffset(at *quorumv1.AsOf) bool {
 	return ok
 }
 
-// wordTime is a time as the tool prints it. Before the first batch there is none.
+// timeText formats a Unix time in milliseconds. 0 stands for the time before the first batch.
 func wordTime(ms int64) string {
 	if ms == 0 {
 		return "the beginning"

@@ -10,7 +10,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// nodeFlags are the flags of every node verb.
+// nodeFlags holds the flags of the `skiff node` commands.
 type nodeFlags struct {
 	data   string
 	format output.Format
@@ -20,18 +20,18 @@ type nodeFlags struct {
 
 func nodeCommand() *cobra.Command {
 	f := &nodeFlags{format: output.Table}
-	cmd := group("node", "Look at and disturb the processes of a cluster that `skiff up` runs")
-	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the cluster (SKIFF_DATA)")
-	cmd.PersistentFlags().VarP(&f.format, "output", "o", "format of the result")
+	cmd := group("node", "List, stop and restart the nodes of a local cluster started by `skiff up`")
+	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
+	cmd.PersistentFlags().VarP(&f.format, "output", "o", "output format")
 	cmd.AddCommand(f.list())
 	for _, v := range []struct{ verb, short string }{
-		{localcluster.Kill, "End nodes with SIGKILL, after asking each whether this process is it"},
-		{localcluster.Stop, "Stop nodes with SIGTERM and wait for them"},
-		{localcluster.Pause, "Freeze nodes with SIGSTOP"},
-		{localcluster.Resume, "Let paused nodes go on (SIGCONT)"},
-		{localcluster.Restart, "Start nodes, stopping them first if they run"},
-		{localcluster.Isolate, "Unplug the cables of nodes: they reach nobody, nobody reaches them (skiff up --network-namespaces)"},
-		{localcluster.Heal, "Plug the cables of nodes in again, and undo every other cut of their wires"},
+		{localcluster.Kill, "Kill nodes (SIGKILL), after checking that each pid belongs to its node"},
+		{localcluster.Stop, "Stop nodes (SIGTERM) and wait until they exit"},
+		{localcluster.Pause, "Pause nodes (SIGSTOP)"},
+		{localcluster.Resume, "Resume paused nodes (SIGCONT)"},
+		{localcluster.Restart, "Start or restart nodes, and wait until brokers are back in sync"},
+		{localcluster.Isolate, "Disconnect nodes from the network (requires skiff up --network-namespaces)"},
+		{localcluster.Heal, "Reconnect nodes to the network"},
 	} {
 		cmd.AddCommand(f.verb(v.verb, v.short))
 	}
@@ -74,7 +74,7 @@ func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 		},
 	}
 	if verb == localcluster.Kill {
-		cmd.Flags().BoolVar(&f.force, "force", false, "kill without asking the node who it is")
+		cmd.Flags().BoolVar(&f.force, "force", false, "skip the check that the pid belongs to the node")
 	}
 	if verb == localcluster.Restart {
 		cmd.Flags().DurationVar(&f.wait, "wait", 15*time.Second, "how long to wait for restarted brokers to rejoin their ISRs; 0 returns at once")

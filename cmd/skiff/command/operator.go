@@ -8,11 +8,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// operator says to the controller who asks: the user of this machine, so that the history of the cluster can tell. The
-// request id is the same in every attempt at the request.
+// requestContext returns a new request id together with the local user's name, which the history records. Retries must
+// reuse the context, so that the controller can recognise them.
 func operator(kind string) *controllerv1.RequestContext {
 	id := make([]byte, 16)
-	_, _ = rand.Read(id) // never fails: crypto/rand ends the process instead
+	_, _ = rand.Read(id) // crypto/rand.Read never returns an error
 	who := "operator"
 	if u, err := user.Current(); err == nil {
 		who = u.Username

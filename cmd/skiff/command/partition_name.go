@@ -12,10 +12,10 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Partitions are named as in Kafka's logs and tools: orders-0 is partition 0 of the topic orders. Commands also read orders/0, which
-// is never the name of a topic.
+// Partitions are named as in Kafka: orders-0 is partition 0 of the topic orders. Commands also accept orders/0, which
+// is unambiguous because topic names cannot contain a slash.
 
-// partitionText names a partition.
+// partitionText formats a partition as orders-0.
 func partitionText(topic string, partition int32) string {
 	return fmt.Sprintf("%s-%d", topic, partition)
 }
@@ -44,8 +44,8 @@ func cutPartition(text string) (topic string, partition int32, ok bool) {
 	return text[:at], int32(n), true
 }
 
-// parseSubject reads the name of a topic or, with a slash, of a partition. It returns orders-0 as a topic, which it may be: see
-// partitionOf.
+// parseSubject parses a topic name, or a partition in the form orders/0. It returns orders-0 as a topic name;
+// partitionOf resolves that ambiguity.
 func parseSubject(text string) (topic string, partition *int32, err error) {
 	if strings.Contains(text, "/") {
 		topic, n, err := parsePartition(text)
@@ -67,7 +67,7 @@ func partitionOf(name string, exists func(topic string) bool) (topic string, par
 	return topic, &n
 }
 
-// topicIn reports whether an image has a topic, for partitionOf.
+// topicIn returns the exists function of partitionOf for an image.
 func topicIn(img *fsm.Image) func(string) bool {
 	return func(name string) bool {
 		_, ok := img.TopicByName(name)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestPartitionsAreNamedAsInKafka: orders-0 is read back as it is printed, also for topics with hyphens, and so is orders/0.
+// Both orders-0 and orders/0 are accepted, even if the topic name contains hyphens.
 func TestPartitionsAreNamedAsInKafka(t *testing.T) {
 	for text, want := range map[string]struct {
 		topic     string
@@ -23,7 +23,7 @@ func TestPartitionsAreNamedAsInKafka(t *testing.T) {
 	}
 }
 
-// TestATopicGoesBeforeAPartition: a topic may be called orders-0.
+// A topic named orders-0 takes precedence over partition 0 of orders.
 func TestATopicGoesBeforeAPartition(t *testing.T) {
 	for _, c := range []struct {
 		exist     []string

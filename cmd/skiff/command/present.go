@@ -19,28 +19,27 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// What a command reads is at least as new as what the active controller had when the command began: an operator sees what he
-// was just told, whichever node answers. Where that cannot be had, because no controller is active or a broker stays behind, the
-// command says so and tells what there is.
+// Commands read their own writes: `topic describe` right after `topic create` shows the topic, whichever node responds.
+// To ensure that, a command gets the active controller's metadata offset and waits until its source has reached it. If
+// there is no controller or a broker lags, the command prints the result with a warning.
 
 const (
-	// presentPatience bounds the wait for an active controller, and for brokers that are behind it. How far brokers are is known
-	// from their heartbeats, which come every 1.5 s by default.
+	// catchUpTimeout bounds the wait for an active controller and for lagging brokers. Brokers report their offset in
+	// heartbeats, so it covers two default heartbeat intervals.
 	presentPatience = 3 * time.Second
-	// presentPoll is how often that is looked at.
-	presentPoll = 50 * time.Millisecond
+	presentPoll     = 50 * time.Millisecond
 )
 
-// briefly is presentPatience, or a third of what the whole command may take.
+// withCatchUpTimeout limits ctx to catchUpTimeout, or to a third of --timeout if that is shorter.
 func (f *finder) briefly(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, min(presentPatience, f.timeout/3))
 }
 
-// present is the metadata as the active controller has it.
+// currentImage returns metadata that is at least as new as the active controller's, or prints a warning.
 func (f *finder) present(ctx context.Context, c *client.Client, controllers []string) (*fsm.Image, error) {
 	asking, cancel := f.briefly(ctx)
 	defer cancel()
-	target := int64(-1) // the source's own
+	target := int64(-1) // without a controller, accept what the source has
 	status, unknown := c.ActiveStatus(asking)
 	if unknown == nil {
 		target = status.GetNextMetadataOffset()
@@ -50,17 +49,17 @@ func (f *finder) present(ctx context.Context, c *client.Client, controllers []st
 	case img == nil && unknown != nil:
 		return nil, refusedBy("read the metadata", unknown)
 	case img == nil:
-		return nil, config.Failed("`skiff quorum status` asks each node", "no metadata from the quorum at %s: %v", strings.Join(controllers, ", "), err)
+		return nil, config.Failed("check the nodes with `skiff quorum status`", "cannot read the metadata from the quorum at %s: %v", strings.Join(controllers, ", "), err)
 	case unknown != nil:
-		fmt.Fprintf(f.stderr, "warning: no controller is active; this is the metadata up to offset %d, and may be old\n", img.AppliedOffset())
+		fmt.Fprintf(f.stderr, "warning: no controller is active; the metadata (offset %d) may be stale\n", img.AppliedOffset())
 	case img.NextOffset() < target:
-		fmt.Fprintf(f.stderr, "warning: this is the metadata up to offset %d; the active controller has it up to %d\n", img.AppliedOffset(), target-1)
+		fmt.Fprintf(f.stderr, "warning: showing the metadata at offset %d; the active controller is at offset %d\n", img.AppliedOffset(), target-1)
 	}
 	return img, nil
 }
 
-// image follows the quorum until it has the metadata before the offset target, or, if that is -1, what its source has. A
-// follower without a past is sent a snapshot, which may be a little old, and then what came after it.
+// followUntil reads the metadata stream until the image's next offset reaches target. If target is -1, it reads until
+// it has caught up with the source. The stream starts with a snapshot, which may be slightly old.
 func image(ctx context.Context, c *client.Client, target int64) (*fsm.Image, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -73,7 +72,7 @@ func image(ctx context.Context, c *client.Client, target int64) (*fsm.Image, err
 	err := c.Follow(ctx, client.FollowConfig{
 		Name: "skiff",
 		Position: func() (fsm.LineageID, int64) {
-			img = nil // each stream begins anew
+			img = nil // a new stream starts with a new snapshot
 			return fsm.LineageID{}, 0
 		},
 		Snapshot: func(i *fsm.Image) error {
@@ -95,10 +94,10 @@ func image(ctx context.Context, c *client.Client, target int64) (*fsm.Image, err
 	return img, err
 }
 
-// foldEntry is the image after an entry that took effect.
+// foldEntry applies a committed entry to the image.
 func foldEntry(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error) {
 	if img == nil {
-		return nil, errors.New("an entry came before the snapshot")
+		return nil, errors.New("received an entry before the snapshot")
 	}
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
 	if err != nil {
@@ -107,20 +106,20 @@ func foldEntry(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error)
 	r := fsm.Follow(img, fsm.Entry{Envelope: envelope, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()})
 	switch {
 	case r.Mismatch != nil:
-		return img, fmt.Errorf("the entry at metadata offset %d does not follow: %w", e.GetFirstMetadataOffset(), r.Mismatch)
+		return img, fmt.Errorf("the entry at metadata offset %d is out of sequence: %w", e.GetFirstMetadataOffset(), r.Mismatch)
 	case r.Err != nil:
-		return img, fmt.Errorf("the entry at metadata offset %d does not fold: %w", e.GetFirstMetadataOffset(), r.Err)
+		return img, fmt.Errorf("cannot apply the entry at metadata offset %d: %w", e.GetFirstMetadataOffset(), r.Err)
 	}
 	return r.Image, nil
 }
 
-// standing is how far the cluster is.
+// metadataOffsets shows how far the controller and the brokers have applied the metadata.
 type standing struct {
-	next    int64           // the metadata offset that comes next on the active controller
-	brokers map[int32]int64 // the same on each broker, as its heartbeats say
+	next    int64           // next metadata offset of the active controller
+	brokers map[int32]int64 // next metadata offset of each broker, from its last heartbeat
 }
 
-// standing asks the quorum if it is known where that is, and otherwise a broker.
+// fetchOffsets queries the quorum. If c is nil, it sends DescribeQuorum to a broker instead.
 func (f *finder) standing(ctx context.Context, c *client.Client, cl *kgo.Client) (standing, error) {
 	s := standing{brokers: make(map[int32]int64)}
 	if c != nil {
@@ -145,7 +144,7 @@ func (f *finder) standing(ctx context.Context, c *client.Client, cl *kgo.Client)
 		return s, err
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return s, errors.New("the broker describes no quorum")
+		return s, errors.New("the DescribeQuorum response has no metadata partition")
 	}
 	p := resp.Topics[0].Partitions[0]
 	for _, o := range p.Observers {
@@ -155,7 +154,7 @@ func (f *finder) standing(ctx context.Context, c *client.Client, cl *kgo.Client)
 	return s, kerr.ErrorForCode(p.ErrorCode)
 }
 
-// kafkaReads runs what a command reads from the brokers, once each of them has what the active controller has now.
+// kafkaReads calls do after the brokers have caught up with the active controller. It warns if they have not.
 func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -163,14 +162,13 @@ func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.C
 		behind := f.awaitBrokers(ctx, cl)
 		err := do(ctx, f.admin(cl))
 		if err == nil && behind != nil {
-			fmt.Fprintln(f.stderr, "warning: this may be old:", behind)
+			fmt.Fprintln(f.stderr, "warning: the result may be stale:", behind)
 		}
 		return err
 	})
 }
 
-// awaitBrokers waits until every broker that clients are told of has what the active controller has now. The error says why
-// that is not so.
+// awaitBrokers waits until all live brokers have reached the active controller's current metadata offset.
 func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 	ctx, cancel := f.briefly(ctx)
 	defer cancel()

@@ -21,7 +21,7 @@ import (
 )
 
 func quorumCommand() *cobra.Command {
-	cmd := group("quorum", "Look at the quorum and change it")
+	cmd := group("quorum", "Initialise, inspect and manage the metadata quorum")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.quorumInit(), f.quorumStatus(), f.quorumTransfer(), f.quorumAwaiting(), f.quorumConfirm())
 	return cmd
@@ -39,9 +39,12 @@ func (f *finder) quorumInit() *cobra.Command {
 	var voters, clusterID string
 	cmd := &cobra.Command{
 		Use:   "init --voters ID@HOST:PORT,...",
-		Short: "Make a quorum of empty nodes that are running",
-		Long: `Asks every voter who it is, prepares one plan on all of them and commits it. Repeating the command resumes an interrupted
-attempt, or finds that nothing is left to do. A quorum that exists is never changed by it.`,
+		Short: "Create a new cluster from running, empty quorum nodes",
+		Long: `Create a new cluster from quorum nodes that are running with empty data directories. Run it once,
+from any machine that can reach all of them.
+
+The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
+quorum.`,
 		Example: "  skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093",
 		Args:    none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,12 +70,12 @@ attempt, or finds that nothing is left to do. A quorum that exists is never chan
 			return output.Print(cmd.OutOrStdout(), f.format, value, table)
 		},
 	}
-	cmd.Flags().StringVar(&voters, "voters", "", "quorum nodes that shall vote, `ID@HOST:PORT,...`")
-	cmd.Flags().StringVar(&clusterID, "cluster-id", "", "`ID` of the cluster; a new one by default")
+	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
+	cmd.Flags().StringVar(&clusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
 	return cmd
 }
 
-// parseVoters reads ID@HOST:PORT,….
+// parseVoters parses a comma-separated list of ID@HOST:PORT.
 func parseVoters(text string) ([]bootstrap.Voter, error) {
 	var voters []bootstrap.Voter
 	for item := range strings.SplitSeq(text, ",") {
@@ -89,7 +92,7 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 	return voters, nil
 }
 
-// initQuorum runs init and words its refusals.
+// initQuorum initialises a quorum and converts errors to exit errors.
 func initQuorum(ctx context.Context, voters []bootstrap.Voter, clusterID string, progress func(string)) (bootstrap.Result, error) {
 	result, err := bootstrap.Init(ctx, voters, bootstrap.Options{ClusterID: clusterID, Progress: progress})
 	if err == nil {
@@ -100,12 +103,12 @@ func initQuorum(ctx context.Context, voters []bootstrap.Voter, clusterID string,
 	case errors.As(err, &refused):
 		return result, &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
 	case errors.Is(err, bootstrap.ErrVoters):
-		return result, &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "name each voter once, by its own id and address", Err: err}
+		return result, &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	}
 	return result, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }
 
-// initialise makes a new quorum of the nodes of `up`.
+// initialise initialises the quorum of a local cluster.
 func initialise(ctx context.Context, nodes []localcluster.Spec) error {
 	voters := make([]bootstrap.Voter, 0, len(nodes))
 	for _, s := range nodes {
@@ -133,13 +136,13 @@ type nodeStatus struct {
 	Active         bool   `json:"active"`
 	Ready          bool   `json:"ready"`
 	Trouble        string `json:"trouble"`
-	// Unconfirmed: the lineage was restored, and users' changes are refused until skiff quorum confirm.
+	// Unconfirmed is set between a restore and `skiff quorum confirm`.
 	Unconfirmed bool `json:"unconfirmed"`
-	// DiskLow: the disk is nearly full.
+	// DiskLow is set if the disk is nearly full.
 	DiskLow bool `json:"disk_low"`
-	// Frozen: the image is not to be trusted. Trouble says why.
+	// Frozen is set if the node has stopped applying metadata. Trouble has the reason.
 	Frozen bool `json:"-"`
-	// Cluster and Directory that the node belongs to, its lineage, and the voters that it knows.
+	// The remaining fields are used only for the diagnosis.
 	Cluster   string        `json:"-"`
 	Directory string        `json:"-"`
 	Voters    []quorumVoter `json:"-"`
@@ -156,8 +159,8 @@ type quorumStatus struct {
 
 func (f *finder) quorumStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Ask every quorum node how it does", Args: none,
-		Long: "Asks every quorum node how it does. Exits with 10 when the quorum was reached and is not healthy.",
+		Use: "status", Short: "Show the health of each quorum node", Args: none,
+		Long: "Show the health of each quorum node. If the quorum is unhealthy, print the cause and the next step.\n\nExits with 0 if the quorum is healthy, 10 if it is unhealthy, and 1 if no node responds.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.within(cmd)
 			defer cancel()
@@ -171,7 +174,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 				return err
 			}
 			if status.unconfirmed() {
-				fmt.Fprintln(cmd.ErrOrStderr(), "the metadata was restored and is not confirmed: users' changes are refused until `skiff quorum confirm`")
+				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: changes to topics and configs are rejected until you run `skiff quorum confirm`")
 			}
 			return status.verdict()
 		},
@@ -186,10 +189,10 @@ func (s quorumStatus) table() output.Rows {
 	return table
 }
 
-// shorten cuts a digest for a table.
+// shorten truncates a digest for a table.
 func shorten(digest string) string { return digest[:min(12, len(digest))] }
 
-// verdict is the exit of status.
+// exitError returns nil if the quorum is healthy, and the diagnosis otherwise.
 func (s quorumStatus) verdict() error {
 	d := s.diagnose()
 	switch {
@@ -226,7 +229,7 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 func (f *finder) quorumTransfer() *cobra.Command {
 	to := int32(-1)
 	cmd := &cobra.Command{
-		Use: "transfer", Short: "Hand the active controller's role to another quorum node", Args: none,
+		Use: "transfer", Short: "Make another quorum node the active controller", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.within(cmd)
 			defer cancel()
@@ -238,14 +241,14 @@ func (f *finder) quorumTransfer() *cobra.Command {
 			status := askAll(ctx, c, controllers)
 			at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
 			if at < 0 {
-				return config.Failed("skiff quorum status", "none of the quorum nodes at %s says that it leads", strings.Join(controllers, ", "))
+				return config.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
 			}
 			if status.Nodes[at].ID == to {
-				return config.Usage("name another one, or leave --to out", "node %d leads already", to)
+				return config.Usage("choose another node, or omit --to", "node %d is already the leader", to)
 			}
 			answer, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
 			if err != nil {
-				return config.Failed("`skiff quorum status` lists the nodes, and says how far each is", "transfer: %s", client.Reason(err))
+				return config.Failed("`skiff quorum status` shows which nodes are up and caught up", "transfer: %s", client.Reason(err))
 			}
 			value := transferResult{From: status.Nodes[at].ID, To: answer.GetLeaderId()}
 			if value.To < 0 {
@@ -256,11 +259,11 @@ func (f *finder) quorumTransfer() *cobra.Command {
 			return output.Print(cmd.OutOrStdout(), f.format, value, table)
 		},
 	}
-	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the node to lead; by default the one that is most caught up")
+	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the new leader; -1 picks the most up-to-date node")
 	return cmd
 }
 
-// lineageText words a lineage, "" for none.
+// lineageText formats a lineage, and the zero value as "".
 func lineageText(id fsm.LineageID) string {
 	if id == (fsm.LineageID{}) {
 		return ""

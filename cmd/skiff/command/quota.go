@@ -18,29 +18,29 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// enforcedQuota is the one that slows clients down; the others are kept.
+// enforcedQuota is the only quota that throttles clients. The others are only stored.
 const enforcedQuota = "controller_mutation_rate"
 
-// quotaClients is how a command names the clients that a quota is for.
+// quotaClients is the syntax of a quota entity in usage texts.
 const quotaClients = "user NAME|client-id NAME|ip ADDRESS"
 
 func quotaCommand() *cobra.Command {
-	cmd := group("quota", "Look at the quotas of clients, and change them")
+	cmd := group("quota", "List, set and remove client quotas")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.quotaList()), f.quotaChange("set", "KEY=VALUE..."), f.quotaChange("unset", "KEY..."))
 	return cmd
 }
 
-// quotaTarget is a kind of clients, and what is said of it.
+// quotaTarget is a parsed quota entity.
 type quotaTarget struct {
 	entity fsm.QuotaEntity
-	// rest of the arguments.
+	// rest holds the arguments after the entity.
 	rest []string
 }
 
-// parseQuotaTarget reads "user NAME client-id NAME ...": each part of the name once, in any order.
+// parseQuotaTarget parses an entity such as "user alice client-id batch". The parts may come in any order.
 func parseQuotaTarget(args []string) (quotaTarget, error) {
-	const fix = "write " + quotaClients + ", user NAME client-id NAME, or default-user, default-client-id, default-ip for those without their own"
+	const fix = "write " + quotaClients + ", user NAME client-id NAME, or one of default-user, default-client-id and default-ip"
 	var parts []*metadatav1.QuotaEntity
 	for len(args) > 0 {
 		kind, general := strings.CutPrefix(args[0], "default-")
@@ -50,7 +50,7 @@ func parseQuotaTarget(args []string) (quotaTarget, error) {
 		part := &metadatav1.QuotaEntity{Type: kind}
 		if args = args[1:]; !general {
 			if len(args) == 0 {
-				return quotaTarget{}, config.Usage(fix, "which %s?", kind)
+				return quotaTarget{}, config.Usage(fix, "missing value after %s", kind)
 			}
 			part.Name, args = proto.String(args[0]), args[1:]
 		}
@@ -73,7 +73,7 @@ type listedQuota struct {
 	Value  float64     `json:"value"`
 }
 
-// quotaPart is a part of the name of a kind of clients; Name is null for those without a quota of their own.
+// quotaPart is one component of a quota entity. Name is nil for the default entity.
 type quotaPart struct {
 	Type string  `json:"type"`
 	Name *string `json:"name"`
@@ -81,12 +81,12 @@ type quotaPart struct {
 
 func (f *finder) quotaList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [" + quotaClients + "]", Short: "List the quotas that are set, of all clients or of some",
+		Use: "list [" + quotaClients + "]", Short: "List client quotas",
 		Example: "  skiff quota list\n  skiff quota list user alice\n  skiff quota list default-client-id --as-of 1h",
 		Args: func(_ *cobra.Command, args []string) error {
 			target, err := parseQuotaTarget(args)
 			if err == nil && len(target.rest) > 0 {
-				err = config.Usage("write "+quotaClients, "there are no quotas of %q", target.rest[0])
+				err = config.Usage("write "+quotaClients, "unknown quota entity type %q", target.rest[0])
 			}
 			return err
 		},
@@ -117,7 +117,7 @@ func (f *finder) quotaList() *cobra.Command {
 	}
 }
 
-// covers tells whether the entity has every part that the target names.
+// covers reports whether the entity matches every component of the target.
 func (t quotaTarget) covers(e fsm.QuotaEntity) bool {
 	for _, p := range []struct{ wanted, is fsm.QuotaPart }{{t.entity.User, e.User}, {t.entity.ClientID, e.ClientID}, {t.entity.IP, e.IP}} {
 		if p.wanted.Given && p.wanted != p.is {
@@ -127,16 +127,18 @@ func (t quotaTarget) covers(e fsm.QuotaEntity) bool {
 	return true
 }
 
-// quotaChange is set or unset.
+// quotaChange returns the set or the unset command.
 func (f *finder) quotaChange(verb, what string) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: verb + " " + quotaClients + " " + what, Short: map[string]string{"set": "Set quotas", "unset": "Take quotas away"}[verb],
-		Long: map[string]string{"set": "Sets quotas", "unset": "Takes quotas away"}[verb] + ` of a user, of a client id, of both together (user NAME client-id NAME), of an address, or, with default-user,
-default-client-id and default-ip, of all that have none of their own.
+		Use: verb + " " + quotaClients + " " + what, Short: map[string]string{"set": "Set client quotas", "unset": "Remove client quotas"}[verb],
+		Long: map[string]string{"set": "Set", "unset": "Remove"}[verb] + ` quotas of a user, a client id, both together (user NAME client-id NAME), or an IP address.
+default-user, default-client-id and default-ip apply to clients without a quota of their own.
 
-Users and client ids have producer_byte_rate, consumer_byte_rate, request_percentage and controller_mutation_rate, addresses have
-connection_creation_rate. Only controller_mutation_rate slows anybody down yet; the others are stored.`,
+Keys for users and client ids: producer_byte_rate, consumer_byte_rate, request_percentage and
+controller_mutation_rate. Key for IP addresses: connection_creation_rate.
+
+Only controller_mutation_rate is enforced. The other quotas are stored, but have no effect yet.`,
 		Example: map[string]string{
 			"set":   "  skiff quota set user alice controller_mutation_rate=10\n  skiff quota set default-user client-id batch producer_byte_rate=1048576 --dry-run",
 			"unset": "  skiff quota unset user alice controller_mutation_rate",
@@ -156,7 +158,7 @@ connection_creation_rate. Only controller_mutation_rate slows anybody down yet; 
 				return err
 			}
 		} else if slices.ContainsFunc(changes, func(c *controllerv1.QuotaChange) bool { return c.GetKey() != enforcedQuota }) {
-			notEnforced(cmd, "quotas but "+enforcedQuota)
+			notEnforced(cmd, "quotas other than "+enforcedQuota)
 		}
 		return f.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
 	}
@@ -170,9 +172,9 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 	case err != nil:
 		return target, nil, err
 	case target.entity == fsm.QuotaEntity{}:
-		return target, nil, config.Usage("write "+quotaClients, "quotas of whom?")
+		return target, nil, config.Usage("write "+quotaClients, "missing user, client id or IP address")
 	case len(target.rest) == 0:
-		return target, nil, config.Usage("skiff quota "+verb+" --help", "%s what?", verb)
+		return target, nil, config.Usage("skiff quota "+verb+" --help", "no quotas to %s", verb)
 	}
 	var changes []*controllerv1.QuotaChange
 	for _, word := range target.rest {
@@ -181,7 +183,7 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 		if verb == "set" {
 			value, err := strconv.ParseFloat(text, 64)
 			if !given || key == "" || err != nil {
-				return target, nil, config.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "%q is no quota", word)
+				return target, nil, config.Usage("write KEY=NUMBER, for example controller_mutation_rate=10", "invalid quota %q", word)
 			}
 			change.Value = proto.Float64(value)
 		}
@@ -190,7 +192,7 @@ func quotaChanges(verb string, args []string) (quotaTarget, []*controllerv1.Quot
 	return target, changes, nil
 }
 
-// noteUnset says which quotas are not there to be taken away: the name may have a slip in it.
+// noteUnset warns about quotas that are not set, because the user may have mistyped a name.
 func (f *finder) noteUnset(cmd *cobra.Command, target quotaTarget) error {
 	img, err := f.image(cmd)
 	if err != nil {
@@ -198,7 +200,7 @@ func (f *finder) noteUnset(cmd *cobra.Command, target quotaTarget) error {
 	}
 	for _, key := range target.rest {
 		if _, set := img.Quota(target.entity, key); !set {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s has no quota %s; there is nothing to take away\n", target.entity, key)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s has no quota %s; nothing to remove\n", target.entity, key)
 		}
 	}
 	return nil
@@ -217,11 +219,11 @@ func alterQuotas(entity fsm.QuotaEntity, changes []*controllerv1.QuotaChange) mu
 	}}
 }
 
-// quotaItem is what became of the quotas of one kind of clients.
+// quotaItem converts the controller's result for one entity, and adds a next step to errors.
 func quotaItem(entity fsm.QuotaEntity, err *controllerv1.Error) itemOutcome {
 	changed := item(entity.String(), err)
 	if err != nil && changed.fix == "" {
-		changed.fix = "`skiff quota set --help` says which quotas there are, `skiff quota list` which are set"
+		changed.fix = "`skiff quota set --help` lists the valid keys; `skiff quota list` shows the current quotas"
 	}
 	return changed
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// reading is a request that changes nothing. The active controller answers it; of an earlier moment the same decision is made
-// here, on the metadata of then.
+// query is a read-only request to the active controller. With --as-of, the command runs the controller's own function
+// locally on the historical image.
 type reading[Q, A any] struct {
 	verb   string
 	ask    func(*client.Client, context.Context, Q) (A, error)
@@ -31,7 +31,7 @@ func (r reading[Q, A]) answer(f *finder, cmd *cobra.Command, req Q) (answer A, e
 		return answer, err
 	}
 	env := &controller.Env{}
-	env.Defaults.Tokens.SecretKey = "then" // there were tokens or not, whether or not the present configuration has them
+	env.Defaults.Tokens.SecretKey = "then" // any key will do: old tokens must be listed even if tokens are disabled now
 	d := r.decide(img, env, req)
 	if d.Refused != nil {
 		return answer, refusedBy(r.verb, d.Refused)

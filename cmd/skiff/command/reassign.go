@@ -27,22 +27,25 @@ func reassignCommand() *cobra.Command {
 	return cmd
 }
 
-// plannedMove is one partition of a plan. A plan is a JSON list of them: plan prints it, apply reads it.
+// plannedMove is one partition of a reassignment plan. `reassign plan` prints a JSON list of these for `reassign
+// apply`.
 type plannedMove struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	From      []int32 `json:"from"`
 	To        []int32 `json:"to"`
-	// Copied are the replicas that have to be copied; a move that copies none only changes the order.
+	// Copied lists the brokers that get a new replica. It is empty if only the replica order changes.
 	Copied []int32 `json:"copied"`
 }
 
 func (f *finder) reassignPlan() *cobra.Command {
 	var o controller.PlanOptions
 	cmd := &cobra.Command{
-		Use: "plan", Short: "Say which moves would spread replicas and leaders evenly over brokers and racks", Args: none,
-		Long: `Plans the fewest moves after which replicas and preferred leaders are spread evenly over the brokers that are up, with the replicas of each
-partition in different racks as far as there are racks. Nothing is changed; -o json prints what apply reads.`,
+		Use: "plan", Short: "Plan moves that balance replicas and leaders across brokers and racks", Args: none,
+		Long: `Plan the fewest moves that balance replicas and preferred leaders across the live brokers. The
+replicas of a partition are placed in different racks where possible.
+
+This command changes nothing. Save the plan with -o json, and pass it to "skiff reassign apply".`,
 		Example: "  skiff reassign plan\n  skiff reassign plan --topic orders --replication-factor 3\n  skiff reassign plan --exclude-broker 3 -o json > plan.json && skiff reassign apply plan.json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			img, err := f.image(cmd)
@@ -54,7 +57,7 @@ partition in different racks as far as there are racks. Nothing is changed; -o j
 			}
 			moves, err := controller.Plan(img, o)
 			if err != nil {
-				return config.Failed("`skiff broker list` shows which brokers there are and which serve", "plan: %v", err)
+				return config.Failed("`skiff broker list` shows which brokers are active", "plan: %v", err)
 			}
 			plan := []plannedMove{}
 			table := output.Rows{Head: []string{"topic", "partition", "from", "to", "copied"}}
@@ -64,39 +67,40 @@ partition in different racks as far as there are racks. Nothing is changed; -o j
 				copied += len(m.Added())
 				table.Add(m.Topic, m.Partition, ids(m.From), ids(m.To), ids(m.Added()))
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "%d partitions change, %d replicas are copied\n", len(moves), copied)
+			fmt.Fprintf(cmd.ErrOrStderr(), "the plan changes %d partitions and copies %d replicas\n", len(moves), copied)
 			return output.Print(cmd.OutOrStdout(), f.format, plan, table)
 		},
 	}
-	cmd.Flags().StringSliceVar(&o.Topics, "topic", nil, "`NAME` of a topic to place anew, may be repeated; without it all of them")
-	cmd.Flags().IntVar(&o.Replicas, "replication-factor", 0, "replicas that each partition shall have at least")
-	cmd.Flags().Int32SliceVar(&o.Exclude, "exclude-broker", nil, "`ID` of a broker to empty, may be repeated")
+	cmd.Flags().StringSliceVar(&o.Topics, "topic", nil, "plan only the topic with this `NAME` (repeatable; default: all topics)")
+	cmd.Flags().IntVar(&o.Replicas, "replication-factor", 0, "add replicas until each partition has at least this many")
+	cmd.Flags().Int32SliceVar(&o.Exclude, "exclude-broker", nil, "move all replicas off the broker with this `ID` (repeatable)")
 	return cmd
 }
 
-// checkPlanned refuses names of nothing, which a plan would pass over. A broker that is gone may still be in replica lists.
+// checkPlanned rejects unknown topics and brokers, which the planner would silently ignore. An unregistered broker is
+// accepted if it still appears in replica lists.
 func checkPlanned(img *fsm.Image, o controller.PlanOptions) error {
 	for _, name := range o.Topics {
 		if _, ok := img.TopicByName(name); !ok {
-			return config.Failed("`skiff topic list` shows what is there", "there is no topic %q", name)
+			return config.Failed("`skiff topic list` shows the existing topics", "there is no topic %q", name)
 		}
 	}
 	for _, id := range o.Exclude {
 		if _, ok := img.Broker(id); !ok && img.NumReplicasOf(id) == 0 {
-			return config.Failed("`skiff broker list` shows those that are", "no broker %d is registered, and no partition has a replica there", id)
+			return config.Failed("`skiff broker list` shows the registered brokers", "no broker %d is registered, and no partition has a replica there", id)
 		}
 	}
 	return nil
 }
 
-// planBytesMax bounds a file with a plan (I20).
+// planBytesMax limits the size of a reassignment plan file (I20).
 const planBytesMax = 64 << 20
 
 func (f *finder) reassignApply() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "apply FILE|-", Short: "Start the moves of a plan", Args: one,
-		Long: "Reads what `skiff reassign plan -o json` prints, or a list of your own: topic, partition and to are what counts.",
+		Use: "apply FILE|-", Short: "Start the moves of a reassignment plan", Args: one,
+		Long: "Start the moves of a plan from `skiff reassign plan -o json`. Pass - to read standard input.\n\nYou can also write a plan by hand: [{\"topic\": \"orders\", \"partition\": 0, \"to\": [1, 2, 3]}]",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			plan, err := readPlan(cmd, args[0])
 			if err != nil {
@@ -117,7 +121,7 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
-			return nil, config.Usage("name a file with a plan, or - for stdin", "%v", err)
+			return nil, config.Usage("pass a plan file, or - for standard input", "%v", err)
 		}
 		defer file.Close()
 		in = file
@@ -126,11 +130,11 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	decoder := json.NewDecoder(io.LimitReader(in, planBytesMax))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&plan); err != nil {
-		return nil, config.Usage("skiff reassign plan -o json", "%s is no plan: %v", path, err)
+		return nil, config.Usage("create one with `skiff reassign plan -o json`", "%s is not a valid reassignment plan: %v", path, err)
 	}
 	for _, m := range plan {
 		if len(m.To) == 0 {
-			return nil, config.Usage("give every partition the replicas that it shall have", "%s-%d has no \"to\"", m.Topic, m.Partition)
+			return nil, config.Usage("list the target brokers of every partition in the field \"to\"", "%s-%d has no \"to\"", m.Topic, m.Partition)
 		}
 	}
 	return plan, nil
@@ -163,7 +167,7 @@ type movingPartition struct {
 
 func (f *finder) reassignList() *cobra.Command {
 	return f.asOfFlag(&cobra.Command{
-		Use: "list", Short: "List the moves that are running, and what each waits for", Args: none,
+		Use: "list", Short: "List running reassignments and what they are waiting for", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.within(cmd)
 			defer cancel()
@@ -173,7 +177,7 @@ func (f *finder) reassignList() *cobra.Command {
 			}
 			facts := explain.Facts{Image: img}
 			if facts.Fencings, err = f.fencings(ctx, img, absent(img)); err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: why brokers are fenced is not known: %v\n", err)
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot read the reasons for fenced brokers: %v\n", err)
 			}
 			list := []movingPartition{}
 			table := output.Rows{Head: []string{"topic", "partition", "leader", "replicas", "isr", "adding", "removing", "waits for"}}
@@ -198,10 +202,10 @@ func (f *finder) reassignList() *cobra.Command {
 func (f *finder) reassignCancel() *cobra.Command {
 	dryRun, all := false, false
 	cmd := &cobra.Command{
-		Use: "cancel TOPIC-PARTITION...", Short: "Cancel moves that are running", Args: partitionNames,
+		Use: "cancel TOPIC-PARTITION...", Short: "Cancel running reassignments", Args: partitionNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (len(args) > 0) {
-				return config.Usage("name partitions, or use --all", "which moves?")
+				return config.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
 			}
 			var wishes []*controllerv1.Reassignment
 			for _, arg := range args {
@@ -221,7 +225,7 @@ func (f *finder) reassignCancel() *cobra.Command {
 			return f.mutate(cmd, dryRun, alterReassignments("cancel", wishes))
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "cancel every move")
+	cmd.Flags().BoolVar(&all, "all", false, "cancel all running reassignments")
 	return dryRunFlag(cmd, &dryRun)
 }
 

@@ -16,21 +16,21 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// awaitingPoll is how often the quorum is asked while a command waits.
+// awaitingPoll is the polling interval of --wait.
 const awaitingPoll = 250 * time.Millisecond
 
-// replicaReport is what one replica reported of its log.
+// replicaReport is the state of a replica's log, as reported by its broker.
 type replicaReport struct {
 	Broker          int32 `json:"broker"`
 	Present         bool  `json:"present"`
 	LastLeaderEpoch int32 `json:"last_leader_epoch"`
 	LogStartOffset  int64 `json:"log_start_offset"`
 	LogEndOffset    int64 `json:"log_end_offset"`
-	// Unreadable: the broker has a log that it could not open.
+	// Unreadable is set if the log exists, but the broker could not open it.
 	Unreadable bool `json:"unreadable"`
 }
 
-// awaitingPartition has no leader until its replicas have reported.
+// awaitingPartition is a partition that has no leader until its replicas have reported.
 type awaitingPartition struct {
 	Topic      string          `json:"topic"`
 	Partition  int32           `json:"partition"`
@@ -40,7 +40,7 @@ type awaitingPartition struct {
 	WouldElect int32           `json:"would_elect"`
 }
 
-// recoveryElection was made without the report of every replica.
+// recoveryElection is an election that was held before all replicas had reported.
 type recoveryElection struct {
 	Topic        string          `json:"topic"`
 	Partition    int32           `json:"partition"`
@@ -51,30 +51,30 @@ type recoveryElection struct {
 	Late         []replicaReport `json:"late"`
 }
 
-// missingBroker has not reported, or is fenced and has most, and partitions wait for it.
+// missingBroker is a broker that partitions are waiting for.
 type missingBroker struct {
 	Broker     int32 `json:"broker"`
 	Registered bool  `json:"registered"`
 	Partitions int32 `json:"partitions"`
-	// Fenced: it has reported and nobody who serves has as much. Held: it is so until an operator resumes it.
+	// Fenced is set if the broker has the most complete log, but cannot lead. Held is set if an operator fenced it.
 	Fenced bool `json:"fenced"`
 	Held   bool `json:"held"`
 }
 
-// state words why partitions wait.
+// state describes why the broker blocks elections.
 func (b missingBroker) state() string {
 	switch {
 	case b.Held:
-		return fmt.Sprintf("is held fenced by an operator, and nobody who serves has as many records; `skiff broker resume %d` ends that", b.Broker)
+		return fmt.Sprintf("has the newest records, but was fenced by an operator (run `skiff broker resume %d`)", b.Broker)
 	case b.Fenced:
-		return "is fenced, and nobody who serves has as many records"
+		return "has the newest records, but is fenced"
 	case b.Registered:
-		return "is registered and has not reported"
+		return "is registered, but has not reported its logs"
 	}
-	return "is gone or has not come back"
+	return "has not registered since the restore"
 }
 
-// awaitingStatus is what awaiting prints. The lists are cut when there are very many; the numbers are not.
+// awaitingStatus is the output of `skiff quorum awaiting`. Long lists are truncated, but the counts are exact.
 type awaitingStatus struct {
 	Lineage        string              `json:"lineage"`
 	Confirmed      bool                `json:"confirmed"`
@@ -107,7 +107,7 @@ func electionOf(e *controllerv1.RecoveryElection) recoveryElection {
 func awaitingOf(r *controllerv1.ListAwaitingResponse) (awaitingStatus, error) {
 	lineage, err := fsm.LineageIDFromProto(r.GetLineage())
 	if err != nil {
-		return awaitingStatus{}, config.Failed("", "the quorum's answer: %v", err)
+		return awaitingStatus{}, config.Failed("", "invalid response from the quorum: %v", err)
 	}
 	s := awaitingStatus{
 		Lineage: lineage.String(), Confirmed: r.GetConfirmed(), WaitMs: r.GetWaitMs(), Awaiting: r.GetAwaiting(), Elected: r.GetRecoveryElections(),
@@ -131,7 +131,7 @@ func awaitingOf(r *controllerv1.ListAwaitingResponse) (awaitingStatus, error) {
 }
 
 func (s awaitingStatus) table() output.Rows {
-	t := output.Rows{Head: []string{"partition", "state", "replicas", "missing", "leader", "log end", "at stake"}}
+	t := output.Rows{Head: []string{"partition", "state", "replicas", "missing", "leader", "log end", "at risk"}}
 	for _, p := range s.Partitions {
 		leader := "none can be elected"
 		if p.WouldElect >= 0 {
@@ -149,7 +149,7 @@ func (e recoveryElection) addTo(t *output.Rows) {
 	t.Add(partitionText(e.Topic, e.Partition), "elected", "", ids(e.Missing), e.Leader, e.LogEndOffset, e.stake())
 }
 
-// stake words what the election may have cost.
+// possibleLoss describes the records that the election may have lost.
 func (e recoveryElection) stake() string {
 	var words []string
 	silent := slices.Clone(e.Missing)
@@ -157,18 +157,18 @@ func (e recoveryElection) stake() string {
 		silent = slices.DeleteFunc(silent, func(id int32) bool { return id == r.Broker })
 		switch {
 		case !r.Present || r.LogEndOffset <= e.LogEndOffset:
-			words = append(words, fmt.Sprintf("broker %d had no more", r.Broker))
+			words = append(words, fmt.Sprintf("broker %d had no newer records", r.Broker))
 		default:
 			words = append(words, fmt.Sprintf("broker %d had offsets %d to %d", r.Broker, e.LogEndOffset, r.LogEndOffset-1))
 		}
 	}
 	if len(silent) > 0 {
-		words = append(words, fmt.Sprintf("offsets from %d on that brokers %s may have", e.LogEndOffset, ids(silent)))
+		words = append(words, fmt.Sprintf("offsets from %d, if brokers %s have them", e.LogEndOffset, ids(silent)))
 	}
 	return strings.Join(words, "; ")
 }
 
-// unreadable words which replicas have a log that could not be opened.
+// unreadable lists the replicas that could not be opened.
 func unreadable(list []replicaReport) string {
 	var words []string
 	for _, r := range list {
@@ -179,7 +179,7 @@ func unreadable(list []replicaReport) string {
 	return strings.Join(words, "; ")
 }
 
-// reportedEnds words what has been reported: broker:end.
+// reportedEnds formats the log end offsets by broker, for example "1:10 3:none".
 func reportedEnds(list []replicaReport) string {
 	words := make([]string, 0, len(list))
 	for _, r := range list {
@@ -195,7 +195,7 @@ func reportedEnds(list []replicaReport) string {
 	return strings.Join(words, " ")
 }
 
-// listAwaiting asks the active controller.
+// listAwaiting gets the waiting partitions from the active controller.
 func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *controllerv1.ListAwaitingResponse, error) {
 	answer, err := c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{})
 	if err != nil {
@@ -208,13 +208,14 @@ func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *contr
 func (f *finder) quorumAwaiting() *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
-		Use: "awaiting", Short: "List the partitions that a restore left without a leader, and what its elections may have cost", Args: none,
-		Long: `After a restore nobody trusts the leaders and the ISRs of the snapshot. Each partition waits until all its replicas have reported what
-log they hold; then the one with the most is elected. This lists the partitions that still wait, the brokers they wait for, and the
-elections that were made without all reports: what a missing replica had beyond the elected log is lost, and is named when that
-replica reports after all.
+		Use: "awaiting", Short: "List the partitions that are waiting for brokers after a restore", Args: none,
+		Long: `List the partitions that have no leader yet after a restore, and the brokers they are waiting for.
 
-With --wait it waits until no partition waits any more, or until --timeout, and then exits with 10.`,
+The leaders in a snapshot may be out of date. Each partition therefore waits until all its replicas
+have reported their logs, and then elects the most complete one.
+
+The list also shows elections forced with "skiff elect --awaiting", and the offsets that they may
+have lost.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.within(cmd)
 			defer cancel()
@@ -232,16 +233,16 @@ With --wait it waits until no partition waits any more, or until --timeout, and 
 			}
 			fmt.Fprintln(cmd.ErrOrStderr(), status.words())
 			if wait && status.Awaiting > 0 {
-				return &config.ExitError{Code: config.ExitUnhealthy, Cause: fmt.Sprintf("%d partitions still await inventories", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
+				return &config.ExitError{Code: config.ExitUnhealthy, Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
 			}
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&wait, "wait", false, "wait until every partition has been decided")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until no partition is waiting; exit with 10 if --timeout expires first")
 	return cmd
 }
 
-// awaitReports asks once, or until nothing waits any more or ctx ends.
+// awaitReports returns the current status. If wait is set, it polls until no partition is waiting or ctx is done.
 func awaitReports(ctx context.Context, c *client.Client, wait bool) (awaitingStatus, error) {
 	ticker := time.NewTicker(awaitingPoll)
 	defer ticker.Stop()
@@ -265,14 +266,14 @@ func awaitReports(ctx context.Context, c *client.Client, wait bool) (awaitingSta
 	}
 }
 
-// words sums the status up in a line.
+// summary returns the totals, followed by one line per missing broker.
 func (s awaitingStatus) words() string {
-	line := fmt.Sprintf("lineage %s, %s: %d partitions await inventories, %d were elected without all reports", s.Lineage, confirmedText(s.Confirmed), s.Awaiting, s.Elected)
+	line := fmt.Sprintf("lineage %s, %s: %d partitions are waiting for brokers, %d elected a leader without all replicas", s.Lineage, confirmedText(s.Confirmed), s.Awaiting, s.Elected)
 	for _, b := range s.MissingBrokers {
 		line += fmt.Sprintf("\nbroker %d %s: %d partitions wait for it", b.Broker, b.state(), b.Partitions)
 	}
 	if s.WaitMs > 0 && s.Awaiting > 0 {
-		line += fmt.Sprintf("\nelections without the missing brokers can be asked for in %s (skiff elect --awaiting), or at once with --now", (time.Duration(s.WaitMs) * time.Millisecond).Round(time.Second))
+		line += fmt.Sprintf("\nto elect leaders without the missing brokers, run `skiff elect --awaiting` in %s, or add --now", (time.Duration(s.WaitMs) * time.Millisecond).Round(time.Second))
 	}
 	return line
 }

@@ -23,10 +23,12 @@ type confirmResult struct {
 func (f *finder) quorumConfirm() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "confirm", Short: "Accept users' changes again after a restore", Args: none,
-		Long: `After a restore the cluster serves its clients and refuses every change that an operator or a client asks for, so that a wrong file
-does no harm. This ends that time for the lineage that the quorum is of now. It cannot be taken back; repeating it changes nothing.
-Partitions that still wait for brokers go on waiting.`,
+		Use: "confirm", Short: "Confirm a restore and allow metadata changes again", Args: none,
+		Long: `Confirm a restore. This cannot be undone.
+
+After a restore, clients can produce and consume, but changes to topics and configs are rejected and
+no data is deleted. That keeps a wrong snapshot from doing harm. This command ends that phase.
+Partitions that are waiting for brokers continue to wait.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.within(cmd)
 			defer cancel()
@@ -44,25 +46,25 @@ Partitions that still wait for brokers go on waiting.`,
 				return refusedBy("confirm", err)
 			}
 			if refused := answer.GetError(); refused != nil {
-				return config.Failed("look at skiff quorum awaiting and repeat the command", "confirm: %s", refused.GetMessage())
+				return config.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
 			}
 			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !answer.GetAlready(), DryRun: dryRun, Awaiting: answer.GetAwaiting(), Elected: status.Elected}
 			table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
 			table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
 			if back := answer.GetUndeleted(); back != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "the snapshot does not know %s, which comes back with the confirmation; of %d partitions %d begin empty, and the groups in them begin anew\n",
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s is not in the snapshot, and confirming recovers it from the brokers; of its %d partitions, %d start empty and lose their committed offsets\n",
 					back.GetName(), back.GetNumPartitions(), len(back.GetEmptyPartitions()))
 			}
 			switch {
 			case answer.GetAlready():
 				fmt.Fprintln(cmd.ErrOrStderr(), "already confirmed, nothing changed")
 			case dryRun:
-				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run users' changes are accepted from then on, which cannot be taken back")
+				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, value, table)
 		},
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "say what would be confirmed; change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the effect without confirming")
 	return cmd
 }
 
@@ -73,7 +75,7 @@ type electAwaitingResult struct {
 	Refused   []string           `json:"refused"`
 }
 
-// electAwaiting elects leaders with the reports there are.
+// electAwaiting elects leaders among the replicas that have reported so far.
 func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
 	partitions, err := parsePartitions(names)
 	if err != nil {
@@ -91,7 +93,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		return refusedBy("elect", err)
 	}
 	if refused := answer.GetError(); refused != nil {
-		return config.Failed("wait, or give --now", "elect: %s", refused.GetMessage())
+		return config.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
 	}
 	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
 	table := awaitingStatus{}.table()
@@ -104,13 +106,13 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
 	}
 	if dryRun {
-		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run what the missing replicas have beyond the elected logs is lost")
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
 	}
 	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
 		return err
 	}
 	if len(value.Refused) > 0 {
-		return config.Failed("skiff quorum awaiting lists what waits for whom", "%d partitions were refused: %s", len(value.Refused), strings.Join(value.Refused, "; "))
+		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), strings.Join(value.Refused, "; "))
 	}
 	return nil
 }

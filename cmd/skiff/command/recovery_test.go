@@ -9,7 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestAwaitingShowsUnreadableReplicas by the broker that could not open them, and never as one that has none.
+// An unreadable replica must not be shown as absent, because it may have the newest records.
 func TestAwaitingShowsUnreadableReplicas(t *testing.T) {
 	s, err := awaitingOf(&controllerv1.ListAwaitingResponse{
 		Lineage: &metadatav1.LineageID{Number: 2, Uuid: slices.Repeat([]byte{1}, 16)}, Awaiting: 1,
@@ -31,13 +31,13 @@ func TestAwaitingShowsUnreadableReplicas(t *testing.T) {
 	}
 }
 
-// TestAwaitingSaysWhoIsWaitedFor and, of a broker that an operator keeps fenced, the command that ends it.
+// The summary explains why each broker blocks elections.
 func TestAwaitingSaysWhoIsWaitedFor(t *testing.T) {
 	for want, b := range map[string]missingBroker{
-		"broker 7 is gone or has not come back: 3 partitions wait":       {Broker: 7, Partitions: 3},
-		"broker 7 is registered and has not reported: 3 partitions wait": {Broker: 7, Partitions: 3, Registered: true},
-		"broker 7 is fenced, and nobody who serves has as many records":  {Broker: 7, Partitions: 3, Registered: true, Fenced: true},
-		"`skiff broker resume 7` ends that: 3 partitions wait for it":    {Broker: 7, Partitions: 3, Registered: true, Fenced: true, Held: true},
+		"broker 7 has not registered since the restore: 3 partitions wait":         {Broker: 7, Partitions: 3},
+		"broker 7 is registered, but has not reported its logs: 3 partitions wait": {Broker: 7, Partitions: 3, Registered: true},
+		"broker 7 has the newest records, but is fenced":                           {Broker: 7, Partitions: 3, Registered: true, Fenced: true},
+		"`skiff broker resume 7`): 3 partitions wait for it":                       {Broker: 7, Partitions: 3, Registered: true, Fenced: true, Held: true},
 	} {
 		if said := (awaitingStatus{Awaiting: 3, MissingBrokers: []missingBroker{b}}).words(); !strings.Contains(said, want) {
 			t.Errorf("%q is not in %q", want, said)

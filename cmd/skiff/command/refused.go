@@ -10,7 +10,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// kafkaError words a broker's refusal: its code, and the message in place of the general words of the code if there is one.
+// kafkaError formats a Kafka error as "CODE: message". Without a message it uses the code's generic description.
 func kafkaError(err error, message string) string {
 	var refused *kerr.Error
 	switch {
@@ -19,56 +19,56 @@ func kafkaError(err error, message string) string {
 	case message == "":
 		message = refused.Description
 	}
-	for _, twice := range []string{refused.Message, "ERROR_CODE_" + refused.Message} { // as errors of brokers and of the quorum begin
+	for _, twice := range []string{refused.Message, "ERROR_CODE_" + refused.Message} { // the message may already start with the code
 		message = strings.TrimPrefix(message, twice+": ")
 	}
 	return refused.Message + ": " + message
 }
 
-// fixFor is the next step after a broker's refusal, where one is known.
+// fixFor returns the next step for a Kafka error, or "".
 func fixFor(err error) string {
 	var refused *kerr.Error
 	switch {
 	case !errors.As(err, &refused):
 		return ""
 	case refused.Code == kerr.NonEmptyGroup.Code:
-		return "stop its consumers first, and wait for the session timeout of those with a group.instance.id, which do not leave; `skiff group describe GROUP` names them"
+		return "stop the consumers that `skiff group describe GROUP` lists; for static members (group.instance.id), also wait for the session timeout"
 	case refused.Code == kerr.GroupIDNotFound.Code:
-		return "`skiff group list` shows what is there"
+		return "`skiff group list` shows the existing groups"
 	}
 	return fixForCode(controllerv1.ErrorCode(refused.Code))
 }
 
-// fixForCode is the next step after a refusal, where one is known. Brokers and quorum have the same numbers.
+// fixForCode returns the next step for an error code, or "". The quorum uses the same codes as Kafka.
 func fixForCode(code controllerv1.ErrorCode) string {
 	switch code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID:
-		return "`skiff topic list` shows what is there, `skiff topic undelete --list` what can be brought back"
+		return "`skiff topic list` shows the existing topics; `skiff topic undelete --list` shows recoverable ones"
 	case controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS:
-		return "`skiff topic describe NAME` shows what is there"
+		return "`skiff topic describe NAME` shows the existing topic"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT,
 		controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED:
-		return "`skiff broker list` shows which brokers there are and which serve"
+		return "`skiff broker list` shows which brokers are active"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
 		return "`skiff config get topic NAME` shows the keys and their values"
 	case controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS:
-		return "`skiff reassign list` shows what is running"
+		return "`skiff reassign list` shows the running reassignments"
 	case controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER:
-		return "`skiff quorum status` says whether a controller is active, and what the nodes lack"
+		return "`skiff quorum status` shows whether a controller is active"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION:
-		return "choose another name, of ASCII letters, digits, '.', '_' and '-'"
+		return "choose another name, using only ASCII letters, digits, '.', '_' and '-'"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS:
-		return "a topic has at least one partition and gets only more of them; `skiff topic describe NAME` shows how many it has"
+		return "the partition count must be at least 1 and can only grow; `skiff topic describe NAME` shows the current count"
 	case controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE:
-		return "`skiff explain TOPIC-PARTITION` says who is missing, and what would bring it back"
+		return "`skiff explain TOPIC-PARTITION` shows which replicas are unavailable, and why"
 	case controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED:
-		return "nothing is left to do there; `skiff topic describe NAME` shows who leads"
+		return "no action is needed; `skiff topic describe NAME` shows the leaders"
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION:
-		return "`skiff feature list` shows the levels, and which of them every process supports"
+		return "`skiff feature list` shows the supported levels"
 	case controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND:
-		return "`skiff scram list` shows what is there"
+		return "`skiff scram list` shows the existing credentials"
 	case controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED:
-		return "look at `skiff quorum awaiting`, then `skiff quorum confirm`"
+		return "check `skiff quorum awaiting`, then run `skiff quorum confirm`"
 	}
 	return ""
 }

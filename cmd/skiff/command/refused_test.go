@@ -9,7 +9,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestRefusalsNameTheNextStep as it reads below the error.
 func TestRefusalsNameTheNextStep(t *testing.T) {
 	refusal := func(code controllerv1.ErrorCode) *controllerv1.Error {
 		return &controllerv1.Error{Code: code, Message: "no"}
@@ -23,7 +22,7 @@ func TestRefusalsNameTheNextStep(t *testing.T) {
 	}{
 		{"elect --preferred", item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE)), "skiff explain"},
 		{"elect --unclean", item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE)), "skiff explain"},
-		{"elect where somebody leads", item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED)), "skiff topic describe"},
+		{"elect with a live leader", item("orders-0", refusal(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED)), "skiff topic describe"},
 		{"feature upgrade x=9", item("feature x", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION)), "skiff feature list"},
 		{"topic create a/b", item("topic a/b", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION)), "another name"},
 		{"topic alter orders --partitions 1", item("topic orders", refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS)), "skiff topic describe"},

@@ -15,35 +15,34 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// mutation is one request that changes something: what it asks of the quorum, and how its answer is told.
+// mutation is a request that changes the metadata and supports --dry-run.
 type mutation struct {
-	// verb words it in an error.
+	// verb names the operation in errors, for example "add partitions".
 	verb string
-	// ask makes the request, as a rehearsal or in earnest.
-	ask func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
+	ask  func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
 }
 
-// outcome is an answer: its items, and what a rehearsal showed.
+// outcome is the result of a mutation or of its dry run.
 type outcome struct {
 	items     []itemOutcome
 	rehearsal *controllerv1.Rehearsal
-	// notes are what an operator should know besides.
+	// notes are printed to standard error.
 	notes []string
 }
 
-// itemOutcome is what became of one item of a request.
+// itemOutcome is the result for one item of a request, such as one topic.
 type itemOutcome struct {
 	Item  string `json:"item"`
 	Done  bool   `json:"done"`
 	Error string `json:"error,omitempty"`
-	fix   string // the next step after the error, where one is known
+	fix   string // next step after the error, if known
 }
 
 func item(name string, err *controllerv1.Error) itemOutcome {
 	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: fixForCode(err.GetCode())}
 }
 
-// mutate makes a change, or with --dry-run says what it would do.
+// mutate sends a mutation, or its dry run, and prints the result.
 func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -77,7 +76,7 @@ func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 	return out.failed(what.verb)
 }
 
-// foresee rehearses a change and returns why it would be refused, if it would be.
+// validate does a dry run, and returns an error if the controller would reject the mutation.
 func (f *finder) foresee(cmd *cobra.Command, what mutation) error {
 	out, err := f.rehearse(cmd, what)
 	if err != nil {
@@ -86,18 +85,19 @@ func (f *finder) foresee(cmd *cobra.Command, what mutation) error {
 	return out.failed(what.verb + " (nothing was changed)")
 }
 
-// announce says what cannot be taken back, before it is done. A rehearsal that fails says nothing: the change itself then fails too.
+// warnIrreversible prints the irreversible effects of a mutation before it is sent. It ignores a failed dry run,
+// because the real request will report the error.
 func (f *finder) announce(cmd *cobra.Command, what mutation) {
 	out, err := f.rehearse(cmd, what)
 	if err != nil {
 		return
 	}
 	for _, line := range out.rehearsal.GetIrreversible() {
-		fmt.Fprintln(cmd.ErrOrStderr(), "this cannot be taken back:", line)
+		fmt.Fprintln(cmd.ErrOrStderr(), "this cannot be undone:", line)
 	}
 }
 
-// rehearse asks what a change would do.
+// dryRun returns the result that a mutation would have.
 func (f *finder) rehearse(cmd *cobra.Command, what mutation) (outcome, error) {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -113,7 +113,7 @@ func (f *finder) rehearse(cmd *cobra.Command, what mutation) (outcome, error) {
 	return out, nil
 }
 
-// failed names the items that were refused, if any was.
+// failed returns an error that lists the rejected items, or nil.
 func (out outcome) failed(verb string) error {
 	var refused []string
 	fix := ""
@@ -129,7 +129,7 @@ func (out outcome) failed(verb string) error {
 	return config.Failed(fix, "%s: %s", verb, strings.Join(refused, "; "))
 }
 
-// rehearsedView is what --dry-run prints.
+// dryRunView is the output of --dry-run.
 type rehearsedView struct {
 	Items        []itemOutcome     `json:"items"`
 	DecidedAt    int64             `json:"metadata_offset"`
@@ -144,11 +144,11 @@ type rehearsedView struct {
 }
 
 type rehearsedRecord struct {
-	// Text is the record as JSON, with the names of its schema.
+	// Text is the record as JSON, with protobuf field names.
 	Text string `json:"record"`
 }
 
-// rehearsedValue is a config, a quota, a feature or a hold.
+// dryRunValue is a changed config, quota, feature level or broker hold.
 type rehearsedValue struct {
 	Name   string `json:"name"`
 	Before string `json:"before"`
@@ -244,7 +244,7 @@ func rehearsedStateOf(s *controllerv1.RehearsedState) *rehearsedState {
 	}
 }
 
-// table tells what people want to know first: what is lost, who leads, what the margins are, and the records last.
+// table puts the most important rows first: errors, irreversible effects, changes, safety margins, and raw records.
 func (v rehearsedView) table() output.Rows {
 	t := output.Rows{Head: []string{"what", "which", "before", "after"}}
 	for _, i := range v.Items {
@@ -280,7 +280,7 @@ func (v rehearsedView) table() output.Rows {
 	return t
 }
 
-// margin is the smallest margin of the changed partitions, if there is one then.
+// margin returns the fewest spare ISR members of any changed partition, or "-" if no partition changes.
 func (c rehearsedCluster) margin() string {
 	if c.Changed == 0 {
 		return "-"
@@ -301,6 +301,6 @@ func (s *rehearsedState) text() string {
 
 // dryRunFlag adds --dry-run to a mutation.
 func dryRunFlag(cmd *cobra.Command, dryRun *bool) *cobra.Command {
-	cmd.Flags().BoolVar(dryRun, "dry-run", false, "say what would be changed, and what could not be undone; change nothing")
+	cmd.Flags().BoolVar(dryRun, "dry-run", false, "show the changes and their irreversible effects, without applying them")
 	return cmd
 }

@@ -7,7 +7,6 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// TestDryRunShowsValuesBeforeAndAfter in the table that people read.
 func TestDryRunShowsValuesBeforeAndAfter(t *testing.T) {
 	view := rehearsedViewOf(outcome{rehearsal: &controllerv1.Rehearsal{
 		Values: []*controllerv1.RehearsedValue{{Name: "retention.ms of topic orders", Before: "1000", After: "2000"}},

@@ -17,13 +17,13 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// restoring is one run of restore.
+// restoring holds the flags and output streams of `skiff snapshot restore`.
 type restoring struct {
 	f         *finder
 	voters    string
 	clusterID string
 	replace   bool
-	// endRunning permits to take the place of a quorum that runs.
+	// endRunning allows replacing a quorum that is still running.
 	endRunning bool
 	dryRun     bool
 	witnesses  []string
@@ -36,23 +36,24 @@ func (f *finder) snapshotRestore() *cobra.Command {
 	r := &restoring{f: f}
 	cmd := &cobra.Command{
 		Use:   "restore FILE --voters ID@HOST:PORT,...",
-		Short: "Make a quorum of empty nodes that begins with a snapshot",
-		Long: `Makes a new quorum of running nodes with empty directories, which begins with the metadata of a snapshot. The file is validated as a
-whole before any node is touched. Repeating the command resumes an interrupted attempt, or finds that nothing is left to do; a quorum
-that exists is never changed by it.
+		Short: "Restore a snapshot into running, empty quorum nodes",
+		Long: `Create a new quorum from a snapshot. The nodes must be running with empty data directories. The
+whole file is validated first. The command is safe to repeat: it resumes an interrupted attempt. See
+docs/restore.md for the full procedure.
 
-The new quorum is a new lineage: its metadata offsets and its epochs are above all that the lost quorum can have given out. It trusts
-no leader and no ISR of the snapshot: brokers report what logs they hold, and the replica with the most is elected. It refuses its
-users' changes until skiff quorum confirm.
+Without --replace, the result is a separate cluster with a new id. Use that to test a backup.
 
-Without --replace the new quorum is a new cluster, and no broker of the old one follows it: a drill beside production. With
---replace it takes the place of the lost cluster: brokers follow it by themselves, and a node of the old quorum that meets it stops
-for good. While a majority of the old quorum is running this is refused. To replace the disk of one node see "Replace a quorum node" in
+With --replace, the new quorum takes over the original cluster. Its brokers join automatically, and
+old quorum nodes stop permanently when they reach the new ones. This is rejected while a majority of
+the old quorum is running. If only one node has lost its disk, see "Replace a quorum node" in
 docs/restore.md.
 
---witness names what has seen the lost cluster after the snapshot was saved: other snapshots, data directories of its quorum nodes
-or of its brokers. The numbers of the new lineage go above what they show. If they have followed an earlier restore, the new one takes
-its place too; brokers that followed a restore that nobody names stop, and need skiff broker adopt.`,
+After the restore, each partition elects the replica with the most complete log. Changes to topics
+and configs are rejected until you run "skiff quorum confirm".
+
+A witness is a newer snapshot or a data directory of the lost cluster. The new offsets and epochs
+will be higher than any that a witness contains. If you restore a second time, pass a directory of
+the first attempt as a witness. Otherwise each broker needs "skiff broker adopt".`,
 		Example: "  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run\n" +
 			"  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --replace --witness /var/lib/skiff/old",
 		Args: one,
@@ -64,13 +65,13 @@ its place too; brokers that followed a restore that nobody names stop, and need 
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&r.voters, "voters", "", "empty quorum nodes that shall vote, `ID@HOST:PORT,...`")
-	flags.StringVar(&r.clusterID, "cluster-id", "", "`ID` of the new cluster; a random one by default")
-	flags.BoolVar(&r.replace, "replace", false, "take the place of the cluster that the snapshot is of")
-	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false, "with --replace: restore although a majority of the old quorum is running, which ends for good")
-	flags.BoolVar(&r.dryRun, "dry-run", false, "validate, ask the nodes and say what would be done; change nothing")
-	flags.StringArrayVar(&r.witnesses, "witness", nil, "`PATH` of a snapshot or a data directory that has seen the lost cluster; may be given again")
-	flags.StringArrayVar(&r.repairs, "repair", nil, "`RULE` to apply to a snapshot that breaks an invariant; may be given again")
+	flags.StringVar(&r.voters, "voters", "", "all nodes of the new quorum, as `ID@HOST:PORT,...` (required)")
+	flags.StringVar(&r.clusterID, "cluster-id", "", "`ID` of the new cluster, without --replace (default: a random id)")
+	flags.BoolVar(&r.replace, "replace", false, "take over the original cluster and its brokers")
+	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false, "with --replace: restore even if the old quorum is still running, and stop it permanently")
+	flags.BoolVar(&r.dryRun, "dry-run", false, "check the file and the nodes, and show the result without restoring")
+	flags.StringArrayVar(&r.witnesses, "witness", nil, "`PATH` of a newer snapshot or a data directory of the lost cluster (repeatable)")
+	flags.StringArrayVar(&r.repairs, "repair", nil, "repair an inconsistent snapshot with this `RULE`; the error message lists the rules (repeatable)")
 	return cmd
 }
 
@@ -100,24 +101,24 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	return r.report(path, restored)
 }
 
-// say tells the operator how far the command is.
+// note prints a progress line to standard error.
 func (r *restoring) say(line string) { fmt.Fprintln(r.stderr, line) }
 
-// restoreRefused words why a restore stopped.
+// restoreError adds an exit code and a next step to a failed restore.
 func restoreRefused(err error) error {
 	var refused *bootstrap.RefusedError
 	switch {
 	case errors.As(err, &refused):
 		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
 	case errors.Is(err, bootstrap.ErrVoters):
-		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "name each voter once, by its own id and address", Err: err}
+		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	case errors.Is(err, bootstrap.ErrRestoration):
-		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "nothing was touched; skiff snapshot restore --help says which flags belong together", Err: err}
+		return &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "nothing was changed; see `skiff snapshot restore --help` for valid flag combinations", Err: err}
 	}
 	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("restore: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
 }
 
-// restoreSide is one side of a restore: the snapshot, or the lineage that begins with it.
+// restoreSide summarises the metadata before or after a restore.
 type restoreSide struct {
 	ClusterID       string `json:"cluster_id"`
 	Lineage         string `json:"lineage"`
@@ -169,11 +170,11 @@ func (v restoreResult) table() output.Rows {
 	return t
 }
 
-// drawn stands for an id that the restore in earnest draws: a rehearsal's is used by nobody.
-const drawn = "(drawn by the restore)"
+// randomID is shown in a dry run in place of ids that the real restore will generate.
+const drawn = "(generated by the restore)"
 
-// leaveOutDrawn takes out of the result of a rehearsal what will be another one. The cluster id is known beforehand if it is given or
-// stays.
+// hideRandomIDs removes the values of a dry run that will differ in the real restore. The cluster id is known in
+// advance with --replace or --cluster-id.
 func (v *restoreResult) leaveOutDrawn(clusterKnown bool) {
 	number, _, _ := strings.Cut(v.Restored.Lineage, "/")
 	v.PlanID, v.Restored.Lineage, v.Restored.Digest = "", number+"/"+drawn, ""
@@ -182,7 +183,7 @@ func (v *restoreResult) leaveOutDrawn(clusterKnown bool) {
 	}
 }
 
-// report prints the plan and what comes next.
+// report prints the result and the next steps.
 func (r *restoring) report(path string, done bootstrap.Restored) error {
 	value := restoreResult{
 		File: path, PlanID: done.PlanID.String(), DryRun: r.dryRun, Changed: !r.dryRun && !done.AlreadyInitialised, Resumed: done.Resumed,
@@ -198,7 +199,7 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 	case done.AlreadyInitialised:
 		r.say("already restored, nothing changed")
 	case r.dryRun:
-		r.say("nothing was changed; without --dry-run this becomes irreversible:")
+		r.say("nothing was changed; without --dry-run the restore has these irreversible effects:")
 		for _, line := range value.Irreversible {
 			r.say("  " + line)
 		}
@@ -215,10 +216,10 @@ func (r *restoring) report(path string, done bootstrap.Restored) error {
 	return nil
 }
 
-// leaderPatience is how long restore waits for the new quorum to have an active controller; an election takes about a second.
+// leaderTimeout is how long restore waits for an active controller. An election takes about a second.
 const leaderPatience = 15 * time.Second
 
-// awaitLeader waits for an active controller. A quorum that has none is restored all the same.
+// awaitLeader waits for an active controller. A timeout is only a warning, because the restore itself is complete.
 func (r *restoring) awaitLeader() {
 	controllers := addressesOfVoters(r.voters)
 	c, err := client.New(client.Config{Controllers: controllers})
@@ -233,33 +234,33 @@ func (r *restoring) awaitLeader() {
 		r.say(fmt.Sprintf("node %d is the active controller", id))
 		return
 	}
-	r.say("warning: the quorum is restored and no controller is active yet; skiff quorum status says why")
+	r.say("warning: the quorum is restored, but no controller is active yet; check `skiff quorum status`")
 }
 
-// irreversible is what no later command takes back.
+// irreversible lists the effects of the restore that cannot be undone.
 func (r *restoring) irreversible(done bootstrap.Restored) []string {
-	list := []string{"the empty directories of the voters belong to the restored cluster"}
+	list := []string{"the voters' empty directories become part of the restored cluster"}
 	if done.Before.DigestVersion() < done.After.DigestVersion() {
-		list = append(list, "the metadata gets a newer format: quorum nodes and brokers of earlier versions that do not know it cannot join the cluster any more")
+		list = append(list, "the metadata is upgraded to a newer format: earlier versions of Skiff may be unable to join the cluster")
 	}
 	if !r.replace {
 		return list
 	}
 	if len(done.Running) > 0 {
-		list = append(list, fmt.Sprintf("quorum nodes %s, which are running, end for good", ids(done.Running)))
+		list = append(list, fmt.Sprintf("the running quorum nodes %s stop permanently", ids(done.Running)))
 	}
 	return append(list,
-		fmt.Sprintf("brokers of cluster %s that reach these voters follow the new lineage and never again the old one", done.ClusterID),
-		"a node of the old quorum that meets them stops for good",
-		fmt.Sprintf("topics and changes that are newer than metadata offset %d are not in the metadata any more; brokers keep the data of such topics as strays", done.Before.AppliedOffset()))
+		fmt.Sprintf("brokers of cluster %s join the restored quorum, and no longer accept the old one", done.ClusterID),
+		"old quorum nodes stop permanently when they reach the restored quorum",
+		fmt.Sprintf("metadata changes after offset %d are lost; brokers keep the records of newer topics for `skiff topic undelete`", done.Before.AppliedOffset()))
 }
 
-// next are the commands to go on with.
+// next returns the commands to run after the restore.
 func (r *restoring) next(bootstrap.Restored) []string {
 	at := "--controllers " + strings.Join(addressesOfVoters(r.voters), ",")
 	return []string{
-		"skiff quorum awaiting " + at + "  shows which partitions still wait for which brokers",
-		"skiff quorum confirm " + at + "  accepts users' changes again",
+		"skiff quorum awaiting " + at + "  # shows partitions that are waiting for brokers",
+		"skiff quorum confirm " + at + "  # allows metadata changes again",
 	}
 }
 

@@ -12,19 +12,18 @@ import (
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
-// A restore holds two images at once, that of the file and the one that it becomes. Of a large one what the collector may
-// leave lying counts for more than the time that it takes.
+// A restore holds two images in memory: the snapshot's and the restored one. For large snapshots the garbage collector
+// runs more often, because peak memory matters more than speed.
 const (
 	largeSnapshotBytes = 32 << 20
 	largeSnapshotGC    = 20 // percent
 )
 
-// load reads the snapshot and validates all of it: format, checksums, order, counts, digest, every invariant. One that
-// breaks an invariant is mended only by rules that were named.
+// load reads a snapshot and validates its format, checksums, digest and invariants.
 func (r *restoring) load(path string) (*fsm.Image, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, config.Failed("name a file that skiff snapshot save has written; nothing was touched", "%v", err)
+		return nil, config.Failed("pass a file written by `skiff snapshot save`; nothing was changed", "%v", err)
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.Size() > largeSnapshotBytes {
@@ -37,7 +36,8 @@ func (r *restoring) load(path string) (*fsm.Image, error) {
 	return r.mend(path, img)
 }
 
-// mend returns the image if every invariant holds, or after the rules that were named have made it so.
+// repair returns a valid image unchanged. To an invalid one it applies only the --repair rules, because rules lose
+// data.
 func (r *restoring) mend(path string, img *fsm.Image) (*fsm.Image, error) {
 	broken := fsm.Check(img)
 	if broken == nil {
@@ -51,13 +51,13 @@ func (r *restoring) mend(path string, img *fsm.Image) (*fsm.Image, error) {
 	for i, name := range r.repairs {
 		rules[i] = fsm.RepairRule(name)
 		if rules[i].Text() == "" {
-			return nil, config.Usage("without --repair the command lists the rules that the snapshot needs", "there is no repair rule %q", name)
+			return nil, config.Usage("run the command without --repair to list the rules that this snapshot needs", "unknown repair rule %q", name)
 		}
 	}
 	mended, err := fsm.Repair(img, rules...)
 	if err != nil {
 		r.list(plan)
-		return nil, config.Failed("name every rule that is listed", "%s: %v; nothing was touched", path, err)
+		return nil, config.Failed("pass --repair for every rule listed above", "%s: %v; nothing was changed", path, err)
 	}
 	for _, s := range plan.Steps {
 		r.say(fmt.Sprintf("repaired with %s: %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
@@ -65,21 +65,21 @@ func (r *restoring) mend(path string, img *fsm.Image) (*fsm.Image, error) {
 	return mended, nil
 }
 
-// offer lists what would make the snapshot sound, and refuses it as it is.
+// suggestRepairs prints the rules that would repair the snapshot, and returns the error for the unrepaired file.
 func (r *restoring) offer(path string, broken error, plan *fsm.RepairPlan) error {
 	r.list(plan)
-	cause := fmt.Sprintf("%s breaks an invariant: %v; nothing was touched", path, broken)
+	cause := fmt.Sprintf("%s breaks an invariant: %v; nothing was changed", path, broken)
 	if plan.Left != nil {
-		return config.Failed("take another file of the archive", "%s; no rule mends %v", cause, plan.Left)
+		return config.Failed("use another snapshot", "%s; no rule can repair %v", cause, plan.Left)
 	}
 	flags := ""
 	for _, s := range plan.Steps {
 		flags += " --repair " + string(s.Rule)
 	}
-	return config.Failed("take another file of the archive, or, if what the rules lose is acceptable, repeat the command with"+flags, "%s", cause)
+	return config.Failed("use another snapshot, or accept the losses listed above and repeat the command with"+flags, "%s", cause)
 }
 
-// list tells which rules the snapshot needs, and examples of why.
+// list prints the required repair rules, with example violations.
 func (r *restoring) list(plan *fsm.RepairPlan) {
 	for _, s := range plan.Steps {
 		r.say(fmt.Sprintf("rule %s would change %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
@@ -89,13 +89,13 @@ func (r *restoring) list(plan *fsm.RepairPlan) {
 	}
 }
 
-// testimony reads what the witnesses show.
+// readWitnesses reads the offsets and epochs of each --witness.
 func (r *restoring) testimony() ([]bootstrap.Witness, error) {
 	var list []bootstrap.Witness
 	for _, path := range r.witnesses {
 		img, err := witnessImage(path)
 		if err != nil {
-			return nil, config.Failed("leave the witness out, or name another one; nothing was touched", "witness %s: %v", path, err)
+			return nil, config.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", path, err)
 		}
 		w := bootstrap.WitnessOf(path, img)
 		r.say(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))
@@ -104,7 +104,7 @@ func (r *restoring) testimony() ([]bootstrap.Witness, error) {
 	return list, nil
 }
 
-// witnessImage reads the newest metadata that a snapshot file or a data directory has.
+// witnessImage reads the newest metadata from a snapshot file or a data directory.
 func witnessImage(path string) (*fsm.Image, error) {
 	info, err := os.Stat(path)
 	if err != nil {

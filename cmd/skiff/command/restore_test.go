@@ -13,10 +13,10 @@ import (
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
-// brokenSnapshot is a stream whose frames, counts and digest are right and whose image breaks I7: a fenced broker leads.
+// brokenSnapshot is well-formed, but violates I7: a fenced broker leads a partition.
 const brokenSnapshot = "testdata/fenced-leader.snapshot"
 
-// restoreOf runs restore of a file against nodes that do not exist: what it refuses, it refuses before it asks them.
+// restoreOf runs a restore against an unreachable node, to test the checks that come before any request.
 func restoreOf(t *testing.T, path string, flags ...string) (code int, stderr string) {
 	t.Helper()
 	args := append([]string{"snapshot", "restore", path, "--voters", "101@127.0.0.1:1", "--timeout", "300ms"}, flags...)
@@ -27,10 +27,9 @@ func restoreOf(t *testing.T, path string, flags ...string) (code int, stderr str
 	return code, stderr
 }
 
-// TestRestoreOffersRepairsAndAppliesNoneUnasked.
 func TestRestoreOffersRepairsAndAppliesNoneUnasked(t *testing.T) {
 	code, stderr := restoreOf(t, brokenSnapshot)
-	for _, words := range []string{"I7:", "rule forget-isr would change", "nothing was touched", "--repair forget-isr"} {
+	for _, words := range []string{"I7:", "rule forget-isr would change", "nothing was changed", "--repair forget-isr"} {
 		if code != config.ExitFailed || !strings.Contains(stderr, words) {
 			t.Errorf("exit %d, want 1 and %q in:\n%s", code, words, stderr)
 		}
@@ -47,7 +46,7 @@ func TestRestoreOffersRepairsAndAppliesNoneUnasked(t *testing.T) {
 	}
 }
 
-// TestRestoreValidatesBeforeItAsksAnybody: a file that is cut, changed or of a newer format is refused without a word to a node.
+// A truncated, corrupt or too new file is rejected before any node is contacted.
 func TestRestoreValidatesBeforeItAsksAnybody(t *testing.T) {
 	sound, err := os.ReadFile(soundSnapshot(t))
 	if err != nil {
@@ -61,8 +60,8 @@ func TestRestoreValidatesBeforeItAsksAnybody(t *testing.T) {
 		data []byte
 		says string
 	}{
-		"cut": {sound[:len(sound)-1], "no whole and sound snapshot"}, "flipped": {flipped, "no whole and sound snapshot"},
-		"newer": {newer, "nothing was touched"}, "empty": {nil, "no whole and sound snapshot"},
+		"cut": {sound[:len(sound)-1], "not a valid snapshot"}, "flipped": {flipped, "not a valid snapshot"},
+		"newer": {newer, "nothing was touched"}, "empty": {nil, "not a valid snapshot"},
 	} {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, c.data, 0o600); err != nil {
@@ -75,7 +74,6 @@ func TestRestoreValidatesBeforeItAsksAnybody(t *testing.T) {
 	}
 }
 
-// TestRestoreRefusesContradictoryFlags.
 func TestRestoreRefusesContradictoryFlags(t *testing.T) {
 	path := soundSnapshot(t)
 	for _, flags := range [][]string{
@@ -90,7 +88,7 @@ func TestRestoreRefusesContradictoryFlags(t *testing.T) {
 	}
 }
 
-// soundSnapshot is a file that can be restored.
+// soundSnapshot writes a valid snapshot and returns its path.
 func soundSnapshot(t *testing.T) string {
 	t.Helper()
 	f, err := os.Open(brokenSnapshot)
@@ -116,7 +114,7 @@ func soundSnapshot(t *testing.T) string {
 	return path
 }
 
-// TestRestoreRehearsesNoIdsThatNobodyWillHave: what is drawn anew in earnest is not shown, and what is known is.
+// A dry run hides the ids that the real restore will generate, and shows the ids that are already fixed.
 func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
 	data, err := os.Open(soundSnapshot(t))
 	if err != nil {
@@ -129,7 +127,7 @@ func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		replace, resumed bool
-		clusterID        string // of the new cluster, by the rehearsal
+		clusterID        string // cluster id in the result of the dry run
 	}{"a new cluster": {clusterID: fsm.UUID{7}.String()}, "in its place": {replace: true, clusterID: before.ClusterID()}, "a plan that is there": {resumed: true, clusterID: fsm.UUID{7}.String()}} {
 		after, err := fsm.StartLineage(before, fsm.LineageParams{ClusterID: c.clusterID, UUID: fsm.UUID{8}})
 		if err != nil {
@@ -152,7 +150,7 @@ func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
 	}
 }
 
-// TestRestoreAnnouncesANewFormat: a restored lineage has the newest format, which earlier versions may not know.
+// A restore upgrades the metadata format, so it must warn that earlier versions may be unable to join.
 func TestRestoreAnnouncesANewFormat(t *testing.T) {
 	old, err := fsm.Genesis(&metadatav1.LineageStarted{
 		ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(), NextMetadataOffset: 1,

@@ -1,7 +1,9 @@
-// Package command is the command line of skiff: one file a noun, each with its verbs.
+// Package command implements the skiff command line. Each command is in a file named after it: `skiff topic create` is
+// in topic_create.go, and topic.go holds what the topic commands share. Commands that differ only in one word share a
+// file, as in quota_set_unset.go.
 //
-// Results go to stdout in the format of -o, errors to stderr as one line of cause and one line of fix. What a command may return is
-// an error of package config, which carries the exit code.
+// Results go to stdout in the format selected by -o. Errors go to stderr, as one line for the cause and one for the
+// fix. Commands return a [config.ExitError] to set the exit code.
 package command
 
 import (
@@ -42,7 +44,7 @@ func Command() *cobra.Command {
 	return root
 }
 
-// refuseEmpty makes every flag of a command, and of those below it, refuse empty values.
+// refuseEmpty applies [config.RefuseEmpty] to a command and all its subcommands.
 func refuseEmpty(cmd *cobra.Command) {
 	config.RefuseEmpty(cmd.Flags())
 	config.RefuseEmpty(cmd.PersistentFlags())
@@ -51,7 +53,7 @@ func refuseEmpty(cmd *cobra.Command) {
 	}
 }
 
-// group is a command that only has commands below it. Unlike cobra's, it refuses a word that is none of them.
+// parentCommand returns a command that only groups subcommands. Unlike cobra's default, it fails on an unknown one.
 func group(use, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short,
@@ -65,7 +67,7 @@ func group(use, short string) *cobra.Command {
 	}
 }
 
-// fixUnknown suggests the command that a word was meant to be, or the help text.
+// fixUnknown suggests a similar subcommand, or else --help.
 func fixUnknown(cmd *cobra.Command, word string) string {
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(word); len(near) > 0 {
@@ -74,7 +76,7 @@ func fixUnknown(cmd *cobra.Command, word string) string {
 	return cmd.CommandPath() + " --help"
 }
 
-// none wants no arguments.
+// noArgs is like cobra.NoArgs, but returns a usage error with a next step.
 func none(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -82,7 +84,7 @@ func none(cmd *cobra.Command, args []string) error {
 	return config.Usage(cmd.CommandPath()+" --help", "%s takes no arguments, got %q", cmd.CommandPath(), args)
 }
 
-// one wants one argument.
+// oneArg requires exactly one non-empty argument.
 func one(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return filled(cmd, args)
@@ -90,7 +92,7 @@ func one(cmd *cobra.Command, args []string) error {
 	return config.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
 }
 
-// some wants one argument or more.
+// atLeastOneArg requires one or more non-empty arguments.
 func some(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return filled(cmd, args)
@@ -98,15 +100,15 @@ func some(cmd *cobra.Command, args []string) error {
 	return config.Usage(cmd.CommandPath()+" --help", "%s takes at least one argument", cmd.CommandPath())
 }
 
-// filled refuses empty arguments: they come from variables of scripts that are not set.
+// nonEmptyArgs rejects empty arguments, which usually come from unset shell variables.
 func filled(cmd *cobra.Command, args []string) error {
 	if i := slices.Index(args, ""); i >= 0 {
-		return config.Usage("is a variable of a script not set? "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
+		return config.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
 	}
 	return nil
 }
 
-// untilSignal returns a context that ends at the first SIGINT or SIGTERM, and one that ends at the second.
+// untilSignal returns two contexts, which are cancelled by the first and by the second SIGINT or SIGTERM.
 func untilSignal(parent context.Context) (first, second context.Context, stop func()) {
 	if parent == nil {
 		parent = context.Background()

@@ -16,13 +16,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// A command that a message or a document names is one that can be typed: these tests read them all and have the real tree of
-// commands parse them, with their flags and arguments. Nothing is run.
+// These tests collect every skiff command mentioned in messages, help texts and documents. They check that the real
+// command tree accepts its flags and arguments. No command is executed.
 
-// placeholder is a word that stands for a value: NAME, KEY=VALUE, HOST:PORT,... or what a program puts there.
+// placeholder matches words such as NAME, KEY=VALUE and HOST:PORT.
 var placeholder = regexp.MustCompile(`^[A-Z]+([@=:/,|][A-Z]+)*(,?\.\.\.)?$`)
 
-// typed is a command line in words, with a value for each placeholder that numbers, names and paths accept alike.
+// splitCommand splits a command line into words. Placeholders become "1", which is a valid number, name and path.
 func typed(line string) []string {
 	line, _, _ = strings.Cut(line, " #")
 	line = regexp.MustCompile(`%[a-z]`).ReplaceAllString(line, "X")
@@ -30,7 +30,7 @@ func typed(line string) []string {
 	var words []string
 	for _, word := range strings.Fields(line) {
 		if strings.ContainsAny(word, "|;&><") && !strings.Contains(word, "://") && !placeholder.MatchString(word) {
-			break // the rest is the shell's
+			break // the rest is shell syntax
 		}
 		word = strings.Trim(word, `"'`)
 		if placeholder.MatchString(word) {
@@ -41,7 +41,7 @@ func typed(line string) []string {
 	return words
 }
 
-// parses tells why a command line, which begins with skiff, cannot be typed.
+// checkCommand returns an error if a full command line is invalid.
 func parses(line string) error {
 	words := typed(line)[1:]
 	cmd, rest, err := Command().Find(words)
@@ -49,7 +49,7 @@ func parses(line string) error {
 		return err
 	}
 	if len(rest) == 0 {
-		return nil // the command is named, not typed
+		return nil // only the command's name is mentioned
 	}
 	cmd.InitDefaultHelpFlag()
 	if err := cmd.ParseFlags(rest); err != nil {
@@ -61,7 +61,7 @@ func parses(line string) error {
 	return cmd.ValidateArgs(cmd.Flags().Args())
 }
 
-// spoken finds the commands in a text: in backticks they are whole; elsewhere their first words and flags are judged.
+// findCommands returns the full commands in backticks, and the prefixes of commands mentioned in running text.
 func spoken(text string) (whole, begun []string) {
 	quoted := regexp.MustCompile("`(?:bin/)?(skiff [^`]+)`")
 	for _, m := range quoted.FindAllStringSubmatch(text, -1) {
@@ -74,8 +74,7 @@ func spoken(text string) (whole, begun []string) {
 	return whole, begun
 }
 
-// named tells why the first words of a command name none, or its flags. Another word behind a command that has none below it is
-// other text.
+// checkPrefix checks that the command and flags in a prefix exist. Words after a leaf command are treated as prose.
 func named(begin string) error {
 	begin, flags, _ := strings.Cut(begin, " --")
 	cmd, rest, err := Command().Find(strings.Fields(begin)[1:])
@@ -93,7 +92,7 @@ func named(begin string) error {
 	return nil
 }
 
-// constant is the text of an expression, with X for what is not known before it runs.
+// constant evaluates a string expression, substituting X for parts that are not literals.
 func constant(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.BasicLit:
@@ -111,7 +110,7 @@ func constant(e ast.Expr) string {
 	return "X"
 }
 
-// literals gives the texts in a Go file, concatenations as one.
+// literals calls each for every string in a Go file. A concatenation counts as one string.
 func literals(t *testing.T, path string, each func(at token.Position, text string)) {
 	t.Helper()
 	set := token.NewFileSet()
@@ -135,7 +134,7 @@ func literals(t *testing.T, path string, each func(at token.Position, text strin
 	})
 }
 
-// TestEveryCommandThatIsSaidExists reads the texts of the whole product.
+// TestEveryCommandThatIsSaidExists checks the strings of all non-test Go files.
 func TestEveryCommandThatIsSaidExists(t *testing.T) {
 	found := 0
 	judge := func(at, text string) {
@@ -143,7 +142,7 @@ func TestEveryCommandThatIsSaidExists(t *testing.T) {
 		found += len(whole) + len(begun)
 		for _, line := range whole {
 			if err := parses(line); err != nil {
-				t.Errorf("%s: `%s` cannot be typed: %v", at, line, err)
+				t.Errorf("%s: invalid command `%s`: %v", at, line, err)
 			}
 		}
 		for _, begin := range begun {
@@ -167,11 +166,11 @@ func TestEveryCommandThatIsSaidExists(t *testing.T) {
 		}
 	}
 	if found < 100 {
-		t.Errorf("only %d commands were found; there were more", found)
+		t.Errorf("found %d commands, want at least 100", found)
 	}
 }
 
-// TestEveryDocumentedCommandParses reads what operators copy: the README and the page for the worst day.
+// TestEveryDocumentedCommandParses checks the documents that operators copy commands from.
 func TestEveryDocumentedCommandParses(t *testing.T) {
 	for _, doc := range []string{"README.md", "docs/restore.md", "docs/operations.md"} {
 		data, err := os.ReadFile(filepath.Join("../../..", doc))
@@ -191,7 +190,7 @@ func TestEveryDocumentedCommandParses(t *testing.T) {
 			for _, command := range whole {
 				found++
 				if err := parses(command); err != nil {
-					t.Errorf("%s:%d: `%s` cannot be typed: %v", doc, i+1, command, err)
+					t.Errorf("%s:%d: invalid command `%s`: %v", doc, i+1, command, err)
 				}
 			}
 		}
@@ -210,7 +209,7 @@ func TestEveryExampleParses(t *testing.T) {
 				continue
 			}
 			if err := parses(line); err != nil {
-				t.Errorf("%s: %q cannot be typed: %v", cmd.CommandPath(), line, err)
+				t.Errorf("%s: invalid example %q: %v", cmd.CommandPath(), line, err)
 			}
 		}
 		for _, sub := range cmd.Commands() {

@@ -23,7 +23,7 @@ import (
 )
 
 func scramCommand() *cobra.Command {
-	cmd := group("scram", "Keep SCRAM credentials of users; nobody proves anything by them yet")
+	cmd := group("scram", "Manage SCRAM credentials (stored, but SASL is not supported yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.scramSet(), f.scramList(), f.scramDelete())
 	return cmd
@@ -32,13 +32,12 @@ func scramCommand() *cobra.Command {
 const (
 	// scramIterations is Kafka's default.
 	scramIterations = 4096
-	// saltBytes of a new salt.
-	saltBytes = 24
-	// passwordBytesMax bounds what is read as a password.
+	saltBytes       = 24
+	// passwordBytesMax limits how much of standard input is read.
 	passwordBytesMax = 4096
 )
 
-// mechanismFlag reads the name of a mechanism.
+// mechanismFlag is the value of --mechanism.
 type mechanismFlag fsm.ScramMechanism
 
 // String implements pflag.Value.
@@ -58,10 +57,10 @@ func (m *mechanismFlag) Set(text string) error {
 	return errors.New("want SCRAM-SHA-256 or SCRAM-SHA-512")
 }
 
-// upsertion salts a password; the password itself does not leave this process.
+// upsertion salts and hashes a password (KIP-554), so that the password itself never leaves this process.
 func upsertion(user string, m fsm.ScramMechanism, iterations int32, password string) (*controllerv1.ScramUpsertion, error) {
 	salt := make([]byte, saltBytes)
-	_, _ = rand.Read(salt) // never fails: crypto/rand ends the process instead
+	_, _ = rand.Read(salt) // crypto/rand.Read never returns an error
 	salted, err := pbkdf2.Key(sha256.New, password, salt, int(iterations), sha256.Size)
 	if m == fsm.ScramSHA512 {
 		salted, err = pbkdf2.Key(sha512.New, password, salt, int(iterations), sha512.Size)
@@ -72,7 +71,7 @@ func upsertion(user string, m fsm.ScramMechanism, iterations int32, password str
 	return &controllerv1.ScramUpsertion{Name: user, Mechanism: int32(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, nil
 }
 
-// readPassword takes the first line: a password on a command line is read by whoever lists processes.
+// readPassword reads the first line of r. There is no password flag, because other users can read command lines.
 func readPassword(r io.Reader) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(r, passwordBytesMax)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -87,15 +86,15 @@ func readPassword(r io.Reader) (string, error) {
 func (f *finder) scramSet() *cobra.Command {
 	mechanism, iterations, dryRun := mechanismFlag(fsm.ScramSHA256), int32(scramIterations), false
 	cmd := &cobra.Command{
-		Use: "set USER", Short: "Set a user's credential, with the password from the standard input", Args: one,
+		Use: "set USER", Short: "Set a user's password, read from standard input", Args: one,
 		Example: "  skiff scram set alice --mechanism SCRAM-SHA-512 <password-file",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := readPassword(cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			if iterations < 1 || iterations > 1<<20 { // the controller judges; this process must not be kept busy for hours
-				return config.Usage("Kafka takes 4096 to 16384", "%d iterations", iterations)
+			if iterations < 1 || iterations > 1<<20 { // the controller checks the exact range; this only bounds the hashing time
+				return config.Usage("use a value from 4096 to 16384", "--iterations %d is out of range", iterations)
 			}
 			u, err := upsertion(args[0], fsm.ScramMechanism(mechanism), iterations, password)
 			if err != nil {
@@ -105,14 +104,14 @@ func (f *finder) scramSet() *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512")
-	cmd.Flags().Int32Var(&iterations, "iterations", scramIterations, "iterations of the salting")
+	cmd.Flags().Int32Var(&iterations, "iterations", scramIterations, "number of PBKDF2 iterations, from 4096 to 16384")
 	return dryRunFlag(cmd, &dryRun)
 }
 
 func (f *finder) scramDelete() *cobra.Command {
 	mechanism, dryRun := mechanismFlag(fsm.ScramSHA256), false
 	cmd := &cobra.Command{
-		Use: "delete USER", Short: "Remove a user's credential", Args: one,
+		Use: "delete USER", Short: "Delete a user's SCRAM credential", Args: one,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.alterScram(cmd, dryRun, &controllerv1.AlterScramCredentialsRequest{
 				Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(mechanism)}},
@@ -149,7 +148,7 @@ var listScram = reading[*controllerv1.ListScramCredentialsRequest, *controllerv1
 
 func (f *finder) scramList() *cobra.Command {
 	return f.asOfFlag(&cobra.Command{
-		Use: "list [USER...]", Short: "List who has which credentials", Args: cobra.ArbitraryArgs,
+		Use: "list [USER...]", Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			answer, err := listScram.answer(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: operator("ListScramCredentials"), Names: args})
 			if err != nil {
@@ -167,7 +166,7 @@ func (f *finder) scramList() *cobra.Command {
 			}
 			for _, name := range args {
 				if !slices.ContainsFunc(list, func(l listedScram) bool { return l.User == name }) {
-					return config.Failed("`skiff scram list` without a name shows all", "user %q has no credential", name)
+					return config.Failed("`skiff scram list` shows all users", "user %q has no credential", name)
 				}
 			}
 			return nil

@@ -15,7 +15,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestAccessIsNamedWhole: what is too little, or no word, is refused before anybody is asked.
+// Incomplete or invalid arguments are rejected before any request is sent.
 func TestAccessIsNamedWhole(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	for _, args := range [][]string{
@@ -33,7 +33,7 @@ func TestAccessIsNamedWhole(t *testing.T) {
 	}
 }
 
-// TestACLWordsAreAllThereAre: what a refusal and the help list is what is understood, in whole.
+// The values listed in the help are exactly the values that are accepted.
 func TestACLWordsAreAllThereAre(t *testing.T) {
 	for enumeration, list := range aclWords {
 		words := strings.Split(list, ", ")
@@ -41,7 +41,7 @@ func TestACLWordsAreAllThereAre(t *testing.T) {
 		for _, word := range words {
 			n, ok := fsm.ACLNumber(enumeration, word)
 			if !ok || known[n] {
-				t.Errorf("%q is no %s, or there twice", word, enumeration)
+				t.Errorf("%q is an invalid or duplicate %s", word, enumeration)
 			}
 			known[n] = true
 		}
@@ -53,7 +53,7 @@ func TestACLWordsAreAllThereAre(t *testing.T) {
 	}
 }
 
-// TestEntriesAreReadFromFlags: one for each operation; a cluster has one name, and what is not given is any in a filter.
+// Each operation gets its own entry. The cluster resource needs no name, and omitted filter flags match everything.
 func TestEntriesAreReadFromFlags(t *testing.T) {
 	a := aclFlags{resource: "cluster", principal: "User:a", operations: []string{"create", "alter"}, permission: "deny"}
 	entries, err := a.entries()
@@ -66,7 +66,7 @@ func TestEntriesAreReadFromFlags(t *testing.T) {
 	}
 }
 
-// TestPasswordsAreSaltedHere: the password is read from the standard input, and only its salted form is in the request.
+// The request contains only the salted hash of the password.
 func TestPasswordsAreSaltedHere(t *testing.T) {
 	for _, empty := range []string{"", "\n"} {
 		if _, err := readPassword(strings.NewReader(empty)); err == nil {
@@ -87,12 +87,12 @@ func TestPasswordsAreSaltedHere(t *testing.T) {
 			t.Errorf("two credentials have one salt: %v", err)
 		}
 		if raw, err := proto.Marshal(a); err != nil || bytes.Contains(raw, []byte(password)) {
-			t.Errorf("the password leaves: %v", err)
+			t.Errorf("the request contains the password: %v", err)
 		}
 	}
 }
 
-// TestLogDumpHidesKeys: neither its table nor its JSON has the keys of a credential.
+// Neither the text nor the JSON output may contain SCRAM keys.
 func TestLogDumpHidesKeys(t *testing.T) {
 	entry, err := fsm.EncodeEnvelope(&metadatav1.Envelope{
 		Format: fsm.EnvelopeFormat, ClusterId: fsm.UUID{1}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{2}}.Proto(),

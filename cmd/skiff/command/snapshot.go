@@ -12,11 +12,11 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// snapshotTimeout is the default of --timeout for commands that move whole snapshots.
+// snapshotTimeout is the default --timeout of the snapshot commands, which may transfer large files.
 const snapshotTimeout = 10 * time.Minute
 
 func snapshotCommand() *cobra.Command {
-	cmd := group("snapshot", "Save, look at and compare snapshots of the metadata")
+	cmd := group("snapshot", "Save, inspect, compare and restore metadata snapshots")
 	f := addFinder(cmd)
 	f.timeout = snapshotTimeout
 	cmd.PersistentFlags().Lookup("timeout").DefValue = snapshotTimeout.String()
@@ -24,10 +24,10 @@ func snapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// heartbeatOfProgress is how often a long command says how far it is.
+// progressInterval is the time between progress lines.
 const heartbeatOfProgress = time.Second
 
-// progress tells on stderr how far a command is, if it takes long.
+// progress is a writer that counts bytes and periodically prints the total.
 type progress struct {
 	w     io.Writer
 	verb  string
@@ -41,7 +41,7 @@ func newProgress(w io.Writer, verb string) *progress {
 	return &progress{w: w, verb: verb, start: now, last: now}
 }
 
-// Write counts bytes that have passed.
+// Write implements io.Writer.
 func (p *progress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
 	if now := time.Now(); now.Sub(p.last) >= heartbeatOfProgress {
@@ -51,7 +51,7 @@ func (p *progress) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// sizeText words a number of bytes for a person.
+// sizeText formats a size in bytes, KiB or MiB.
 func sizeText(n int64) string {
 	switch {
 	case n < 10<<10:
@@ -62,12 +62,12 @@ func sizeText(n int64) string {
 	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 }
 
-// position words where in history an image is.
+// position formats a position in the metadata log.
 func position(lineage fsm.LineageID, offset int64) string {
 	return fmt.Sprintf("lineage %s, metadata offset %d", lineage, offset)
 }
 
-// badSnapshot words that a file is no sound snapshot.
+// badSnapshot returns the exit error for a snapshot that is damaged or too new.
 func badSnapshot(path string, err error) error {
 	var newer *fsm.NewerSnapshotError
 	if errors.As(err, &newer) {
@@ -77,7 +77,7 @@ func badSnapshot(path string, err error) error {
 		}
 	}
 	return &config.ExitError{
-		Code: config.ExitFailed, Cause: fmt.Sprintf("%s is no whole and sound snapshot: %v", path, err),
-		Fix: "take another file of the archive, or save a new one with skiff snapshot save", Err: err,
+		Code: config.ExitFailed, Cause: fmt.Sprintf("%s is not a valid snapshot: %v", path, err),
+		Fix: "use another snapshot, or create one with `skiff snapshot save`", Err: err,
 	}
 }

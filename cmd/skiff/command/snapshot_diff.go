@@ -31,12 +31,12 @@ type diffSide struct {
 type diffed struct {
 	A diffSide `json:"a"`
 	B diffSide `json:"b"`
-	// Equal tells that nothing differs but how far the two are in their history.
+	// Equal ignores the fields listed in positions.
 	Equal   bool         `json:"equal"`
 	Changes []diffChange `json:"changes"`
 }
 
-// diffChange is one thing that differs. Without a field the whole object is new (no A) or gone (no B).
+// diffChange is one difference. If Field is empty, the whole object was added (A is empty) or removed (B is empty).
 type diffChange struct {
 	Kind  string `json:"kind"`
 	Name  string `json:"name"`
@@ -45,15 +45,14 @@ type diffChange struct {
 	B     string `json:"b"`
 }
 
-// positions are the fields of the cluster that say how far an image is in its history. They move with every claim, which changes
-// nothing that a cluster does; both sides are printed with them anyway.
+// positions are the fields that diff ignores, because every controller election changes them.
 var positions = []string{"next metadata offset", "epoch base", "controller epoch", "claim offset"}
 
-// differences are the changes from one image to another.
+// differences returns the changes from a to b.
 func differences(a, b *fsm.Image) []diffChange {
 	list := []diffChange{}
 	if a.Digest() == b.Digest() {
-		return list // the digest covers all of both
+		return list // the digest covers the whole image
 	}
 	for c := range fsm.Changes(a, b) {
 		if c.Kind == "cluster" && slices.Contains(positions, c.Field) {
@@ -68,11 +67,12 @@ func (f *finder) snapshotDiff() *cobra.Command {
 	live := false
 	cmd := &cobra.Command{
 		Use:   "diff A B | diff A --live",
-		Short: "Say how two snapshots differ, or a snapshot and the live cluster",
-		Long: `Compares what two snapshots say: topics, partitions, leaders, ISR, configs, brokers, quorum nodes. A and B are files, or data directories
-of nodes (a quorum node must be stopped). How far each is in its history is told and is no difference by itself.
+		Short: "Compare two snapshots, or a snapshot with the live cluster",
+		Long: `Compare topics, partitions, leaders, ISRs, configs, brokers and quorum nodes. A and B are snapshot
+files or data directories; a quorum node must be stopped first. Metadata offsets and controller
+epochs are shown, but do not count as differences.
 
-Exits as diff does: 0 when nothing differs, 1 when something does, 2 when they could not be compared.`,
+Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an error.`,
 		Example: "  skiff snapshot diff monday.snapshot tuesday.snapshot\n  skiff snapshot diff nightly.snapshot --live -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if want := 2 - number(live); len(args) != want {
@@ -156,7 +156,7 @@ func (d diffed) summary() string {
 	return strings.Join(parts, ", ")
 }
 
-// cannotCompare gives an error the exit code that diff has for trouble: 1 says that something differs.
+// cannotCompare changes an error's exit code to 2, because diff uses 1 for "the inputs differ".
 func cannotCompare(err error) error {
 	var exit *config.ExitError
 	if !errors.As(err, &exit) {
@@ -173,7 +173,7 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 			return nil, diffSide{}, err
 		}
 		if from.trouble != nil {
-			return nil, diffSide{}, config.Failed("save what can be read (skiff snapshot save FILE --data-dir) and compare that", "%s: %v", path, from.trouble)
+			return nil, diffSide{}, config.Failed("save the readable part with `skiff snapshot save FILE --data-dir DIR`, and compare that file", "%s: %v", path, from.trouble)
 		}
 		return from.image, sideOfDiff(path, from.image), nil
 	}
@@ -204,5 +204,5 @@ func sideOfDiff(source string, img *fsm.Image) diffSide {
 	}
 }
 
-// errDamaged words where in a file a snapshot ends to be one.
+// errDamaged adds the position in the file to an error.
 func errDamaged(at int64, err error) error { return fmt.Errorf("at byte %d: %w", at, err) }

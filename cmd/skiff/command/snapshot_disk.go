@@ -9,7 +9,8 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// offline saves from the disk of a node that is stopped. What could not be read is told after the file is written.
+// offline saves a snapshot from a data directory. If only part of it is readable, it saves that part and sets
+// s.incomplete.
 func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 	from, err := readDirectory(s.dataDir)
 	if err != nil {
@@ -21,7 +22,7 @@ func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 		img = from.committed
 	}
 	if err := fsm.WriteSnapshot(img, io.MultiWriter(sink, newProgress(s.stderr, "saved"))); err != nil {
-		return saved{}, config.Failed("make room, or name a file elsewhere", "%v", err)
+		return saved{}, config.Failed("free disk space, or save to another disk", "%v", err)
 	}
 	if from.trouble != nil {
 		s.incomplete = fmt.Errorf("the disk could not be read beyond metadata offset %d: %w", from.image.AppliedOffset(), from.trouble)
@@ -32,17 +33,16 @@ func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 	}, nil
 }
 
-// warn says what is not known to be committed, and what that means.
+// warn explains the risk if the disk has entries that may be uncommitted.
 func (s *saving) warn(from *stored) {
 	known, last := from.committed.AppliedOffset(), from.image.AppliedOffset()
 	if known == last {
 		return
 	}
-	fmt.Fprintf(s.stderr, "metadata offsets up to %d are certainly committed; %d to %d (%d entries) are on this disk, and whether a majority had them "+
-		"cannot be known from it\n", known, known+1, last, from.unknown)
+	fmt.Fprintf(s.stderr, "metadata offsets up to %d are committed; offsets %d to %d (%d entries) may be uncommitted\n", known, known+1, last, from.unknown)
 	if s.committed {
-		fmt.Fprintln(s.stderr, "they are left out (--committed): if a majority had them, changes that were confirmed to somebody are lost")
+		fmt.Fprintln(s.stderr, "--committed omits those entries, so the snapshot may lack acknowledged changes")
 		return
 	}
-	fmt.Fprintln(s.stderr, "they are saved too: if no majority had them, changes that were never confirmed to anybody take effect. --committed leaves them out")
+	fmt.Fprintln(s.stderr, "the snapshot includes those entries, so it may contain unacknowledged changes; pass --committed to omit them")
 }

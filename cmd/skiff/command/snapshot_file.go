@@ -14,24 +14,24 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// standardOutput is the file name that stands for it.
+// standardOutput is the file name that selects stdout.
 const standardOutput = "-"
 
-// snapshotPerm keeps snapshots from other users: they name every topic and address.
+// snapshotPerm makes snapshots private, because they contain credentials.
 const snapshotPerm = 0o600
 
-// snapshotSink takes a snapshot and verifies it while it is written. A file has its name only when it is whole, sound and
-// durable; until then it is NAME.tmp beside it, which the next attempt replaces. A link stays, and what it leads to is replaced.
+// snapshotSink verifies a snapshot while writing it. It writes to NAME.tmp, and renames the file only when it is
+// complete, valid and synced. An interrupted save therefore never leaves a file that looks like a backup.
 type snapshotSink struct {
-	path     string   // as it was named
-	target   string   // that gets the snapshot
+	path     string   // as given on the command line
+	target   string   // path with symbolic links resolved
 	temp     *os.File // nil for standard output
 	out      io.Writer
 	verifier *fsm.SnapshotVerifier
 	bytes    int64
 }
 
-// createSnapshot begins to write a snapshot. A file that exists is not replaced unless overwrite is set.
+// createSnapshot opens a sink. It replaces an existing file only if overwrite is set.
 func createSnapshot(path string, stdout io.Writer, overwrite bool) (*snapshotSink, error) {
 	s := &snapshotSink{path: path, out: stdout, verifier: fsm.NewSnapshotVerifier()}
 	if path == standardOutput {
@@ -42,11 +42,11 @@ func createSnapshot(path string, stdout io.Writer, overwrite bool) (*snapshotSin
 		return nil, err
 	}
 	if _, err := os.Lstat(path); err == nil && !overwrite {
-		return nil, config.Usage("choose another name, or give --overwrite", "%s exists already", path)
+		return nil, config.Usage("choose another name, or pass --overwrite", "%s already exists", path)
 	}
 	temp := s.target + ".tmp"
 	if at, err := output.Target(temp); err != nil || at != temp {
-		return nil, config.Usage("move it away, or choose another name", "%s is in the way: the snapshot is written there first", temp)
+		return nil, config.Usage("move it away, or choose another name", "cannot use %s as the temporary file: it exists and is not a regular file", temp)
 	}
 	if s.temp, err = os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, snapshotPerm); err != nil {
 		return nil, config.Failed("check that the directory exists and that this user may write to it", "create the snapshot: %v", err)
@@ -65,7 +65,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// commit gives the file its name if it is a whole and sound snapshot.
+// commit checks that the snapshot is complete, and then syncs and renames the file.
 func (s *snapshotSink) commit() error {
 	if err := s.verifier.Close(); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (s *snapshotSink) commit() error {
 	return disk.SyncDir(filepath.Dir(s.target))
 }
 
-// abandon removes what was written, unless it was committed.
+// abandon removes the temporary file. It does nothing after a successful commit.
 func (s *snapshotSink) abandon() error {
 	if s.temp == nil {
 		return nil

@@ -40,13 +40,13 @@ type inspected struct {
 	ControllerNodes []inspectedQuorumd `json:"quorum_nodes,omitempty"`
 }
 
-// ancestor is a lineage that this one continues.
+// ancestor is an earlier lineage from which this one was restored.
 type ancestor struct {
 	UUID       string `json:"uuid"`
 	ForkOffset int64  `json:"fork_offset"`
 }
 
-// kindUsage is what the records of one kind take.
+// kindUsage is the count and size of the records of one kind.
 type kindUsage struct {
 	Kind    string `json:"kind"`
 	Records uint64 `json:"records"`
@@ -57,9 +57,12 @@ func (f *finder) snapshotInspect() *cobra.Command {
 	var topics, brokers bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Say what a snapshot holds",
-		Long: `Says which cluster a snapshot is of, where in its history, when it last changed and who was the active controller, and how many records of each
-kind it has and what they take. The file is read to its end and verified. --topics and --brokers list them too.`,
+		Short: "Show a summary of a snapshot",
+		Long: `Show a snapshot's cluster id, metadata offset and time of the last change, and the count and size of
+each kind of record. The whole file is read and verified.
+
+The lineage identifies one history of the metadata: its number grows with each restore. The digest
+is a checksum of the metadata.`,
 		Example: "  skiff snapshot inspect nightly.snapshot\n  skiff snapshot inspect nightly.snapshot --topics --brokers -o json",
 		Args:    one,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -78,16 +81,16 @@ kind it has and what they take. The file is read to its end and verified. --topi
 			return v.print(cmd.OutOrStdout(), f.format)
 		},
 	}
-	cmd.Flags().BoolVar(&topics, "topics", false, "list the topics")
-	cmd.Flags().BoolVar(&brokers, "brokers", false, "list the brokers and quorum nodes")
+	cmd.Flags().BoolVar(&topics, "topics", false, "also list the topics")
+	cmd.Flags().BoolVar(&brokers, "brokers", false, "also list the brokers and quorum nodes")
 	return cmd
 }
 
-// inspectFile reads a snapshot to its end, verifies it, and adds up what it holds.
+// inspectFile verifies a snapshot and returns its statistics.
 func inspectFile(path string, top int, stderr io.Writer) (*fsm.SnapshotInfo, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, config.Failed("name a file that skiff snapshot save has written", "%v", err)
+		return nil, config.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}
 	defer f.Close()
 	info, err := fsm.InspectSnapshot(bufio.NewReaderSize(io.TeeReader(f, newProgress(stderr, "read")), 1<<16), top)
@@ -122,7 +125,7 @@ func inspectedOf(path string, info *fsm.SnapshotInfo) *inspected {
 	return v
 }
 
-// print writes the result: for a person a list of values, then a table for each list.
+// print writes the result. The table format has a summary, followed by one table per list.
 func (v *inspected) print(w io.Writer, format output.Format) error {
 	if format != output.Table {
 		return output.Print(w, format, v, output.Rows{})
@@ -158,9 +161,9 @@ func (v *inspected) summary() output.Rows {
 	t.Add("controller epoch", fmt.Sprintf("%d, base %d", v.ControllerEpoch, v.EpochBase))
 	claim := "none"
 	if v.ClaimOffset >= 0 {
-		claim = fmt.Sprintf("at %d by node %d", v.ClaimOffset, v.ClaimedBy)
+		claim = fmt.Sprintf("node %d, since offset %d", v.ClaimedBy, v.ClaimOffset)
 	}
-	t.Add("last claim", claim)
+	t.Add("last controller", claim)
 	t.Add("next producer id", v.NextProducerID)
 	t.Add("digest", v.Digest)
 	return t

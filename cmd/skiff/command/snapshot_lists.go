@@ -36,7 +36,7 @@ type inspectedQuorumd struct {
 	Listeners   []string `json:"listeners"`
 }
 
-// list adds what was asked for by flags.
+// list adds the lists selected by --topics and --brokers.
 func (v *inspected) list(img *fsm.Image, topics, brokers bool) {
 	if topics {
 		for t := range img.Topics() {

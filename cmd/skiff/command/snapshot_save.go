@@ -23,7 +23,7 @@ type saved struct {
 	ClusterID      string `json:"cluster_id"`
 	Lineage        string `json:"lineage"`
 	MetadataOffset int64  `json:"metadata_offset"`
-	// KnownCommitted is the last metadata offset that is certainly decided; what is beyond it may be on this disk alone.
+	// KnownCommitted is the last offset known to be committed. Later records may exist only on the source's disk.
 	KnownCommitted int64  `json:"known_committed_offset"`
 	Digest         string `json:"digest"`
 	Bytes          int64  `json:"bytes"`
@@ -35,10 +35,10 @@ func (s saved) table() output.Rows {
 	return table
 }
 
-// askTimeout is how long nodes may take to say how they are before a source is chosen.
+// statusTimeout bounds the status requests that select the source node.
 const askTimeout = 5 * time.Second
 
-// saving is one run of the command.
+// saving holds the flags and state of `skiff snapshot save`.
 type saving struct {
 	f         *finder
 	from      string
@@ -47,7 +47,7 @@ type saving struct {
 	overwrite bool
 	stdout    io.Writer
 	stderr    io.Writer
-	// incomplete is why the snapshot, which is sound, has not everything that the disk may hold.
+	// incomplete is set if only part of the disk was readable. The snapshot is still valid.
 	incomplete error
 }
 
@@ -56,17 +56,15 @@ func (f *finder) snapshotSave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save FILE|-",
 		Short: "Save a snapshot of the metadata to a file",
-		Long: `Saves the metadata of one moment, from a live quorum or from the disk of a node that is stopped.
+		Long: `Save the cluster's metadata to a file. A snapshot does not contain the records of topics.
 
-From a live quorum it takes the active controller, or the node that --from names; any quorum node will do, but one that is cut off
-may be behind. The bytes are verified as they arrive, and the file gets its name only when it is whole and durable: what is
-interrupted leaves no file. With - the snapshot goes to standard output and the report to standard error; the exit code says
-whether it was whole.
+By default the snapshot comes from the active controller. It is verified while it is written, and
+FILE appears only when it is complete. If FILE is -, the snapshot goes to standard output; check the
+exit code before you use it.
 
-With --data-dir the metadata is read from the disk of a quorum node (its newest snapshot and the log after it) or of a broker (its
-metadata log). Nothing is changed there. A quorum node's log does not say which of its last entries a majority has: the report
-names the last metadata offset that is certainly committed. What is beyond it may be missing on other nodes; nobody was ever told
-of a change that a majority did not have. --committed leaves it out.`,
+With --data-dir, the snapshot is read from the disk of a broker or a stopped quorum node. The disk
+is not modified. A quorum node's last log entries may be uncommitted. They are included unless you
+pass --committed.`,
 		Example: "  skiff snapshot save nightly.snapshot --controllers c1:9093\n  skiff snapshot save - | ssh backup 'cat > nightly.snapshot'\n" +
 			"  skiff snapshot save rescue.snapshot --data-dir /var/lib/skiff/quorum",
 		Args: one,
@@ -78,19 +76,19 @@ of a change that a majority did not have. --committed leaves it out.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.from, "from", "", "`HOST:PORT` of the quorum node to save from; by default the active controller")
-	flags.StringVar(&s.dataDir, "data-dir", "", "data `DIRECTORY` of a quorum node or a broker that is stopped")
-	flags.BoolVar(&s.committed, "committed", false, "with --data-dir: leave out what is not known to be committed")
-	flags.BoolVar(&s.overwrite, "overwrite", false, "replace FILE if it exists; of a link, what it leads to")
+	flags.StringVar(&s.from, "from", "", "save from the quorum node at `HOST:PORT`, even if it lags (default: the active controller)")
+	flags.StringVar(&s.dataDir, "data-dir", "", "save from the data `DIRECTORY` of a broker or a stopped quorum node")
+	flags.BoolVar(&s.committed, "committed", false, "with --data-dir: omit entries that may be uncommitted")
+	flags.BoolVar(&s.overwrite, "overwrite", false, "replace FILE if it exists (follows symbolic links)")
 	return cmd
 }
 
 func (s *saving) run(ctx context.Context, path string) error {
 	if s.from != "" && s.dataDir != "" {
-		return config.Usage("give one of them", "--from names a live node and --data-dir a stopped one")
+		return config.Usage("pass only one of them", "--from and --data-dir cannot be combined")
 	}
 	if s.committed && s.dataDir == "" {
-		return config.Usage("leave it out: a live node has only what is committed", "--committed is for --data-dir")
+		return config.Usage("omit --committed: a running node sends only committed metadata", "--committed requires --data-dir")
 	}
 	sink, err := createSnapshot(path, s.stdout, s.overwrite)
 	if err != nil {
@@ -110,14 +108,14 @@ func (s *saving) run(ctx context.Context, path string) error {
 	}
 	if s.incomplete != nil {
 		return &config.ExitError{
-			Code: config.ExitFailed, Cause: fmt.Sprintf("saved %s, but not all: %v", path, s.incomplete),
+			Code: config.ExitFailed, Cause: fmt.Sprintf("saved %s, but it may lack recent changes: %v", path, s.incomplete),
 			Fix: "save from the disk of another node too, and compare with skiff snapshot diff", Err: s.incomplete,
 		}
 	}
 	return nil
 }
 
-// fill writes the snapshot from wherever it comes and completes it.
+// fill writes the snapshot from the selected source and commits the file.
 func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 	get := s.live
 	if s.dataDir != "" {
@@ -128,7 +126,7 @@ func (s *saving) fill(ctx context.Context, sink *snapshotSink) (saved, error) {
 		return result, err
 	}
 	if err := sink.commit(); err != nil {
-		return result, config.Failed("repeat the command; nothing was left under the name", "complete the snapshot %s: %v", sink.path, err)
+		return result, config.Failed("repeat the command", "cannot finish writing the snapshot %s: %v", sink.path, err)
 	}
 	return result, nil
 }
@@ -155,7 +153,7 @@ func (s *saving) live(ctx context.Context, sink *snapshotSink) (saved, error) {
 	}, nil
 }
 
-// source is the node to save from: the one that was named, else the active controller, else the one that is furthest.
+// source selects the node to save from: --from, the active controller, or the most up-to-date node, in that order.
 func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	if s.from != "" {
 		c, err := client.New(client.Config{Controllers: []string{s.from}})
@@ -174,16 +172,16 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	best := status.bestSource()
 	if best == nil {
 		c.Close()
-		return nil, "", config.Failed("name one with --from, or save from the disk of a stopped node with --data-dir",
-			"none of the quorum nodes at %s can be saved from: %s", strings.Join(controllers, ", "), status.troubles())
+		return nil, "", config.Failed("choose a node with --from, or save from a stopped node's disk with --data-dir",
+			"no quorum node at %s can provide a snapshot: %s", strings.Join(controllers, ", "), status.troubles())
 	}
 	if !best.Active {
-		fmt.Fprintf(s.stderr, "warning: no controller is active; node %d is furthest, and may be behind what was decided\n", best.ID)
+		fmt.Fprintf(s.stderr, "warning: no controller is active; saving from node %d, which may lack the latest changes\n", best.ID)
 	}
 	return c, best.Address, nil
 }
 
-// bestSource is the node whose metadata is furthest; nil when none has any.
+// bestSource returns the active controller, or else the node with the newest usable metadata, or nil.
 func (s quorumStatus) bestSource() *nodeStatus {
 	var best *nodeStatus
 	for i := range s.Nodes {
@@ -201,7 +199,7 @@ func (s quorumStatus) bestSource() *nodeStatus {
 	return best
 }
 
-// troubles of all nodes, in one line.
+// troubles lists the problems of all nodes on one line.
 func (s quorumStatus) troubles() string {
 	var list []string
 	for _, n := range s.Nodes {
@@ -212,7 +210,7 @@ func (s quorumStatus) troubles() string {
 	return strings.Join(list, "; ")
 }
 
-// lineageOf reads the lineage that a node announced.
+// lineageOf returns the lineage in the header of a snapshot stream.
 func lineageOf(b *client.SavedSnapshot) fsm.LineageID {
 	uuid, err := fsm.UUIDFromBytes(b.GetLineage().GetUuid())
 	if err != nil {
@@ -221,11 +219,11 @@ func lineageOf(b *client.SavedSnapshot) fsm.LineageID {
 	return fsm.LineageID{Number: b.GetLineage().GetNumber(), UUID: uuid}
 }
 
-// saveRefused words why a node sent no whole snapshot.
+// saveError adds a next step to a failed snapshot download.
 func saveRefused(source string, err error) error {
-	fix := "repeat the command, or save from another node with --from; nothing was left under the name"
+	fix := "repeat the command, or choose another node with --from; no file was written"
 	if errors.Is(err, context.DeadlineExceeded) {
-		fix = "repeat the command with a longer --timeout; nothing was left under the name"
+		fix = "repeat the command with a longer --timeout; no file was written"
 	}
 	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("save from %s: %s", source, client.Reason(err)), Fix: fix, Err: err}
 }

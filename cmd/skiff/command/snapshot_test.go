@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// golden reads a snapshot of package fsm that stays what it is for ever.
+// golden reads one of package fsm's golden snapshots.
 func golden(t *testing.T, name string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join("..", "..", "..", "fsm", "testdata", "golden", name))
@@ -33,7 +33,7 @@ func write(t *testing.T, path string, data []byte) {
 	}
 }
 
-// TestSnapshotCommandsSay runs the commands of a script and compares every word.
+// TestSnapshotCommandsSay compares the output of the commands with testdata/snapshot.txt.
 func TestSnapshotCommandsSay(t *testing.T) {
 	full := golden(t, "1-full.snapshot")
 	newer := bytes.Clone(full)
@@ -56,7 +56,7 @@ func TestSnapshotCommandsSay(t *testing.T) {
 	})
 }
 
-// TestSaveReplacesFilesOnly: --overwrite makes no file of a pipe, a device or a directory, and leaves links as they are.
+// --overwrite must not replace a pipe, a device, a directory or a symbolic link.
 func TestSaveReplacesFilesOnly(t *testing.T) {
 	full := golden(t, "1-full.snapshot")
 	t.Chdir(t.TempDir())
@@ -88,8 +88,7 @@ func TestSaveReplacesFilesOnly(t *testing.T) {
 	}
 }
 
-// TestVerifyFindsEveryDamage: each byte of a snapshot with every kind of record, changed in two ways, and each length that it
-// may be cut to.
+// TestVerifyFindsEveryDamage corrupts each byte of a snapshot in two ways, and truncates it at every length.
 func TestVerifyFindsEveryDamage(t *testing.T) {
 	sound := golden(t, "1-full.snapshot")
 	t.Chdir(t.TempDir())
@@ -98,7 +97,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	cases := 0
 	judge := func() {
 		code, stdout, stderr := skiff(t, append([]string{"snapshot", "verify"}, files...)...)
-		if code != config.ExitFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are not sound", len(files))) {
+		if code != config.ExitFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
 			t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 		}
 		cases, files = cases+len(files), nil
@@ -122,7 +121,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	t.Logf("verify exits with 1 in all of %d cases of a file of %d bytes", cases, len(sound))
 }
 
-// TestSnapshotSinkNamesOnlyWhatIsWhole: a stream that is cut, damaged or not written leaves no file, and an old one as it was.
+// A failed save leaves no new file, and does not change an existing one.
 func TestSnapshotSinkNamesOnlyWhatIsWhole(t *testing.T) {
 	sound := golden(t, "1-full.snapshot")
 	dir := t.TempDir()
@@ -148,7 +147,7 @@ func TestSnapshotSinkNamesOnlyWhatIsWhole(t *testing.T) {
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 0 {
 		t.Fatalf("left %v, %v", entries, err)
 	}
-	for range 2 { // made, and replaced
+	for range 2 { // create the file, then replace it
 		if err := save(sound); err != nil {
 			t.Fatal(err)
 		}
@@ -163,6 +162,6 @@ func TestSnapshotSinkNamesOnlyWhatIsWhole(t *testing.T) {
 		t.Errorf("left %v, %v", entries, err)
 	}
 	if _, err := createSnapshot(path, nil, false); err == nil {
-		t.Error("a file was replaced unasked")
+		t.Error("a file was replaced without overwrite")
 	}
 }

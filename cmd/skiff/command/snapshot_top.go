@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 )
 
-// objectUsage is what one object takes of a snapshot.
+// objectUsage is the space that one object uses in a snapshot.
 type objectUsage struct {
 	Object     string `json:"object"`
 	Bytes      uint64 `json:"bytes"`
@@ -22,14 +22,14 @@ func (f *finder) snapshotTop() *cobra.Command {
 	limit := 0
 	cmd := &cobra.Command{
 		Use:   "top FILE",
-		Short: "Say what takes the space in a snapshot",
-		Long: `Lists the objects that take most of the space, the largest first: topics with their partitions, the configs of a resource,
-registrations. The file is read to its end and verified.`,
+		Short: "List the largest objects in a snapshot",
+		Long: `List the largest objects in a snapshot, such as topics, configs and broker registrations. The whole
+file is read and verified.`,
 		Example: "  skiff snapshot top nightly.snapshot --limit 20",
 		Args:    one,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 || limit > 100_000 {
-				return config.Usage("give a number from 1 to 100000", "--limit is %d", limit)
+				return config.Usage("use a number from 1 to 100000", "--limit %d is out of range", limit)
 			}
 			info, err := inspectFile(args[0], limit, cmd.ErrOrStderr())
 			if err != nil {
@@ -45,6 +45,6 @@ registrations. The file is read to its end and verified.`,
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", 10, "number of objects")
+	cmd.Flags().IntVar(&limit, "limit", 10, "number of objects to list")
 	return cmd
 }

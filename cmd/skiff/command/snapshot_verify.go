@@ -24,15 +24,17 @@ type verified struct {
 	Digest         string `json:"digest"`
 	Bytes          int64  `json:"bytes"`
 	Trouble        string `json:"trouble"`
-	unread         bool   // the file could not be opened or read: nothing is known of the snapshot
+	unread         bool   // an I/O error occurred, so the snapshot itself may be valid
 }
 
 func (f *finder) snapshotVerify() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify FILE...",
-		Short: "Check that snapshots are whole and sound",
-		Long: `Reads each file to its end and checks all of it: format, checksums, order, counts, the digest, and every invariant of the metadata.
-Nothing is changed. Exits with 0 when all are sound, with 1 when any is not; the output says what is wrong and where.`,
+		Short: "Check that snapshots are complete and valid",
+		Long: `Check the format, the checksums and the consistency of each snapshot.
+
+Exits with 0 if all files are valid. Otherwise exits with 1, and shows each problem and its
+position.`,
 		Example: "  skiff snapshot verify /var/lib/skiff/archive/*.snapshot",
 		Args:    some,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -50,10 +52,10 @@ Nothing is changed. Exits with 0 when all are sound, with 1 when any is not; the
 				return err
 			}
 			if unread > 0 && unread == bad {
-				return config.Failed("name files that skiff snapshot save has written", "%d of %d files could not be read", unread, len(args))
+				return config.Failed("pass files written by `skiff snapshot save`", "%d of %d files could not be read", unread, len(args))
 			}
 			if bad > 0 {
-				return config.Failed("take another file of the archive, or save a new one with skiff snapshot save", "%d of %d snapshots are not sound", bad, len(args))
+				return config.Failed("use another snapshot, or create one with `skiff snapshot save`", "%d of %d snapshots are invalid", bad, len(args))
 			}
 			return nil
 		},
@@ -73,7 +75,7 @@ func verifyFile(path string, stderr io.Writer) verified {
 	return v
 }
 
-// readCounted reads a snapshot to its end and validates all of it. The error says at which byte.
+// readCounted reads and validates a snapshot, and returns its size. Errors include the byte position.
 func readCounted(path string, passed io.Writer) (img *fsm.Image, size int64, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -87,24 +89,24 @@ func readCounted(path string, passed io.Writer) (img *fsm.Image, size int64, err
 	return img, at.n, nil
 }
 
-// countingReader counts the bytes that its reader took.
+// countingReader counts the bytes read through it.
 type countingReader struct {
 	r io.Reader
 	n int64
 }
 
-// Read passes the bytes on.
+// Read implements io.Reader.
 func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	c.n += int64(n)
 	return n, err
 }
 
-// readSnapshotFile reads a snapshot and validates all of it; passed is told of the bytes.
+// readSnapshotFile reads and validates a snapshot. It copies the bytes to passed, for progress output.
 func readSnapshotFile(path string, passed io.Writer) (*fsm.Image, error) {
 	img, _, err := readCounted(path, passed)
 	if os.IsNotExist(err) || os.IsPermission(err) {
-		return nil, config.Failed("name a file that skiff snapshot save has written", "%v", err)
+		return nil, config.Failed("pass a file written by `skiff snapshot save`", "%v", err)
 	}
 	if err != nil {
 		return nil, badSnapshot(path, err)

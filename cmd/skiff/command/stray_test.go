@@ -15,7 +15,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// strayed is a broker's data directory with two strays; its metadata is confirmed or not.
+// strayed creates a broker data directory with two strays.
 func strayed(t *testing.T, confirmed bool) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -89,7 +89,7 @@ func TestPurgeListsAndRemovesOnlyWhenTold(t *testing.T) {
 	}
 }
 
-// TestPurgeRemovesNothingOfAnUnconfirmedCluster unless it is forced to (I22).
+// Before a restore is confirmed, purge deletes only with --force (I22).
 func TestPurgeRemovesNothingOfAnUnconfirmedCluster(t *testing.T) {
 	dir := strayed(t, false)
 	if code, list, stderr := purge(t, dir, "--yes"); code != config.ExitFailed || len(list) != 0 || !strings.Contains(stderr, "not confirmed") || !strings.Contains(stderr, "skiff quorum confirm") {
@@ -118,7 +118,7 @@ func TestStrayCommandsSayWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestUndeleteSaysWhatIsMissing of a topic that comes back with fewer replicas than it had, and how it gets them.
+// If a topic is recovered with fewer replicas, the warning shows the command that adds them.
 func TestUndeleteSaysWhatIsMissing(t *testing.T) {
 	if said := (undeleted{Name: "orders", Partitions: 3, Factor: 3}).warnings(); len(said) > 0 {
 		t.Errorf("a whole topic: %q", said)

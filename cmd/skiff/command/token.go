@@ -18,13 +18,13 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	cmd := group("token", "Keep delegation tokens; nobody proves anything by them yet")
+	cmd := group("token", "Manage delegation tokens (stored, but SASL is not supported yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.tokenCreate(), f.tokenList(), f.tokenRenew(), f.tokenExpire())
 	return cmd
 }
 
-// shownToken is a token in the output. HMAC is there only when it was just made.
+// shownToken is a token in the output. Only create sets HMAC.
 type shownToken struct {
 	ID        string   `json:"id"`
 	Owner     string   `json:"owner"`
@@ -48,7 +48,7 @@ func instantText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.
 func (f *finder) tokenCreate() *cobra.Command {
 	owner, renewers, lifetime, dryRun := "", []string(nil), time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "create", Short: "Make a token, and show once what proves its possession", Args: none,
+		Use: "create", Short: "Create a delegation token and print its secret (shown only once)", Args: none,
 		Example: "  skiff token create --owner User:alice --renewer User:bob --max-lifetime 24h",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := principalsOrUsage(append([]string{owner}, renewers...)...); err != nil {
@@ -71,15 +71,15 @@ func (f *finder) tokenCreate() *cobra.Command {
 				}
 				made := shown(answer.GetToken())
 				made.HMAC = base64.StdEncoding.EncodeToString(answer.GetHmac())
-				table := output.Rows{Head: []string{"id", "owner", "expires", "at most", "hmac"}}
+				table := output.Rows{Head: []string{"id", "owner", "expires", "renewable until", "hmac"}}
 				table.Add(made.ID, made.Owner, made.Expires, made.AtMost, made.HMAC)
 				return output.Print(cmd.OutOrStdout(), f.format, made, table)
 			})
 		},
 	}
-	cmd.Flags().StringVar(&owner, "owner", "", "principal that the token stands for, for example User:alice; needed")
-	cmd.Flags().StringSliceVar(&renewers, "renewer", nil, "principals that may renew it besides")
-	cmd.Flags().DurationVar(&lifetime, "max-lifetime", 0, "for how long it can be renewed; 0 for the most that is allowed")
+	cmd.Flags().StringVar(&owner, "owner", "", "principal that owns the token, for example User:alice (required)")
+	cmd.Flags().StringSliceVar(&renewers, "renewer", nil, "another principal that may renew the token (repeatable)")
+	cmd.Flags().DurationVar(&lifetime, "max-lifetime", 0, "maximum lifetime, including renewals (default: delegation.token.max.lifetime.ms)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
@@ -90,14 +90,14 @@ var listTokens = reading[*controllerv1.ListDelegationTokensRequest, *controllerv
 func (f *finder) tokenList() *cobra.Command {
 	var owners []string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List tokens, without what proves their possession", Args: none,
+		Use: "list", Short: "List delegation tokens; secrets are not shown", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			answer, err := listTokens.answer(f, cmd, &controllerv1.ListDelegationTokensRequest{Context: operator("ListDelegationTokens"), Owners: owners})
 			if err != nil {
 				return err
 			}
 			list := []shownToken{}
-			table := output.Rows{Head: []string{"id", "owner", "renewers", "issued", "expires", "at most"}}
+			table := output.Rows{Head: []string{"id", "owner", "renewers", "issued", "expires", "renewable until"}}
 			for _, t := range answer.GetTokens() {
 				s := shown(t)
 				list = append(list, s)
@@ -106,14 +106,14 @@ func (f *finder) tokenList() *cobra.Command {
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
 	}
-	cmd.Flags().StringSliceVar(&owners, "owner", nil, "principals whose tokens are listed; all without")
+	cmd.Flags().StringSliceVar(&owners, "owner", nil, "list only the tokens of this principal (repeatable)")
 	return f.asOfFlag(cmd)
 }
 
 func (f *finder) tokenRenew() *cobra.Command {
 	period, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "renew ID", Short: "Make a token valid for longer", Args: one,
+		Use: "renew ID", Short: "Extend the validity of a delegation token", Args: one,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				answer, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
@@ -123,21 +123,21 @@ func (f *finder) tokenRenew() *cobra.Command {
 			}})
 		},
 	}
-	cmd.Flags().DurationVar(&period, "for", 0, "from now on; 0 for the default")
+	cmd.Flags().DurationVar(&period, "for", 0, "how long the token stays valid from now (default: delegation.token.expiry.time.ms)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
 func (f *finder) tokenExpire() *cobra.Command {
 	in, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "expire ID", Short: "End a token, at once or in a while", Args: one,
+		Use: "expire ID", Short: "Expire a delegation token, now or after a delay", Args: one,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in < 0 {
-				return config.Usage("leave --in out to end it at once", "--in %s is negative", in)
+				return config.Usage("omit --in to expire the token now", "--in %s is negative", in)
 			}
 			period := in.Milliseconds()
 			if period == 0 {
-				period = -1 // at once
+				period = -1 // a negative period expires the token immediately
 			}
 			return f.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 				answer, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
@@ -147,10 +147,10 @@ func (f *finder) tokenExpire() *cobra.Command {
 			}})
 		},
 	}
-	cmd.Flags().DurationVar(&in, "in", 0, "from now on; without it the token ends at once")
+	cmd.Flags().DurationVar(&in, "in", 0, "delay until the token expires (default: expire it now)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
 func endsAt(id string, ms int64, rehearsal *controllerv1.Rehearsal) outcome {
-	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s ends at %s", id, instantText(ms)), nil)}, rehearsal: rehearsal}
+	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s expires at %s", id, instantText(ms)), nil)}, rehearsal: rehearsal}
 }

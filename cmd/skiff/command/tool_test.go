@@ -46,7 +46,7 @@ func TestUsageErrorsExitWithTwoAndSayWhereHelpIs(t *testing.T) {
 	}
 }
 
-// TestNoFlagTakesAnEmptyValue: it comes from a variable of a script that is not set, and would be taken for "not given".
+// An empty value usually comes from an unset shell variable, and must not be treated as an omitted flag.
 func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	tried := 0
@@ -61,7 +61,7 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 		path := strings.Fields(cmd.CommandPath())[1:]
 		try := func(f *pflag.Flag) {
 			if f.Value.Type() != "string" && f.Value.Type() != "stringSlice" && f.Value.Type() != "stringArray" || f.Name == "admin" {
-				return // others are no text; no admin server is a wish
+				return // not a string flag, or --admin, where empty disables the server
 			}
 			tried++
 			if code, _, stderr := skiff(t, append(path, "--"+f.Name, "")...); code != config.ExitUsage || !strings.Contains(stderr, "--"+f.Name+` "": it is empty`) {
@@ -80,17 +80,17 @@ func TestNoFlagTakesAnEmptyValue(t *testing.T) {
 	}
 }
 
-// TestFlagErrorsAreForPeople: no function of Go is named.
+// Flag errors describe the expected value, and do not mention Go functions.
 func TestFlagErrorsAreForPeople(t *testing.T) {
 	for words, args := range map[string][]string{
-		`--partitions "99999999999": the number is out of range`: {"topic", "create", "x", "--partitions", "99999999999"},
-		`--exclude-broker "one": want a number`:                  {"reassign", "plan", "--exclude-broker", "one"},
-		`--dry-run "perhaps": want true or false`:                {"elect", "--dry-run=perhaps"},
-		`--max-lifetime "long": want a time such as`:             {"token", "create", "--max-lifetime", "long"},
-		"--partitions 10001: one request makes at most 10000":    {"topic", "create", "x", "--partitions", "10001"},
-		`"reed" is no operation`:                                 {"acl", "create", "--resource", "topic", "--name", "x", "--principal", "User:a", "--operation", "reed"},
-		"--to-offset -1: no offset is negative":                  {"group", "reset", "readers", "--to-offset=-1"},
-		"a group can go to one place only, and 2 are given":      {"group", "reset", "readers", "--to-earliest", "--to-latest"},
+		`--partitions "99999999999": the number is out of range`:   {"topic", "create", "x", "--partitions", "99999999999"},
+		`--exclude-broker "one": want a number`:                    {"reassign", "plan", "--exclude-broker", "one"},
+		`--dry-run "perhaps": want true or false`:                  {"elect", "--dry-run=perhaps"},
+		`--max-lifetime "long": want a duration such as`:           {"token", "create", "--max-lifetime", "long"},
+		"--partitions 10001: one request can create at most 10000": {"topic", "create", "x", "--partitions", "10001"},
+		`"reed" is not a valid ACL operation`:                      {"acl", "create", "--resource", "topic", "--name", "x", "--principal", "User:a", "--operation", "reed"},
+		"--to-offset -1: the offset must not be negative":          {"group", "reset", "readers", "--to-offset=-1"},
+		"want one reset target, got 2":                             {"group", "reset", "readers", "--to-earliest", "--to-latest"},
 	} {
 		if code, _, stderr := skiff(t, args...); code != config.ExitUsage || !strings.Contains(stderr, words) || strings.Contains(stderr, "strconv") {
 			t.Errorf("%q: exit %d: %s", args, code, stderr)
@@ -98,7 +98,7 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 	}
 }
 
-// TestTypingErrorsAreAnsweredWithTheRightWord: unknown commands and flags name the most similar one.
+// An unknown command or flag gets a suggestion.
 func TestTypingErrorsAreAnsweredWithTheRightWord(t *testing.T) {
 	for want, args := range map[string][]string{
 		"did you mean skiff topic?":          {"topics"},
@@ -112,7 +112,7 @@ func TestTypingErrorsAreAnsweredWithTheRightWord(t *testing.T) {
 	}
 }
 
-// TestControllersComeFromTheEnvironment: SKIFF_CONTROLLERS names the quorum where no flag does.
+// SKIFF_CONTROLLERS is used unless a flag specifies the cluster.
 func TestControllersComeFromTheEnvironment(t *testing.T) {
 	t.Setenv("SKIFF_CONTROLLERS", "127.0.0.1:1, 127.0.0.1:2")
 	code, _, stderr := skiff(t, "topic", "list", "--timeout", "100ms")
@@ -120,7 +120,7 @@ func TestControllersComeFromTheEnvironment(t *testing.T) {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 	if _, _, stderr = skiff(t, "topic", "list", "--data", t.TempDir()); !strings.Contains(stderr, "there is no cluster in") {
-		t.Errorf("--data does not go before the environment: %s", stderr)
+		t.Errorf("--data did not override the environment: %s", stderr)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestHelpIsNoError(t *testing.T) {
 	}
 }
 
-// TestEveryCommandIsDescribed: each has a short description and, if it takes arguments, a Use line that names them.
+// Every command has a short description and validates its arguments.
 func TestEveryCommandIsDescribed(t *testing.T) {
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
@@ -237,7 +237,7 @@ func TestUnreachableClusterFailsWithOne(t *testing.T) {
 	}
 }
 
-// TestRefusalsNameTheirCodeOnceAndANextStep: the general words of a code give way to the broker's own.
+// The broker's message replaces the generic description of the error code.
 func TestRefusalsNameTheirCodeOnceAndANextStep(t *testing.T) {
 	for _, c := range []struct {
 		err     error

@@ -26,7 +26,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// topicCommand asks brokers over Kafka's own protocol, so it sees what any client sees and works with any Kafka.
+// topicCommand manages topics. create, list, describe and delete use the Kafka protocol, so they see what clients see.
 func topicCommand() *cobra.Command {
 	cmd := group("topic", "Create, list, describe, alter, delete and undelete topics")
 	f := addFinder(cmd)
@@ -34,10 +34,10 @@ func topicCommand() *cobra.Command {
 	return cmd
 }
 
-// hungAfter is how long a broker may take, beyond the time that a request gives it, before another one is asked.
+// hungAfter is added to a request's own timeout. After that, the client tries another broker.
 const hungAfter = 2 * time.Second
 
-// kafka runs what a command does with a client of the brokers.
+// kafka calls do with a Kafka admin client, within --timeout.
 func (f *finder) kafka(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
 	ctx, cancel := f.within(cmd)
 	defer cancel()
@@ -48,14 +48,14 @@ func (f *finder) kafkaWith(ctx context.Context, do func(context.Context, *kadm.C
 	return f.connected(ctx, func(cl *kgo.Client) error { return do(ctx, f.admin(cl)) })
 }
 
-// admin is a client's administrative side.
+// admin returns an admin client. Its requests time out after half of --timeout, which leaves time for a retry.
 func (f *finder) admin(cl *kgo.Client) *kadm.Client {
 	admin := kadm.NewClient(cl)
 	admin.SetTimeoutMillis(int32(max(f.timeout/2, time.Second).Milliseconds()))
 	return admin
 }
 
-// connected runs do with a client of the brokers, and words its error.
+// withKafkaClient calls do with a Kafka client, and converts its error to an exit error.
 func (f *finder) connected(ctx context.Context, do func(*kgo.Client) error) error {
 	servers, err := f.brokers(ctx)
 	if err != nil {
@@ -78,7 +78,7 @@ func (f *finder) connected(ctx context.Context, do func(*kgo.Client) error) erro
 	}
 	return &config.ExitError{
 		Code: config.ExitFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
-		Fix: "are they up? `skiff broker list` asks the quorum", Err: err,
+		Fix: "check the brokers with `skiff broker list`", Err: err,
 	}
 }
 
@@ -103,8 +103,8 @@ func (f *finder) topicCreate() *cobra.Command {
 				return err
 			}
 			if limit := controller.DefaultLimits().MaxPartitionsPerRequest; int64(partitions) > limit {
-				return config.Usage(fmt.Sprintf("create it with fewer, and add the others with `skiff topic alter %s --partitions N`, at most %d at a time", names[0], limit),
-					"--partitions %d: one request makes at most %d", partitions, limit)
+				return config.Usage(fmt.Sprintf("create the topic with fewer partitions, then add more with `skiff topic alter %s --partitions N`, at most %d at a time", names[0], limit),
+					"--partitions %d: one request can create at most %d", partitions, limit)
 			}
 			if dryRun {
 				return f.rehearseCreate(cmd, names, partitions, replicas, configs)
@@ -129,13 +129,13 @@ func (f *finder) topicCreate() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Int32Var(&partitions, "partitions", -1, "number of partitions; -1 for the cluster's default")
-	cmd.Flags().Int16Var(&replicas, "replication-factor", -1, "replicas of each partition; -1 for the cluster's default")
-	cmd.Flags().StringArrayVar(&settings, "config", nil, "`KEY=VALUE` of the topic, may be repeated")
+	cmd.Flags().Int32Var(&partitions, "partitions", -1, "number of partitions; -1 uses the cluster's default")
+	cmd.Flags().Int16Var(&replicas, "replication-factor", -1, "number of replicas per partition; -1 uses the cluster's default")
+	cmd.Flags().StringArrayVar(&settings, "config", nil, "set a topic config, as `KEY=VALUE` (repeatable)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// parseSettings reads KEY=VALUE, each key once.
+// parseSettings parses KEY=VALUE pairs and rejects duplicate keys.
 func parseSettings(settings []string) (map[string]*string, error) {
 	configs := make(map[string]*string)
 	for _, s := range settings {
@@ -144,17 +144,17 @@ func parseSettings(settings []string) (map[string]*string, error) {
 			return nil, config.Usage("write --config key=value", "--config %q is not key=value", s)
 		}
 		if _, twice := configs[key]; twice {
-			return nil, config.Usage("give it once", "--config %s is given twice", key)
+			return nil, config.Usage("set each key once", "--config %s is given twice", key)
 		}
 		configs[key] = &value
 	}
 	return configs, nil
 }
 
-// failures are the items of a command that failed while others did not.
+// failures collects per-item errors of a command that continues with the other items.
 type failures struct {
 	texts []string
-	fix   string // of the first one that has one
+	fix   string // next step for the first error that has one
 }
 
 func (f *failures) add(item string, err error, message string) {
@@ -164,7 +164,7 @@ func (f *failures) add(item string, err error, message string) {
 	f.texts = append(f.texts, item+": "+kafkaError(err, message))
 }
 
-// after prints what succeeded and returns what failed.
+// report prints the successful items, and returns an error that lists the failed ones.
 func (f failures) after(w io.Writer, format output.Format, value any, table output.Rows) error {
 	if len(table.Lines) > 0 || len(f.texts) == 0 {
 		if err := output.Print(w, format, value, table); err != nil {
@@ -177,7 +177,7 @@ func (f failures) after(w io.Writer, format output.Format, value any, table outp
 	return config.Failed(f.fix, "%s", strings.Join(f.texts, "; "))
 }
 
-// topicID words an id as the rest of the tool does; a broker that does not tell it leaves it empty.
+// topicID formats a topic id. It returns "" if the broker sent none.
 func topicID(id kadm.TopicID) string {
 	if id == (kadm.TopicID{}) {
 		return ""
@@ -228,7 +228,7 @@ func topicTable(list []topicSummary) output.Rows {
 func summarise(t kadm.TopicDetail) topicSummary {
 	s := topicSummary{Name: t.Topic, ID: topicID(t.ID), Partitions: len(t.Partitions)}
 	for _, p := range t.Partitions {
-		s.Replicas = max(s.Replicas, len(p.Replicas)) // they differ while some move
+		s.Replicas = max(s.Replicas, len(p.Replicas)) // partitions can differ during a reassignment
 		if len(p.ISR) < len(p.Replicas) {
 			s.UnderReplicated++
 		}
@@ -270,7 +270,7 @@ func (f *finder) topicDescribe() *cobra.Command {
 				}
 				configs, err := topicConfigs(ctx, admin, topics)
 				if err != nil {
-					fmt.Fprintln(cmd.ErrOrStderr(), "warning: configs:", err)
+					fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot read the topic configs:", err)
 				}
 				var list []describedTopic
 				var failed failures
@@ -290,7 +290,7 @@ func (f *finder) topicDescribe() *cobra.Command {
 	}
 }
 
-// topicConfigs are the configs that were set on the topics themselves.
+// topicConfigs returns each topic's config overrides, without the defaults.
 func topicConfigs(ctx context.Context, admin *kadm.Client, topics kadm.TopicDetails) (map[string]map[string]string, error) {
 	var names []string
 	for _, t := range topics.Sorted() {
@@ -348,7 +348,7 @@ func (d describedTopic) addTo(table *output.Rows) {
 	}
 }
 
-// ids words a list of broker ids.
+// ids formats node ids as "1,2,3".
 func ids(list []int32) string {
 	words := make([]string, len(list))
 	for i, id := range list {
@@ -390,11 +390,11 @@ func (f *finder) topicDelete() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask; without a terminal nobody is asked")
+	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt (there is no prompt if stdin is not a terminal)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// confirm asks a person; a script, which has no terminal, is not asked.
+// confirm prompts for confirmation. If stdin is not a terminal, it succeeds without a prompt.
 func confirm(cmd *cobra.Command, question string) error {
 	if _, err := unix.IoctlGetWinsize(int(os.Stdin.Fd()), unix.TIOCGWINSZ); err != nil {
 		return nil

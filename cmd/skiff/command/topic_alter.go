@@ -14,8 +14,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// topicAlter adds partitions and changes configs. Each is a request of its own; partitions come first, and only when the
-// configs would be accepted, for partitions cannot be taken away again.
+// topicAlter adds partitions and changes configs, in two requests. It validates the configs first, because added
+// partitions cannot be removed if the second request fails.
 func (f *finder) topicAlter() *cobra.Command {
 	var partitions int32
 	var settings, removed []string
@@ -34,7 +34,7 @@ func (f *finder) topicAlter() *cobra.Command {
 			}
 			changes = append(changes, less...)
 			if partitions == 0 && len(changes) == 0 {
-				return config.Usage(cmd.CommandPath()+" --help", "alter what?")
+				return config.Usage(cmd.CommandPath()+" --help", "nothing to change: pass --partitions, --config or --delete-config")
 			}
 			topic := configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[0]}
 			if err := f.checkUnset(cmd, topic, removed); err != nil {
@@ -56,9 +56,9 @@ func (f *finder) topicAlter() *cobra.Command {
 			return f.mutate(cmd, dryRun, alterConfigs(topic, changes))
 		},
 	}
-	cmd.Flags().Int32Var(&partitions, "partitions", 0, "number of partitions that the topic shall have, more than now")
-	cmd.Flags().StringArrayVar(&settings, "config", nil, "`KEY=VALUE` to set, may be repeated")
-	cmd.Flags().StringArrayVar(&removed, "delete-config", nil, "`KEY` to take away, may be repeated")
+	cmd.Flags().Int32Var(&partitions, "partitions", 0, "new total number of partitions; it can only grow")
+	cmd.Flags().StringArrayVar(&settings, "config", nil, "set a topic config, as `KEY=VALUE` (repeatable)")
+	cmd.Flags().StringArrayVar(&removed, "delete-config", nil, "reset the config `KEY` to its default (repeatable)")
 	return dryRunFlag(cmd, &dryRun)
 }
 
@@ -71,19 +71,18 @@ func addPartitions(topic string, count int32) mutation {
 		for _, t := range answer.GetTopics() {
 			out.items = append(out.items, item("topic "+t.GetName(), t.GetError()))
 			if back := t.GetReturned(); len(back) > 0 {
-				out.notes = append(out.notes, fmt.Sprintf("the partitions %v of topic %s were there before: they come back with the records that brokers still hold", back, t.GetName()))
+				out.notes = append(out.notes, fmt.Sprintf("partitions %v of topic %s existed before; their records are recovered from the brokers", back, t.GetName()))
 			}
 		}
 		out.rehearsal = answer.GetRehearsal()
 		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
-			err = withFix(refusedBy("add partitions", err), "go there in steps: repeat the command with more --partitions each time")
+			err = withFix(refusedBy("add partitions", err), "add the partitions in several smaller steps")
 		}
 		return out, err
 	}}
 }
 
-// rehearseCreate says what topic create would do. The request in earnest goes to a broker, as any client's does; the
-// controller decides both alike.
+// dryRunCreate sends the dry run directly to the controller, because the Kafka protocol cannot return its details.
 func (f *finder) rehearseCreate(cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
 	return f.mutate(cmd, true, mutation{verb: "create topics", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.CreateTopicsRequest{Context: operator("CreateTopics"), ValidateOnly: dryRun}
@@ -104,7 +103,7 @@ func (f *finder) rehearseCreate(cmd *cobra.Command, names []string, partitions i
 	}})
 }
 
-// rehearseDelete says what topic delete would do.
+// dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
 func (f *finder) rehearseDelete(cmd *cobra.Command, names []string) error {
 	return f.mutate(cmd, true, mutation{verb: "delete topics", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.DeleteTopicsRequest{Context: operator("DeleteTopics"), ValidateOnly: dryRun}

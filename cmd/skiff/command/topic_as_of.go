@@ -16,7 +16,7 @@ func missingAsOf(img *fsm.Image, topic string) *config.ExitError {
 		"topic %s did not exist at that time (metadata offset %d)", topic, img.AppliedOffset())
 }
 
-// listAsOf lists the topics of an earlier moment, which only the quorum's history knows.
+// listAsOf lists the topics at the time of --as-of, from the quorum's history.
 func (f *finder) listAsOf(cmd *cobra.Command) error {
 	img, err := f.image(cmd)
 	if err != nil {
@@ -43,10 +43,10 @@ func summariseAsOf(t *fsm.Topic) topicSummary {
 	return s
 }
 
-// idText is a topic's id as Kafka's clients print it.
+// idText formats a topic id as Kafka's tools do.
 func idText(t *fsm.Topic) string { return t.ID().String() }
 
-// describeAsOf describes topics as they were.
+// describeAsOf describes topics at the time of --as-of.
 func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 	img, err := f.image(cmd)
 	if err != nil {
@@ -82,7 +82,7 @@ func describedAsOf(img *fsm.Image, t *fsm.Topic) describedTopic {
 	return d
 }
 
-// offlineThen are the replicas on brokers that were fenced or not registered.
+// offlineReplicas returns the replicas on fenced or unregistered brokers.
 func offlineThen(img *fsm.Image, p fsm.Partition) []int32 {
 	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
 		b, ok := img.Broker(id)

@@ -15,14 +15,14 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// strayTopic is a topic that is gone, in the output of undelete --list.
+// strayTopic is a recoverable topic in the output of undelete --list.
 type strayTopic struct {
 	ID         string `json:"topic_id"`
 	Name       string `json:"name"`
 	Partitions int32  `json:"partitions"`
-	// Known is how many of them the metadata knows; 0 if the topic is gone.
+	// Known is the partition count in the metadata, or 0 if the topic is deleted.
 	Known int32 `json:"known_partitions"`
-	// Held is how many of them some broker holds.
+	// Held is the number of partitions that at least one broker still has.
 	Held     int    `json:"held_partitions"`
 	Replicas int    `json:"replicas"`
 	Bytes    int64  `json:"bytes"`
@@ -36,13 +36,13 @@ type undeleted struct {
 	Partitions     int32    `json:"partitions"`
 	Empty          []int32  `json:"empty_partitions"`
 	DroppedConfigs []string `json:"dropped_configs"`
-	// Factor is the replication factor that the topic had, 0 if nobody knows; Thin are the partitions that have fewer replicas now.
+	// Factor is the original replication factor, or 0 if unknown. Thin lists the partitions with fewer replicas.
 	Factor int32   `json:"replication_factor"`
 	Thin   []int32 `json:"thin_partitions"`
 	DryRun bool    `json:"dry_run"`
 }
 
-// undeleting is one run of undelete.
+// undeleting holds the flags of `skiff topic undelete`.
 type undeleting struct {
 	f            *finder
 	id, name     string
@@ -53,13 +53,14 @@ func (f *finder) topicUndelete() *cobra.Command {
 	u := &undeleting{f: f}
 	cmd := &cobra.Command{
 		Use:   "undelete NAME | undelete --id ID [--name NEW] | undelete --list",
-		Short: "Bring a topic back from what brokers still hold of it",
-		Long: `Brokers keep the replicas of a topic that is gone, by default for a day: because it was deleted, or because a restored snapshot did not know
-it. This brings it back under its old id, with its partitions, its configs and its records. Each broker gives its replica its place
-again, and the one with the longest log leads. --list lists what can be brought back, also single partitions that were added to a topic
-after a restored snapshot was saved; skiff topic alter --partitions brings those back.
+		Short: "Recover a deleted topic from the data that brokers still have",
+		Long: `Recover a topic that was deleted, or that is missing from a restored snapshot. Brokers keep the data
+of such topics for 24 hours by default. The topic gets back its id, partitions, configs and records.
 
-Two topics may have had one name; then, and when nobody knows the name any more, say --id. With --id, --name gives it another name.`,
+--list shows the recoverable topics. It also shows partitions that were added after a restored
+snapshot was saved. Recover those with "skiff topic alter --partitions".
+
+Use --id if the name is unknown, or if several deleted topics had the same name.`,
 		Example: "  skiff topic undelete --list --controllers c1:9093\n  skiff topic undelete orders --controllers c1:9093\n" +
 			"  skiff topic undelete --id q83vEjRWeJASNFZ4kBI0Vg --name orders-rescued --controllers c1:9093",
 		Args: u.read,
@@ -78,14 +79,14 @@ Two topics may have had one name; then, and when nobody knows the name any more,
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&u.list, "list", false, "list the topics that can be brought back")
-	flags.StringVar(&u.id, "id", "", "`ID` of the topic")
-	flags.StringVar(&u.name, "name", "", "`NAME` that the topic of --id shall have; its old one by default")
-	flags.BoolVar(&u.dryRun, "dry-run", false, "say what would come back; change nothing")
+	flags.BoolVar(&u.list, "list", false, "list the recoverable topics")
+	flags.StringVar(&u.id, "id", "", "select the topic by its `ID` instead of its name")
+	flags.StringVar(&u.name, "name", "", "with --id: recover the topic under a new `NAME`")
+	flags.BoolVar(&u.dryRun, "dry-run", false, "show what would be recovered without changing anything")
 	return cmd
 }
 
-// read judges the command line.
+// parseArgs validates the combination of arguments and flags.
 func (u *undeleting) read(cmd *cobra.Command, args []string) error {
 	wrong := func(format string, args ...any) error {
 		return config.Usage(cmd.CommandPath()+" --help", format, args...)
@@ -97,11 +98,11 @@ func (u *undeleting) read(cmd *cobra.Command, args []string) error {
 		return wrong("--list takes no topic")
 	case u.list:
 	case len(args) == 1 && u.id != "":
-		return wrong("name the topic by its name or by --id, not by both")
+		return wrong("pass either a topic name or --id, not both")
 	case len(args) == 0 && u.id == "":
-		return wrong("name the topic, or give --list")
+		return wrong("pass a topic name, --id or --list")
 	case len(args) == 1 && u.name != "":
-		return wrong("--name goes with --id")
+		return wrong("--name requires --id")
 	case len(args) == 1:
 		u.name = args[0]
 	}
@@ -120,12 +121,12 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 		list = append(list, s)
 		table.Add(s.Name, s.ID, s.Partitions, s.Held, s.Replicas, s.Bytes, s.Since)
 		if s.Known > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "topic %s is there with %d of %d partitions; `skiff topic alter %s --partitions %d` brings the others back\n",
+			fmt.Fprintf(cmd.ErrOrStderr(), "topic %s has only %d of its %d partitions; recover the others with `skiff topic alter %s --partitions %d`\n",
 				s.Name, s.Known, s.Partitions, s.Name, s.Partitions)
 		}
 	}
 	if missing := answer.GetMissingBrokers(); len(missing) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the brokers %v have not said what they hold; there may be more\n", missing)
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
 	}
 	return output.Print(cmd.OutOrStdout(), u.f.format, list, table)
 }
@@ -155,7 +156,7 @@ func (u *undeleting) bringBack(ctx context.Context, cmd *cobra.Command, c *clien
 	if u.id != "" {
 		id, err := fsm.ParseUUID(u.id)
 		if err != nil {
-			return config.Usage("skiff topic undelete --list", "%q is no topic id: %v", u.id, err)
+			return config.Usage("skiff topic undelete --list", "invalid topic id %q: %v", u.id, err)
 		}
 		req.TopicId = id.Bytes()
 	}
@@ -182,19 +183,19 @@ func (u *undeleting) bringBack(ctx context.Context, cmd *cobra.Command, c *clien
 	return output.Print(cmd.OutOrStdout(), u.f.format, value, table)
 }
 
-// warnings say what does not come back as it was.
+// warnings lists the parts of the topic that cannot be recovered.
 func (u undeleted) warnings() []string {
 	var said []string
 	if len(u.Empty) > 0 {
-		said = append(said, fmt.Sprintf("no broker holds a replica of the partitions %v; they begin empty", u.Empty))
+		said = append(said, fmt.Sprintf("no broker has a replica of partitions %v; they start empty", u.Empty))
 	}
 	if len(u.Thin) > 0 {
-		said = append(said, fmt.Sprintf("topic %s had %d replicas of each partition, and %d of its %d partitions come back with fewer: too few brokers take replicas; when there are more, "+
-			"`skiff reassign plan --topic %s --replication-factor %d -o json > plan.json && skiff reassign apply plan.json` gives them the others",
+		said = append(said, fmt.Sprintf("topic %s had %d replicas, but %d of its %d partitions now have fewer, because too few brokers are available; start more brokers, then run "+
+			"`skiff reassign plan --topic %s --replication-factor %d -o json > plan.json && skiff reassign apply plan.json`",
 			u.Name, u.Factor, len(u.Thin), u.Partitions, u.Name, u.Factor))
 	}
 	if len(u.DroppedConfigs) > 0 {
-		said = append(said, "these configs are not accepted any more and are left out: "+strings.Join(u.DroppedConfigs, ", "))
+		said = append(said, "these configs are no longer valid and were dropped: "+strings.Join(u.DroppedConfigs, ", "))
 	}
 	return said
 }

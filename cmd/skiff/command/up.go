@@ -14,11 +14,12 @@ func upCommand() *cobra.Command {
 	o := localcluster.Options{}
 	cmd := &cobra.Command{
 		Use:   "up",
-		Short: "Run a cluster of real processes on this machine",
-		Long: `Runs quorum nodes (c1, c2, …) and brokers (b1, b2, …) as child processes until Ctrl-C or SIGTERM.
+		Short: "Run a local cluster for development and testing",
+		Long: `Run quorum nodes (c1, c2, ...) and brokers (b1, b2, ...) as child processes until Ctrl-C or SIGTERM.
+If the data directory already contains a cluster, that cluster is started again.
 
-A directory that already holds a cluster is continued. With base port P, broker i listens at P+100(i-1) and quorum node i at
-P+1+100(i-1).`,
+Brokers listen on ports 9092, 9192, 9292, ..., and quorum nodes on 9093, 9193, 9293, ... Use --port
+to shift all ports.`,
 		Example: `  skiff up
   skiff up --brokers 6 --racks a,b,c
   skiff up --controllers 1 --brokers 1 --port 0 --ready-file ready.json`,
@@ -28,7 +29,7 @@ P+1+100(i-1).`,
 			defer stop()
 			executable, err := os.Executable()
 			if err != nil {
-				return config.Failed("", "which binary this is: %v", err)
+				return config.Failed("", "cannot find the path of this binary: %v", err)
 			}
 			o.Executable, o.Init = executable, initialise
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
@@ -53,18 +54,18 @@ P+1+100(i-1).`,
 	f := cmd.Flags()
 	f.IntVar(&o.Controllers, "controllers", 3, "number of quorum nodes")
 	f.IntVar(&o.Brokers, "brokers", 3, "number of brokers")
-	f.StringVar(&o.Data, "data", dataDefault(), "`DIRECTORY` of the cluster (SKIFF_DATA)")
-	f.IntVar(&o.Port, "port", 9092, "base of the ports; 0 picks free ones and keeps them")
-	f.StringSliceVar(&o.Racks, "racks", nil, "`RACKS` that the brokers are dealt in turn, for example a,b,c")
-	f.BoolVar(&o.Namespaces, "network-namespaces", false, "give every node a network namespace of its own, so that skiff node isolate can cut it off (Linux, root)")
-	f.StringVar(&o.ReadyFile, "ready-file", "", "`FILE` to write as JSON when every node is ready")
-	f.StringArrayVar(&o.Set, "set", nil, "`KEY=VALUE` for every node's configuration, may be repeated")
+	f.StringVar(&o.Data, "data", dataDefault(), "`DIRECTORY` for the cluster's data and logs (env SKIFF_DATA)")
+	f.IntVar(&o.Port, "port", 9092, "port of the first broker; 0 picks free ports and reuses them on later starts")
+	f.StringSliceVar(&o.Racks, "racks", nil, "`RACKS` to assign to the brokers round-robin, for example a,b,c")
+	f.BoolVar(&o.Namespaces, "network-namespaces", false, "run each node in its own network namespace, for skiff node isolate (requires Linux and root)")
+	f.StringVar(&o.ReadyFile, "ready-file", "", "write the cluster's addresses to this JSON `FILE` when all nodes are ready")
+	f.StringArrayVar(&o.Set, "set", nil, "set a config key on all nodes, as `KEY=VALUE` (repeatable)")
 	o.Wait = time.Minute
-	f.Var((*patience)(&o.Wait), "wait", "longest time until every node is ready")
+	f.Var((*patience)(&o.Wait), "wait", "how long to wait for all nodes to become ready")
 	return cmd
 }
 
-// dataDefault is the directory that `skiff up` and the commands agree on.
+// dataDefault returns the default of --data.
 func dataDefault() string {
 	if dir := os.Getenv("SKIFF_DATA"); dir != "" {
 		return dir

@@ -10,7 +10,7 @@ import (
 func versionCommand() *cobra.Command {
 	format := output.Table
 	cmd := &cobra.Command{
-		Use: "version", Short: "Say which build this is", Args: none,
+		Use: "version", Short: "Print the version and build information", Args: none,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			info := daemon.ReadBuildInfo()
 			table := output.Rows{}
@@ -21,6 +21,6 @@ func versionCommand() *cobra.Command {
 			return output.Print(cmd.OutOrStdout(), format, info, table)
 		},
 	}
-	cmd.Flags().VarP(&format, "output", "o", "format of the result")
+	cmd.Flags().VarP(&format, "output", "o", "output format")
 	return cmd
 }

@@ -11,8 +11,8 @@ import (
 // linksMax bounds a chain of symbolic links, as Linux does.
 const linksMax = 40
 
-// Target returns the file that a result for path takes the place of. A result gets its name by a rename, which would make a
-// file of whatever is there: a device, a pipe or a directory is refused. A symbolic link is followed and stays.
+// Target follows symbolic links and returns the path that an output file should be renamed to. It rejects devices,
+// pipes and directories, because the rename would replace them. For example, root could destroy /dev/null.
 func Target(path string) (string, error) {
 	at := path
 	for range linksMax {
@@ -21,20 +21,20 @@ func Target(path string) (string, error) {
 		case os.IsNotExist(err):
 			return at, nil
 		case err != nil:
-			return "", config.Failed("name another file", "%v", err)
+			return "", config.Failed("choose another file name", "%v", err)
 		case info.Mode().IsRegular():
 			return at, nil
 		case info.Mode()&fs.ModeSymlink == 0:
-			return "", config.Usage("name a regular file, or one that is not there yet", "%s is no regular file (%s)", path, info.Mode())
+			return "", config.Usage("choose a regular file or a new name", "%s is not a regular file (%s)", path, info.Mode())
 		}
 		link, err := os.Readlink(at)
 		if err != nil {
-			return "", config.Failed("name another file", "%v", err)
+			return "", config.Failed("choose another file name", "%v", err)
 		}
 		if !filepath.IsAbs(link) {
-			link = filepath.Dir(at) + string(filepath.Separator) + link // not cleaned: .. is of where the directory really is
+			link = filepath.Dir(at) + string(filepath.Separator) + link // not filepath.Join, which resolves ".." wrongly after a symbolic link
 		}
 		at = link
 	}
-	return "", config.Usage("name another file", "%s is a link that leads nowhere", path)
+	return "", config.Usage("choose another file name", "%s: too many levels of symbolic links", path)
 }

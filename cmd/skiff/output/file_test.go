@@ -10,7 +10,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// TestOnlyRegularFilesAreReplaced: links lead to what is replaced, and nothing else is.
 func TestOnlyRegularFilesAreReplaced(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }

@@ -1,4 +1,4 @@
-// Package output prints results of the tool: a table for people, JSON or YAML with the same names for programs.
+// Package output prints command results as a table, JSON or YAML.
 package output
 
 import (
@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 )
 
-// Format is how a result is printed.
+// Format is the value of the --output flag.
 type Format string
 
 // The formats.
@@ -25,13 +25,13 @@ const (
 	YAML  Format = "yaml"
 )
 
-// String returns the format's name; with Set and Type it makes Format a flag.
+// String implements pflag.Value.
 func (f *Format) String() string { return string(*f) }
 
-// Type names the flag's type in help texts.
+// Type implements pflag.Value.
 func (f *Format) Type() string { return "table|json|yaml" }
 
-// Set reads the flag.
+// Set implements pflag.Value.
 func (f *Format) Set(s string) error {
 	switch Format(s) {
 	case Table, JSON, YAML:
@@ -43,13 +43,13 @@ func (f *Format) Set(s string) error {
 
 // Rows is a result as a table.
 type Rows struct {
-	// Head has the columns' names.
+	// Head holds the column names. It may be empty.
 	Head []string
 	// Lines are the rows. A row may have fewer cells than Head; its last cell then spans the remaining columns.
 	Lines [][]string
 }
 
-// Add appends a line; every cell is printed with %v.
+// Add appends a row. Cells are formatted with %v, and empty cells become "-".
 func (r *Rows) Add(cells ...any) {
 	line := make([]string, len(cells))
 	for i, c := range cells {
@@ -61,7 +61,7 @@ func (r *Rows) Add(cells ...any) {
 	r.Lines = append(r.Lines, line)
 }
 
-// Print writes value as JSON or YAML, or else the table.
+// Print writes value if the format is JSON or YAML, and table otherwise. It escapes control characters.
 func Print(w io.Writer, f Format, value any, table Rows) error {
 	var err error
 	switch f {
@@ -80,7 +80,7 @@ func Print(w io.Writer, f Format, value any, table Rows) error {
 	return nil
 }
 
-// printYAML goes through JSON, so that both have the same names and only one set of tags is kept.
+// printYAML converts through JSON, so that both formats use the json struct tags.
 func printYAML(w io.Writer, value any) error {
 	data, err := json.Marshal(value)
 	if err != nil {
@@ -104,7 +104,7 @@ func printYAML(w io.Writer, value any) error {
 	return err
 }
 
-// blockStyle undoes the braces and quotes of JSON.
+// blockStyle replaces JSON's braces and quotes with YAML's block style.
 func blockStyle(n *yaml.Node) {
 	if len(n.Content) > 0 {
 		n.Style &^= yaml.FlowStyle
