@@ -43,9 +43,9 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 		return 0, err
 	}
 	defer root.Close()
-	p, shared := privacy{root: root}, false
+	p, shared := walker{root: root}, false
 	entries, err := fs.ReadDir(root.FS(), ".")
-	p.note(err)
+	p.recordError(err)
 	for _, e := range entries {
 		matches := func(pattern string) bool { ok, err := path.Match(pattern, e.Name()); return ok && err == nil }
 		switch {
@@ -56,7 +56,7 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 		}
 	}
 	if !shared {
-		p.take(".")
+		p.restrict(".")
 	}
 	if p.err != nil {
 		return p.changed, fmt.Errorf("restrict %s: %w", dir, p.err)
@@ -66,13 +66,13 @@ func Restrict(dir string, patterns ...string) (changed int, err error) {
 
 // walker holds the state of one Restrict call. os.Root confines it to the directory, even if an entry is replaced by a
 // symbolic link during the walk.
-type privacy struct {
+type walker struct {
 	root    *os.Root
 	changed int
 	err     error // first error
 }
 
-func (p *privacy) note(err error) {
+func (p *walker) recordError(err error) {
 	if p.err == nil && err != nil && !errors.Is(err, fs.ErrNotExist) {
 		p.err = err
 	}
@@ -80,10 +80,10 @@ func (p *privacy) note(err error) {
 
 // visit changes a directory after its contents. If the process crashes halfway, the directory is not yet private, so
 // the next start visits it again.
-func (p *privacy) visit(name string) {
+func (p *walker) visit(name string) {
 	info, err := p.root.Lstat(name)
 	if err != nil {
-		p.note(err)
+		p.recordError(err)
 		return
 	}
 	if info.Mode()&otherUsers == 0 || info.Mode()&fs.ModeSymlink != 0 {
@@ -91,21 +91,21 @@ func (p *privacy) visit(name string) {
 	}
 	if info.IsDir() {
 		children, err := fs.ReadDir(p.root.FS(), name)
-		p.note(err)
+		p.recordError(err)
 		for _, c := range children {
 			p.visit(path.Join(name, c.Name()))
 		}
 	}
-	p.take(name)
+	p.restrict(name)
 }
 
 // restrict removes group and world permissions from one file or directory.
-func (p *privacy) take(name string) {
+func (p *walker) restrict(name string) {
 	info, err := p.root.Stat(name)
 	if err == nil && info.Mode()&otherUsers != 0 {
 		if err = p.root.Chmod(name, info.Mode()&^otherUsers); err == nil {
 			p.changed++
 		}
 	}
-	p.note(err)
+	p.recordError(err)
 }

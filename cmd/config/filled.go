@@ -20,11 +20,11 @@ var errEmpty = errors.New("is a shell variable unset?")
 // shell variables. If --topic "$T" were treated as "no --topic", a purge would apply to every topic.
 func RefuseEmpty(set *pflag.FlagSet) {
 	set.VisitAll(func(f *pflag.Flag) {
-		_, done := f.Value.(filled)
+		_, done := f.Value.(nonEmpty)
 		if done || f.Annotations[mayBeEmpty] != nil || !slices.Contains([]string{"string", "stringSlice", "stringArray"}, f.Value.Type()) {
 			return
 		}
-		f.Value = filled{f.Value}
+		f.Value = nonEmpty{f.Value}
 		if f.DefValue == "[]" {
 			f.DefValue = "" // pflag does not recognise the zero value of the wrapped type, and would print it in the help
 		}
@@ -32,10 +32,10 @@ func RefuseEmpty(set *pflag.FlagSet) {
 }
 
 // nonEmpty wraps a flag value to reject empty strings.
-type filled struct{ pflag.Value }
+type nonEmpty struct{ pflag.Value }
 
 // Set implements [pflag.Value].
-func (v filled) Set(text string) error {
+func (v nonEmpty) Set(text string) error {
 	items := []string{text}
 	if v.Type() == "stringSlice" {
 		items = strings.Split(text, ",")

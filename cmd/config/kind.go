@@ -17,7 +17,7 @@ type kind struct {
 }
 
 // integer accepts integers in the range [least, most].
-func whole(least, most int64) kind {
+func integer(least, most int64) kind {
 	want := fmt.Sprintf("a whole number from %d to %d", least, most)
 	if most == math.MaxInt64 {
 		want = fmt.Sprintf("a whole number of at least %d", least)

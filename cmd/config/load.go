@@ -66,26 +66,26 @@ func Load(role Role, in Input) (*Values, error) {
 	}
 	env := readEnv(in.Env)
 	var l layers
-	l.take(v, file)
-	l.take(v, env.settings)
+	l.apply(v, file)
+	l.apply(v, env.settings)
 	l.unused = append(l.unused, env.unused...)
-	l.takeUnknownEnv(env.unknown)
-	l.take(v, in.Flags)
-	if err := l.verdict(v); err != nil {
+	l.applyUnknownEnv(env.unknown)
+	l.apply(v, in.Flags)
+	if err := l.validate(v); err != nil {
 		return nil, err
 	}
-	if err := l.unprotected(v); err != nil {
+	if err := l.checkProtections(v); err != nil {
 		return nil, err
 	}
 	v.warnings = l.warnings()
-	v.settleRetention()
-	v.settleRoll()
-	v.settleBootstrap()
+	v.deriveRetention()
+	v.deriveRoll()
+	v.deriveBootstrap()
 	return v, nil
 }
 
 // deriveBootstrap uses the addresses in controller.quorum.voters if no bootstrap servers are set.
-func (v *Values) settleBootstrap() {
+func (v *Values) deriveBootstrap() {
 	servers, voters := v.get("controller.quorum.bootstrap.servers"), v.get("controller.quorum.voters")
 	if servers.Source.Kind != SourceDefault || voters.Source.Kind == SourceDefault {
 		return
@@ -101,7 +101,7 @@ func (v *Values) settleBootstrap() {
 
 // deriveRetention computes log.retention.ms from the minutes or hours if it is not set, as Kafka does. The rest of the
 // program then reads only that key.
-func (v *Values) settleRetention() {
+func (v *Values) deriveRetention() {
 	ms := v.get("log.retention.ms")
 	if ms.Source.Kind != SourceDefault {
 		return
@@ -118,7 +118,7 @@ func (v *Values) settleRetention() {
 }
 
 // deriveRoll computes log.roll.ms from log.roll.hours if it is not set.
-func (v *Values) settleRoll() {
+func (v *Values) deriveRoll() {
 	ms, hours := v.get("log.roll.ms"), v.get("log.roll.hours")
 	if ms.Source.Kind != SourceDefault || hours.Source.Kind == SourceDefault {
 		return
@@ -131,13 +131,13 @@ func (v *Values) settleRoll() {
 type layers struct {
 	unused  []Setting // known, but not used by this process
 	unknown []Setting // unknown keys, which are errors
-	stray   []Setting // unknown KAFKA_ variables, which are warnings
+	foreign []Setting // unknown KAFKA_ variables, which are warnings
 	twice   []string  // keys that are set more than once in one source
 	exposed []string  // secrets on the command line
 	wrong   []string  // secret files that cannot be read
 }
 
-func (l *layers) take(v *Values, settings []Setting) {
+func (l *layers) apply(v *Values, settings []Setting) {
 	for _, s := range settings {
 		s = l.readSecret(s)
 		key, known := keysByName[s.Key]
@@ -192,18 +192,18 @@ func (l *layers) set(v *Values, key Key, s Setting) {
 
 // applyUnknownEnv sorts unknown variables. SKIFF_ variables are errors. KAFKA_ variables are only warnings, because
 // they may be meant for another program.
-func (l *layers) takeUnknownEnv(settings []Setting) {
+func (l *layers) applyUnknownEnv(settings []Setting) {
 	for _, s := range settings {
 		if strings.HasPrefix(s.Source.Name, "SKIFF_") {
 			l.unknown = append(l.unknown, s)
 		} else {
-			l.stray = append(l.stray, s)
+			l.foreign = append(l.foreign, s)
 		}
 	}
 }
 
 // validate reports all unknown keys and invalid values in one error, so that the operator can fix them in one pass.
-func (l *layers) verdict(v *Values) error {
+func (l *layers) validate(v *Values) error {
 	wrong, fix := l.wrong, ""
 	if wrong != nil {
 		fix = "use the path of a readable file that contains the secret"
@@ -251,10 +251,10 @@ func quoted(text string) bool {
 func (l *layers) warnings() []string {
 	var lines []string
 	if len(l.unused) > 0 {
-		lines = append(lines, "these settings have no effect on this process: "+sourced(l.unused))
+		lines = append(lines, "these settings have no effect on this process: "+formatSettings(l.unused))
 	}
-	if len(l.stray) > 0 {
-		lines = append(lines, "these environment variables match no config key: "+sourced(l.stray))
+	if len(l.foreign) > 0 {
+		lines = append(lines, "these environment variables match no config key: "+formatSettings(l.foreign))
 	}
 	if len(l.twice) > 0 {
 		lines = append(lines, "these keys are set more than once, and the last value is used: "+strings.Join(l.twice, ", "))
@@ -266,7 +266,7 @@ func (l *layers) warnings() []string {
 }
 
 // formatSettings lists settings with their sources, sorted and without duplicates.
-func sourced(settings []Setting) string {
+func formatSettings(settings []Setting) string {
 	names := make([]string, 0, len(settings))
 	for _, s := range settings {
 		if s.Source.Kind == SourceEnv {

@@ -167,7 +167,7 @@ func TestEveryMistakeIsNamedAtOnce(t *testing.T) {
 	}
 }
 
-func TestNamedFileMustSaySomething(t *testing.T) {
+func TestEmptyOrMissingFileIsRejected(t *testing.T) {
 	for name, path := range map[string]string{
 		"no name":       "",
 		"missing":       filepath.Join(t.TempDir(), "none.properties"),

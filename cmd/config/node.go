@@ -211,20 +211,20 @@ func (v *Values) advertised(bound []Listener) ([]Listener, error) {
 			return nil, v.problem(key, "add it to listeners, or remove it from advertised.listeners", "listener %s is not bound", l.Name)
 		}
 	}
-	told := make([]Listener, len(bound))
+	result := make([]Listener, len(bound))
 	for i, b := range bound {
-		told[i] = b
+		result[i] = b
 		if at := slices.IndexFunc(list, func(l Listener) bool { return l.Name == b.Name }); at >= 0 {
-			told[i] = list[at]
+			result[i] = list[at]
 		}
-		host, err := v.advertisedHost(key, told[i])
+		host, err := v.advertisedHost(key, result[i])
 		if err != nil {
 			return nil, err
 		}
-		told[i].Guessed = told[i].Host == ""
-		told[i].Host = host
+		result[i].Guessed = result[i].Host == ""
+		result[i].Host = host
 	}
-	return v.protocols(key, told)
+	return v.protocols(key, result)
 }
 
 // advertisedHost replaces an empty host with this machine's name. It rejects 0.0.0.0, which clients cannot connect to.

@@ -49,7 +49,7 @@ func asksFor(s Setting) (protection, bool) {
 }
 
 // checkProtections rejects security settings that Skiff cannot enforce, unless unenforced.security=accept.
-func (l *layers) unprotected(v *Values) error {
+func (l *layers) checkProtections(v *Values) error {
 	if v.word(unenforced) == "accept" {
 		return nil
 	}

@@ -170,11 +170,11 @@ func (v *Values) quorumListener() (bound, advertised Listener, err error) {
 	if len(all) != 1 {
 		return bound, advertised, v.problem("listeners", "configure one listener, or select one with controller.listener.names", "quorumd needs exactly one listener, found %d", len(all))
 	}
-	told, err := v.advertised(all)
+	result, err := v.advertised(all)
 	if err != nil {
 		return bound, advertised, err
 	}
-	return all[0], told[0], nil
+	return all[0], result[0], nil
 }
 
 // metadataDirectory returns metadata.log.dir, which defaults to the first entry of log.dirs.

@@ -149,9 +149,9 @@ func TestEmptyHostIsAdvertisedByName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := Advertise(b.Advertised, func(string) uint16 { return 4242 })
-	if told[0].String() != "PLAINTEXT://here.example:4242" {
-		t.Errorf("advertised %v", told)
+	result := Advertise(b.Advertised, func(string) uint16 { return 4242 })
+	if result[0].String() != "PLAINTEXT://here.example:4242" {
+		t.Errorf("advertised %v", result)
 	}
 	in := brokerFlags(flagged("listeners", "PLAINTEXT://:0"))
 	in.Hostname = func() (string, error) { return "", errors.New("no name") }
@@ -177,7 +177,7 @@ func TestSeveralListenersKeepTheirAddresses(t *testing.T) {
 	}
 }
 
-func TestAdminForAllTheWorldIsWarnedOf(t *testing.T) {
+func TestPublicAdminPortGetsAWarning(t *testing.T) {
 	q, err := LoadQuorum(quorumFlags(flagged("admin.listeners", "0.0.0.0:9644,localhost:1,[::1]:2")))
 	if err != nil {
 		t.Fatal(err)

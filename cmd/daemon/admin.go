@@ -51,18 +51,18 @@ type Check struct {
 // Server serves one listener until it is closed.
 type Server struct {
 	http     *http.Server
-	door     *door
+	limiter  *connLimiter
 	listener net.Listener
 	served   chan error // receives the result of http.Server.Serve
 }
 
 // Serve starts an admin server in a new goroutine. The server owns the listener.
 func Serve(listener net.Listener, admin Admin) *Server {
-	d := newDoor()
+	d := newConnLimiter()
 	s := &Server{
 		http: &http.Server{
-			Handler:           d.guard(admin.Handler()),
-			ConnState:         d.note,
+			Handler:           d.buffer(admin.Handler()),
+			ConnState:         d.track,
 			ConnContext:       withConn,
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       requestTimeout,
@@ -70,7 +70,7 @@ func Serve(listener net.Listener, admin Admin) *Server {
 			IdleTimeout:       idleTimeout,
 			MaxHeaderBytes:    headerBytesMax,
 		},
-		door:     d,
+		limiter:  d,
 		listener: listener,
 		served:   make(chan error, 1),
 	}
@@ -161,7 +161,7 @@ func (a Admin) Handler() http.Handler {
 }
 
 func (a Admin) livez(w http.ResponseWriter, _ *http.Request) {
-	answer(w, nil, ask(a.Live))
+	writeHealth(w, nil, runProbe(a.Live))
 }
 
 func (a Admin) readyz(w http.ResponseWriter, r *http.Request) {
@@ -169,23 +169,23 @@ func (a Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("verbose") && a.Checks != nil {
 		checks = a.Checks()
 	}
-	answer(w, checks, ask(a.Ready))
+	writeHealth(w, checks, runProbe(a.Ready))
 }
 
 // runProbe calls Live or Ready. A nil probe succeeds.
-func ask(question func() (bool, string)) Check {
-	if question == nil {
+func runProbe(probe func() (bool, string)) Check {
+	if probe == nil {
 		return Check{OK: true}
 	}
-	ok, reason := question()
+	ok, reason := probe()
 	return Check{OK: ok, Reason: reason}
 }
 
 // writeHealth writes one line per check, in the format of the Kubernetes API server, and then the overall result.
-func answer(w http.ResponseWriter, checks []Check, verdict Check) {
+func writeHealth(w http.ResponseWriter, checks []Check, result Check) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	if !verdict.OK {
+	if !result.OK {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 	for _, c := range checks {
@@ -195,11 +195,11 @@ func answer(w http.ResponseWriter, checks []Check, verdict Check) {
 			fmt.Fprintf(w, "[-]%s failed: %s\n", c.Name, c.Reason)
 		}
 	}
-	if verdict.OK {
+	if result.OK {
 		fmt.Fprintln(w, "ok")
 		return
 	}
-	fmt.Fprintln(w, verdict.Reason)
+	fmt.Fprintln(w, result.Reason)
 }
 
 func (a Admin) status(w http.ResponseWriter, _ *http.Request) {

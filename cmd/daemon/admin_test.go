@@ -45,7 +45,7 @@ func get(t *testing.T, url string) (code int, body string) {
 	return response.StatusCode, string(data)
 }
 
-func TestReadyTellsTheReason(t *testing.T) {
+func TestReadyzReportsTheReason(t *testing.T) {
 	ready, reason := false, "waiting for a leader"
 	url := serve(t, Admin{
 		Ready:  func() (bool, string) { return ready, reason },

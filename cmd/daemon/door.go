@@ -15,9 +15,9 @@ const waitingMax = 64
 
 // connLimiter limits the connections on which the server is waiting for the client. A connection does not count while
 // its handler runs.
-type door struct{ waiting *connlimit.Queue }
+type connLimiter struct{ waiting *connlimit.Queue }
 
-func newDoor() *door { return &door{waiting: connlimit.NewQueue(waitingMax, 0)} }
+func newConnLimiter() *connLimiter { return &connLimiter{waiting: connlimit.NewQueue(waitingMax, 0)} }
 
 // connKey is the key of a request's connection in its context.
 type connKey struct{}
@@ -27,7 +27,7 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 }
 
 // track is the server's ConnState hook.
-func (d *door) note(conn net.Conn, state http.ConnState) {
+func (d *connLimiter) track(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew, http.StateIdle:
 		d.wait(conn)
@@ -38,7 +38,7 @@ func (d *door) note(conn net.Conn, state http.ConnState) {
 }
 
 // wait marks a connection as waiting. If there are too many, it closes an old one.
-func (d *door) wait(conn net.Conn) {
+func (d *connLimiter) wait(conn net.Conn) {
 	d.waiting.Remove(conn)
 	if old := d.waiting.Add(conn, false); old != nil {
 		_ = old.Close() // this also stops the connection's goroutine
@@ -47,7 +47,7 @@ func (d *door) wait(conn net.Conn) {
 
 // buffer runs the handler to completion before it sends the response. Otherwise four slow readers could occupy all
 // slots of the metrics handler.
-func (d *door) guard(next http.Handler) http.Handler {
+func (d *connLimiter) buffer(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		conn, ok := r.Context().Value(connKey{}).(net.Conn)
 		if !ok {
@@ -55,7 +55,7 @@ func (d *door) guard(next http.Handler) http.Handler {
 			return
 		}
 		d.waiting.Remove(conn)
-		a := &computed{header: w.Header(), code: http.StatusOK}
+		a := &bufferedResponse{header: w.Header(), code: http.StatusOK}
 		next.ServeHTTP(a, r)
 		d.wait(conn)
 		w.Header().Set("Content-Length", strconv.Itoa(a.body.Len()))
@@ -65,12 +65,12 @@ func (d *door) guard(next http.Handler) http.Handler {
 }
 
 // bufferedResponse is an http.ResponseWriter that keeps the response in memory.
-type computed struct {
+type bufferedResponse struct {
 	header http.Header
 	code   int
 	body   bytes.Buffer
 }
 
-func (c *computed) Header() http.Header         { return c.header }
-func (c *computed) WriteHeader(code int)        { c.code = code }
-func (c *computed) Write(p []byte) (int, error) { return c.body.Write(p) }
+func (c *bufferedResponse) Header() http.Header         { return c.header }
+func (c *bufferedResponse) WriteHeader(code int)        { c.code = code }
+func (c *bufferedResponse) Write(p []byte) (int, error) { return c.body.Write(p) }

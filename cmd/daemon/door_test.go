@@ -43,9 +43,9 @@ func TestAFloodLeavesTheAdminPortToOthers(t *testing.T) {
 			t.Errorf("%s: %d", path, code)
 		}
 	}
-	for deadline := time.Now().Add(20 * time.Second); s.door.waiting.Len() > waitingMax; {
+	for deadline := time.Now().Add(20 * time.Second); s.limiter.waiting.Len() > waitingMax; {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d connections wait, at most %d may", s.door.waiting.Len(), waitingMax)
+			t.Fatalf("%d connections wait, at most %d may", s.limiter.waiting.Len(), waitingMax)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func groups(k tool) {
 	k.t.Helper()
 	lookingAtGroupsMakesNoTopic(k)
 	var created []struct{ Name string }
-	k.ask(&created, "topic", "create", "read", "--partitions", "1")
+	k.runJSON(&created, "topic", "create", "read", "--partitions", "1")
 	client, err := kgo.NewClient(kgo.SeedBrokers(k.c.BootstrapServers()...), kgo.DefaultProduceTopic("read"), kgo.ConsumerGroup("readers"),
 		kgo.ConsumeTopics("read"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(), kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
@@ -40,9 +40,9 @@ func groups(k tool) {
 		k.t.Fatal(err)
 	}
 	var list []struct{ Group, State string }
-	k.ask(&list, "group", "list")
+	k.runJSON(&list, "group", "list")
 	var described []groupView
-	k.ask(&described, "group", "describe", "readers")
+	k.runJSON(&described, "group", "describe", "readers")
 	if len(list) != 1 || list[0].Group != "readers" || list[0].State != "Stable" {
 		k.t.Errorf("groups %+v", list)
 	}
@@ -53,7 +53,7 @@ func groups(k tool) {
 		k.t.Errorf("offset %+v", o)
 	}
 	for range 10 { // repeated, because the client picks a bootstrap server at random
-		k.ask(&described, "group", "describe", "readers", "--bootstrap-server", "127.0.0.1:1,"+k.c.BootstrapServers()[0])
+		k.runJSON(&described, "group", "describe", "readers", "--bootstrap-server", "127.0.0.1:1,"+k.c.BootstrapServers()[0])
 	}
 	k.fails("1", "NON_EMPTY_GROUP", "group", "reset", "readers", "--to-earliest")
 	k.fails("1", "NON_EMPTY_GROUP", "group", "delete", "readers")
@@ -64,17 +64,17 @@ func groups(k tool) {
 	resets(k)
 	k.fails("1", "read-9: UNKNOWN_TOPIC_OR_PARTITION", "group", "reset", "readers", "read-9", "--to-earliest")
 	k.fails("1", "nothing: UNKNOWN_TOPIC_OR_PARTITION", "group", "reset", "readers", "nothing", "--to-earliest")
-	k.tells("nothing was changed", "group", "reset", "readers", "--to-earliest", "--dry-run")
-	k.tells("nothing was changed", "group", "delete", "readers", "--dry-run")
+	k.warns("nothing was changed", "group", "reset", "readers", "--to-earliest", "--dry-run")
+	k.warns("nothing was changed", "group", "delete", "readers", "--dry-run")
 	if out, err := k.c.Skiff("explain", "readers"); err == nil || !strings.Contains(out, "skiff group describe readers") {
 		k.t.Errorf("explain does not know the group: %v\n%s", err, out)
 	}
 	k.fails("2", "fix: skiff explain broker 1", "explain", "broker/1")
 	const compacted = "warning: topic read is compacted from then on: records without a key are removed"
-	k.tells(compacted, "config", "set", "topic", "read", "cleanup.policy=compact")
+	k.warns(compacted, "config", "set", "topic", "read", "cleanup.policy=compact")
 	var gone []string
-	k.ask(&gone, "group", "delete", "readers")
-	if k.ask(&list, "group", "list"); len(gone) != 1 || len(list) != 0 {
+	k.runJSON(&gone, "group", "delete", "readers")
+	if k.runJSON(&list, "group", "list"); len(gone) != 1 || len(list) != 0 {
 		k.t.Errorf("deleted %v, left %+v", gone, list)
 	}
 }
@@ -86,7 +86,7 @@ func lookingAtGroupsMakesNoTopic(k tool) {
 	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "delete", "missing")
 	k.fails("1", "GROUP_ID_NOT_FOUND", "group", "reset", "missing", "--to-earliest")
 	var topics []struct{ Name string }
-	k.ask(&topics, "topic", "list")
+	k.runJSON(&topics, "topic", "list")
 	for _, t := range topics {
 		if t.Name == "__consumer_offsets" {
 			k.t.Error("looking at groups created " + t.Name)
@@ -111,7 +111,7 @@ func resets(k tool) {
 		{[]string{"--to-time", "0s"}, 10},
 	} {
 		var moved []struct{ Before, After int64 }
-		k.ask(&moved, append([]string{"group", "reset", "readers"}, c.args...)...)
+		k.runJSON(&moved, append([]string{"group", "reset", "readers"}, c.args...)...)
 		if len(moved) != 1 || moved[0].Before != before || moved[0].After != c.want {
 			k.t.Errorf("%q: %+v, want %d to %d", c.args, moved, before, c.want)
 		}

@@ -23,7 +23,7 @@ type tool struct {
 }
 
 // runJSON runs a command and decodes its JSON output.
-func (k tool) ask(into any, args ...string) {
+func (k tool) runJSON(into any, args ...string) {
 	k.t.Helper()
 	out, err := k.c.Skiff(append(args, "-o", "json")...)
 	if err != nil {
@@ -44,7 +44,7 @@ func (k tool) fails(code string, words string, args ...string) {
 }
 
 // warns runs a command that must succeed, and checks the text on its standard error.
-func (k tool) tells(words string, args ...string) {
+func (k tool) warns(words string, args ...string) {
 	k.t.Helper()
 	var stdout, stderr bytes.Buffer
 	code := command.Main(append(args, "--data", k.c.Dir()), &stdout, &stderr)
@@ -82,7 +82,7 @@ func checkConfig(k tool) {
 		"cannot reach a quorum node at " + broker:                        {"--node-id", "9", "--controllers", broker},
 		"node.id=103 is also the id of a quorum node":                    {"--node-id", "103", "--controllers", k.c.Controllers()[0]},
 	} {
-		k.tells(want, append([]string{"config", "check", "brokerd"}, flags...)...)
+		k.warns(want, append([]string{"config", "check", "brokerd"}, flags...)...)
 	}
 }
 
@@ -90,8 +90,8 @@ func checkConfig(k tool) {
 func features(k tool) {
 	k.t.Helper()
 	var lowered []any // new clusters start with the feature enabled
-	k.ask(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
-	k.tells("this cannot be undone: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
+	k.runJSON(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
+	k.warns("this cannot be undone: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
 }
 
 func topics(k tool) {
@@ -101,7 +101,7 @@ func topics(k tool) {
 		Partitions int
 		Replicas   int `json:"replication_factor"`
 	}
-	k.ask(&created, "topic", "create", "orders", "--partitions", "4", "--config", "retention.ms=1000")
+	k.runJSON(&created, "topic", "create", "orders", "--partitions", "4", "--config", "retention.ms=1000")
 	if len(created) != 1 || created[0].Name != "orders" || created[0].Partitions != 4 || created[0].Replicas != 3 {
 		k.t.Errorf("created %+v", created)
 	}
@@ -115,7 +115,7 @@ func topics(k tool) {
 			ISR      []int32
 		}
 	}
-	k.ask(&described, "topic", "describe", "orders")
+	k.runJSON(&described, "topic", "describe", "orders")
 	if len(described) != 1 || len(described[0].Partitions) != 4 || described[0].Configs["retention.ms"] != "1000" {
 		k.t.Fatalf("described %+v", described)
 	}
@@ -126,7 +126,7 @@ func topics(k tool) {
 	}
 	k.fails("1", "nothing: UNKNOWN_TOPIC_OR_PARTITION", "topic", "describe", "nothing")
 	var list []struct{ Name string }
-	k.ask(&list, "topic", "list")
+	k.runJSON(&list, "topic", "list")
 	if len(list) != 1 || list[0].Name != "orders" {
 		k.t.Errorf("list %+v", list)
 	}
@@ -138,12 +138,12 @@ func topics(k tool) {
 	k.fails("1", `there is no topic "nosuch"`, "reassign", "plan", "--topic", "nosuch")
 	k.fails("2", "in the future", "topic", "list", "--as-of", "2100-01-01T00:00:00Z")
 	k.fails("1", "`skiff history orders`", "topic", "describe", "orders", "--as-of", "15m")
-	seesWhatWasJustTold(k)
+	readsOwnWrites(k)
 }
 
 // readsOwnWrites checks that a command sees the previous command's change, even through a broker that was paused during
 // that change.
-func seesWhatWasJustTold(k tool) {
+func readsOwnWrites(k tool) {
 	k.t.Helper()
 	first, behind := k.c.Node("b1"), k.c.Node("b3")
 	for _, at := range [][]string{nil, {"--bootstrap-server", behind.Addresses[0]}} {
@@ -151,13 +151,13 @@ func seesWhatWasJustTold(k tool) {
 			var told, set []struct{ Configs map[string]string }
 			name, retention := fmt.Sprintf("new-%d-%d", len(at), i), fmt.Sprint(1000+i)
 			k.c.Pause(behind.Name)
-			k.ask(&told, "topic", "create", name, "--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
+			k.runJSON(&told, "topic", "create", name, "--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
 			awake := make(chan error, 1)
 			go func() {
 				_, err := k.c.Skiff("node", "resume", behind.Name)
 				awake <- err
 			}()
-			k.ask(&set, append([]string{"topic", "describe", name}, at...)...)
+			k.runJSON(&set, append([]string{"topic", "describe", name}, at...)...)
 			if err := <-awake; err != nil {
 				k.t.Fatal(err)
 			}
@@ -165,7 +165,7 @@ func seesWhatWasJustTold(k tool) {
 				k.t.Errorf("%q: created with retention.ms=%s and described as %+v", at, retention, set)
 			}
 			var gone []string
-			k.ask(&gone, "topic", "delete", name)
+			k.runJSON(&gone, "topic", "delete", name)
 		}
 	}
 }
@@ -180,22 +180,22 @@ func quotas(k tool) {
 	change := func(args ...string) {
 		k.t.Helper()
 		var items []struct{ Done bool }
-		if k.ask(&items, append([]string{"quota"}, args...)...); len(items) != 1 || !items[0].Done {
+		if k.runJSON(&items, append([]string{"quota"}, args...)...); len(items) != 1 || !items[0].Done {
 			k.t.Errorf("%q: %+v", args, items)
 		}
 	}
 	change("set", "user", "alice", "client-id", "batch", "controller_mutation_rate=2.5")
 	change("set", "default-user", "producer_byte_rate=1000")
 	var all, hers, none []quota
-	k.ask(&all, "quota", "list")
-	k.ask(&hers, "quota", "list", "user", "alice")
+	k.runJSON(&all, "quota", "list")
+	k.runJSON(&hers, "quota", "list", "user", "alice")
 	if len(all) != 2 || len(hers) != 1 || len(hers[0].Entity) != 2 || hers[0].Key != "controller_mutation_rate" || hers[0].Value != 2.5 {
 		k.t.Errorf("all %+v, hers %+v", all, hers)
 	}
 	k.fails("1", "is no quota of user alice", "quota", "set", "user", "alice", "speed=1")
 	change("unset", "default-user", "producer_byte_rate")
 	change("unset", "client-id", "batch", "user", "alice", "controller_mutation_rate")
-	if k.ask(&none, "quota", "list"); len(none) != 0 {
+	if k.runJSON(&none, "quota", "list"); len(none) != 0 {
 		k.t.Errorf("left are %+v", none)
 	}
 }
@@ -210,7 +210,7 @@ func brokers(k tool) {
 		OutOfISR int `json:"out_of_isr"`
 	}
 	var list []broker
-	k.ask(&list, "broker", "list")
+	k.runJSON(&list, "broker", "list")
 	led := 0
 	for _, b := range list {
 		led += b.Led
@@ -224,7 +224,7 @@ func brokers(k tool) {
 	k.c.Kill("b3")
 	harness.Eventually(k.t, 30*time.Second, "broker 3 is fenced and out of every ISR", func() error {
 		var b broker
-		k.ask(&b, "broker", "describe", "3")
+		k.runJSON(&b, "broker", "describe", "3")
 		if b.State != "fenced" || b.OutOfISR != 4 || b.Led != 0 {
 			return fmt.Errorf("broker %+v", b)
 		}
@@ -232,9 +232,9 @@ func brokers(k tool) {
 	})
 	moves(k)
 	var restarted []any
-	k.ask(&restarted, "node", "restart", "b3", "--wait", "60s")
+	k.runJSON(&restarted, "node", "restart", "b3", "--wait", "60s")
 	var b broker
-	if k.ask(&b, "broker", "describe", "3"); b.State != "active" || b.OutOfISR != 0 {
+	if k.runJSON(&b, "broker", "describe", "3"); b.State != "active" || b.OutOfISR != 0 {
 		k.t.Errorf("node restart returned before the broker was in sync: %+v", b)
 	}
 	k.fails("1", "no broker 9 is registered", "broker", "describe", "9")
@@ -245,23 +245,23 @@ func moves(k tool) {
 	k.t.Helper()
 	var list []struct{ Topic string }
 	var created, items []any
-	k.ask(&created, "topic", "create", "moving", "--partitions", "1", "--replication-factor", "2")
+	k.runJSON(&created, "topic", "create", "moving", "--partitions", "1", "--replication-factor", "2")
 	plan := filepath.Join(k.t.TempDir(), "plan.json")
 	if err := os.WriteFile(plan, []byte(`[{"topic":"moving","partition":0,"to":[1,3]}]`), 0o600); err != nil {
 		k.t.Fatal(err)
 	}
 	for range 10 {
-		k.ask(&items, "reassign", "apply", plan)
-		if k.ask(&list, "reassign", "list"); len(list) != 1 || list[0].Topic != "moving" {
+		k.runJSON(&items, "reassign", "apply", plan)
+		if k.runJSON(&list, "reassign", "list"); len(list) != 1 || list[0].Topic != "moving" {
 			k.t.Errorf("after apply: %+v", list)
 		}
-		k.ask(&items, "reassign", "cancel", "--all")
-		if k.ask(&list, "reassign", "list"); len(list) != 0 {
+		k.runJSON(&items, "reassign", "cancel", "--all")
+		if k.runJSON(&list, "reassign", "list"); len(list) != 0 {
 			k.t.Errorf("after cancel: %+v", list)
 		}
 	}
 	var deleted []string
-	k.ask(&deleted, "topic", "delete", "moving")
+	k.runJSON(&deleted, "topic", "delete", "moving")
 }
 
 func quorum(k tool) {
@@ -271,7 +271,7 @@ func quorum(k tool) {
 		Healthy  bool
 		Nodes    []struct{ ID int32 }
 	}
-	k.ask(&status, "quorum", "status")
+	k.runJSON(&status, "quorum", "status")
 	if !status.Healthy || len(status.Nodes) != 3 {
 		k.t.Fatalf("status %+v", status)
 	}
@@ -280,7 +280,7 @@ func quorum(k tool) {
 		target = 102
 	}
 	var moved struct{ From, To int32 }
-	k.ask(&moved, "quorum", "transfer", "--to", map[int32]string{101: "101", 102: "102"}[target])
+	k.runJSON(&moved, "quorum", "transfer", "--to", map[int32]string{101: "101", 102: "102"}[target])
 	if moved.From != status.ActiveID || moved.To != target {
 		k.t.Errorf("moved %+v, want %d to %d", moved, status.ActiveID, target)
 	}
@@ -292,7 +292,7 @@ func quorum(k tool) {
 		ClusterID string `json:"cluster_id"`
 		Changed   bool
 	}
-	k.ask(&again, "quorum", "init", "--voters", strings.Join(voters, ","))
+	k.runJSON(&again, "quorum", "init", "--voters", strings.Join(voters, ","))
 	if again.Changed || again.ClusterID == "" {
 		k.t.Errorf("init of what is initialised: %+v", again)
 	}
@@ -306,16 +306,16 @@ func quorum(k tool) {
 func fromOtherAddresses(k tool) {
 	k.t.Helper()
 	var list []struct{ Name string }
-	k.ask(&list, "topic", "list", "--bootstrap-server", k.c.BootstrapServers()[1])
+	k.runJSON(&list, "topic", "list", "--bootstrap-server", k.c.BootstrapServers()[1])
 	if len(list) != 1 {
 		k.t.Errorf("by a broker: %+v", list)
 	}
-	k.ask(&list, "topic", "list", "--controllers", k.c.Controllers()[2])
+	k.runJSON(&list, "topic", "list", "--controllers", k.c.Controllers()[2])
 	if len(list) != 1 {
 		k.t.Errorf("by a quorum node: %+v", list)
 	}
 	var brokers []struct{ ID int32 }
-	k.ask(&brokers, "broker", "list", "--config", filepath.Join(k.c.Dir(), "conf", "b1.properties"))
+	k.runJSON(&brokers, "broker", "list", "--config", filepath.Join(k.c.Dir(), "conf", "b1.properties"))
 	if len(brokers) != 3 {
 		k.t.Errorf("by a configuration file: %+v", brokers)
 	}
@@ -324,7 +324,7 @@ func fromOtherAddresses(k tool) {
 func logs(k tool) {
 	k.t.Helper()
 	var deleted []string
-	k.ask(&deleted, "topic", "delete", "orders")
+	k.runJSON(&deleted, "topic", "delete", "orders")
 	if len(deleted) != 1 || deleted[0] != "orders" {
 		k.t.Errorf("deleted %q", deleted)
 	}

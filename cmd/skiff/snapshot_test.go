@@ -26,11 +26,11 @@ func snapshots(k tool, archive string) {
 	k.c.AwaitAgreement(30 * time.Second)
 	file := func(name string) string { return filepath.Join(k.c.Dir(), name+".snapshot") }
 	var live savedSnapshot
-	k.ask(&live, "snapshot", "save", file("live"))
+	k.runJSON(&live, "snapshot", "save", file("live"))
 	k.fails("2", "already exists", "snapshot", "save", file("live"))
 	for i, controller := range k.c.Controllers() {
 		var again savedSnapshot
-		k.ask(&again, "snapshot", "save", file("again"), "--from", controller, "--overwrite")
+		k.runJSON(&again, "snapshot", "save", file("again"), "--from", controller, "--overwrite")
 		if again != live {
 			k.t.Errorf("node %d saved %+v, another %+v", i, again, live)
 		}
@@ -41,7 +41,7 @@ func snapshots(k tool, archive string) {
 		Topics    []struct{ Name string }
 		Brokers   []struct{ ID int32 }
 	}
-	k.ask(&inspected, "snapshot", "inspect", file("live"), "--topics", "--brokers")
+	k.runJSON(&inspected, "snapshot", "inspect", file("live"), "--topics", "--brokers")
 	if inspected.ClusterID != live.ClusterID || inspected.Digest != live.Digest || len(inspected.Topics) != 0 || len(inspected.Brokers) != 3 {
 		k.t.Errorf("inspected %+v", inspected)
 	}
@@ -63,9 +63,9 @@ func disks(k tool, file func(string) string) {
 	harness.Eventually(k.t, 30*time.Second, "the metadata stays as it is while two disks are read", func() error {
 		var after savedSnapshot // a restarted node registers shortly after it becomes ready
 		k.c.AwaitAgreement(30 * time.Second)
-		k.ask(&live, "snapshot", "save", file("now"), "--overwrite")
-		k.ask(&stored, "snapshot", "save", file("b1"), "--data-dir", filepath.Join(k.c.Dir(), "b1"), "--overwrite")
-		if k.ask(&after, "snapshot", "save", file("now"), "--overwrite"); after != live {
+		k.runJSON(&live, "snapshot", "save", file("now"), "--overwrite")
+		k.runJSON(&stored, "snapshot", "save", file("b1"), "--data-dir", filepath.Join(k.c.Dir(), "b1"), "--overwrite")
+		if k.runJSON(&after, "snapshot", "save", file("now"), "--overwrite"); after != live {
 			return fmt.Errorf("it was %+v and is %+v", live, after)
 		}
 		return nil
@@ -75,7 +75,7 @@ func disks(k tool, file func(string) string) {
 	}
 	k.fails("1", "a running node is using", "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
 	k.c.StopNode("c1")
-	k.ask(&stored, "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
+	k.runJSON(&stored, "snapshot", "save", file("c1"), "--data-dir", filepath.Join(k.c.Dir(), "c1"))
 	if stored.MetadataOffset < live.MetadataOffset || stored.KnownCommitted > stored.MetadataOffset || stored.KnownCommitted < live.MetadataOffset-10 {
 		k.t.Errorf("the quorum node's disk has %+v, the quorum had %+v", stored, live)
 	}

@@ -214,7 +214,7 @@ func startThree(t *testing.T) []*process {
 }
 
 // wantExit checks the exit code, that the error contains the words, and that a next step is printed.
-func wantEnd(t *testing.T, p *process, code int, words ...string) {
+func wantExit(t *testing.T, p *process, code int, words ...string) {
 	t.Helper()
 	if got := p.exitCode(); got != code {
 		t.Errorf("exit code %d, want %d:\n%s", got, code, p.log())
@@ -239,13 +239,13 @@ func TestSwappedVolumesAreRefusedAndTheRestServes(t *testing.T) {
 		}
 	}
 	swapped := launch(t, 102, ps[2].dir, ps[1].addr)
-	wantEnd(t, swapped, 78, filepath.Join(ps[2].dir, "meta"), "102", "103")
+	wantExit(t, swapped, 78, filepath.Join(ps[2].dir, "meta"), "102", "103")
 	run(t, 102, ps[1].dir, ps[1].addr).awaitReady()
 	ps[0].awaitReady()
 }
 
 // A node of another cluster is pointed at this cluster's addresses. It must exit, and this cluster must stay ready.
-func TestNodeAmongStrangersEndsAndTheyServe(t *testing.T) {
+func TestNodeOfAnotherClusterExits(t *testing.T) {
 	ours := startThree(t)
 	theirs := startThree(t)
 	lost := theirs[2]
@@ -253,7 +253,7 @@ func TestNodeAmongStrangersEndsAndTheyServe(t *testing.T) {
 		p.kill()
 	}
 	stray := launch(t, 103, lost.dir, lost.addr, "--peer", fmt.Sprintf("101@%s,102@%s", ours[0].addr, ours[1].addr))
-	wantEnd(t, stray, 78, filepath.Join(lost.dir, "meta"), lost.status().ClusterID, ours[0].status().ClusterID)
+	wantExit(t, stray, 78, filepath.Join(lost.dir, "meta"), lost.status().ClusterID, ours[0].status().ClusterID)
 	for _, p := range ours {
 		if s := p.status(); !s.Ready {
 			t.Errorf("node %d is not ready: %s", p.id, s.NotReadyReason)
@@ -345,7 +345,7 @@ func TestPortInUseEndsBeforeAnythingIsWritten(t *testing.T) {
 	}
 	defer l.Close()
 	dir := filepath.Join(t.TempDir(), "data")
-	wantEnd(t, launch(t, 101, dir, l.Addr().String()), 1, l.Addr().String(), "in use")
+	wantExit(t, launch(t, 101, dir, l.Addr().String()), 1, l.Addr().String(), "in use")
 	if _, err := os.Stat(dir); !os.IsNotExist(err) {
 		t.Errorf("the directory was made: %v", err)
 	}
@@ -353,7 +353,7 @@ func TestPortInUseEndsBeforeAnythingIsWritten(t *testing.T) {
 
 func TestDirectoryInUse(t *testing.T) {
 	p := run(t, 101, t.TempDir(), "127.0.0.1:0")
-	wantEnd(t, launch(t, 101, p.dir, "127.0.0.1:0"), 1, p.dir)
+	wantExit(t, launch(t, 101, p.dir, "127.0.0.1:0"), 1, p.dir)
 }
 
 func TestUnwritableDirectory(t *testing.T) {
@@ -362,7 +362,7 @@ func TestUnwritableDirectory(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantEnd(t, launch(t, 101, filepath.Join(file, "data"), "127.0.0.1:0"), 1, file)
+	wantExit(t, launch(t, 101, filepath.Join(file, "data"), "127.0.0.1:0"), 1, file)
 	if os.Getuid() == 0 {
 		return // root ignores file permissions
 	}
@@ -370,12 +370,12 @@ func TestUnwritableDirectory(t *testing.T) {
 	if err := os.Mkdir(readOnly, 0o555); err != nil {
 		t.Fatal(err)
 	}
-	wantEnd(t, launch(t, 101, readOnly, "127.0.0.1:0"), 1, readOnly)
+	wantExit(t, launch(t, 101, readOnly, "127.0.0.1:0"), 1, readOnly)
 }
 
 func TestUnknownKeyIsRefused(t *testing.T) {
 	p := launch(t, 101, t.TempDir(), "127.0.0.1:0", "--set", "node.idd=1")
-	wantEnd(t, p, 2, "node.idd")
+	wantExit(t, p, 2, "node.idd")
 }
 
 func TestSingleVoterEndsWithZeroAndComesBack(t *testing.T) {
@@ -421,7 +421,7 @@ func TestKilledLeaderIsReplacedAndComesBack(t *testing.T) {
 }
 
 // Partial frames, other protocols and huge lengths on the quorum port must not cause an election.
-func TestGarbageOnThePortDisturbsNobody(t *testing.T) {
+func TestGarbageOnThePortIsHarmless(t *testing.T) {
 	ps := startThree(t)
 	term := ps[0].status().Term
 	var conns []net.Conn

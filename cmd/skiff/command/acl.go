@@ -18,7 +18,7 @@ import (
 )
 
 func aclCommand() *cobra.Command {
-	cmd := group("acl", "Manage ACLs (stored, but not enforced yet)")
+	cmd := parentCommand("acl", "Manage ACLs (stored, but not enforced yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.aclCreate(), f.aclList(), f.aclDelete())
 	return cmd
@@ -158,7 +158,7 @@ func (f *finder) aclCreate() *cobra.Command {
 	var flags aclFlags
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "create", Short: "Create ACLs (stored, but not enforced yet)", Args: none,
+		Use: "create", Short: "Create ACLs (stored, but not enforced yet)", Args: noArgs,
 		Example: "  skiff acl create --resource topic --name orders --principal User:alice --operation read,describe",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			entries, err := flags.entries()
@@ -166,10 +166,10 @@ func (f *finder) aclCreate() *cobra.Command {
 				return err
 			}
 			notEnforced(cmd, "access control entries")
-			return f.mutate(cmd, dryRun, mutation{verb: "create access control entries", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: operator("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
-				out := outcome{rehearsal: answer.GetRehearsal()}
-				for i, r := range answer.GetResults() {
+			return f.mutate(cmd, dryRun, mutation{verb: "create access control entries", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: requestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
+				out := outcome{dryRun: resp.GetRehearsal()}
+				for i, r := range resp.GetResults() {
 					out.items = append(out.items, item(aclText(entries[i]), r.GetError()))
 				}
 				return out, err
@@ -184,7 +184,7 @@ func (f *finder) aclDelete() *cobra.Command {
 	var flags aclFlags
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "delete", Short: "Delete the ACLs that match the flags", Args: none,
+		Use: "delete", Short: "Delete the ACLs that match the flags", Args: noArgs,
 		Example: "  skiff acl delete --principal User:alice --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filters, err := flags.filters()
@@ -195,10 +195,10 @@ func (f *finder) aclDelete() *cobra.Command {
 				return config.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
 			}
 			notEnforced(cmd, "access control entries")
-			return f.mutate(cmd, dryRun, mutation{verb: "delete access control entries", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.DeleteAcls(ctx, &controllerv1.DeleteAclsRequest{Context: operator("DeleteAcls"), Filters: filters, ValidateOnly: dryRun})
-				out := outcome{rehearsal: answer.GetRehearsal()}
-				for _, r := range answer.GetResults() {
+			return f.mutate(cmd, dryRun, mutation{verb: "delete access control entries", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.DeleteAcls(ctx, &controllerv1.DeleteAclsRequest{Context: requestContext("DeleteAcls"), Filters: filters, ValidateOnly: dryRun})
+				out := outcome{dryRun: resp.GetRehearsal()}
+				for _, r := range resp.GetResults() {
 					if r.GetError() != nil {
 						out.items = append(out.items, item("filter", r.GetError()))
 					}
@@ -224,12 +224,12 @@ type listedACL struct {
 	Entry string `json:"entry"`
 }
 
-var listACLs = reading[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{"list access control entries", (*client.Client).ListAcls, controller.ListAcls}
+var listACLs = query[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{"list access control entries", (*client.Client).ListAcls, controller.ListAcls}
 
 func (f *finder) aclList() *cobra.Command {
 	var flags aclFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the ACLs that match the flags", Args: none,
+		Use: "list", Short: "List the ACLs that match the flags", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			filters, err := flags.filters()
 			if err != nil {
@@ -238,11 +238,11 @@ func (f *finder) aclList() *cobra.Command {
 			list := []listedACL{}
 			table := output.Rows{Head: []string{"id", "entry"}}
 			for _, filter := range filters {
-				answer, err := listACLs.answer(f, cmd, &controllerv1.ListAclsRequest{Context: operator("ListAcls"), Filter: filter})
+				resp, err := listACLs.run(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter})
 				if err != nil {
 					return err
 				}
-				for _, e := range answer.GetEntries() {
+				for _, e := range resp.GetEntries() {
 					id, err := fsm.UUIDFromBytes(e.GetId())
 					if err != nil {
 						return err
@@ -259,8 +259,8 @@ func (f *finder) aclList() *cobra.Command {
 }
 
 // withQuorum calls do with a quorum client, within --timeout.
-func (f *finder) ask(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
-	ctx, cancel := f.within(cmd)
+func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	c, _, err := f.quorum()
 	if err != nil {
@@ -268,7 +268,7 @@ func (f *finder) ask(cmd *cobra.Command, verb string, do func(context.Context, *
 	}
 	defer c.Close()
 	if err := do(ctx, c); err != nil {
-		return refusedBy(verb, err)
+		return quorumError(verb, err)
 	}
 	return nil
 }

@@ -27,18 +27,18 @@ const (
 func (n nodeStatus) silent() bool { return n.State == unreachable || n.State == dead }
 
 // fetchQuorumStatus queries the nodes at the known addresses, and then any other voters that they list.
-func askAll(ctx context.Context, c *client.Client, known []string) quorumStatus {
+func fetchQuorumStatus(ctx context.Context, c *client.Client, known []string) quorumStatus {
 	result := quorumStatus{ActiveID: -1}
 	asked := make(map[string]bool)
 	ids := make(map[string]int32) // node ids by address, from the voter lists
 	seen := make(map[string]bool) // directory ids of the nodes that have responded
 	for len(known) > 0 {
-		answers := askEach(ctx, c, known)
+		results := fetchNodeStatuses(ctx, c, known)
 		for _, a := range known {
 			asked[a] = true
 		}
 		known = nil
-		for _, a := range answers {
+		for _, a := range results {
 			if a.status != nil && seen[string(a.status.GetDirectoryId())] {
 				continue // a second address of the same node
 			}
@@ -56,7 +56,7 @@ func askAll(ctx context.Context, c *client.Client, known []string) quorumStatus 
 		}
 	}
 	result.identify(ids)
-	result.leaveOutMoved()
+	result.dropOldAddresses()
 	slices.SortFunc(result.Nodes, func(a, b nodeStatus) int {
 		if a.ID != b.ID {
 			return int(a.ID) - int(b.ID)
@@ -86,36 +86,36 @@ func (n nodeStatus) idText() string {
 }
 
 // dropOldAddresses removes unreachable addresses of nodes that responded at another address.
-func (s *quorumStatus) leaveOutMoved() {
+func (s *quorumStatus) dropOldAddresses() {
 	here := make(map[int32]bool)
 	for _, n := range s.Nodes {
-		here[n.ID] = here[n.ID] || n.ID >= 0 && n.answers()
+		here[n.ID] = here[n.ID] || n.ID >= 0 && n.reachable()
 	}
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n nodeStatus) bool { return n.silent() && here[n.ID] })
 }
 
 // statusResult is the response or the error from one address.
-type answered struct {
+type statusResult struct {
 	address string
 	status  *quorumv1.StatusResponse
 	err     error
 }
 
-func askEach(ctx context.Context, c *client.Client, list []string) []answered {
-	answers := make([]answered, len(list))
+func fetchNodeStatuses(ctx context.Context, c *client.Client, list []string) []statusResult {
+	results := make([]statusResult, len(list))
 	var all sync.WaitGroup
 	for i, address := range list {
 		all.Go(func() {
 			status, err := c.QuorumStatus(ctx, address)
-			answers[i] = answered{address: address, status: status, err: err}
+			results[i] = statusResult{address: address, status: status, err: err}
 		})
 	}
 	all.Wait()
-	return answers
+	return results
 }
 
 // add appends one node.
-func (s *quorumStatus) add(a answered) {
+func (s *quorumStatus) add(a statusResult) {
 	if a.status == nil {
 		n := nodeStatus{ID: -1, Address: a.address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.err)}
 		if strings.Contains(n.Trouble, "connection refused") {

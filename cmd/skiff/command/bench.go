@@ -21,7 +21,7 @@ type benchFlags struct {
 
 func benchCommand() *cobra.Command {
 	f := &benchFlags{}
-	cmd := group("bench", "Benchmark a local cluster started by `skiff up`")
+	cmd := parentCommand("bench", "Benchmark a local cluster started by `skiff up`")
 	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
 	cmd.PersistentFlags().IntVarP(&f.runs, "runs", "n", 20, "number of runs")
 	cmd.AddCommand(f.failover(), f.brokerLoss(), f.idle())
@@ -30,7 +30,7 @@ func benchCommand() *cobra.Command {
 
 func (f *benchFlags) failover() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "failover", Short: "Kill the active controller and measure the time until a topic can be created", Args: none,
+		Use: "failover", Short: "Kill the active controller and measure the time until a topic can be created", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.repeat(cmd, "active controller lost to next commit", func(c *bench.Cluster, ctx context.Context, _ int, s syscall.Signal) (time.Duration, error) {
 				return c.Failover(ctx, s)
@@ -43,7 +43,7 @@ func (f *benchFlags) failover() *cobra.Command {
 
 func (f *benchFlags) brokerLoss() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "broker-loss", Short: "Kill a broker and measure the time until its partitions have new leaders", Args: none,
+		Use: "broker-loss", Short: "Kill a broker and measure the time until its partitions have new leaders", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.repeat(cmd, "broker lost to live leaders everywhere", (*bench.Cluster).BrokerLoss)
 		},
@@ -87,7 +87,7 @@ func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) er
 func (f *benchFlags) idle() *cobra.Command {
 	var settle, span time.Duration
 	cmd := &cobra.Command{
-		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: none,
+		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.runs < 1 || span <= 0 {
 				return config.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)

@@ -16,7 +16,7 @@ import (
 
 // brokerCommand reads from the quorum, because Kafka's Metadata response omits brokers that are down.
 func brokerCommand() *cobra.Command {
-	cmd := group("broker", "Inspect, drain, fence and unregister brokers")
+	cmd := parentCommand("broker", "Inspect, drain, fence and unregister brokers")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.brokerList()), f.asOfFlag(f.brokerDescribe()), f.brokerDrain(), f.brokerFence(), f.brokerResume(), f.brokerUnregister(),
 		f.brokerAdopt(), f.brokerPurge())
@@ -67,7 +67,7 @@ type brokerReplica struct {
 
 func (f *finder) brokerList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the registered brokers", Args: none,
+		Use: "list", Short: "List the registered brokers", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			img, err := f.image(cmd)
 			if err != nil {
@@ -87,7 +87,7 @@ func (f *finder) brokerList() *cobra.Command {
 
 // image returns the cluster's current metadata, or its metadata at the time of --as-of.
 func (f *finder) image(cmd *cobra.Command) (*fsm.Image, error) {
-	ctx, cancel := f.within(cmd)
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	return f.imageIn(ctx)
 }
@@ -101,7 +101,7 @@ func (f *finder) imageIn(ctx context.Context) (*fsm.Image, error) {
 		return nil, err
 	}
 	defer c.Close()
-	return f.present(ctx, c, controllers)
+	return f.currentImage(ctx, c, controllers)
 }
 
 func summariseBroker(img *fsm.Image, b *fsm.Broker) brokerSummary {
@@ -146,7 +146,7 @@ func brokerState(b *fsm.Broker) string {
 
 func (f *finder) brokerDescribe() *cobra.Command {
 	return &cobra.Command{
-		Use: "describe ID", Short: "Describe one broker and its partitions", Args: one,
+		Use: "describe ID", Short: "Describe one broker and its partitions", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseBroker(args[0])
 			if err != nil {

@@ -62,7 +62,7 @@ The command changes the broker's data directory, but deletes no records:
 To attach a broker that belongs to a different cluster, also pass --cluster-id.`,
 		Example: "  skiff broker adopt --data-dir /var/lib/skiff/b1 --controllers c1:9093,c2:9093,c3:9093 --dry-run\n" +
 			"  skiff broker adopt --data-dir /var/lib/skiff/b1 --controllers c1:9093,c2:9093,c3:9093 --yes",
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.run(cmd) },
 	}
 	flags := cmd.Flags()
@@ -94,10 +94,10 @@ func (a *adopting) run(cmd *cobra.Command) (err error) {
 		Logger: hclog.New(&hclog.LoggerOptions{Name: "adopt", Output: cmd.ErrOrStderr()}),
 	})
 	if err != nil {
-		return adoptRefused(err)
+		return adoptError(err)
 	}
 	defer func() { err = errors.Join(err, plan.Close()) }()
-	return a.carryOut(cmd, plan, describeAdoption(strings.Join(dirs, ","), plan, theirs))
+	return a.apply(cmd, plan, describeAdoption(strings.Join(dirs, ","), plan, theirs))
 }
 
 func absolute(dirs []string) ([]string, error) {
@@ -113,7 +113,7 @@ func absolute(dirs []string) ([]string, error) {
 }
 
 // apply prints the adoption plan. With --yes it executes the plan first.
-func (a *adopting) carryOut(cmd *cobra.Command, plan *brokerd.Adoption, result adoptResult) error {
+func (a *adopting) apply(cmd *cobra.Command, plan *brokerd.Adoption, result adoptResult) error {
 	result.Changed = a.yes && plan.NotNeeded == ""
 	if result.Changed {
 		if err := plan.Run(); err != nil {
@@ -136,7 +136,7 @@ func (a *adopting) carryOut(cmd *cobra.Command, plan *brokerd.Adoption, result a
 	return nil
 }
 
-func adoptRefused(err error) error {
+func adoptError(err error) error {
 	var refused *brokerd.RefusedError
 	if errors.As(err, &refused) {
 		return &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}

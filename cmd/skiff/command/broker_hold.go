@@ -45,29 +45,29 @@ returns at the next automatic rebalance, or at once with "skiff elect --preferre
 // holdCommand completes a command that sets or clears a broker's hold.
 func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *cobra.Command {
 	dryRun := false
-	cmd.Args = one
+	cmd.Args = oneArg
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		id, err := parseBroker(args[0])
 		if err != nil {
 			return err
 		}
-		return f.mutate(cmd, dryRun, mutation{verb: cmd.Name(), ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-			answer, err := c.HoldBroker(ctx, &controllerv1.HoldBrokerRequest{Context: operator("HoldBroker"), BrokerId: id, Hold: hold, ValidateOnly: dryRun})
+		return f.mutate(cmd, dryRun, mutation{verb: cmd.Name(), send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+			resp, err := c.HoldBroker(ctx, &controllerv1.HoldBrokerRequest{Context: requestContext("HoldBroker"), BrokerId: id, Hold: hold, ValidateOnly: dryRun})
 			if err == nil {
-				noteHold(cmd, id, answer)
+				noteHold(cmd, id, resp)
 			}
-			return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), answer.GetError())}, rehearsal: answer.GetRehearsal()}, err
+			return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetRehearsal()}, err
 		}})
 	}
 	return dryRunFlag(cmd, &dryRun)
 }
 
 // noteHold prints a note if the hold changed nothing, or if the broker still leads partitions.
-func noteHold(cmd *cobra.Command, id int32, answer *controllerv1.HoldBrokerResponse) {
-	if answer.GetAlready() {
+func noteHold(cmd *cobra.Command, id int32, resp *controllerv1.HoldBrokerResponse) {
+	if resp.GetAlready() {
 		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d is already in that state; nothing was changed\n", id)
 	}
-	if n := answer.GetRemainingLeaders(); n > 0 {
+	if n := resp.GetRemainingLeaders(); n > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d still leads %d partitions that have no other in-sync replica; see `skiff broker describe %d`\n", id, n, id)
 	}
 }

@@ -48,7 +48,7 @@ data directory; the broker may be running.
 After a restore, strays may be the only copy of topics that are newer than the snapshot. Until the
 restore is confirmed, deleting them requires --force.`,
 		Example: "  skiff broker purge --data-dir /var/lib/skiff/b1\n  skiff broker purge --data-dir /var/lib/skiff/b1 --older-than 2h --yes",
-		Args:    none,
+		Args:    noArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return p.run(cmd) },
 	}
 	flags := cmd.Flags()
@@ -69,7 +69,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 		return config.Failed("pass a directory from the broker's log.dirs", "%s is not a broker's data directory: %v", p.dir, err)
 	}
 	if p.yes && !p.force {
-		if err := p.confirmed(); err != nil {
+		if err := p.checkConfirmed(); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func (p *purging) run(cmd *cobra.Command) error {
 }
 
 // checkConfirmed returns an error if the broker's metadata comes from an unconfirmed restore (I22).
-func (p *purging) confirmed() error {
+func (p *purging) checkConfirmed() error {
 	dir := p.metadataDir
 	if dir == "" {
 		dir = filepath.Join(p.dir, "metadata")

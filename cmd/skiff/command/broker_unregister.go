@@ -13,7 +13,7 @@ import (
 func (f *finder) brokerUnregister() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "unregister ID", Short: "Remove a broker from the cluster", Args: one,
+		Use: "unregister ID", Short: "Remove a broker from the cluster", Args: oneArg,
 		Long: `Remove a broker's registration. The broker leaves all ISRs and stops leading partitions, but stays
 in their replica lists.
 
@@ -24,9 +24,9 @@ because a running broker registers again.`,
 			if err != nil {
 				return err
 			}
-			return f.mutate(cmd, dryRun, mutation{verb: "unregister", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{Context: operator("UnregisterBroker"), BrokerId: id, ValidateOnly: dryRun})
-				return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), answer.GetError())}, rehearsal: answer.GetRehearsal()}, err
+			return f.mutate(cmd, dryRun, mutation{verb: "unregister", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.UnregisterBroker(ctx, &controllerv1.UnregisterBrokerRequest{Context: requestContext("UnregisterBroker"), BrokerId: id, ValidateOnly: dryRun})
+				return outcome{items: []itemOutcome{item(fmt.Sprintf("broker %d", id), resp.GetError())}, dryRun: resp.GetRehearsal()}, err
 			}})
 		},
 	}

@@ -15,9 +15,9 @@ import (
 // configCommand groups the commands for node configuration and for dynamic configs. check and print have one subcommand
 // per role, because the roles have different flags.
 func configCommand() *cobra.Command {
-	cmd := group("config", "Check a node's configuration, or change topic and broker configs")
-	check := group("check", "Validate a node's configuration without starting the node")
-	show := group("print", "Print every config key of a node with its value and source")
+	cmd := parentCommand("config", "Check a node's configuration, or change topic and broker configs")
+	check := parentCommand("check", "Validate a node's configuration without starting the node")
+	show := parentCommand("print", "Print every config key of a node with its value and source")
 	for _, role := range []config.Role{config.RoleQuorum, config.RoleBroker} {
 		check.AddCommand(checkCommand(role))
 		show.AddCommand(printCommand(role))
@@ -28,14 +28,14 @@ func configCommand() *cobra.Command {
 }
 
 func checkCommand(role config.Role) *cobra.Command {
-	cmd := &cobra.Command{Use: role.String(), Short: "Validate the configuration and addresses of " + role.String(), Args: none}
+	cmd := &cobra.Command{Use: role.String(), Short: "Validate the configuration and addresses of " + role.String(), Args: noArgs}
 	flags := config.AddFlags(cmd.Flags(), role)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		in, err := flags.Input()
 		if err != nil {
 			return err
 		}
-		warnings, err := judge(cmd.Context(), role, in)
+		warnings, err := checkConfig(cmd.Context(), role, in)
 		if err != nil {
 			return err
 		}
@@ -48,8 +48,8 @@ func checkCommand(role config.Role) *cobra.Command {
 	return cmd
 }
 
-// judge loads a configuration as the node would, and checks its addresses against DNS and the quorum.
-func judge(ctx context.Context, role config.Role, in config.Input) (warnings []string, err error) {
+// checkConfig loads a configuration as the node would, and checks its addresses against DNS and the quorum.
+func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnings []string, err error) {
 	if role == config.RoleQuorum {
 		q, err := config.LoadQuorum(in)
 		if err != nil {
@@ -75,7 +75,7 @@ type printedValue struct {
 
 func printCommand(role config.Role) *cobra.Command {
 	format := output.Table
-	cmd := &cobra.Command{Use: role.String(), Short: "Print the configuration of " + role.String(), Args: none}
+	cmd := &cobra.Command{Use: role.String(), Short: "Print the configuration of " + role.String(), Args: noArgs}
 	flags := config.AddFlags(cmd.Flags(), role)
 	cmd.Flags().VarP(&format, "output", "o", "output format; json and yaml include a description of each key")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -217,23 +217,23 @@ func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
 
 // describe sends DescribeConfigs for the resource.
 func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.ResourceConfig, error) {
-	var answers kadm.ResourceConfigs
+	var results kadm.ResourceConfigs
 	var err error
 	switch {
 	case t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
-		answers, err = admin.DescribeTopicConfigs(ctx, t.name)
+		results, err = admin.DescribeTopicConfigs(ctx, t.name)
 	case t.name == "":
-		answers, err = admin.DescribeBrokerConfigs(ctx)
+		results, err = admin.DescribeBrokerConfigs(ctx)
 	default:
-		answers, err = describeBrokerConfigs(ctx, admin, t.name)
+		results, err = describeBrokerConfigs(ctx, admin, t.name)
 	}
 	if err != nil {
 		return kadm.ResourceConfig{}, err
 	}
-	if len(answers) != 1 {
-		return kadm.ResourceConfig{}, fmt.Errorf("got %d results for %s, want 1", len(answers), t)
+	if len(results) != 1 {
+		return kadm.ResourceConfig{}, fmt.Errorf("got %d results for %s, want 1", len(results), t)
 	}
-	return answers[0], nil
+	return results[0], nil
 }
 
 // describeBrokerConfigs queries the broker itself, because the result includes values from its local file.
@@ -312,24 +312,24 @@ func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, e
 
 // alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
 func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
-	return mutation{verb: "change configs", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+	return mutation{verb: "change configs", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 		req := &controllerv1.AlterConfigsRequest{
-			Context: operator("AlterConfigs"), ValidateOnly: true,
+			Context: requestContext("AlterConfigs"), ValidateOnly: true,
 			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
 		}
-		answer, err := c.AlterConfigs(ctx, req)
+		resp, err := c.AlterConfigs(ctx, req)
 		var out outcome
 		if !dryRun && err == nil {
-			for _, text := range answer.GetRehearsal().GetIrreversible() {
+			for _, text := range resp.GetRehearsal().GetIrreversible() {
 				out.notes = append(out.notes, "warning: "+text)
 			}
 			req.ValidateOnly = false
-			answer, err = c.AlterConfigs(ctx, req)
+			resp, err = c.AlterConfigs(ctx, req)
 		}
-		for _, r := range answer.GetResources() {
+		for _, r := range resp.GetResources() {
 			out.items = append(out.items, target.item(r.GetError()))
 		}
-		out.rehearsal = answer.GetRehearsal()
+		out.dryRun = resp.GetRehearsal()
 		return out, err
 	}}
 }

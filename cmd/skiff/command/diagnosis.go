@@ -25,17 +25,17 @@ const restorePage = "docs/restore.md"
 
 // diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
-	if !slices.ContainsFunc(s.Nodes, nodeStatus.answers) {
+	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
 		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses"}
 	}
 	known := s.reference()
 	if known == nil {
 		return s.beforeInit()
 	}
-	return s.survey(known).judge()
+	return s.survey(known).diagnose()
 }
 
-func (n nodeStatus) answers() bool { return !n.silent() }
+func (n nodeStatus) reachable() bool { return !n.silent() }
 
 func addressesOf(nodes []nodeStatus) string {
 	list := make([]string, len(nodes))
@@ -49,7 +49,7 @@ func addressesOf(nodes []nodeStatus) string {
 // active controller, then the cluster with the most nodes, then the newest metadata.
 func (s quorumStatus) reference() *nodeStatus {
 	var best *nodeStatus
-	fellows := func(n *nodeStatus) (count int) {
+	clusterSize := func(n *nodeStatus) (count int) {
 		for _, other := range s.Nodes {
 			if other.Lineage != "" && other.Cluster == n.Cluster {
 				count++
@@ -62,7 +62,7 @@ func (s quorumStatus) reference() *nodeStatus {
 		if n.Lineage == "" {
 			continue
 		}
-		if best == nil || cmp.Or(compareBool(n.Active, best.Active), fellows(n)-fellows(best),
+		if best == nil || cmp.Or(compareBool(n.Active, best.Active), clusterSize(n)-clusterSize(best),
 			cmp.Compare(n.lineage.Number, best.lineage.Number), cmp.Compare(n.MetadataOffset, best.MetadataOffset)) > 0 {
 			best = n
 		}
@@ -124,7 +124,7 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	seen := map[string]bool{}
 	var later []diagnosis
 	for _, v := range known.Voters {
-		n := s.standsFor(v)
+		n := s.nodeOf(v)
 		seen[n.Address] = true
 		switch {
 		case n.silent():
@@ -138,14 +138,14 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
 				fmt.Sprintf("replace the disk of node %d: %s, \"Replace a quorum node\"", v.ID, restorePage)})
 		case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
-			out.remarks = append(out.remarks, n.misplaced(known))
+			out.remarks = append(out.remarks, n.wrongDisk(known))
 		default:
 			out.serving = append(out.serving, n)
 		}
 	}
 	for _, n := range s.Nodes {
 		if !seen[n.Address] && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID }) {
-			later = append(later, n.stranger(known))
+			later = append(later, n.notAVoter(known))
 		}
 	}
 	out.remarks = append(out.remarks, later...)
@@ -153,10 +153,10 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 }
 
 // nodeOf returns the status of the node with the voter's id, or a placeholder if no such node responded.
-func (s quorumStatus) standsFor(v quorumVoter) nodeStatus {
+func (s quorumStatus) nodeOf(v quorumVoter) nodeStatus {
 	best := nodeStatus{ID: v.ID, Address: v.Address, State: unreachable}
 	for _, n := range s.Nodes {
-		if n.ID == v.ID && n.answers() && (best.silent() || n.Directory == v.Directory) {
+		if n.ID == v.ID && n.reachable() && (best.silent() || n.Directory == v.Directory) {
 			best = n
 		}
 	}
@@ -171,7 +171,7 @@ func orUnknownAddress(address string) string {
 }
 
 // wrongDisk diagnoses a node that has a voter's id, but not that voter's data directory.
-func (n nodeStatus) misplaced(known *nodeStatus) diagnosis {
+func (n nodeStatus) wrongDisk(known *nodeStatus) diagnosis {
 	switch {
 	case n.Cluster != known.Cluster:
 		return diagnosis{fmt.Sprintf("node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster),
@@ -185,18 +185,18 @@ func (n nodeStatus) misplaced(known *nodeStatus) diagnosis {
 }
 
 // notAVoter diagnoses an address that does not belong to a voter.
-func (n nodeStatus) stranger(known *nodeStatus) diagnosis {
+func (n nodeStatus) notAVoter(known *nodeStatus) diagnosis {
 	switch {
 	case n.silent():
 		return diagnosis{"nothing answers at " + n.Address, "start the node at " + n.Address + ", or correct the address"}
 	case n.Lineage != "" && n.Cluster != known.Cluster:
-		return n.misplaced(known)
+		return n.wrongDisk(known)
 	}
 	return diagnosis{fmt.Sprintf("node %d at %s is not a voter", n.ID, n.Address), fmt.Sprintf("stop node %d: a voter cannot be added while the quorum runs", n.ID)}
 }
 
 // diagnose returns the most serious problem.
-func (v survey) judge() diagnosis {
+func (v survey) diagnose() diagnosis {
 	need := v.voters/2 + 1
 	switch {
 	case v.voters-len(v.lost) < need:
@@ -212,7 +212,7 @@ func (v survey) judge() diagnosis {
 	case !v.active:
 		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column"}}, v.remarks...))
 	}
-	d := joined(append(v.remarks, v.unwell()...))
+	d := joined(append(v.remarks, v.degraded()...))
 	if len(v.serving) == need && len(v.serving) < v.voters {
 		d.cause += "; the quorum still works, but one more failure will stop it"
 	}
@@ -220,7 +220,7 @@ func (v survey) judge() diagnosis {
 }
 
 // degraded diagnoses the voters that have the right directory, but are not healthy.
-func (v survey) unwell() []diagnosis {
+func (v survey) degraded() []diagnosis {
 	var list []diagnosis
 	for _, n := range v.serving {
 		switch {
@@ -259,7 +259,7 @@ func (s quorumStatus) unconfirmed() bool {
 
 // shortTrouble returns the TROUBLE cell of a node. It omits "peer unreachable" if that peer's own row shows the cause.
 func (s quorumStatus) shortTrouble(n nodeStatus) string {
-	if n.answers() && n.Lineage == "" {
+	if n.reachable() && n.Lineage == "" {
 		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
 			return "empty: its disk was lost or replaced"
 		}

@@ -92,7 +92,7 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 	if (d == diagnosis{}) != (healthy == n) || (d.cause == "") != (d.fix == "") {
 		t.Errorf("%s: %+v", name, d)
 	}
-	for want, said := range map[string]bool{
+	for want, text := range map[string]bool{
 		"restore the metadata":     healthy > 0 && n-empty < need,
 		"Replace a quorum node":    healthy > 0 && n-empty >= need && empty > 0,
 		"the quorum still works":   healthy == need && healthy < n,
@@ -101,8 +101,8 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 		"skiff quorum init":        healthy == 0 && silent == 0,
 		"no quorum node answers":   silent == n,
 	} {
-		if strings.Contains(d.cause+"\n"+d.fix, want) != said {
-			t.Errorf("%s: contains %q = %t, want %t: %+v", name, want, !said, said, d)
+		if strings.Contains(d.cause+"\n"+d.fix, want) != text {
+			t.Errorf("%s: contains %q = %t, want %t: %+v", name, want, !text, text, d)
 		}
 	}
 	for _, node := range s.Nodes {
@@ -155,7 +155,7 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 			t.Errorf("%s: %+v", name, d)
 		}
 		var exit *config.ExitError
-		if err := s.verdict(); !errors.As(err, &exit) || exit.Code != config.ExitUnhealthy {
+		if err := s.exitError(); !errors.As(err, &exit) || exit.Code != config.ExitUnhealthy {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -179,21 +179,21 @@ func TestUnconfirmedIsWhatTheActiveControllerSays(t *testing.T) {
 }
 
 // An error in one row is not repeated in other rows or in the diagnosis.
-func TestTroubleIsSaidOnce(t *testing.T) {
+func TestNodeErrorsAreNotRepeated(t *testing.T) {
 	s := quorumOf(3)
 	s.silence(1)
 	s.silence(2)
 	s.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: connection refused; peer 103 unreachable since noon: connection refused"
-	said := s.table().Lines[0]
-	if !slices.Contains(said, "quorum: no leader") {
-		t.Errorf("line %q", said)
+	text := s.table().Lines[0]
+	if !slices.Contains(text, "quorum: no leader") {
+		t.Errorf("line %q", text)
 	}
 	if d := s.diagnose(); strings.Contains(d.cause+d.fix, "refused") {
 		t.Errorf("%+v", d)
 	}
 	apart := quorumOf(3)
 	apart.Nodes[0].Trouble = "quorum: no leader; peer 102 unreachable since noon: timeout"
-	if said := apart.table().Lines[0]; !slices.Contains(said, apart.Nodes[0].Trouble) {
-		t.Errorf("nothing else says that 102 cannot be reached from 101: %q", said)
+	if text := apart.table().Lines[0]; !slices.Contains(text, apart.Nodes[0].Trouble) {
+		t.Errorf("nothing else says that 102 cannot be reached from 101: %q", text)
 	}
 }

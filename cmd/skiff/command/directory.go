@@ -12,7 +12,7 @@ import (
 )
 
 // diskMetadata is the metadata read from a data directory.
-type stored struct {
+type diskMetadata struct {
 	// source describes the directory for the output.
 	source string
 	// image includes all entries on disk. committed includes only the entries known to be committed.
@@ -25,7 +25,7 @@ type stored struct {
 
 // readDirectory reads the metadata in a data directory without modifying it. A quorum node must be stopped; a broker
 // may be running.
-func readDirectory(dir string) (*stored, error) {
+func readDirectory(dir string) (*diskMetadata, error) {
 	if !isDirectory(dir) {
 		return nil, config.Usage("pass the data directory of a quorum node or a broker", "%s is not a directory", dir)
 	}
@@ -41,12 +41,12 @@ func readDirectory(dir string) (*stored, error) {
 		if err != nil {
 			return nil, config.Failed("try the data directory of another node", "%s: %v", dir, err)
 		}
-		return &stored{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
+		return &diskMetadata{source: "metadata log of the broker in " + dir, image: img, committed: img, trouble: trouble}, nil
 	}
 	return nil, config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft store nor a metadata log", dir)
 }
 
-func readQuorumDirectory(dir string) (*stored, error) {
+func readQuorumDirectory(dir string) (*diskMetadata, error) {
 	d, err := raftstore.ReadDisk(dir)
 	switch {
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
@@ -57,7 +57,7 @@ func readQuorumDirectory(dir string) (*stored, error) {
 	case err != nil:
 		return nil, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", dir, err), Fix: "try the data directory of another node", Err: err}
 	}
-	return &stored{
+	return &diskMetadata{
 		source: fmt.Sprintf("disk of the quorum node in %s, snapshot at index %d, log up to index %d of term %d", dir, d.SnapshotIndex, d.LastIndex, d.LastTerm),
 		image:  d.Image, committed: d.Committed, unknown: d.Unknown, trouble: d.Trouble,
 	}, nil

@@ -19,10 +19,10 @@ func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names
 		}
 		partitions = append(partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
 	}
-	return f.mutate(cmd, dryRun, mutation{verb: "elect", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		answer, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: operator("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
-		out := outcome{rehearsal: answer.GetRehearsal()}
-		for _, p := range answer.GetPartitions() {
+	return f.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: requestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, p := range resp.GetPartitions() {
 			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
 		}
 		return out, err

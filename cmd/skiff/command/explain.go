@@ -40,11 +40,11 @@ Exits with 10 if the topic, partition or broker is unhealthy.`,
 	}
 	f := addFinder(cmd)
 	f.asOfFlag(cmd)
-	wanted := topicWish{partitions: -1, replicas: -1}
+	wanted := newTopicSize{partitions: -1, replicas: -1}
 	cmd.Flags().Int32Var(&wanted.partitions, "partitions", wanted.partitions, "if the topic does not exist, check creating it with this many partitions; -1 uses the cluster's default")
 	cmd.Flags().Int16Var(&wanted.replicas, "replication-factor", wanted.replicas, "if the topic does not exist, check creating it with this many replicas; -1 uses the cluster's default")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, cancel := f.within(cmd)
+		ctx, cancel := f.withTimeout(cmd)
 		defer cancel()
 		list, err := f.explain(ctx, args, wanted)
 		if err != nil {
@@ -56,12 +56,12 @@ Exits with 10 if the topic, partition or broker is unhealthy.`,
 }
 
 // newTopicSize is the size with which explain validates the creation of a missing topic.
-type topicWish struct {
+type newTopicSize struct {
 	partitions int32
 	replicas   int16
 }
 
-func (f *finder) explain(ctx context.Context, args []string, wanted topicWish) ([]explain.Explanation, error) {
+func (f *finder) explain(ctx context.Context, args []string, wanted newTopicSize) ([]explain.Explanation, error) {
 	img, err := f.imageIn(ctx)
 	if err != nil {
 		return nil, err
@@ -103,12 +103,12 @@ func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic,
 	}
 	var err error
 	req := f.upTo(img, &quorumv1.HistoryRequest{Topic: t.Name(), PartitionId: partition, Newest: storyEvents})
-	story, err := f.history(ctx, req)
+	history, err := f.history(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	facts.Events = story.events
-	if facts.Fencings, err = f.fencings(ctx, img, absent(img)); err != nil {
+	facts.Events = history.events
+	if facts.Fencings, err = f.fencings(ctx, img, fencedBrokers(img)); err != nil {
 		return nil, err
 	}
 	var list []explain.Explanation
@@ -123,7 +123,7 @@ func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic,
 	return list, nil
 }
 
-func absent(img *fsm.Image) []int32 {
+func fencedBrokers(img *fsm.Image) []int32 {
 	var ids []int32
 	for b := range img.Brokers() {
 		if b.Fenced {
@@ -138,8 +138,8 @@ func (f *finder) fencings(ctx context.Context, img *fsm.Image, ids []int32) ([]*
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	story, err := f.history(ctx, f.upTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
-	return story.events, err
+	history, err := f.history(ctx, f.upTo(img, &quorumv1.HistoryRequest{BrokerIds: ids, Registrations: true, Newest: fencingEvents}))
+	return history.events, err
 }
 
 // upTo limits a history request to the events that the image includes.
@@ -149,13 +149,13 @@ func (f *finder) upTo(img *fsm.Image, req *quorumv1.HistoryRequest) *quorumv1.Hi
 }
 
 // explainMissing shows the history of a topic that does not exist, and whether it could be created now.
-func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic string, wanted topicWish) (explain.Explanation, error) {
+func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic string, wanted newTopicSize) (explain.Explanation, error) {
 	e := explain.Explanation{Subject: topic, State: "does not exist", Because: []string{}, Needs: []string{}}
-	story, err := f.history(ctx, f.upTo(img, &quorumv1.HistoryRequest{Topic: topic, Newest: storyEvents}))
+	history, err := f.history(ctx, f.upTo(img, &quorumv1.HistoryRequest{Topic: topic, Newest: storyEvents}))
 	if err != nil {
 		return e, err
 	}
-	e.Story = explain.Topic(story.events, topic)
+	e.Story = explain.Topic(history.events, topic)
 	if f.asOf != "" {
 		return e, nil
 	}
@@ -166,11 +166,11 @@ func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic strin
 		} else if err != nil {
 			e.Needs = append(e.Needs, "could not check for a consumer group with this name, because a broker did not respond: skiff group list")
 		}
-		answers, err := admin.ValidateCreateTopics(ctx, wanted.partitions, wanted.replicas, nil, topic)
+		results, err := admin.ValidateCreateTopics(ctx, wanted.partitions, wanted.replicas, nil, topic)
 		if err != nil {
 			return err
 		}
-		for _, a := range answers {
+		for _, a := range results {
 			if a.Err == nil {
 				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
 				continue
@@ -219,7 +219,7 @@ func (f *finder) diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest
 		return nil
 	}
 	defer c.Close()
-	ctx, cancel := f.briefly(ctx)
+	ctx, cancel := f.withCatchUpTimeout(ctx)
 	defer cancel()
 	resp, err := c.Diagnose(ctx, req)
 	if err != nil {

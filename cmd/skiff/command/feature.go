@@ -15,7 +15,7 @@ import (
 )
 
 func featureCommand() *cobra.Command {
-	cmd := group("feature", "List, upgrade and downgrade feature levels")
+	cmd := parentCommand("feature", "List, upgrade and downgrade feature levels")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.featureList()),
 		f.featureUpdate("upgrade", "Raise feature levels; all brokers and quorum nodes must support them", controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE),
@@ -34,7 +34,7 @@ type listedFeature struct {
 
 func (f *finder) featureList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List features with their current and supported levels", Args: none,
+		Use: "list", Short: "List features with their current and supported levels", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			img, err := f.image(cmd)
 			if err != nil {
@@ -58,7 +58,7 @@ func (f *finder) featureList() *cobra.Command {
 
 // narrow reduces the range to the levels that every registered process supports.
 func (l *listedFeature) narrow(img *fsm.Image) {
-	take := func(features []fsm.Feature) {
+	intersect := func(features []fsm.Feature) {
 		for _, f := range features {
 			if f.Name == l.Name {
 				l.Min, l.Max = max(l.Min, f.Min), min(l.Max, f.Max)
@@ -70,17 +70,17 @@ func (l *listedFeature) narrow(img *fsm.Image) {
 		}
 	}
 	for n := range img.Controllers() {
-		take(n.Features)
+		intersect(n.Features)
 	}
 	for b := range img.Brokers() {
-		take(b.Features)
+		intersect(b.Features)
 	}
 }
 
 func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpdateType) *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: verb + " NAME=LEVEL...", Short: short, Args: some,
+		Use: verb + " NAME=LEVEL...", Short: short, Args: atLeastOneArg,
 		Example: "  skiff feature " + verb + " eligible.leader.replicas.version=" + map[string]string{"upgrade": "1", "downgrade": "0"}[verb] + " --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var updates []*controllerv1.FeatureUpdate
@@ -92,16 +92,16 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 				}
 				updates = append(updates, &controllerv1.FeatureUpdate{Name: name, Level: int32(level), Type: kind})
 			}
-			change := mutation{verb: verb, ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.UpdateFeatures(ctx, &controllerv1.UpdateFeaturesRequest{Context: operator("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun})
-				out := outcome{rehearsal: answer.GetRehearsal()}
-				for _, feature := range answer.GetFeatures() {
+			change := mutation{verb: verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.UpdateFeatures(ctx, &controllerv1.UpdateFeaturesRequest{Context: requestContext("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun})
+				out := outcome{dryRun: resp.GetRehearsal()}
+				for _, feature := range resp.GetFeatures() {
 					out.items = append(out.items, item("feature "+feature.GetName(), feature.GetError()))
 				}
 				return out, err
 			}}
 			if !dryRun {
-				f.announce(cmd, change)
+				f.warnIrreversible(cmd, change)
 			}
 			return f.mutate(cmd, dryRun, change)
 		},

@@ -44,7 +44,7 @@ func addFinder(cmd *cobra.Command) *finder {
 	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
 	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
 	f.timeout = 10 * time.Second
-	flags.Var((*patience)(&f.timeout), "timeout", "time limit for the whole command")
+	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
 	flags.VarP(&f.format, "output", "o", "output format")
 	f.dataFlag = func() bool { return flags.Changed("data") }
 	return f
@@ -104,7 +104,7 @@ func (f *finder) fromConfig() (addresses, error) {
 }
 
 // withTimeout returns the command's context, limited by --timeout.
-func (f *finder) within(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	f.stderr = cmd.ErrOrStderr()
 	return context.WithTimeout(cmd.Context(), f.timeout)
 }
@@ -139,7 +139,7 @@ func (f *finder) brokers(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	defer c.Close()
-	img, err := f.present(ctx, c, controllers)
+	img, err := f.currentImage(ctx, c, controllers)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (f *finder) brokers(ctx context.Context) ([]string, error) {
 }
 
 // quorumError converts an error of the quorum client to an exit error, with a next step if one is known.
-func refusedBy(what string, err error) error {
+func quorumError(what string, err error) error {
 	var exit *config.ExitError
 	if errors.As(err, &exit) {
 		return err

@@ -14,8 +14,8 @@ import (
 )
 
 // groupCommand manages consumer groups over the Kafka protocol.
-func consumersCommand() *cobra.Command {
-	cmd := group("group", "List, describe, reset and delete consumer groups")
+func groupCommand() *cobra.Command {
+	cmd := parentCommand("group", "List, describe, reset and delete consumer groups")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.groupList(), f.groupDescribe(), f.groupReset(), f.groupDelete())
 	return cmd
@@ -34,7 +34,7 @@ type listedGroup struct {
 
 func (f *finder) groupList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List consumer groups", Args: none,
+		Use: "list", Short: "List consumer groups", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
 				groups, err := admin.ListGroups(ctx)
@@ -84,10 +84,10 @@ type describedOffset struct {
 
 func (f *finder) groupDescribe() *cobra.Command {
 	return &cobra.Command{
-		Use: "describe GROUP...", Short: "Show a group's members, their partitions, committed offsets and lag", Args: some,
+		Use: "describe GROUP...", Short: "Show a group's members, their partitions, committed offsets and lag", Args: atLeastOneArg,
 		Example: "  skiff group describe readers",
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+			return f.withGroupAdmin(cmd, func(ctx context.Context, admin *groupAdmin) error {
 				lags, err := admin.lags(ctx, names)
 				if err != nil {
 					return err
@@ -105,7 +105,7 @@ func (f *finder) groupDescribe() *cobra.Command {
 					list = append(list, g)
 					g.tabulate(&table)
 				}
-				return failed.after(cmd.OutOrStdout(), f.format, list, table)
+				return failed.report(cmd.OutOrStdout(), f.format, list, table)
 			})
 		},
 	}
@@ -147,7 +147,7 @@ func describeGroup(lag kadm.DescribedGroupLag) describedGroup {
 }
 
 // offsetText formats an offset, and nil as "-".
-func known(offset *int64) string {
+func offsetText(offset *int64) string {
 	if offset == nil {
 		return "-"
 	}
@@ -166,7 +166,7 @@ func (g describedGroup) tabulate(table *output.Rows) {
 			member, host = *o.Member, hosts[*o.Member]
 			busy[member] = true
 		}
-		table.Add(g.Group, g.State, o.Topic, o.Partition, known(o.Committed), known(o.End), known(o.Lag), member, host)
+		table.Add(g.Group, g.State, o.Topic, o.Partition, offsetText(o.Committed), offsetText(o.End), offsetText(o.Lag), member, host)
 	}
 	for _, m := range g.Members {
 		if !busy[m.ID] {
@@ -181,14 +181,14 @@ func (g describedGroup) tabulate(table *output.Rows) {
 func (f *finder) groupDelete() *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "delete GROUP...", Short: "Delete inactive groups and their committed offsets", Args: some,
+		Use: "delete GROUP...", Short: "Delete inactive groups and their committed offsets", Args: atLeastOneArg,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if !yes && !dryRun {
 				if err := confirm(cmd, fmt.Sprintf("delete %s with all committed offsets?", strings.Join(names, ", "))); err != nil {
 					return err
 				}
 			}
-			return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+			return f.withGroupAdmin(cmd, func(ctx context.Context, admin *groupAdmin) error {
 				deleted := []string{}
 				var failed failures
 				table := output.Rows{Head: []string{"deleted"}}
@@ -206,7 +206,7 @@ func (f *finder) groupDelete() *cobra.Command {
 				if dryRun {
 					fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 				}
-				return failed.after(cmd.OutOrStdout(), f.format, deleted, table)
+				return failed.report(cmd.OutOrStdout(), f.format, deleted, table)
 			})
 		},
 	}
@@ -216,9 +216,9 @@ func (f *finder) groupDelete() *cobra.Command {
 
 // deleteGroup deletes a group. A dry run only checks that the group exists and is empty.
 func deleteGroup(ctx context.Context, admin *groupAdmin, name string, dryRun bool) error {
-	if err := admin.withoutMembers(ctx, name); err != nil || dryRun {
+	if err := admin.checkEmpty(ctx, name); err != nil || dryRun {
 		return err
 	}
-	answer, err := admin.DeleteGroup(ctx, name)
-	return firstError(err, answer.Err)
+	resp, err := admin.DeleteGroup(ctx, name)
+	return firstError(err, resp.Err)
 }

@@ -24,10 +24,10 @@ type groupAdmin struct {
 }
 
 // withGroupAdmin calls do with a groupAdmin, within --timeout.
-func (f *finder) ofGroups(cmd *cobra.Command, do func(context.Context, *groupAdmin) error) error {
-	ctx, cancel := f.within(cmd)
+func (f *finder) withGroupAdmin(cmd *cobra.Command, do func(context.Context, *groupAdmin) error) error {
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	return f.connected(ctx, func(cl *kgo.Client) error {
+	return f.withKafkaClient(ctx, func(cl *kgo.Client) error {
 		a := &groupAdmin{f.admin(cl), f, cl}
 		defer func() { a.cl.Close() }()
 		return do(ctx, a)
@@ -38,9 +38,9 @@ func (f *finder) ofGroups(cmd *cobra.Command, do func(context.Context, *groupAdm
 // exist, it skips the request, because FindCoordinator would create that topic.
 func (a *groupAdmin) DescribeGroups(ctx context.Context, names ...string) (kadm.DescribedGroups, error) {
 	described := kadm.DescribedGroups{}
-	there, err := a.anyGroup(ctx)
+	there, err := a.hasOffsetsTopic(ctx)
 	if there && err == nil {
-		err = a.reach(ctx, func() error {
+		err = a.retryDial(ctx, func() error {
 			described, err = a.Client.DescribeGroups(ctx, names...)
 			return err
 		})
@@ -57,7 +57,7 @@ func (a *groupAdmin) DescribeGroups(ctx context.Context, names ...string) (kadm.
 }
 
 // hasOffsetsTopic reports whether __consumer_offsets exists. Before it returns false, it lets lagging brokers catch up.
-func (a *groupAdmin) anyGroup(ctx context.Context) (bool, error) {
+func (a *groupAdmin) hasOffsetsTopic(ctx context.Context) (bool, error) {
 	topics, err := a.ListTopicsWithInternal(ctx, groups.OffsetsTopic)
 	if err != nil || topics.Has(groups.OffsetsTopic) {
 		return err == nil, err
@@ -71,11 +71,11 @@ func (a *groupAdmin) anyGroup(ctx context.Context) (bool, error) {
 
 // retryDial retries a request while it fails to connect. Each retry uses a new client, because franz-go queries only
 // one broker for the coordinator and caches the result. Either broker may be down.
-func (a *groupAdmin) reach(ctx context.Context, ask func() error) error {
-	ticker := time.NewTicker(presentPoll)
+func (a *groupAdmin) retryDial(ctx context.Context, send func() error) error {
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
-		err := ask()
+		err := send()
 		var dial *net.OpError
 		if !errors.As(err, &dial) || dial.Op != "dial" {
 			return err
@@ -118,7 +118,7 @@ func (a *groupAdmin) lags(ctx context.Context, names []string) (kadm.DescribedGr
 }
 
 // checkEmpty returns an error unless the group exists and has no members.
-func (a *groupAdmin) withoutMembers(ctx context.Context, name string) error {
+func (a *groupAdmin) checkEmpty(ctx context.Context, name string) error {
 	described, err := a.DescribeGroups(ctx, name)
 	g := described[name]
 	switch {

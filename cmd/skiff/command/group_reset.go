@@ -76,10 +76,10 @@ Stop the group's consumers first, because they would overwrite the new offsets. 
 exist, unless you pass --create.`,
 		Example: "  skiff group reset readers --to-earliest --dry-run\n  skiff group reset readers orders --to-time 15m\n  skiff group reset readers orders-0 --to-offset 1200",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if err := some(cmd, args); err != nil {
+			if err := atLeastOneArg(cmd, args); err != nil {
 				return err
 			}
-			_, err := parseReach(args[1:], func(string) bool { return true })
+			_, err := parsePartitionSet(args[1:], func(string) bool { return true })
 			return err
 		},
 	}
@@ -90,12 +90,12 @@ exist, unless you pass --create.`,
 		if err := to.check(); err != nil {
 			return err
 		}
-		return f.ofGroups(cmd, func(ctx context.Context, admin *groupAdmin) error {
+		return f.withGroupAdmin(cmd, func(ctx context.Context, admin *groupAdmin) error {
 			topics, err := admin.ListTopics(ctx)
 			if err != nil {
 				return err
 			}
-			named, err := parseReach(args[1:], func(topic string) bool { _, ok := topics[topic]; return ok })
+			named, err := parsePartitionSet(args[1:], func(topic string) bool { _, ok := topics[topic]; return ok })
 			if err != nil {
 				return err
 			}
@@ -105,7 +105,7 @@ exist, unless you pass --create.`,
 			}
 			table := output.Rows{Head: []string{"topic", "partition", "before", "after"}}
 			for _, m := range moved {
-				table.Add(m.Topic, m.Partition, known(m.Before), m.After)
+				table.Add(m.Topic, m.Partition, offsetText(m.Before), m.After)
 			}
 			if dryRun {
 				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
@@ -123,11 +123,11 @@ exist, unless you pass --create.`,
 }
 
 // partitionSet maps topics to selected partitions. A nil value selects the whole topic.
-type reach map[string]map[int32]bool
+type partitionSet map[string]map[int32]bool
 
 // parsePartitionSet parses topic and partition names. It uses exists to resolve ambiguous names such as orders-0.
-func parseReach(words []string, exists func(topic string) bool) (reach, error) {
-	named := reach{}
+func parsePartitionSet(words []string, exists func(topic string) bool) (partitionSet, error) {
+	named := partitionSet{}
 	for _, word := range words {
 		topic, partition, err := parseSubject(word)
 		if err != nil {
@@ -145,7 +145,7 @@ func parseReach(words []string, exists func(topic string) bool) (reach, error) {
 	return named, nil
 }
 
-func (n reach) add(topic string, partition int32) {
+func (n partitionSet) add(topic string, partition int32) {
 	set, known := n[topic]
 	if !known {
 		set = map[int32]bool{}
@@ -157,7 +157,7 @@ func (n reach) add(topic string, partition int32) {
 }
 
 // covers reports whether the set includes a partition.
-func (n reach) covers(topic string, partition int32) bool {
+func (n partitionSet) covers(topic string, partition int32) bool {
 	set, ok := n[topic]
 	return ok && (set == nil || set[partition])
 }
@@ -165,7 +165,7 @@ func (n reach) covers(topic string, partition int32) bool {
 // reset is a request to reset a group's offsets.
 type reset struct {
 	group  string
-	named  reach
+	named  partitionSet
 	all    bool // no partitions were specified, so named holds all partitions with a committed offset
 	to     resetTarget
 	create bool // accept a group that does not exist
@@ -175,7 +175,7 @@ type reset struct {
 // resetGroup commits new offsets for an empty group. It returns the old and the new offsets.
 func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset, error) {
 	var committed kadm.OffsetResponses
-	err := admin.withoutMembers(ctx, r.group)
+	err := admin.checkEmpty(ctx, r.group)
 	if err == nil {
 		committed, err = admin.FetchOffsets(ctx, r.group)
 	}
@@ -200,7 +200,7 @@ func resetGroup(ctx context.Context, admin *groupAdmin, r reset) ([]movedOffset,
 	if r.dryRun || len(moved) == 0 {
 		return moved, nil
 	}
-	err = admin.reach(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
+	err = admin.retryDial(ctx, func() error { return admin.CommitAllOffsets(ctx, r.group, targets) })
 	if errors.Is(err, kerr.UnknownMemberID) {
 		err = kerr.NonEmptyGroup // a consumer joined after the check above
 	}
@@ -215,7 +215,7 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 	topics := slices.Sorted(maps.Keys(r.named))
 	start, err := admin.ListStartOffsets(ctx, topics...)
 	end, endErr := admin.ListEndOffsets(ctx, topics...)
-	if err := firstError(err, endErr, r.refused(start), r.refused(end)); err != nil {
+	if err := firstError(err, endErr, r.listError(start), r.listError(end)); err != nil {
 		return nil, err
 	}
 	chosen := end
@@ -227,8 +227,8 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 		if err != nil {
 			return nil, err
 		}
-		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); firstError(err, r.refused(chosen)) != nil {
-			return nil, firstError(err, r.refused(chosen))
+		if chosen, err = admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...); firstError(err, r.listError(chosen)) != nil {
+			return nil, firstError(err, r.listError(chosen))
 		}
 	}
 	targets := kadm.Offsets{}
@@ -247,7 +247,7 @@ func (r reset) targets(ctx context.Context, admin *kadm.Client) (kadm.Offsets, e
 
 // listError returns the first ListOffsets error of the selected partitions. A deleted partition is an error only if the
 // user named it.
-func (r reset) refused(listed kadm.ListedOffsets) error {
+func (r reset) listError(listed kadm.ListedOffsets) error {
 	for _, topic := range slices.Sorted(maps.Keys(r.named)) {
 		partitions := r.named[topic]
 		if partitions == nil {

@@ -62,32 +62,32 @@ ago).`,
 			return err
 		}
 		req.Newest = newest
-		ctx, cancel := f.within(cmd)
+		ctx, cancel := f.withTimeout(cmd)
 		defer cancel()
 		if err := f.findPartition(ctx, req); err != nil {
 			return err
 		}
-		told, err := f.history(ctx, req)
+		result, err := f.history(ctx, req)
 		if err != nil {
 			return err
 		}
-		for _, g := range told.gaps {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", told.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
+		for _, g := range result.gaps {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", result.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
 		}
-		if first := told.end.GetFirstMetadataOffset(); told.beginsLate(req) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "the history of node %d starts at metadata offset %d\n", told.end.GetNodeId(), first)
+		if first := result.end.GetFirstMetadataOffset(); result.beginsLate(req) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "the history of node %d starts at metadata offset %d\n", result.end.GetNodeId(), first)
 		}
-		if n := told.end.GetLeftOut(); n > 0 {
+		if n := result.end.GetLeftOut(); n > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are not shown; raise --newest or use --until\n", n)
 		}
-		note, err := silence(req, told)
+		note, err := explainEmpty(req, result)
 		if err != nil {
 			return err
 		}
 		if note != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
-		lines, table := historyLines(told.events, req.GetTopic())
+		lines, table := historyLines(result.events, req.GetTopic())
 		return output.Print(cmd.OutOrStdout(), f.format, lines, table)
 	}
 	cmd.Flags().Var(&since, "since", "start at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
@@ -99,7 +99,7 @@ ago).`,
 // historyRequest builds a request from the arguments, --since and --until.
 func historyRequest(args []string, since, until moment) (*quorumv1.HistoryRequest, error) {
 	req := &quorumv1.HistoryRequest{}
-	if err := span(req, since, until, time.Now()); err != nil {
+	if err := setRange(req, since, until, time.Now()); err != nil {
 		return nil, err
 	}
 	switch {
@@ -136,7 +136,7 @@ func (f *finder) findPartition(ctx context.Context, req *quorumv1.HistoryRequest
 }
 
 // setRange parses --since and --until into the request.
-func span(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err error) {
+func setRange(req *quorumv1.HistoryRequest, since, until moment, now time.Time) (err error) {
 	if since != "" {
 		if req.From, err = parseMoment(string(since), now); err != nil {
 			return err
@@ -166,7 +166,7 @@ func parseBroker(text string) (int32, error) {
 }
 
 // collapseMin is the number of partition changes of one topic and event from which the table shows a single row.
-const foldedFrom = 4
+const collapseMin = 4
 
 // historyLines returns every change, and a table. The table collapses the partitions of all topics except the requested
 // one, because they would bury a broker's own events.
@@ -174,17 +174,17 @@ func historyLines(events []*quorumv1.HistoryEvent, topic string) ([]historyLine,
 	lines := []historyLine{}
 	table := output.Rows{Head: []string{"time", "offset", "epoch", "change"}}
 	for _, e := range events {
-		told := len(lines)
+		start := len(lines)
 		for _, c := range e.GetChanges() {
 			lines = append(lines, historyLine{
-				Time: wordTime(e.GetTimeMs()), MetadataOffset: e.GetMetadataOffset(),
+				Time: timeText(e.GetTimeMs()), MetadataOffset: e.GetMetadataOffset(),
 				ControllerEpoch: e.GetControllerEpoch(), Kind: c.GetKind(), Subject: c.GetSubject(), Change: c.GetText(), Before: c.GetBefore(), After: c.GetAfter(),
 				ReasonCode: e.GetReason().GetCode(), Reason: e.GetReason().GetText(),
 				Principal: e.GetCause().GetPrincipal(), ClientAddress: e.GetCause().GetClientAddress(), Request: e.GetCause().GetRequestKind(),
 			})
 		}
-		for rest := lines[told:]; len(rest) > 0; {
-			l, n := fold(rest, topic)
+		for rest := lines[start:]; len(rest) > 0; {
+			l, n := collapse(rest, topic)
 			table.Add(l.Time, l.MetadataOffset, l.ControllerEpoch, l.Change)
 			rest = rest[n:]
 		}
@@ -212,7 +212,7 @@ func addEventNotes(table *output.Rows, e *quorumv1.HistoryEvent) {
 }
 
 // collapse merges the leading lines that concern partitions of one topic. It also returns how many lines it consumed.
-func fold(lines []historyLine, topic string) (historyLine, int) {
+func collapse(lines []historyLine, topic string) (historyLine, int) {
 	first := lines[0]
 	of, _, _ := cutPartition(first.Subject)
 	if first.Kind != "partition" || of == topic {
@@ -225,7 +225,7 @@ func fold(lines []historyLine, topic string) (historyLine, int) {
 	if n < 0 {
 		n = len(lines)
 	}
-	if n < foldedFrom {
+	if n < collapseMin {
 		return first, 1
 	}
 	first.Change = fmt.Sprintf("%d partitions of %s, the first: %s", n, of, first.Change)
@@ -233,14 +233,14 @@ func fold(lines []historyLine, topic string) (historyLine, int) {
 }
 
 // historyResult is one quorum node's response to a history request.
-type told struct {
+type historyResult struct {
 	events []*quorumv1.HistoryEvent
 	gaps   []*quorumv1.HistoryGap
 	end    *quorumv1.HistoryEnd
 }
 
 // missing returns the number of metadata offsets in the gaps.
-func (t told) missing() int64 {
+func (t historyResult) missing() int64 {
 	n := int64(0)
 	for _, g := range t.gaps {
 		n += g.GetNext() - g.GetFrom()
@@ -249,7 +249,7 @@ func (t told) missing() int64 {
 }
 
 // beginsLate reports whether the node's history starts after the start of the requested range.
-func (t told) beginsLate(req *quorumv1.HistoryRequest) bool {
+func (t historyResult) beginsLate(req *quorumv1.HistoryRequest) bool {
 	first, from := t.end.GetFirstMetadataOffset(), req.GetFrom()
 	if first <= 1 || t.end.GetFromMetadataOffset() > first || t.end.GetLeftOut() > 0 {
 		return false
@@ -258,13 +258,13 @@ func (t told) beginsLate(req *quorumv1.HistoryRequest) bool {
 }
 
 // errHistoryGaps makes tryNodes continue with the next node, which may have the missing events.
-var errHoles = errors.New("the history has gaps in the requested range")
+var errHistoryGaps = errors.New("the history has gaps in the requested range")
 
 // history returns the first complete response of a quorum node, or else the response with the smallest gaps.
-func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (told, error) {
-	var best *told
-	err := f.oneThatCan(ctx, "history", func(c *client.Client, address string) error {
-		t := told{}
+func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (historyResult, error) {
+	var best *historyResult
+	err := f.tryNodes(ctx, "history", func(c *client.Client, address string) error {
+		t := historyResult{}
 		var err error
 		t.end, err = c.History(ctx, address, req, func(part *quorumv1.HistoryResponse) error {
 			if e := part.GetEvent(); e != nil {
@@ -281,34 +281,34 @@ func (f *finder) history(ctx context.Context, req *quorumv1.HistoryRequest) (tol
 			best = &t
 		}
 		if len(t.gaps) > 0 {
-			return errHoles
+			return errHistoryGaps
 		}
 		return nil
 	})
 	if best != nil {
 		return *best, nil
 	}
-	return told{}, err
+	return historyResult{}, err
 }
 
 // explainEmpty returns a note for a result without events. It returns an error if the subject or offset never existed.
-func silence(req *quorumv1.HistoryRequest, t told) (string, error) {
+func explainEmpty(req *quorumv1.HistoryRequest, t historyResult) (string, error) {
 	end := t.end
 	if from := req.GetFrom(); isOffset(from) && from.GetMetadataOffset() >= end.GetNextMetadataOffset() && len(t.events) == 0 {
 		return "", config.Failed(fmt.Sprintf("pass --since %d or less", end.GetNextMetadataOffset()-1),
-			"metadata offset %d does not exist yet: the newest is %d (%s)", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+			"metadata offset %d does not exist yet: the newest is %d (%s)", from.GetMetadataOffset(), end.GetNextMetadataOffset()-1, timeText(end.GetNextTimeMs()))
 	}
-	looked := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
-		wordTime(end.GetFromTimeMs()), wordTime(end.GetNextTimeMs()))
+	searched := fmt.Sprintf("between metadata offsets %d and %d (%s to %s)", end.GetFromMetadataOffset(), end.GetNextMetadataOffset()-1,
+		timeText(end.GetFromTimeMs()), timeText(end.GetNextTimeMs()))
 	if end.GetFromMetadataOffset() >= end.GetNextMetadataOffset() {
-		looked = fmt.Sprintf("in that range; the newest metadata offset is %d (%s)", end.GetNextMetadataOffset()-1, wordTime(end.GetNextTimeMs()))
+		searched = fmt.Sprintf("in that range; the newest metadata offset is %d (%s)", end.GetNextMetadataOffset()-1, timeText(end.GetNextTimeMs()))
 	}
 	switch {
 	case !end.GetKnown() && len(t.events) == 0:
 		return "", config.Failed("check the name with `skiff topic list` or `skiff broker list`; `skiff history` without arguments shows all changes",
-			"%s not found %s", subjectOf(req), looked)
+			"%s not found %s", subjectOf(req), searched)
 	case len(t.events) == 0:
-		return fmt.Sprintf("no changes to %s %s", subjectOf(req), looked), nil
+		return fmt.Sprintf("no changes to %s %s", subjectOf(req), searched), nil
 	}
 	return "", nil
 }
@@ -327,20 +327,20 @@ func subjectOf(req *quorumv1.HistoryRequest) string {
 }
 
 // tryNodes calls send for each reachable quorum node until it succeeds, starting with the active controller.
-func (f *finder) oneThatCan(ctx context.Context, what string, ask func(c *client.Client, address string) error) error {
+func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.Client, address string) error) error {
 	c, controllers, err := f.quorum()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	status := askAll(ctx, c, controllers)
+	status := fetchQuorumStatus(ctx, c, controllers)
 	var faults error
 	for _, wantActive := range []bool{true, false} {
 		for _, n := range status.Nodes {
 			if n.Active != wantActive || n.silent() {
 				continue
 			}
-			err := ask(c, n.Address)
+			err := send(c, n.Address)
 			if err == nil {
 				return nil
 			}
@@ -350,7 +350,7 @@ func (f *finder) oneThatCan(ctx context.Context, what string, ask func(c *client
 	if faults == nil {
 		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(controllers, ", "))
 	}
-	return refusedBy(what, faults)
+	return quorumError(what, faults)
 }
 
 // asOfFlag adds --as-of to a command that reads the metadata.
@@ -361,7 +361,7 @@ func (f *finder) asOfFlag(cmd *cobra.Command) *cobra.Command {
 
 // maxClockSkew is how far --as-of may be in the future. Times copied from `skiff history` come from the controller's
 // clock, which may be ahead of this machine's.
-const clocksDiffer = time.Minute
+const maxClockSkew = time.Minute
 
 // imageAsOf returns the metadata at an earlier offset or time.
 func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, error) {
@@ -370,11 +370,11 @@ func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, erro
 	if err != nil {
 		return nil, err
 	}
-	if ms := at.GetTimeMs(); ms > now.Add(clocksDiffer).UnixMilli() {
-		return nil, config.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, wordTime(now.UnixMilli()))
+	if ms := at.GetTimeMs(); ms > now.Add(maxClockSkew).UnixMilli() {
+		return nil, config.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, timeText(now.UnixMilli()))
 	}
 	var img *fsm.Image
-	err = f.oneThatCan(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
+	err = f.tryNodes(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
 		img, err = c.ImageAsOf(ctx, address, at)
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 )
 
 // Invalid moments are usage errors. In particular, an empty --as-of does not mean "now".
-func TestMomentThatIsNoneIsAUsageError(t *testing.T) {
+func TestInvalidMomentIsAUsageError(t *testing.T) {
 	for _, args := range [][]string{
 		{"topic", "list", "--as-of", ""}, {"topic", "describe", "x", "--as-of", "soon"}, {"broker", "list", "--as-of", "-1"}, {"explain", "x", "--as-of", ""},
 		{"history", "--since", ""}, {"history", "--until", "-5m"}, {"history", "--since", "9", "--until", "8"}, {"history", "--since", "1h", "--until", "2h"},
@@ -28,7 +28,7 @@ func TestMomentThatIsNoneIsAUsageError(t *testing.T) {
 }
 
 // An empty result names the range that was searched. It is an error if the subject never existed.
-func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
+func TestEmptyHistoryIsExplained(t *testing.T) {
 	partition, broker := int32(3), int32(9)
 	end := &quorumv1.HistoryEnd{NodeId: 101, FirstMetadataOffset: 1, FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000}
 	known := &quorumv1.HistoryEnd{FromMetadataOffset: 5, NextMetadataOffset: 90, FromTimeMs: 1000, NextTimeMs: 61_000, Known: true}
@@ -39,19 +39,19 @@ func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
 	const span = "between metadata offsets 5 and 89 (1970-01-01T00:00:01.000Z to 1970-01-01T00:01:01.000Z)"
 	for _, c := range []struct {
 		req        *quorumv1.HistoryRequest
-		t          told
+		t          historyResult
 		note, fail string
 	}{
-		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: end}, fail: "topic x not found " + span},
-		{req: &quorumv1.HistoryRequest{Topic: "x", PartitionId: &partition}, t: told{end: end}, fail: "partition x-3 not found " + span},
-		{req: &quorumv1.HistoryRequest{BrokerId: &broker}, t: told{end: end}, fail: "broker 9 not found " + span},
-		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known}, note: "no changes to topic x " + span},
-		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: told{end: known, events: make([]*quorumv1.HistoryEvent, 1)}},
-		{req: &quorumv1.HistoryRequest{}, t: told{end: nothing}, note: "no changes to the metadata in that range; the newest metadata offset is 89 (1970-01-01T00:01:01.000Z)"},
-		{req: &quorumv1.HistoryRequest{From: from(90)}, t: told{end: nothing}, fail: "metadata offset 90 does not exist yet: the newest is 89 (1970-01-01T00:01:01.000Z)"},
-		{req: &quorumv1.HistoryRequest{From: from(89)}, t: told{end: known}, note: "no changes to the metadata " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: historyResult{end: end}, fail: "topic x not found " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x", PartitionId: &partition}, t: historyResult{end: end}, fail: "partition x-3 not found " + span},
+		{req: &quorumv1.HistoryRequest{BrokerId: &broker}, t: historyResult{end: end}, fail: "broker 9 not found " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: historyResult{end: known}, note: "no changes to topic x " + span},
+		{req: &quorumv1.HistoryRequest{Topic: "x"}, t: historyResult{end: known, events: make([]*quorumv1.HistoryEvent, 1)}},
+		{req: &quorumv1.HistoryRequest{}, t: historyResult{end: nothing}, note: "no changes to the metadata in that range; the newest metadata offset is 89 (1970-01-01T00:01:01.000Z)"},
+		{req: &quorumv1.HistoryRequest{From: from(90)}, t: historyResult{end: nothing}, fail: "metadata offset 90 does not exist yet: the newest is 89 (1970-01-01T00:01:01.000Z)"},
+		{req: &quorumv1.HistoryRequest{From: from(89)}, t: historyResult{end: known}, note: "no changes to the metadata " + span},
 	} {
-		note, err := silence(c.req, c.t)
+		note, err := explainEmpty(c.req, c.t)
 		if note != c.note || (err != nil) != (c.fail != "") {
 			t.Errorf("%v: %q, %v; want %q", c.req, note, err, c.note)
 		}
@@ -63,15 +63,15 @@ func TestSilenceOfTheHistoryIsExplained(t *testing.T) {
 	}
 }
 
-func TestTheNodeThatMissesLeastIsHeard(t *testing.T) {
-	a := told{gaps: []*quorumv1.HistoryGap{{From: 3, Next: 9}, {From: 20, Next: 21}}}
+func TestHistoryGapsAreCounted(t *testing.T) {
+	a := historyResult{gaps: []*quorumv1.HistoryGap{{From: 3, Next: 9}, {From: 20, Next: 21}}}
 	if got := a.missing(); got != 7 {
 		t.Errorf("%d missing, want 7", got)
 	}
 }
 
 // A truncated history must be reported, or the user would conclude that nothing happened earlier.
-func TestHistoryThatBeginsLateSaysSo(t *testing.T) {
+func TestTruncatedHistoryIsReported(t *testing.T) {
 	from := func(offset int64) *quorumv1.HistoryRequest {
 		return &quorumv1.HistoryRequest{From: &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}}
 	}
@@ -87,7 +87,7 @@ func TestHistoryThatBeginsLateSaysSo(t *testing.T) {
 		{from(50), &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 50}, false},
 		{from(60), &quorumv1.HistoryEnd{FirstMetadataOffset: 50, FromMetadataOffset: 60}, false},
 	} {
-		if got := (told{end: c.end}).beginsLate(c.req); got != c.late {
+		if got := (historyResult{end: c.end}).beginsLate(c.req); got != c.late {
 			t.Errorf("%v, %v: %t, want %t", c.req, c.end, got, c.late)
 		}
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 func logCommand() *cobra.Command {
-	cmd := group("log", "Inspect the metadata log on a node's disk")
+	cmd := parentCommand("log", "Inspect the metadata log on a node's disk")
 	cmd.AddCommand(logDump())
 	return cmd
 }
@@ -32,10 +32,10 @@ func logCommand() *cobra.Command {
 type dump struct {
 	w       io.Writer
 	json    bool
-	from    int64       // metadata offset
-	to      int64       // metadata offset; 0 for the end
-	topic   *topicWatch // nil for all entries
-	limit   int         // entries; 0 for all
+	from    int64        // metadata offset
+	to      int64        // metadata offset; 0 for the end
+	topic   *topicFilter // nil for all entries
+	limit   int          // entries; 0 for all
 	printed int
 }
 
@@ -58,7 +58,7 @@ uncommitted, and may be replaced later.
 
 --topic finds a topic by name only if its creation is still in the log. Otherwise pass the topic id.`,
 		Example: "  skiff log dump c1 --from 20\n  skiff log dump b1 --topic orders\n  skiff log dump /var/lib/skiff/quorum -o json",
-		Args:    one,
+		Args:    oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d.w, d.json = cmd.OutOrStdout(), format == output.JSON
 			if format == output.YAML {
@@ -68,7 +68,7 @@ uncommitted, and may be replaced later.
 				return config.Usage("swap the two values", "--from %d is after --to %d", d.from, d.to)
 			}
 			if topic != "" {
-				d.topic = newTopicWatch(topic)
+				d.topic = newTopicFilter(topic)
 			}
 			err := d.directory(nodeDirectory(args[0], data))
 			if errors.Is(err, errEnough) {
@@ -109,18 +109,18 @@ func (d *dump) directory(dir string) error {
 	}
 	err := raftstore.ReadLog(dir, 0, d.raftEntry)
 	if !errors.Is(err, raftstore.ErrNoRaftLog) {
-		return d.verdict(err)
+		return d.readError(err)
 	}
 	for _, sub := range []string{"metadata", "."} {
 		logs, err := filepath.Glob(filepath.Join(dir, sub, "*.log"))
 		if err == nil && len(logs) > 0 {
-			return d.verdict(metadata.ReadLog(filepath.Join(dir, sub), d.brokerEntry))
+			return d.readError(metadata.ReadLog(filepath.Join(dir, sub), d.brokerEntry))
 		}
 	}
 	return config.Failed("pass the data directory of a quorum node or a broker", "%s contains neither a Raft log nor a metadata log", dir)
 }
 
-func (d *dump) verdict(err error) error {
+func (d *dump) readError(err error) error {
 	if err == nil || errors.Is(err, errEnough) {
 		return err
 	}

@@ -6,15 +6,15 @@ import (
 )
 
 // topicFilter selects the log entries about one topic. It must see the log from the start, to learn the topic's id.
-type topicWatch struct {
+type topicFilter struct {
 	name string
 	// ids has several entries if the topic was deleted and created again.
 	ids map[string]bool
 }
 
 // newTopicFilter accepts a topic name or a topic id.
-func newTopicWatch(topic string) *topicWatch {
-	w := &topicWatch{name: topic, ids: make(map[string]bool)}
+func newTopicFilter(topic string) *topicFilter {
+	w := &topicFilter{name: topic, ids: make(map[string]bool)}
 	if id, err := fsm.ParseUUID(topic); err == nil {
 		w.ids[string(id.Bytes())] = true
 	}
@@ -22,7 +22,7 @@ func newTopicWatch(topic string) *topicWatch {
 }
 
 // concerns reports whether any record in the batches is about the topic.
-func (w *topicWatch) concerns(batches []*metadatav1.Batch) (found bool) {
+func (w *topicFilter) concerns(batches []*metadatav1.Batch) (found bool) {
 	for _, b := range batches {
 		for _, r := range b.GetRecords() {
 			if t := r.GetTopic(); t.GetName() == w.name && t != nil {
@@ -35,7 +35,7 @@ func (w *topicWatch) concerns(batches []*metadatav1.Batch) (found bool) {
 }
 
 // about reports whether a record is about the topic.
-func (w *topicWatch) about(r *metadatav1.Record) bool {
+func (w *topicFilter) about(r *metadatav1.Record) bool {
 	if c := r.GetConfig(); c != nil {
 		return c.GetResourceType() == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && c.GetResourceName() == w.name
 	}

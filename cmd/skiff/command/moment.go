@@ -50,7 +50,7 @@ func isOffset(at *quorumv1.AsOf) bool {
 }
 
 // timeText formats a Unix time in milliseconds. 0 stands for the time before the first batch.
-func wordTime(ms int64) string {
+func timeText(ms int64) string {
 	if ms == 0 {
 		return "the beginning"
 	}

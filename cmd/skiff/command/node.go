@@ -20,7 +20,7 @@ type nodeFlags struct {
 
 func nodeCommand() *cobra.Command {
 	f := &nodeFlags{format: output.Table}
-	cmd := group("node", "List, stop and restart the nodes of a local cluster started by `skiff up`")
+	cmd := parentCommand("node", "List, stop and restart the nodes of a local cluster started by `skiff up`")
 	cmd.PersistentFlags().StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of the local cluster (env SKIFF_DATA)")
 	cmd.PersistentFlags().VarP(&f.format, "output", "o", "output format")
 	cmd.AddCommand(f.list())
@@ -40,7 +40,7 @@ func nodeCommand() *cobra.Command {
 
 func (f *nodeFlags) list() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the nodes and their processes", Args: none,
+		Use: "list", Short: "List the nodes and their processes", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			client, err := localcluster.NewClient(f.data)
 			if err != nil {
@@ -57,7 +57,7 @@ func (f *nodeFlags) list() *cobra.Command {
 
 func (f *nodeFlags) verb(verb, short string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: verb + " NAME...", Short: short, Args: some,
+		Use: verb + " NAME...", Short: short, Args: atLeastOneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			client, err := localcluster.NewClient(f.data)
 			if err != nil {

@@ -37,7 +37,7 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node
 
 // awaitInSync polls until checkInSync succeeds. On a timeout it returns the last reason that it found.
 func (f *finder) awaitInSync(ctx context.Context, spec localcluster.Spec) error {
-	ticker := time.NewTicker(presentPoll)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	reason := f.checkInSync(ctx, spec)
 	for reason != nil {

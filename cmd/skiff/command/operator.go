@@ -10,7 +10,7 @@ import (
 
 // requestContext returns a new request id together with the local user's name, which the history records. Retries must
 // reuse the context, so that the controller can recognise them.
-func operator(kind string) *controllerv1.RequestContext {
+func requestContext(kind string) *controllerv1.RequestContext {
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // crypto/rand.Read never returns an error
 	who := "operator"

@@ -6,23 +6,23 @@ import (
 )
 
 // timeoutFlag is a flag value that accepts a positive duration.
-type patience time.Duration
+type timeoutFlag time.Duration
 
 // maxTimeout keeps deadline arithmetic from overflowing.
-const longestPatience = 365 * 24 * time.Hour
+const maxTimeout = 365 * 24 * time.Hour
 
 // Set implements pflag.Value.
-func (p *patience) Set(text string) error {
+func (p *timeoutFlag) Set(text string) error {
 	d, err := time.ParseDuration(text)
-	if err != nil || d <= 0 || d > longestPatience {
+	if err != nil || d <= 0 || d > maxTimeout {
 		return fmt.Errorf("want a positive duration such as 30s, 5m or 2h (at most one year)")
 	}
-	*p = patience(d)
+	*p = timeoutFlag(d)
 	return nil
 }
 
 // String implements pflag.Value.
-func (p *patience) String() string { return time.Duration(*p).String() }
+func (p *timeoutFlag) String() string { return time.Duration(*p).String() }
 
 // Type implements pflag.Value.
-func (p *patience) Type() string { return "duration" }
+func (p *timeoutFlag) Type() string { return "duration" }

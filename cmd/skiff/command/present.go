@@ -26,28 +26,28 @@ import (
 const (
 	// catchUpTimeout bounds the wait for an active controller and for lagging brokers. Brokers report their offset in
 	// heartbeats, so it covers two default heartbeat intervals.
-	presentPatience = 3 * time.Second
-	presentPoll     = 50 * time.Millisecond
+	catchUpTimeout = 3 * time.Second
+	pollInterval   = 50 * time.Millisecond
 )
 
 // withCatchUpTimeout limits ctx to catchUpTimeout, or to a third of --timeout if that is shorter.
-func (f *finder) briefly(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, min(presentPatience, f.timeout/3))
+func (f *finder) withCatchUpTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, min(catchUpTimeout, f.timeout/3))
 }
 
 // currentImage returns metadata that is at least as new as the active controller's, or prints a warning.
-func (f *finder) present(ctx context.Context, c *client.Client, controllers []string) (*fsm.Image, error) {
-	asking, cancel := f.briefly(ctx)
+func (f *finder) currentImage(ctx context.Context, c *client.Client, controllers []string) (*fsm.Image, error) {
+	statusCtx, cancel := f.withCatchUpTimeout(ctx)
 	defer cancel()
 	target := int64(-1) // without a controller, accept what the source has
-	status, unknown := c.ActiveStatus(asking)
+	status, unknown := c.ActiveStatus(statusCtx)
 	if unknown == nil {
 		target = status.GetNextMetadataOffset()
 	}
-	img, err := image(ctx, c, target)
+	img, err := followUntil(ctx, c, target)
 	switch {
 	case img == nil && unknown != nil:
-		return nil, refusedBy("read the metadata", unknown)
+		return nil, quorumError("read the metadata", unknown)
 	case img == nil:
 		return nil, config.Failed("check the nodes with `skiff quorum status`", "cannot read the metadata from the quorum at %s: %v", strings.Join(controllers, ", "), err)
 	case unknown != nil:
@@ -60,7 +60,7 @@ func (f *finder) present(ctx context.Context, c *client.Client, controllers []st
 
 // followUntil reads the metadata stream until the image's next offset reaches target. If target is -1, it reads until
 // it has caught up with the source. The stream starts with a snapshot, which may be slightly old.
-func image(ctx context.Context, c *client.Client, target int64) (*fsm.Image, error) {
+func followUntil(ctx context.Context, c *client.Client, target int64) (*fsm.Image, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var img *fsm.Image
@@ -114,14 +114,14 @@ func foldEntry(img *fsm.Image, e *controllerv1.EntryApplied) (*fsm.Image, error)
 }
 
 // metadataOffsets shows how far the controller and the brokers have applied the metadata.
-type standing struct {
+type metadataOffsets struct {
 	next    int64           // next metadata offset of the active controller
 	brokers map[int32]int64 // next metadata offset of each broker, from its last heartbeat
 }
 
 // fetchOffsets queries the quorum. If c is nil, it sends DescribeQuorum to a broker instead.
-func (f *finder) standing(ctx context.Context, c *client.Client, cl *kgo.Client) (standing, error) {
-	s := standing{brokers: make(map[int32]int64)}
+func (f *finder) fetchOffsets(ctx context.Context, c *client.Client, cl *kgo.Client) (metadataOffsets, error) {
+	s := metadataOffsets{brokers: make(map[int32]int64)}
 	if c != nil {
 		status, err := c.ActiveStatus(ctx)
 		if err != nil {
@@ -156,9 +156,9 @@ func (f *finder) standing(ctx context.Context, c *client.Client, cl *kgo.Client)
 
 // kafkaReads calls do after the brokers have caught up with the active controller. It warns if they have not.
 func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
-	ctx, cancel := f.within(cmd)
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	return f.connected(ctx, func(cl *kgo.Client) error {
+	return f.withKafkaClient(ctx, func(cl *kgo.Client) error {
 		behind := f.awaitBrokers(ctx, cl)
 		err := do(ctx, f.admin(cl))
 		if err == nil && behind != nil {
@@ -170,17 +170,17 @@ func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.C
 
 // awaitBrokers waits until all live brokers have reached the active controller's current metadata offset.
 func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
-	ctx, cancel := f.briefly(ctx)
+	ctx, cancel := f.withCatchUpTimeout(ctx)
 	defer cancel()
 	c, _, err := f.quorum()
 	if err == nil {
 		defer c.Close()
 	}
 	target := int64(-1)
-	ticker := time.NewTicker(presentPoll)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
-		now, err := f.standing(ctx, c, cl)
+		now, err := f.fetchOffsets(ctx, c, cl)
 		if err != nil {
 			return fmt.Errorf("no controller is active: %w", err)
 		}

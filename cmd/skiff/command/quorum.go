@@ -21,7 +21,7 @@ import (
 )
 
 func quorumCommand() *cobra.Command {
-	cmd := group("quorum", "Initialise, inspect and manage the metadata quorum")
+	cmd := parentCommand("quorum", "Initialise, inspect and manage the metadata quorum")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.quorumInit(), f.quorumStatus(), f.quorumTransfer(), f.quorumAwaiting(), f.quorumConfirm())
 	return cmd
@@ -46,13 +46,13 @@ from any machine that can reach all of them.
 The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
 quorum.`,
 		Example: "  skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093",
-		Args:    none,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := parseVoters(voters)
 			if err != nil {
 				return err
 			}
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			result, err := initQuorum(ctx, list, clusterID, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
 			if err != nil {
@@ -159,24 +159,24 @@ type quorumStatus struct {
 
 func (f *finder) quorumStatus() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the health of each quorum node", Args: none,
+		Use: "status", Short: "Show the health of each quorum node", Args: noArgs,
 		Long: "Show the health of each quorum node. If the quorum is unhealthy, print the cause and the next step.\n\nExits with 0 if the quorum is healthy, 10 if it is unhealthy, and 1 if no node responds.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			c, controllers, err := f.quorum()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			status := askAll(ctx, c, controllers)
+			status := fetchQuorumStatus(ctx, c, controllers)
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
 			if status.unconfirmed() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: changes to topics and configs are rejected until you run `skiff quorum confirm`")
 			}
-			return status.verdict()
+			return status.exitError()
 		},
 	}
 }
@@ -193,12 +193,12 @@ func (s quorumStatus) table() output.Rows {
 func shorten(digest string) string { return digest[:min(12, len(digest))] }
 
 // exitError returns nil if the quorum is healthy, and the diagnosis otherwise.
-func (s quorumStatus) verdict() error {
+func (s quorumStatus) exitError() error {
 	d := s.diagnose()
 	switch {
 	case d == diagnosis{}:
 		return nil
-	case !slices.ContainsFunc(s.Nodes, nodeStatus.answers):
+	case !slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
 		return config.Failed(d.fix, "%s", d.cause)
 	}
 	return &config.ExitError{Code: config.ExitUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
@@ -215,7 +215,7 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	for {
-		if status := askAll(ctx, c, controllers); status.ActiveID >= 0 {
+		if status := fetchQuorumStatus(ctx, c, controllers); status.ActiveID >= 0 {
 			return status.ActiveID
 		}
 		select {
@@ -229,16 +229,16 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 func (f *finder) quorumTransfer() *cobra.Command {
 	to := int32(-1)
 	cmd := &cobra.Command{
-		Use: "transfer", Short: "Make another quorum node the active controller", Args: none,
+		Use: "transfer", Short: "Make another quorum node the active controller", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			c, controllers, err := f.quorum()
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			status := askAll(ctx, c, controllers)
+			status := fetchQuorumStatus(ctx, c, controllers)
 			at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
 			if at < 0 {
 				return config.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
@@ -246,11 +246,11 @@ func (f *finder) quorumTransfer() *cobra.Command {
 			if status.Nodes[at].ID == to {
 				return config.Usage("choose another node, or omit --to", "node %d is already the leader", to)
 			}
-			answer, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
+			resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
 			if err != nil {
 				return config.Failed("`skiff quorum status` shows which nodes are up and caught up", "transfer: %s", client.Reason(err))
 			}
-			value := transferResult{From: status.Nodes[at].ID, To: answer.GetLeaderId()}
+			value := transferResult{From: status.Nodes[at].ID, To: resp.GetLeaderId()}
 			if value.To < 0 {
 				value.To = awaitActive(ctx, c, controllers)
 			}

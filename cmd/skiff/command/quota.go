@@ -25,7 +25,7 @@ const enforcedQuota = "controller_mutation_rate"
 const quotaClients = "user NAME|client-id NAME|ip ADDRESS"
 
 func quotaCommand() *cobra.Command {
-	cmd := group("quota", "List, set and remove client quotas")
+	cmd := parentCommand("quota", "List, set and remove client quotas")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.quotaList()), f.quotaChange("set", "KEY=VALUE..."), f.quotaChange("unset", "KEY..."))
 	return cmd
@@ -207,12 +207,12 @@ func (f *finder) noteUnset(cmd *cobra.Command, target quotaTarget) error {
 }
 
 func alterQuotas(entity fsm.QuotaEntity, changes []*controllerv1.QuotaChange) mutation {
-	return mutation{verb: "change quotas", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		answer, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
-			Context: operator("AlterClientQuotas"), ValidateOnly: dryRun, Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
+	return mutation{verb: "change quotas", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.AlterClientQuotas(ctx, &controllerv1.AlterClientQuotasRequest{
+			Context: requestContext("AlterClientQuotas"), ValidateOnly: dryRun, Entries: []*controllerv1.AlterQuotas{{Entity: entity.Proto(), Changes: changes}},
 		})
-		out := outcome{rehearsal: answer.GetRehearsal()}
-		for _, r := range answer.GetEntries() {
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, r := range resp.GetEntries() {
 			out.items = append(out.items, quotaItem(entity, r.GetError()))
 		}
 		return out, err

@@ -21,7 +21,7 @@ import (
 )
 
 func reassignCommand() *cobra.Command {
-	cmd := group("reassign", "Move replicas between brokers")
+	cmd := parentCommand("reassign", "Move replicas between brokers")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.reassignPlan(), f.reassignApply(), f.reassignList(), f.reassignCancel())
 	return cmd
@@ -41,7 +41,7 @@ type plannedMove struct {
 func (f *finder) reassignPlan() *cobra.Command {
 	var o controller.PlanOptions
 	cmd := &cobra.Command{
-		Use: "plan", Short: "Plan moves that balance replicas and leaders across brokers and racks", Args: none,
+		Use: "plan", Short: "Plan moves that balance replicas and leaders across brokers and racks", Args: noArgs,
 		Long: `Plan the fewest moves that balance replicas and preferred leaders across the live brokers. The
 replicas of a partition are placed in different racks where possible.
 
@@ -99,18 +99,18 @@ const planBytesMax = 64 << 20
 func (f *finder) reassignApply() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "apply FILE|-", Short: "Start the moves of a reassignment plan", Args: one,
+		Use: "apply FILE|-", Short: "Start the moves of a reassignment plan", Args: oneArg,
 		Long: "Start the moves of a plan from `skiff reassign plan -o json`. Pass - to read standard input.\n\nYou can also write a plan by hand: [{\"topic\": \"orders\", \"partition\": 0, \"to\": [1, 2, 3]}]",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			plan, err := readPlan(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			var wishes []*controllerv1.Reassignment
+			var moves []*controllerv1.Reassignment
 			for _, m := range plan {
-				wishes = append(wishes, &controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
+				moves = append(moves, &controllerv1.Reassignment{Topic: m.Topic, PartitionId: m.Partition, Replicas: &metadatav1.BrokerIDs{Ids: m.To}})
 			}
-			return f.mutate(cmd, dryRun, alterReassignments("reassign", wishes))
+			return f.mutate(cmd, dryRun, alterReassignments("reassign", moves))
 		},
 	}
 	return dryRunFlag(cmd, &dryRun)
@@ -140,13 +140,13 @@ func readPlan(cmd *cobra.Command, path string) ([]plannedMove, error) {
 	return plan, nil
 }
 
-func alterReassignments(verb string, wishes []*controllerv1.Reassignment) mutation {
-	return mutation{verb: verb, ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		answer, err := c.AlterReassignments(ctx, &controllerv1.AlterReassignmentsRequest{
-			Context: operator("AlterPartitionReassignments"), ValidateOnly: dryRun, Partitions: wishes,
+func alterReassignments(verb string, moves []*controllerv1.Reassignment) mutation {
+	return mutation{verb: verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.AlterReassignments(ctx, &controllerv1.AlterReassignmentsRequest{
+			Context: requestContext("AlterPartitionReassignments"), ValidateOnly: dryRun, Partitions: moves,
 		})
-		out := outcome{rehearsal: answer.GetRehearsal()}
-		for _, p := range answer.GetPartitions() {
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, p := range resp.GetPartitions() {
 			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
 		}
 		return out, err
@@ -167,16 +167,16 @@ type movingPartition struct {
 
 func (f *finder) reassignList() *cobra.Command {
 	return f.asOfFlag(&cobra.Command{
-		Use: "list", Short: "List running reassignments and what they are waiting for", Args: none,
+		Use: "list", Short: "List running reassignments and what they are waiting for", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			img, err := f.imageIn(ctx)
 			if err != nil {
 				return err
 			}
 			facts := explain.Facts{Image: img}
-			if facts.Fencings, err = f.fencings(ctx, img, absent(img)); err != nil {
+			if facts.Fencings, err = f.fencings(ctx, img, fencedBrokers(img)); err != nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot read the reasons for fenced brokers: %v\n", err)
 			}
 			list := []movingPartition{}
@@ -207,22 +207,22 @@ func (f *finder) reassignCancel() *cobra.Command {
 			if all == (len(args) > 0) {
 				return config.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
 			}
-			var wishes []*controllerv1.Reassignment
+			var moves []*controllerv1.Reassignment
 			for _, arg := range args {
 				topic, partition, err := parsePartition(arg)
 				if err != nil {
 					return err
 				}
-				wishes = append(wishes, &controllerv1.Reassignment{Topic: topic, PartitionId: partition})
+				moves = append(moves, &controllerv1.Reassignment{Topic: topic, PartitionId: partition})
 			}
 			if all {
 				img, err := f.image(cmd)
 				if err != nil {
 					return err
 				}
-				wishes = allMoving(img)
+				moves = allMoving(img)
 			}
-			return f.mutate(cmd, dryRun, alterReassignments("cancel", wishes))
+			return f.mutate(cmd, dryRun, alterReassignments("cancel", moves))
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "cancel all running reassignments")
@@ -230,13 +230,13 @@ func (f *finder) reassignCancel() *cobra.Command {
 }
 
 func allMoving(img *fsm.Image) []*controllerv1.Reassignment {
-	var wishes []*controllerv1.Reassignment
+	var moves []*controllerv1.Reassignment
 	for topic := range img.Topics() {
 		for i, p := range topic.Partitions() {
 			if len(p.Adding)+len(p.Removing) > 0 {
-				wishes = append(wishes, &controllerv1.Reassignment{Topic: topic.Name(), PartitionId: i})
+				moves = append(moves, &controllerv1.Reassignment{Topic: topic.Name(), PartitionId: i})
 			}
 		}
 	}
-	return wishes
+	return moves
 }

@@ -146,11 +146,11 @@ func (s awaitingStatus) table() output.Rows {
 }
 
 func (e recoveryElection) addTo(t *output.Rows) {
-	t.Add(partitionText(e.Topic, e.Partition), "elected", "", ids(e.Missing), e.Leader, e.LogEndOffset, e.stake())
+	t.Add(partitionText(e.Topic, e.Partition), "elected", "", ids(e.Missing), e.Leader, e.LogEndOffset, e.possibleLoss())
 }
 
 // possibleLoss describes the records that the election may have lost.
-func (e recoveryElection) stake() string {
+func (e recoveryElection) possibleLoss() string {
 	var words []string
 	silent := slices.Clone(e.Missing)
 	for _, r := range e.Late {
@@ -197,18 +197,18 @@ func reportedEnds(list []replicaReport) string {
 
 // listAwaiting gets the waiting partitions from the active controller.
 func listAwaiting(ctx context.Context, c *client.Client) (awaitingStatus, *controllerv1.ListAwaitingResponse, error) {
-	answer, err := c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{})
+	resp, err := c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{})
 	if err != nil {
-		return awaitingStatus{}, nil, refusedBy("awaiting", err)
+		return awaitingStatus{}, nil, quorumError("awaiting", err)
 	}
-	s, err := awaitingOf(answer)
-	return s, answer, err
+	s, err := awaitingOf(resp)
+	return s, resp, err
 }
 
 func (f *finder) quorumAwaiting() *cobra.Command {
 	wait := false
 	cmd := &cobra.Command{
-		Use: "awaiting", Short: "List the partitions that are waiting for brokers after a restore", Args: none,
+		Use: "awaiting", Short: "List the partitions that are waiting for brokers after a restore", Args: noArgs,
 		Long: `List the partitions that have no leader yet after a restore, and the brokers they are waiting for.
 
 The leaders in a snapshot may be out of date. Each partition therefore waits until all its replicas
@@ -217,7 +217,7 @@ have reported their logs, and then elects the most complete one.
 The list also shows elections forced with "skiff elect --awaiting", and the offsets that they may
 have lost.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			c, _, err := f.quorum()
 			if err != nil {
@@ -231,7 +231,7 @@ have lost.`,
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
-			fmt.Fprintln(cmd.ErrOrStderr(), status.words())
+			fmt.Fprintln(cmd.ErrOrStderr(), status.summary())
 			if wait && status.Awaiting > 0 {
 				return &config.ExitError{Code: config.ExitUnhealthy, Cause: fmt.Sprintf("%d partitions are still waiting for brokers", status.Awaiting), Fix: "start the missing brokers, or elect without them: skiff elect --awaiting"}
 			}
@@ -267,7 +267,7 @@ func awaitReports(ctx context.Context, c *client.Client, wait bool) (awaitingSta
 }
 
 // summary returns the totals, followed by one line per missing broker.
-func (s awaitingStatus) words() string {
+func (s awaitingStatus) summary() string {
 	line := fmt.Sprintf("lineage %s, %s: %d partitions are waiting for brokers, %d elected a leader without all replicas", s.Lineage, confirmedText(s.Confirmed), s.Awaiting, s.Elected)
 	for _, b := range s.MissingBrokers {
 		line += fmt.Sprintf("\nbroker %d %s: %d partitions wait for it", b.Broker, b.state(), b.Partitions)

@@ -23,14 +23,14 @@ type confirmResult struct {
 func (f *finder) quorumConfirm() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "confirm", Short: "Confirm a restore and allow metadata changes again", Args: none,
+		Use: "confirm", Short: "Confirm a restore and allow metadata changes again", Args: noArgs,
 		Long: `Confirm a restore. This cannot be undone.
 
 After a restore, clients can produce and consume, but changes to topics and configs are rejected and
 no data is deleted. That keeps a wrong snapshot from doing harm. This command ends that phase.
 Partitions that are waiting for brokers continue to wait.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			c, _, err := f.quorum()
 			if err != nil {
@@ -41,22 +41,22 @@ Partitions that are waiting for brokers continue to wait.`,
 			if err != nil {
 				return err
 			}
-			answer, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
+			resp, err := c.ConfirmLineage(ctx, &controllerv1.ConfirmLineageRequest{Lineage: listed.GetLineage(), ValidateOnly: dryRun})
 			if err != nil {
-				return refusedBy("confirm", err)
+				return quorumError("confirm", err)
 			}
-			if refused := answer.GetError(); refused != nil {
+			if refused := resp.GetError(); refused != nil {
 				return config.Failed("check `skiff quorum awaiting` and repeat the command", "confirm: %s", refused.GetMessage())
 			}
-			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !answer.GetAlready(), DryRun: dryRun, Awaiting: answer.GetAwaiting(), Elected: status.Elected}
+			value := confirmResult{Lineage: status.Lineage, Changed: !dryRun && !resp.GetAlready(), DryRun: dryRun, Awaiting: resp.GetAwaiting(), Elected: status.Elected}
 			table := output.Rows{Head: []string{"lineage", "changed", "awaiting", "elected without all reports"}}
 			table.Add(value.Lineage, value.Changed, value.Awaiting, value.Elected)
-			if back := answer.GetUndeleted(); back != nil {
+			if back := resp.GetUndeleted(); back != nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "%s is not in the snapshot, and confirming recovers it from the brokers; of its %d partitions, %d start empty and lose their committed offsets\n",
 					back.GetName(), back.GetNumPartitions(), len(back.GetEmptyPartitions()))
 			}
 			switch {
-			case answer.GetAlready():
+			case resp.GetAlready():
 				fmt.Fprintln(cmd.ErrOrStderr(), "already confirmed, nothing changed")
 			case dryRun:
 				fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run the restore is confirmed, which cannot be undone")
@@ -81,28 +81,28 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 	if err != nil {
 		return err
 	}
-	ctx, cancel := f.within(cmd)
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	c, _, err := f.quorum()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	answer, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
+	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
 	if err != nil {
-		return refusedBy("elect", err)
+		return quorumError("elect", err)
 	}
-	if refused := answer.GetError(); refused != nil {
+	if refused := resp.GetError(); refused != nil {
 		return config.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
 	}
 	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
 	table := awaitingStatus{}.table()
-	for _, e := range answer.GetElections() {
+	for _, e := range resp.GetElections() {
 		election := electionOf(e)
 		value.Elections = append(value.Elections, election)
 		election.addTo(&table)
 	}
-	for _, r := range answer.GetRefused() {
+	for _, r := range resp.GetRefused() {
 		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
 	}
 	if dryRun {

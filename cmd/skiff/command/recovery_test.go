@@ -32,15 +32,15 @@ func TestAwaitingShowsUnreadableReplicas(t *testing.T) {
 }
 
 // The summary explains why each broker blocks elections.
-func TestAwaitingSaysWhoIsWaitedFor(t *testing.T) {
+func TestAwaitingListsMissingBrokers(t *testing.T) {
 	for want, b := range map[string]missingBroker{
 		"broker 7 has not registered since the restore: 3 partitions wait":         {Broker: 7, Partitions: 3},
 		"broker 7 is registered, but has not reported its logs: 3 partitions wait": {Broker: 7, Partitions: 3, Registered: true},
 		"broker 7 has the newest records, but is fenced":                           {Broker: 7, Partitions: 3, Registered: true, Fenced: true},
 		"`skiff broker resume 7`): 3 partitions wait for it":                       {Broker: 7, Partitions: 3, Registered: true, Fenced: true, Held: true},
 	} {
-		if said := (awaitingStatus{Awaiting: 3, MissingBrokers: []missingBroker{b}}).words(); !strings.Contains(said, want) {
-			t.Errorf("%q is not in %q", want, said)
+		if text := (awaitingStatus{Awaiting: 3, MissingBrokers: []missingBroker{b}}).summary(); !strings.Contains(text, want) {
+			t.Errorf("%q is not in %q", want, text)
 		}
 	}
 }

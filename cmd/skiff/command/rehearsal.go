@@ -19,13 +19,13 @@ import (
 type mutation struct {
 	// verb names the operation in errors, for example "add partitions".
 	verb string
-	ask  func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
+	send func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
 }
 
 // outcome is the result of a mutation or of its dry run.
 type outcome struct {
-	items     []itemOutcome
-	rehearsal *controllerv1.Rehearsal
+	items  []itemOutcome
+	dryRun *controllerv1.Rehearsal
 	// notes are printed to standard error.
 	notes []string
 }
@@ -44,22 +44,22 @@ func item(name string, err *controllerv1.Error) itemOutcome {
 
 // mutate sends a mutation, or its dry run, and prints the result.
 func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
-	ctx, cancel := f.within(cmd)
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	c, _, err := f.quorum()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	out, err := what.ask(ctx, c, dryRun)
+	out, err := what.send(ctx, c, dryRun)
 	if err != nil {
-		return refusedBy(what.verb, err)
+		return quorumError(what.verb, err)
 	}
 	for _, note := range out.notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
 	if dryRun {
-		err = f.printRehearsal(cmd, out)
+		err = f.printDryRun(cmd, out)
 	} else {
 		table := output.Rows{Head: []string{"item", "done"}}
 		for _, i := range out.items {
@@ -77,8 +77,8 @@ func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 }
 
 // validate does a dry run, and returns an error if the controller would reject the mutation.
-func (f *finder) foresee(cmd *cobra.Command, what mutation) error {
-	out, err := f.rehearse(cmd, what)
+func (f *finder) validate(cmd *cobra.Command, what mutation) error {
+	out, err := f.dryRun(cmd, what)
 	if err != nil {
 		return err
 	}
@@ -87,28 +87,28 @@ func (f *finder) foresee(cmd *cobra.Command, what mutation) error {
 
 // warnIrreversible prints the irreversible effects of a mutation before it is sent. It ignores a failed dry run,
 // because the real request will report the error.
-func (f *finder) announce(cmd *cobra.Command, what mutation) {
-	out, err := f.rehearse(cmd, what)
+func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
+	out, err := f.dryRun(cmd, what)
 	if err != nil {
 		return
 	}
-	for _, line := range out.rehearsal.GetIrreversible() {
+	for _, line := range out.dryRun.GetIrreversible() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "this cannot be undone:", line)
 	}
 }
 
 // dryRun returns the result that a mutation would have.
-func (f *finder) rehearse(cmd *cobra.Command, what mutation) (outcome, error) {
-	ctx, cancel := f.within(cmd)
+func (f *finder) dryRun(cmd *cobra.Command, what mutation) (outcome, error) {
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	c, _, err := f.quorum()
 	if err != nil {
 		return outcome{}, err
 	}
 	defer c.Close()
-	out, err := what.ask(ctx, c, true)
+	out, err := what.send(ctx, c, true)
 	if err != nil {
-		return outcome{}, refusedBy(what.verb, err)
+		return outcome{}, quorumError(what.verb, err)
 	}
 	return out, nil
 }
@@ -130,39 +130,39 @@ func (out outcome) failed(verb string) error {
 }
 
 // dryRunView is the output of --dry-run.
-type rehearsedView struct {
-	Items        []itemOutcome     `json:"items"`
-	DecidedAt    int64             `json:"metadata_offset"`
-	Records      []rehearsedRecord `json:"records"`
-	Values       []rehearsedValue  `json:"values"`
-	Partitions   []rehearsedChange `json:"partitions"`
-	Changed      int32             `json:"partitions_changed"`
-	Brokers      []rehearsedLoad   `json:"brokers"`
-	Before       rehearsedCluster  `json:"before"`
-	After        rehearsedCluster  `json:"after"`
-	Irreversible []string          `json:"irreversible"`
+type dryRunView struct {
+	Items        []itemOutcome  `json:"items"`
+	DecidedAt    int64          `json:"metadata_offset"`
+	Records      []dryRunRecord `json:"records"`
+	Values       []dryRunValue  `json:"values"`
+	Partitions   []dryRunChange `json:"partitions"`
+	Changed      int32          `json:"partitions_changed"`
+	Brokers      []dryRunLoad   `json:"brokers"`
+	Before       dryRunCluster  `json:"before"`
+	After        dryRunCluster  `json:"after"`
+	Irreversible []string       `json:"irreversible"`
 }
 
-type rehearsedRecord struct {
+type dryRunRecord struct {
 	// Text is the record as JSON, with protobuf field names.
 	Text string `json:"record"`
 }
 
 // dryRunValue is a changed config, quota, feature level or broker hold.
-type rehearsedValue struct {
+type dryRunValue struct {
 	Name   string `json:"name"`
 	Before string `json:"before"`
 	After  string `json:"after"`
 }
 
-type rehearsedChange struct {
-	Topic     string          `json:"topic"`
-	Partition int32           `json:"partition"`
-	Before    *rehearsedState `json:"before"`
-	After     *rehearsedState `json:"after"`
+type dryRunChange struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Before    *dryRunState `json:"before"`
+	After     *dryRunState `json:"after"`
 }
 
-type rehearsedState struct {
+type dryRunState struct {
 	Leader   int32   `json:"leader"`
 	Replicas []int32 `json:"replicas"`
 	ISR      []int32 `json:"isr"`
@@ -172,7 +172,7 @@ type rehearsedState struct {
 	Margin   int32   `json:"margin"`
 }
 
-type rehearsedLoad struct {
+type dryRunLoad struct {
 	Broker         int32  `json:"broker"`
 	Rack           string `json:"rack"`
 	LeadersBefore  int32  `json:"leaders_before"`
@@ -181,7 +181,7 @@ type rehearsedLoad struct {
 	ReplicasAfter  int32  `json:"replicas_after"`
 }
 
-type rehearsedCluster struct {
+type dryRunCluster struct {
 	Leaderless    int32 `json:"leaderless"`
 	ActiveBrokers int32 `json:"active_brokers"`
 	Controllers   int32 `json:"controllers"`
@@ -190,36 +190,36 @@ type rehearsedCluster struct {
 	Changed       int32 `json:"changed_partitions"`
 }
 
-func (f *finder) printRehearsal(cmd *cobra.Command, out outcome) error {
-	view := rehearsedViewOf(out)
+func (f *finder) printDryRun(cmd *cobra.Command, out outcome) error {
+	view := dryRunViewOf(out)
 	fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed")
 	return output.Print(cmd.OutOrStdout(), f.format, view, view.table())
 }
 
-func rehearsedViewOf(out outcome) rehearsedView {
-	r := out.rehearsal
-	view := rehearsedView{
-		Items: out.items, DecidedAt: r.GetMetadataOffset(), Changed: r.GetPartitionsChanged(), Records: []rehearsedRecord{},
-		Values: []rehearsedValue{}, Partitions: []rehearsedChange{}, Brokers: []rehearsedLoad{}, Irreversible: append([]string{}, r.GetIrreversible()...),
-		Before: rehearsedClusterOf(r.GetBefore()), After: rehearsedClusterOf(r.GetAfter()),
+func dryRunViewOf(out outcome) dryRunView {
+	r := out.dryRun
+	view := dryRunView{
+		Items: out.items, DecidedAt: r.GetMetadataOffset(), Changed: r.GetPartitionsChanged(), Records: []dryRunRecord{},
+		Values: []dryRunValue{}, Partitions: []dryRunChange{}, Brokers: []dryRunLoad{}, Irreversible: append([]string{}, r.GetIrreversible()...),
+		Before: dryRunClusterOf(r.GetBefore()), After: dryRunClusterOf(r.GetAfter()),
 	}
 	for _, record := range r.GetRecords() {
 		text, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(record)
 		if err != nil {
 			text = []byte(record.String())
 		}
-		view.Records = append(view.Records, rehearsedRecord{Text: string(text)})
+		view.Records = append(view.Records, dryRunRecord{Text: string(text)})
 	}
 	for _, v := range r.GetValues() {
-		view.Values = append(view.Values, rehearsedValue{Name: v.GetName(), Before: v.GetBefore(), After: v.GetAfter()})
+		view.Values = append(view.Values, dryRunValue{Name: v.GetName(), Before: v.GetBefore(), After: v.GetAfter()})
 	}
 	for _, p := range r.GetPartitions() {
-		view.Partitions = append(view.Partitions, rehearsedChange{
-			Topic: p.GetTopic(), Partition: p.GetPartitionId(), Before: rehearsedStateOf(p.GetBefore()), After: rehearsedStateOf(p.GetAfter()),
+		view.Partitions = append(view.Partitions, dryRunChange{
+			Topic: p.GetTopic(), Partition: p.GetPartitionId(), Before: dryRunStateOf(p.GetBefore()), After: dryRunStateOf(p.GetAfter()),
 		})
 	}
 	for _, b := range r.GetBrokers() {
-		view.Brokers = append(view.Brokers, rehearsedLoad{
+		view.Brokers = append(view.Brokers, dryRunLoad{
 			Broker: b.GetBrokerId(), Rack: b.GetRack(), LeadersBefore: b.GetLeadersBefore(), LeadersAfter: b.GetLeadersAfter(),
 			ReplicasBefore: b.GetReplicasBefore(), ReplicasAfter: b.GetReplicasAfter(),
 		})
@@ -227,25 +227,25 @@ func rehearsedViewOf(out outcome) rehearsedView {
 	return view
 }
 
-func rehearsedClusterOf(c *controllerv1.RehearsedCluster) rehearsedCluster {
-	return rehearsedCluster{
+func dryRunClusterOf(c *controllerv1.RehearsedCluster) dryRunCluster {
+	return dryRunCluster{
 		Leaderless: c.GetLeaderless(), ActiveBrokers: c.GetActiveBrokers(), Controllers: c.GetControllers(),
 		QuorumMargin: c.GetQuorumMargin(), MinMargin: c.GetMinMargin(), Changed: c.GetChangedPartitions(),
 	}
 }
 
-func rehearsedStateOf(s *controllerv1.RehearsedState) *rehearsedState {
+func dryRunStateOf(s *controllerv1.RehearsedState) *dryRunState {
 	if s == nil {
 		return nil
 	}
-	return &rehearsedState{
+	return &dryRunState{
 		Leader: s.GetLeader(), Replicas: s.GetReplicas(), ISR: s.GetIsr(), Adding: s.GetAdding(), Removing: s.GetRemoving(),
 		Racks: s.GetRacks(), Margin: s.GetMargin(),
 	}
 }
 
 // table puts the most important rows first: errors, irreversible effects, changes, safety margins, and raw records.
-func (v rehearsedView) table() output.Rows {
+func (v dryRunView) table() output.Rows {
 	t := output.Rows{Head: []string{"what", "which", "before", "after"}}
 	for _, i := range v.Items {
 		if !i.Done {
@@ -281,14 +281,14 @@ func (v rehearsedView) table() output.Rows {
 }
 
 // margin returns the fewest spare ISR members of any changed partition, or "-" if no partition changes.
-func (c rehearsedCluster) margin() string {
+func (c dryRunCluster) margin() string {
 	if c.Changed == 0 {
 		return "-"
 	}
 	return fmt.Sprint(c.MinMargin)
 }
 
-func (s *rehearsedState) text() string {
+func (s *dryRunState) text() string {
 	if s == nil {
 		return "none"
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestDryRunShowsValuesBeforeAndAfter(t *testing.T) {
-	view := rehearsedViewOf(outcome{rehearsal: &controllerv1.Rehearsal{
+	view := dryRunViewOf(outcome{dryRun: &controllerv1.Rehearsal{
 		Values: []*controllerv1.RehearsedValue{{Name: "retention.ms of topic orders", Before: "1000", After: "2000"}},
 	}})
 	want := []string{"value", "retention.ms of topic orders", "1000", "2000"}

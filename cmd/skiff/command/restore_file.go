@@ -33,19 +33,19 @@ func (r *restoring) load(path string) (*fsm.Image, error) {
 	if err != nil {
 		return nil, badSnapshot(path, err)
 	}
-	return r.mend(path, img)
+	return r.repair(path, img)
 }
 
 // repair returns a valid image unchanged. To an invalid one it applies only the --repair rules, because rules lose
 // data.
-func (r *restoring) mend(path string, img *fsm.Image) (*fsm.Image, error) {
+func (r *restoring) repair(path string, img *fsm.Image) (*fsm.Image, error) {
 	broken := fsm.Check(img)
 	if broken == nil {
 		return img, nil
 	}
 	plan := fsm.PlanRepair(img)
 	if len(r.repairs) == 0 {
-		return nil, r.offer(path, broken, plan)
+		return nil, r.suggestRepairs(path, broken, plan)
 	}
 	rules := make([]fsm.RepairRule, len(r.repairs))
 	for i, name := range r.repairs {
@@ -54,19 +54,19 @@ func (r *restoring) mend(path string, img *fsm.Image) (*fsm.Image, error) {
 			return nil, config.Usage("run the command without --repair to list the rules that this snapshot needs", "unknown repair rule %q", name)
 		}
 	}
-	mended, err := fsm.Repair(img, rules...)
+	repaired, err := fsm.Repair(img, rules...)
 	if err != nil {
 		r.list(plan)
 		return nil, config.Failed("pass --repair for every rule listed above", "%s: %v; nothing was changed", path, err)
 	}
 	for _, s := range plan.Steps {
-		r.say(fmt.Sprintf("repaired with %s: %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
+		r.note(fmt.Sprintf("repaired with %s: %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
 	}
-	return mended, nil
+	return repaired, nil
 }
 
 // suggestRepairs prints the rules that would repair the snapshot, and returns the error for the unrepaired file.
-func (r *restoring) offer(path string, broken error, plan *fsm.RepairPlan) error {
+func (r *restoring) suggestRepairs(path string, broken error, plan *fsm.RepairPlan) error {
 	r.list(plan)
 	cause := fmt.Sprintf("%s breaks an invariant: %v; nothing was changed", path, broken)
 	if plan.Left != nil {
@@ -82,15 +82,15 @@ func (r *restoring) offer(path string, broken error, plan *fsm.RepairPlan) error
 // list prints the required repair rules, with example violations.
 func (r *restoring) list(plan *fsm.RepairPlan) {
 	for _, s := range plan.Steps {
-		r.say(fmt.Sprintf("rule %s would change %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
+		r.note(fmt.Sprintf("rule %s would change %d objects: %s", s.Rule, s.Count, s.Rule.Text()))
 		for _, v := range s.Violations {
-			r.say("  " + v.Error())
+			r.note("  " + v.Error())
 		}
 	}
 }
 
 // readWitnesses reads the offsets and epochs of each --witness.
-func (r *restoring) testimony() ([]bootstrap.Witness, error) {
+func (r *restoring) readWitnesses() ([]bootstrap.Witness, error) {
 	var list []bootstrap.Witness
 	for _, path := range r.witnesses {
 		img, err := witnessImage(path)
@@ -98,7 +98,7 @@ func (r *restoring) testimony() ([]bootstrap.Witness, error) {
 			return nil, config.Failed("omit this witness or use another one; nothing was changed", "witness %s: %v", path, err)
 		}
 		w := bootstrap.WitnessOf(path, img)
-		r.say(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))
+		r.note(fmt.Sprintf("witness %s: %s, controller epoch %d", path, position(w.Lineage.ID, w.NextOffset-1), w.Epoch))
 		list = append(list, w)
 	}
 	return list, nil

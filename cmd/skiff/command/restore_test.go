@@ -27,7 +27,7 @@ func restoreOf(t *testing.T, path string, flags ...string) (code int, stderr str
 	return code, stderr
 }
 
-func TestRestoreOffersRepairsAndAppliesNoneUnasked(t *testing.T) {
+func TestRestoreRepairsOnlyOnRequest(t *testing.T) {
 	code, stderr := restoreOf(t, brokenSnapshot)
 	for _, words := range []string{"I7:", "rule forget-isr would change", "nothing was changed", "--repair forget-isr"} {
 		if code != config.ExitFailed || !strings.Contains(stderr, words) {
@@ -47,7 +47,7 @@ func TestRestoreOffersRepairsAndAppliesNoneUnasked(t *testing.T) {
 }
 
 // A truncated, corrupt or too new file is rejected before any node is contacted.
-func TestRestoreValidatesBeforeItAsksAnybody(t *testing.T) {
+func TestRestoreValidatesTheFileFirst(t *testing.T) {
 	sound, err := os.ReadFile(soundSnapshot(t))
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func soundSnapshot(t *testing.T) string {
 }
 
 // A dry run hides the ids that the real restore will generate, and shows the ids that are already fixed.
-func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
+func TestRestoreDryRunHidesRandomIDs(t *testing.T) {
 	data, err := os.Open(soundSnapshot(t))
 	if err != nil {
 		t.Fatal(err)
@@ -139,12 +139,12 @@ func TestRestoreRehearsesNoIdsThatNobodyWillHave(t *testing.T) {
 		if err := r.report("x", done); err != nil {
 			t.Fatal(err)
 		}
-		said := stdout.String() + stderr.String()
+		text := stdout.String() + stderr.String()
 		for id, shown := range map[string]bool{
 			after.Lineage().ID.UUID.String(): c.resumed, after.Digest().String(): c.resumed, c.clusterID: c.resumed || c.replace,
 		} {
-			if strings.Contains(said, id) != shown {
-				t.Errorf("%s: %s is shown %t, want %t, in\n%s", name, id, !shown, shown, said)
+			if strings.Contains(text, id) != shown {
+				t.Errorf("%s: %s is shown %t, want %t, in\n%s", name, id, !shown, shown, text)
 			}
 		}
 	}
@@ -165,10 +165,10 @@ func TestRestoreAnnouncesANewFormat(t *testing.T) {
 	r := &restoring{replace: true}
 	for _, c := range []struct {
 		before *fsm.Image
-		said   bool
+		warns  bool
 	}{{old, true}, {restored, false}} {
 		list := strings.Join(r.irreversible(bootstrap.Restored{Before: c.before, After: restored}), "\n")
-		if strings.Contains(list, "earlier versions") != c.said {
+		if strings.Contains(list, "earlier versions") != c.warns {
 			t.Errorf("from digest version %d to %d:\n%s", c.before.DigestVersion(), restored.DigestVersion(), list)
 		}
 	}

@@ -32,13 +32,13 @@ func Main(args []string, stdout, stderr io.Writer) int {
 
 // Command returns the whole tree of commands.
 func Command() *cobra.Command {
-	root := group("skiff", "A Kafka-compatible cluster with its own Raft quorum")
+	root := parentCommand("skiff", "A Kafka-compatible cluster with its own Raft quorum")
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
-	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), consumersCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), scramCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), benchCommand(), configCommand(), versionCommand())
+	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), scramCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), benchCommand(), configCommand(), versionCommand())
 	root.AddCommand(daemons()...)
 	refuseEmpty(root)
 	return root
@@ -54,7 +54,7 @@ func refuseEmpty(cmd *cobra.Command) {
 }
 
 // parentCommand returns a command that only groups subcommands. Unlike cobra's default, it fails on an unknown one.
-func group(use, short string) *cobra.Command {
+func parentCommand(use, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -77,7 +77,7 @@ func fixUnknown(cmd *cobra.Command, word string) string {
 }
 
 // noArgs is like cobra.NoArgs, but returns a usage error with a next step.
-func none(cmd *cobra.Command, args []string) error {
+func noArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -85,23 +85,23 @@ func none(cmd *cobra.Command, args []string) error {
 }
 
 // oneArg requires exactly one non-empty argument.
-func one(cmd *cobra.Command, args []string) error {
+func oneArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
-		return filled(cmd, args)
+		return nonEmptyArgs(cmd, args)
 	}
 	return config.Usage(cmd.CommandPath()+" --help", "%s takes one argument, got %d", cmd.CommandPath(), len(args))
 }
 
 // atLeastOneArg requires one or more non-empty arguments.
-func some(cmd *cobra.Command, args []string) error {
+func atLeastOneArg(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return filled(cmd, args)
+		return nonEmptyArgs(cmd, args)
 	}
 	return config.Usage(cmd.CommandPath()+" --help", "%s takes at least one argument", cmd.CommandPath())
 }
 
 // nonEmptyArgs rejects empty arguments, which usually come from unset shell variables.
-func filled(cmd *cobra.Command, args []string) error {
+func nonEmptyArgs(cmd *cobra.Command, args []string) error {
 	if i := slices.Index(args, ""); i >= 0 {
 		return config.Usage("is a shell variable unset? See "+cmd.CommandPath()+" --help", "argument %d of %s is empty", i+1, cmd.CommandPath())
 	}

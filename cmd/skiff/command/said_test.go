@@ -23,7 +23,7 @@ import (
 var placeholder = regexp.MustCompile(`^[A-Z]+([@=:/,|][A-Z]+)*(,?\.\.\.)?$`)
 
 // splitCommand splits a command line into words. Placeholders become "1", which is a valid number, name and path.
-func typed(line string) []string {
+func splitCommand(line string) []string {
 	line, _, _ = strings.Cut(line, " #")
 	line = regexp.MustCompile(`%[a-z]`).ReplaceAllString(line, "X")
 	line = regexp.MustCompile(`\$[A-Z]+`).ReplaceAllString(line, "X")
@@ -41,9 +41,9 @@ func typed(line string) []string {
 	return words
 }
 
-// checkCommand returns an error if a full command line is invalid.
-func parses(line string) error {
-	words := typed(line)[1:]
+// checkCommandLine returns an error if a full command line is invalid.
+func checkCommandLine(line string) error {
+	words := splitCommand(line)[1:]
 	cmd, rest, err := Command().Find(words)
 	if err != nil {
 		return err
@@ -62,7 +62,7 @@ func parses(line string) error {
 }
 
 // findCommands returns the full commands in backticks, and the prefixes of commands mentioned in running text.
-func spoken(text string) (whole, begun []string) {
+func findCommands(text string) (whole, begun []string) {
 	quoted := regexp.MustCompile("`(?:bin/)?(skiff [^`]+)`")
 	for _, m := range quoted.FindAllStringSubmatch(text, -1) {
 		whole = append(whole, m[1])
@@ -75,7 +75,7 @@ func spoken(text string) (whole, begun []string) {
 }
 
 // checkPrefix checks that the command and flags in a prefix exist. Words after a leaf command are treated as prose.
-func named(begin string) error {
+func checkPrefix(begin string) error {
 	begin, flags, _ := strings.Cut(begin, " --")
 	cmd, rest, err := Command().Find(strings.Fields(begin)[1:])
 	if err != nil {
@@ -134,19 +134,19 @@ func literals(t *testing.T, path string, each func(at token.Position, text strin
 	})
 }
 
-// TestEveryCommandThatIsSaidExists checks the strings of all non-test Go files.
-func TestEveryCommandThatIsSaidExists(t *testing.T) {
+// TestEveryMentionedCommandExists checks the strings of all non-test Go files.
+func TestEveryMentionedCommandExists(t *testing.T) {
 	found := 0
-	judge := func(at, text string) {
-		whole, begun := spoken(text)
+	check := func(at, text string) {
+		whole, begun := findCommands(text)
 		found += len(whole) + len(begun)
 		for _, line := range whole {
-			if err := parses(line); err != nil {
+			if err := checkCommandLine(line); err != nil {
 				t.Errorf("%s: invalid command `%s`: %v", at, line, err)
 			}
 		}
 		for _, begin := range begun {
-			if err := named(begin); err != nil {
+			if err := checkPrefix(begin); err != nil {
 				t.Errorf("%s: %q: %v", at, begin, err)
 			}
 		}
@@ -157,7 +157,7 @@ func TestEveryCommandThatIsSaidExists(t *testing.T) {
 				return fs.SkipDir
 			}
 			if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-				literals(t, path, func(at token.Position, text string) { judge(at.String(), text) })
+				literals(t, path, func(at token.Position, text string) { check(at.String(), text) })
 			}
 			return nil
 		})
@@ -183,13 +183,13 @@ func TestEveryDocumentedCommandParses(t *testing.T) {
 				code = !code
 				continue
 			}
-			whole, _ := spoken(line)
+			whole, _ := findCommands(line)
 			if command, ok := strings.CutPrefix(strings.TrimPrefix(line, "bin/"), "skiff "); code && ok {
 				whole = append(whole, "skiff "+command)
 			}
 			for _, command := range whole {
 				found++
-				if err := parses(command); err != nil {
+				if err := checkCommandLine(command); err != nil {
 					t.Errorf("%s:%d: invalid command `%s`: %v", doc, i+1, command, err)
 				}
 			}
@@ -208,7 +208,7 @@ func TestEveryExampleParses(t *testing.T) {
 			if strings.TrimSpace(line) == "" {
 				continue
 			}
-			if err := parses(line); err != nil {
+			if err := checkCommandLine(line); err != nil {
 				t.Errorf("%s: invalid example %q: %v", cmd.CommandPath(), line, err)
 			}
 		}

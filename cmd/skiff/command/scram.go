@@ -23,7 +23,7 @@ import (
 )
 
 func scramCommand() *cobra.Command {
-	cmd := group("scram", "Manage SCRAM credentials (stored, but SASL is not supported yet)")
+	cmd := parentCommand("scram", "Manage SCRAM credentials (stored, but SASL is not supported yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.scramSet(), f.scramList(), f.scramDelete())
 	return cmd
@@ -86,7 +86,7 @@ func readPassword(r io.Reader) (string, error) {
 func (f *finder) scramSet() *cobra.Command {
 	mechanism, iterations, dryRun := mechanismFlag(fsm.ScramSHA256), int32(scramIterations), false
 	cmd := &cobra.Command{
-		Use: "set USER", Short: "Set a user's password, read from standard input", Args: one,
+		Use: "set USER", Short: "Set a user's password, read from standard input", Args: oneArg,
 		Example: "  skiff scram set alice --mechanism SCRAM-SHA-512 <password-file",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := readPassword(cmd.InOrStdin())
@@ -111,7 +111,7 @@ func (f *finder) scramSet() *cobra.Command {
 func (f *finder) scramDelete() *cobra.Command {
 	mechanism, dryRun := mechanismFlag(fsm.ScramSHA256), false
 	cmd := &cobra.Command{
-		Use: "delete USER", Short: "Delete a user's SCRAM credential", Args: one,
+		Use: "delete USER", Short: "Delete a user's SCRAM credential", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.alterScram(cmd, dryRun, &controllerv1.AlterScramCredentialsRequest{
 				Deletions: []*controllerv1.ScramDeletion{{Name: args[0], Mechanism: int32(mechanism)}},
@@ -124,11 +124,11 @@ func (f *finder) scramDelete() *cobra.Command {
 
 func (f *finder) alterScram(cmd *cobra.Command, dryRun bool, req *controllerv1.AlterScramCredentialsRequest) error {
 	notEnforced(cmd, "SCRAM credentials")
-	return f.mutate(cmd, dryRun, mutation{verb: "alter SCRAM credentials", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		req.Context, req.ValidateOnly = operator("AlterUserScramCredentials"), dryRun
-		answer, err := c.AlterScramCredentials(ctx, req)
-		out := outcome{rehearsal: answer.GetRehearsal()}
-		for _, r := range answer.GetResults() {
+	return f.mutate(cmd, dryRun, mutation{verb: "alter SCRAM credentials", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req.Context, req.ValidateOnly = requestContext("AlterUserScramCredentials"), dryRun
+		resp, err := c.AlterScramCredentials(ctx, req)
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, r := range resp.GetResults() {
 			out.items = append(out.items, item("user "+r.GetName(), r.GetError()))
 		}
 		return out, err
@@ -142,7 +142,7 @@ type listedScram struct {
 	Iterations int32  `json:"iterations"`
 }
 
-var listScram = reading[*controllerv1.ListScramCredentialsRequest, *controllerv1.ListScramCredentialsResponse]{
+var listScram = query[*controllerv1.ListScramCredentialsRequest, *controllerv1.ListScramCredentialsResponse]{
 	"list SCRAM credentials", (*client.Client).ListScramCredentials, controller.ListScramCredentials,
 }
 
@@ -150,13 +150,13 @@ func (f *finder) scramList() *cobra.Command {
 	return f.asOfFlag(&cobra.Command{
 		Use: "list [USER...]", Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			answer, err := listScram.answer(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: operator("ListScramCredentials"), Names: args})
+			resp, err := listScram.run(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args})
 			if err != nil {
 				return err
 			}
 			list := []listedScram{}
 			table := output.Rows{Head: []string{"user", "mechanism", "iterations"}}
-			for _, s := range answer.GetCredentials() {
+			for _, s := range resp.GetCredentials() {
 				l := listedScram{User: s.GetName(), Mechanism: fsm.ScramMechanism(s.GetMechanism()).String(), Iterations: s.GetIterations()}
 				list = append(list, l)
 				table.Add(l.User, l.Mechanism, l.Iterations)

@@ -16,7 +16,7 @@ import (
 )
 
 // Incomplete or invalid arguments are rejected before any request is sent.
-func TestAccessIsNamedWhole(t *testing.T) {
+func TestSecurityCommandsValidateArguments(t *testing.T) {
 	t.Setenv("SKIFF_DATA", t.TempDir())
 	for _, args := range [][]string{
 		{"acl", "create"}, {"acl", "create", "--resource", "topic", "--principal", "User:a", "--operation", "read"},
@@ -34,7 +34,7 @@ func TestAccessIsNamedWhole(t *testing.T) {
 }
 
 // The values listed in the help are exactly the values that are accepted.
-func TestACLWordsAreAllThereAre(t *testing.T) {
+func TestACLHelpListsAllValues(t *testing.T) {
 	for enumeration, list := range aclWords {
 		words := strings.Split(list, ", ")
 		known := map[int32]bool{}

@@ -16,7 +16,7 @@ import (
 const snapshotTimeout = 10 * time.Minute
 
 func snapshotCommand() *cobra.Command {
-	cmd := group("snapshot", "Save, inspect, compare and restore metadata snapshots")
+	cmd := parentCommand("snapshot", "Save, inspect, compare and restore metadata snapshots")
 	f := addFinder(cmd)
 	f.timeout = snapshotTimeout
 	cmd.PersistentFlags().Lookup("timeout").DefValue = snapshotTimeout.String()
@@ -25,7 +25,7 @@ func snapshotCommand() *cobra.Command {
 }
 
 // progressInterval is the time between progress lines.
-const heartbeatOfProgress = time.Second
+const progressInterval = time.Second
 
 // progress is a writer that counts bytes and periodically prints the total.
 type progress struct {
@@ -44,7 +44,7 @@ func newProgress(w io.Writer, verb string) *progress {
 // Write implements io.Writer.
 func (p *progress) Write(b []byte) (int, error) {
 	p.bytes += int64(len(b))
-	if now := time.Now(); now.Sub(p.last) >= heartbeatOfProgress {
+	if now := time.Now(); now.Sub(p.last) >= progressInterval {
 		p.last = now
 		fmt.Fprintf(p.w, "%s %s, %s\n", p.verb, sizeText(p.bytes), now.Sub(p.start).Round(100*time.Millisecond))
 	}

@@ -75,13 +75,13 @@ epochs are shown, but do not count as differences.
 Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an error.`,
 		Example: "  skiff snapshot diff monday.snapshot tuesday.snapshot\n  skiff snapshot diff nightly.snapshot --live -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if want := 2 - number(live); len(args) != want {
+			if want := 2 - boolToInt(live); len(args) != want {
 				return config.Usage(cmd.CommandPath()+" --help", "%s takes %d arguments here, got %d", cmd.CommandPath(), want, len(args))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			return f.diff(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr(), args, live)
 		},
@@ -90,7 +90,7 @@ Exits like diff: 0 if there are no differences, 1 if there are, and 2 on an erro
 	return cmd
 }
 
-func number(b bool) int {
+func boolToInt(b bool) int {
 	if b {
 		return 1
 	}
@@ -190,7 +190,7 @@ func (f *finder) liveImage(ctx context.Context) (*fsm.Image, diffSide, error) {
 		return nil, diffSide{}, err
 	}
 	defer c.Close()
-	img, err := f.present(ctx, c, controllers)
+	img, err := f.currentImage(ctx, c, controllers)
 	if err != nil {
 		return nil, diffSide{}, err
 	}

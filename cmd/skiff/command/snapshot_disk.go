@@ -34,7 +34,7 @@ func (s *saving) offline(_ context.Context, sink *snapshotSink) (saved, error) {
 }
 
 // warn explains the risk if the disk has entries that may be uncommitted.
-func (s *saving) warn(from *stored) {
+func (s *saving) warn(from *diskMetadata) {
 	known, last := from.committed.AppliedOffset(), from.image.AppliedOffset()
 	if known == last {
 		return

@@ -64,7 +64,7 @@ each kind of record. The whole file is read and verified.
 The lineage identifies one history of the metadata: its number grows with each restore. The digest
 is a checksum of the metadata.`,
 		Example: "  skiff snapshot inspect nightly.snapshot\n  skiff snapshot inspect nightly.snapshot --topics --brokers -o json",
-		Args:    one,
+		Args:    oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			info, err := inspectFile(args[0], 0, cmd.ErrOrStderr())
 			if err != nil {

@@ -61,8 +61,8 @@ func inspectTopic(img *fsm.Image, t *fsm.Topic) inspectedTopic {
 	out := inspectedTopic{Name: t.Name(), ID: t.ID().String(), Partitions: t.NumPartitions(), Configs: make(map[string]string)}
 	for _, p := range t.Partitions() {
 		out.ReplicationFactor = max(out.ReplicationFactor, len(p.Replicas))
-		out.Leaderless += number(p.Leader < 0)
-		out.UnderReplicated += number(len(p.ISR) < len(p.Replicas))
+		out.Leaderless += boolToInt(p.Leader < 0)
+		out.UnderReplicated += boolToInt(len(p.ISR) < len(p.Replicas))
 	}
 	for _, e := range img.Configs(fsm.TopicResource(t.Name())) {
 		out.Configs[e.Key] = e.Value

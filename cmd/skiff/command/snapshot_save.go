@@ -36,7 +36,7 @@ func (s saved) table() output.Rows {
 }
 
 // statusTimeout bounds the status requests that select the source node.
-const askTimeout = 5 * time.Second
+const statusTimeout = 5 * time.Second
 
 // saving holds the flags and state of `skiff snapshot save`.
 type saving struct {
@@ -67,7 +67,7 @@ is not modified. A quorum node's last log entries may be uncommitted. They are i
 pass --committed.`,
 		Example: "  skiff snapshot save nightly.snapshot --controllers c1:9093\n  skiff snapshot save - | ssh backup 'cat > nightly.snapshot'\n" +
 			"  skiff snapshot save rescue.snapshot --data-dir /var/lib/skiff/quorum",
-		Args: one,
+		Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s.stdout, s.stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			ctx, _, stop := untilSignal(cmd.Context())
@@ -145,7 +145,7 @@ func (s *saving) live(ctx context.Context, sink *snapshotSink) (saved, error) {
 		fmt.Fprintf(s.stderr, "saving from node %d at %s: %s, %d partitions\n", b.GetNodeId(), source, position(lineageOf(b), b.GetNextMetadataOffset()-1), b.GetPartitions())
 	})
 	if err != nil {
-		return saved{}, saveRefused(source, err)
+		return saved{}, saveError(source, err)
 	}
 	return saved{
 		Source: fmt.Sprintf("node %d at %s", begin.GetNodeId(), source), ClusterID: begin.GetClusterId(), Lineage: lineageOf(begin).String(),
@@ -166,9 +166,9 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status := askAll(asking, c, controllers)
+	status := fetchQuorumStatus(statusCtx, c, controllers)
 	best := status.bestSource()
 	if best == nil {
 		c.Close()
@@ -220,7 +220,7 @@ func lineageOf(b *client.SavedSnapshot) fsm.LineageID {
 }
 
 // saveError adds a next step to a failed snapshot download.
-func saveRefused(source string, err error) error {
+func saveError(source string, err error) error {
 	fix := "repeat the command, or choose another node with --from; no file was written"
 	if errors.Is(err, context.DeadlineExceeded) {
 		fix = "repeat the command with a longer --timeout; no file was written"

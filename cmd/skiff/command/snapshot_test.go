@@ -33,8 +33,8 @@ func write(t *testing.T, path string, data []byte) {
 	}
 }
 
-// TestSnapshotCommandsSay compares the output of the commands with testdata/snapshot.txt.
-func TestSnapshotCommandsSay(t *testing.T) {
+// TestSnapshotCommandOutput compares the output of the commands with testdata/snapshot.txt.
+func TestSnapshotCommandOutput(t *testing.T) {
 	full := golden(t, "1-full.snapshot")
 	newer := bytes.Clone(full)
 	newer[11]++ // the stream's version
@@ -95,7 +95,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	const together = 200 // files for one run of the command
 	var files []string
 	cases := 0
-	judge := func() {
+	check := func() {
 		code, stdout, stderr := skiff(t, append([]string{"snapshot", "verify"}, files...)...)
 		if code != config.ExitFailed || strings.Count(stdout, "at byte ") != len(files) || !strings.Contains(stderr, fmt.Sprintf("%d of %[1]d snapshots are invalid", len(files))) {
 			t.Errorf("exit %d\n%s%s", code, stdout, stderr)
@@ -105,7 +105,7 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 	try := func(what string, data []byte) {
 		write(t, what, data)
 		if files = append(files, what); len(files) == together {
-			judge()
+			check()
 		}
 	}
 	for i := range sound {
@@ -117,12 +117,12 @@ func TestVerifyFindsEveryDamage(t *testing.T) {
 		try(fmt.Sprintf("cut-to-%d-bytes", i), sound[:i])
 	}
 	try("a-byte-more", append(bytes.Clone(sound), 0))
-	judge()
+	check()
 	t.Logf("verify exits with 1 in all of %d cases of a file of %d bytes", cases, len(sound))
 }
 
 // A failed save leaves no new file, and does not change an existing one.
-func TestSnapshotSinkNamesOnlyWhatIsWhole(t *testing.T) {
+func TestFailedSaveLeavesNoFile(t *testing.T) {
 	sound := golden(t, "1-full.snapshot")
 	dir := t.TempDir()
 	path := filepath.Join(dir, "x.snapshot")

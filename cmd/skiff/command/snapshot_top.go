@@ -26,7 +26,7 @@ func (f *finder) snapshotTop() *cobra.Command {
 		Long: `List the largest objects in a snapshot, such as topics, configs and broker registrations. The whole
 file is read and verified.`,
 		Example: "  skiff snapshot top nightly.snapshot --limit 20",
-		Args:    one,
+		Args:    oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 || limit > 100_000 {
 				return config.Usage("use a number from 1 to 100000", "--limit %d is out of range", limit)

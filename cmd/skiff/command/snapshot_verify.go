@@ -36,7 +36,7 @@ func (f *finder) snapshotVerify() *cobra.Command {
 Exits with 0 if all files are valid. Otherwise exits with 1, and shows each problem and its
 position.`,
 		Example: "  skiff snapshot verify /var/lib/skiff/archive/*.snapshot",
-		Args:    some,
+		Args:    atLeastOneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			results := make([]verified, 0, len(args))
 			table := output.Rows{Head: []string{"file", "ok", "lineage", "metadata offset", "digest", "bytes", "trouble"}}
@@ -45,8 +45,8 @@ position.`,
 				v := verifyFile(path, cmd.ErrOrStderr())
 				results = append(results, v)
 				table.Add(v.File, v.OK, v.Lineage, v.MetadataOffset, shorten(v.Digest), v.Bytes, v.Trouble)
-				bad += number(!v.OK)
-				unread += number(v.unread)
+				bad += boolToInt(!v.OK)
+				unread += boolToInt(v.unread)
 			}
 			if err := output.Print(cmd.OutOrStdout(), f.format, results, table); err != nil {
 				return err

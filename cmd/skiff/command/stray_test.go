@@ -68,7 +68,7 @@ func purge(t *testing.T, args ...string) (code int, list []strayReplica, stderr 
 	return code, list, stderr
 }
 
-func TestPurgeListsAndRemovesOnlyWhenTold(t *testing.T) {
+func TestPurgeDeletesOnlyWithYes(t *testing.T) {
 	dir := strayed(t, true)
 	for range 2 {
 		if code, list, stderr := purge(t, dir); code != config.ExitOK || len(list) != 2 || list[0].Removed || !strings.Contains(stderr, "--yes") {
@@ -120,13 +120,13 @@ func TestStrayCommandsSayWhatIsMissing(t *testing.T) {
 
 // If a topic is recovered with fewer replicas, the warning shows the command that adds them.
 func TestUndeleteSaysWhatIsMissing(t *testing.T) {
-	if said := (undeleted{Name: "orders", Partitions: 3, Factor: 3}).warnings(); len(said) > 0 {
-		t.Errorf("a whole topic: %q", said)
+	if text := (undeleted{Name: "orders", Partitions: 3, Factor: 3}).warnings(); len(text) > 0 {
+		t.Errorf("a whole topic: %q", text)
 	}
-	said := strings.Join(undeleted{Name: "orders", Partitions: 3, Factor: 3, Thin: []int32{0, 2}}.warnings(), "\n")
+	text := strings.Join(undeleted{Name: "orders", Partitions: 3, Factor: 3, Thin: []int32{0, 2}}.warnings(), "\n")
 	for _, want := range []string{"had 3 replicas", "2 of its 3 partitions", "skiff reassign plan --topic orders --replication-factor 3"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not in %q", want, said)
+		if !strings.Contains(text, want) {
+			t.Errorf("%q is not in %q", want, text)
 		}
 	}
 }

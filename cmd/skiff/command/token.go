@@ -18,7 +18,7 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	cmd := group("token", "Manage delegation tokens (stored, but SASL is not supported yet)")
+	cmd := parentCommand("token", "Manage delegation tokens (stored, but SASL is not supported yet)")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.tokenCreate(), f.tokenList(), f.tokenRenew(), f.tokenExpire())
 	return cmd
@@ -48,29 +48,29 @@ func instantText(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.
 func (f *finder) tokenCreate() *cobra.Command {
 	owner, renewers, lifetime, dryRun := "", []string(nil), time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "create", Short: "Create a delegation token and print its secret (shown only once)", Args: none,
+		Use: "create", Short: "Create a delegation token and print its secret (shown only once)", Args: noArgs,
 		Example: "  skiff token create --owner User:alice --renewer User:bob --max-lifetime 24h",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := principalsOrUsage(append([]string{owner}, renewers...)...); err != nil {
 				return err
 			}
 			notEnforced(cmd, "delegation tokens")
-			ask := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
+			req := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
 			if dryRun {
-				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", ask: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
-					ask.Context = operator("CreateDelegationToken")
-					answer, err := c.CreateDelegationToken(ctx, ask)
-					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, rehearsal: answer.GetRehearsal()}, err
+				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {
+					req.Context = requestContext("CreateDelegationToken")
+					resp, err := c.CreateDelegationToken(ctx, req)
+					return outcome{items: []itemOutcome{item("token of "+owner, nil)}, dryRun: resp.GetRehearsal()}, err
 				}})
 			}
-			return f.ask(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
-				ask.Context = operator("CreateDelegationToken")
-				answer, err := c.CreateDelegationToken(ctx, ask)
+			return f.withQuorum(cmd, "create a delegation token", func(ctx context.Context, c *client.Client) error {
+				req.Context = requestContext("CreateDelegationToken")
+				resp, err := c.CreateDelegationToken(ctx, req)
 				if err != nil {
 					return err
 				}
-				made := shown(answer.GetToken())
-				made.HMAC = base64.StdEncoding.EncodeToString(answer.GetHmac())
+				made := shown(resp.GetToken())
+				made.HMAC = base64.StdEncoding.EncodeToString(resp.GetHmac())
 				table := output.Rows{Head: []string{"id", "owner", "expires", "renewable until", "hmac"}}
 				table.Add(made.ID, made.Owner, made.Expires, made.AtMost, made.HMAC)
 				return output.Print(cmd.OutOrStdout(), f.format, made, table)
@@ -83,22 +83,22 @@ func (f *finder) tokenCreate() *cobra.Command {
 	return dryRunFlag(cmd, &dryRun)
 }
 
-var listTokens = reading[*controllerv1.ListDelegationTokensRequest, *controllerv1.ListDelegationTokensResponse]{
+var listTokens = query[*controllerv1.ListDelegationTokensRequest, *controllerv1.ListDelegationTokensResponse]{
 	"list delegation tokens", (*client.Client).ListDelegationTokens, controller.ListDelegationTokens,
 }
 
 func (f *finder) tokenList() *cobra.Command {
 	var owners []string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List delegation tokens; secrets are not shown", Args: none,
+		Use: "list", Short: "List delegation tokens; secrets are not shown", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			answer, err := listTokens.answer(f, cmd, &controllerv1.ListDelegationTokensRequest{Context: operator("ListDelegationTokens"), Owners: owners})
+			resp, err := listTokens.run(f, cmd, &controllerv1.ListDelegationTokensRequest{Context: requestContext("ListDelegationTokens"), Owners: owners})
 			if err != nil {
 				return err
 			}
 			list := []shownToken{}
 			table := output.Rows{Head: []string{"id", "owner", "renewers", "issued", "expires", "renewable until"}}
-			for _, t := range answer.GetTokens() {
+			for _, t := range resp.GetTokens() {
 				s := shown(t)
 				list = append(list, s)
 				table.Add(s.ID, s.Owner, strings.Join(s.Renewers, ","), s.Issued, s.Expires, s.AtMost)
@@ -113,13 +113,13 @@ func (f *finder) tokenList() *cobra.Command {
 func (f *finder) tokenRenew() *cobra.Command {
 	period, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "renew ID", Short: "Extend the validity of a delegation token", Args: one,
+		Use: "renew ID", Short: "Extend the validity of a delegation token", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
-					Context: operator("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
+			return f.mutate(cmd, dryRun, mutation{verb: "renew a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.RenewDelegationToken(ctx, &controllerv1.RenewDelegationTokenRequest{
+					Context: requestContext("RenewDelegationToken"), TokenId: args[0], RenewPeriodMs: period.Milliseconds(), ValidateOnly: dryRun,
 				})
-				return endsAt(args[0], answer.GetExpiryTimeMs(), answer.GetRehearsal()), err
+				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetRehearsal()), err
 			}})
 		},
 	}
@@ -130,7 +130,7 @@ func (f *finder) tokenRenew() *cobra.Command {
 func (f *finder) tokenExpire() *cobra.Command {
 	in, dryRun := time.Duration(0), false
 	cmd := &cobra.Command{
-		Use: "expire ID", Short: "Expire a delegation token, now or after a delay", Args: one,
+		Use: "expire ID", Short: "Expire a delegation token, now or after a delay", Args: oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if in < 0 {
 				return config.Usage("omit --in to expire the token now", "--in %s is negative", in)
@@ -139,11 +139,11 @@ func (f *finder) tokenExpire() *cobra.Command {
 			if period == 0 {
 				period = -1 // a negative period expires the token immediately
 			}
-			return f.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				answer, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
-					Context: operator("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
+			return f.mutate(cmd, dryRun, mutation{verb: "expire a delegation token", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+				resp, err := c.ExpireDelegationToken(ctx, &controllerv1.ExpireDelegationTokenRequest{
+					Context: requestContext("ExpireDelegationToken"), TokenId: args[0], ExpiryPeriodMs: period, ValidateOnly: dryRun,
 				})
-				return endsAt(args[0], answer.GetExpiryTimeMs(), answer.GetRehearsal()), err
+				return expiryOutcome(args[0], resp.GetExpiryTimeMs(), resp.GetRehearsal()), err
 			}})
 		},
 	}
@@ -151,6 +151,6 @@ func (f *finder) tokenExpire() *cobra.Command {
 	return dryRunFlag(cmd, &dryRun)
 }
 
-func endsAt(id string, ms int64, rehearsal *controllerv1.Rehearsal) outcome {
-	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s expires at %s", id, instantText(ms)), nil)}, rehearsal: rehearsal}
+func expiryOutcome(id string, ms int64, dryRun *controllerv1.Rehearsal) outcome {
+	return outcome{items: []itemOutcome{item(fmt.Sprintf("token %s expires at %s", id, instantText(ms)), nil)}, dryRun: dryRun}
 }

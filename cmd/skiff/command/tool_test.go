@@ -99,7 +99,7 @@ func TestFlagErrorsAreForPeople(t *testing.T) {
 }
 
 // An unknown command or flag gets a suggestion.
-func TestTypingErrorsAreAnsweredWithTheRightWord(t *testing.T) {
+func TestTyposGetSuggestions(t *testing.T) {
 	for want, args := range map[string][]string{
 		"did you mean skiff topic?":          {"topics"},
 		"did you mean skiff topic describe?": {"topic", "descrbe", "x"},
@@ -204,7 +204,7 @@ func TestClusterIsFoundInOrder(t *testing.T) {
 		"config":    {[]string{"--config", file}, "", "c:9093 d:9093"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := group("x", "x")
+			cmd := parentCommand("x", "x")
 			f := addFinder(cmd)
 			if err := cmd.PersistentFlags().Parse(c.args); err != nil {
 				t.Fatal(err)

@@ -28,7 +28,7 @@ import (
 
 // topicCommand manages topics. create, list, describe and delete use the Kafka protocol, so they see what clients see.
 func topicCommand() *cobra.Command {
-	cmd := group("topic", "Create, list, describe, alter, delete and undelete topics")
+	cmd := parentCommand("topic", "Create, list, describe, alter, delete and undelete topics")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.topicCreate(), f.asOfFlag(f.topicList()), f.asOfFlag(f.topicDescribe()), f.topicAlter(), f.topicDelete(), f.topicUndelete())
 	return cmd
@@ -39,13 +39,13 @@ const hungAfter = 2 * time.Second
 
 // kafka calls do with a Kafka admin client, within --timeout.
 func (f *finder) kafka(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
-	ctx, cancel := f.within(cmd)
+	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
 	return f.kafkaWith(ctx, do)
 }
 
 func (f *finder) kafkaWith(ctx context.Context, do func(context.Context, *kadm.Client) error) error {
-	return f.connected(ctx, func(cl *kgo.Client) error { return do(ctx, f.admin(cl)) })
+	return f.withKafkaClient(ctx, func(cl *kgo.Client) error { return do(ctx, f.admin(cl)) })
 }
 
 // admin returns an admin client. Its requests time out after half of --timeout, which leaves time for a retry.
@@ -56,7 +56,7 @@ func (f *finder) admin(cl *kgo.Client) *kadm.Client {
 }
 
 // withKafkaClient calls do with a Kafka client, and converts its error to an exit error.
-func (f *finder) connected(ctx context.Context, do func(*kgo.Client) error) error {
+func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error) error {
 	servers, err := f.brokers(ctx)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (f *finder) topicCreate() *cobra.Command {
 	var settings []string
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "create NAME...", Short: "Create topics", Args: some,
+		Use: "create NAME...", Short: "Create topics", Args: atLeastOneArg,
 		Example: "  skiff topic create orders --partitions 6 --replication-factor 3 --config min.insync.replicas=2",
 		RunE: func(cmd *cobra.Command, names []string) error {
 			configs, err := parseSettings(settings)
@@ -107,17 +107,17 @@ func (f *finder) topicCreate() *cobra.Command {
 					"--partitions %d: one request can create at most %d", partitions, limit)
 			}
 			if dryRun {
-				return f.rehearseCreate(cmd, names, partitions, replicas, configs)
+				return f.dryRunCreate(cmd, names, partitions, replicas, configs)
 			}
 			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				answers, err := admin.CreateTopics(ctx, partitions, replicas, configs, names...)
+				results, err := admin.CreateTopics(ctx, partitions, replicas, configs, names...)
 				if err != nil {
 					return err
 				}
 				var created []createdTopic
 				var failed failures
 				table := output.Rows{Head: []string{"name", "id", "partitions", "replication factor"}}
-				for _, a := range answers.Sorted() {
+				for _, a := range results.Sorted() {
 					if a.Err != nil {
 						failed.add(a.Topic, a.Err, a.ErrMessage)
 						continue
@@ -125,7 +125,7 @@ func (f *finder) topicCreate() *cobra.Command {
 					created = append(created, createdTopic{Name: a.Topic, ID: topicID(a.ID), Partitions: a.NumPartitions, Replicas: a.ReplicationFactor})
 					table.Add(a.Topic, topicID(a.ID), a.NumPartitions, a.ReplicationFactor)
 				}
-				return failed.after(cmd.OutOrStdout(), f.format, created, table)
+				return failed.report(cmd.OutOrStdout(), f.format, created, table)
 			})
 		},
 	}
@@ -165,7 +165,7 @@ func (f *failures) add(item string, err error, message string) {
 }
 
 // report prints the successful items, and returns an error that lists the failed ones.
-func (f failures) after(w io.Writer, format output.Format, value any, table output.Rows) error {
+func (f failures) report(w io.Writer, format output.Format, value any, table output.Rows) error {
 	if len(table.Lines) > 0 || len(f.texts) == 0 {
 		if err := output.Print(w, format, value, table); err != nil {
 			return err
@@ -197,7 +197,7 @@ type topicSummary struct {
 
 func (f *finder) topicList() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List topics", Args: none,
+		Use: "list", Short: "List topics", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.asOf != "" {
 				return f.listAsOf(cmd)
@@ -258,7 +258,7 @@ type describedPartition struct {
 
 func (f *finder) topicDescribe() *cobra.Command {
 	return &cobra.Command{
-		Use: "describe NAME...", Short: "Describe topics and their partitions", Args: some,
+		Use: "describe NAME...", Short: "Describe topics and their partitions", Args: atLeastOneArg,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if f.asOf != "" {
 				return f.describeAsOf(cmd, names)
@@ -284,7 +284,7 @@ func (f *finder) topicDescribe() *cobra.Command {
 					list = append(list, d)
 					d.addTo(&table)
 				}
-				return failed.after(cmd.OutOrStdout(), f.format, list, table)
+				return failed.report(cmd.OutOrStdout(), f.format, list, table)
 			})
 		},
 	}
@@ -301,12 +301,12 @@ func topicConfigs(ctx context.Context, admin *kadm.Client, topics kadm.TopicDeta
 	if names == nil {
 		return nil, nil
 	}
-	answers, err := admin.DescribeTopicConfigs(ctx, names...)
+	results, err := admin.DescribeTopicConfigs(ctx, names...)
 	if err != nil {
 		return nil, err
 	}
 	configs := make(map[string]map[string]string)
-	for _, a := range answers {
+	for _, a := range results {
 		if a.Err != nil {
 			return nil, fmt.Errorf("%s: %w", a.Name, a.Err)
 		}
@@ -360,10 +360,10 @@ func ids(list []int32) string {
 func (f *finder) topicDelete() *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "delete NAME...", Short: "Delete topics and all their records", Args: some,
+		Use: "delete NAME...", Short: "Delete topics and all their records", Args: atLeastOneArg,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if dryRun {
-				return f.rehearseDelete(cmd, names)
+				return f.dryRunDelete(cmd, names)
 			}
 			if !yes {
 				if err := confirm(cmd, fmt.Sprintf("delete %s with all records?", strings.Join(names, ", "))); err != nil {
@@ -371,14 +371,14 @@ func (f *finder) topicDelete() *cobra.Command {
 				}
 			}
 			return f.kafka(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				answers, err := admin.DeleteTopics(ctx, names...)
+				results, err := admin.DeleteTopics(ctx, names...)
 				if err != nil {
 					return err
 				}
 				deleted := []string{}
 				var failed failures
 				table := output.Rows{Head: []string{"deleted"}}
-				for _, a := range answers.Sorted() {
+				for _, a := range results.Sorted() {
 					if a.Err != nil {
 						failed.add(a.Topic, a.Err, a.ErrMessage)
 						continue
@@ -386,7 +386,7 @@ func (f *finder) topicDelete() *cobra.Command {
 					deleted = append(deleted, a.Topic)
 					table.Add(a.Topic)
 				}
-				return failed.after(cmd.OutOrStdout(), f.format, deleted, table)
+				return failed.report(cmd.OutOrStdout(), f.format, deleted, table)
 			})
 		},
 	}
@@ -400,8 +400,8 @@ func confirm(cmd *cobra.Command, question string) error {
 		return nil
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question)
-	answer, err := bufio.NewReader(io.LimitReader(os.Stdin, 1024)).ReadString('\n')
-	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(answer)), "y") {
+	resp, err := bufio.NewReader(io.LimitReader(os.Stdin, 1024)).ReadString('\n')
+	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(resp)), "y") {
 		return config.Failed("answer y, or use --yes", "not confirmed")
 	}
 	return nil

@@ -21,7 +21,7 @@ func (f *finder) topicAlter() *cobra.Command {
 	var settings, removed []string
 	dryRun := false
 	cmd := &cobra.Command{
-		Use: "alter NAME", Short: "Add partitions to a topic, or change its configs", Args: one,
+		Use: "alter NAME", Short: "Add partitions to a topic, or change its configs", Args: oneArg,
 		Example: "  skiff topic alter orders --partitions 12 --dry-run\n  skiff topic alter orders --config retention.ms=86400000 --delete-config segment.bytes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			changes, err := configChanges("set", settings)
@@ -41,7 +41,7 @@ func (f *finder) topicAlter() *cobra.Command {
 				return err
 			}
 			if partitions != 0 && len(changes) > 0 {
-				if err := f.foresee(cmd, alterConfigs(topic, changes)); err != nil {
+				if err := f.validate(cmd, alterConfigs(topic, changes)); err != nil {
 					return err
 				}
 			}
@@ -63,29 +63,29 @@ func (f *finder) topicAlter() *cobra.Command {
 }
 
 func addPartitions(topic string, count int32) mutation {
-	return mutation{verb: "add partitions", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		answer, err := c.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{
-			Context: operator("CreatePartitions"), ValidateOnly: dryRun, Topics: []*controllerv1.GrowingTopic{{Name: topic, Count: count}},
+	return mutation{verb: "add partitions", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.CreatePartitions(ctx, &controllerv1.CreatePartitionsRequest{
+			Context: requestContext("CreatePartitions"), ValidateOnly: dryRun, Topics: []*controllerv1.GrowingTopic{{Name: topic, Count: count}},
 		})
 		var out outcome
-		for _, t := range answer.GetTopics() {
+		for _, t := range resp.GetTopics() {
 			out.items = append(out.items, item("topic "+t.GetName(), t.GetError()))
 			if back := t.GetReturned(); len(back) > 0 {
 				out.notes = append(out.notes, fmt.Sprintf("partitions %v of topic %s existed before; their records are recovered from the brokers", back, t.GetName()))
 			}
 		}
-		out.rehearsal = answer.GetRehearsal()
+		out.dryRun = resp.GetRehearsal()
 		if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION {
-			err = withFix(refusedBy("add partitions", err), "add the partitions in several smaller steps")
+			err = withFix(quorumError("add partitions", err), "add the partitions in several smaller steps")
 		}
 		return out, err
 	}}
 }
 
 // dryRunCreate sends the dry run directly to the controller, because the Kafka protocol cannot return its details.
-func (f *finder) rehearseCreate(cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
-	return f.mutate(cmd, true, mutation{verb: "create topics", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		req := &controllerv1.CreateTopicsRequest{Context: operator("CreateTopics"), ValidateOnly: dryRun}
+func (f *finder) dryRunCreate(cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
+	return f.mutate(cmd, true, mutation{verb: "create topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req := &controllerv1.CreateTopicsRequest{Context: requestContext("CreateTopics"), ValidateOnly: dryRun}
 		for _, name := range names {
 			topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: partitions, ReplicationFactor: int32(replicas)}
 			for _, key := range slices.Sorted(maps.Keys(configs)) {
@@ -93,29 +93,29 @@ func (f *finder) rehearseCreate(cmd *cobra.Command, names []string, partitions i
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		answer, err := c.CreateTopics(ctx, req)
+		resp, err := c.CreateTopics(ctx, req)
 		var out outcome
-		for _, t := range answer.GetTopics() {
+		for _, t := range resp.GetTopics() {
 			out.items = append(out.items, item("topic "+t.GetName(), t.GetError()))
 		}
-		out.rehearsal = answer.GetRehearsal()
+		out.dryRun = resp.GetRehearsal()
 		return out, err
 	}})
 }
 
 // dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
-func (f *finder) rehearseDelete(cmd *cobra.Command, names []string) error {
-	return f.mutate(cmd, true, mutation{verb: "delete topics", ask: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		req := &controllerv1.DeleteTopicsRequest{Context: operator("DeleteTopics"), ValidateOnly: dryRun}
+func (f *finder) dryRunDelete(cmd *cobra.Command, names []string) error {
+	return f.mutate(cmd, true, mutation{verb: "delete topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req := &controllerv1.DeleteTopicsRequest{Context: requestContext("DeleteTopics"), ValidateOnly: dryRun}
 		for _, name := range names {
 			req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})
 		}
-		answer, err := c.DeleteTopics(ctx, req)
+		resp, err := c.DeleteTopics(ctx, req)
 		var out outcome
-		for _, t := range answer.GetTopics() {
+		for _, t := range resp.GetTopics() {
 			out.items = append(out.items, item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
 		}
-		out.rehearsal = answer.GetRehearsal()
+		out.dryRun = resp.GetRehearsal()
 		return out, err
 	}})
 }

@@ -66,7 +66,7 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 		list = append(list, d)
 		d.addTo(&table)
 	}
-	return failed.after(cmd.OutOrStdout(), f.format, list, table)
+	return failed.report(cmd.OutOrStdout(), f.format, list, table)
 }
 
 func describedAsOf(img *fsm.Image, t *fsm.Topic) describedTopic {
@@ -76,14 +76,14 @@ func describedAsOf(img *fsm.Image, t *fsm.Topic) describedTopic {
 	}
 	for n, p := range t.Partitions() {
 		d.Partitions = append(d.Partitions, describedPartition{
-			Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offlineThen(img, p),
+			Partition: n, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: p.Replicas, ISR: p.ISR, Offline: offlineReplicas(img, p),
 		})
 	}
 	return d
 }
 
 // offlineReplicas returns the replicas on fenced or unregistered brokers.
-func offlineThen(img *fsm.Image, p fsm.Partition) []int32 {
+func offlineReplicas(img *fsm.Image, p fsm.Partition) []int32 {
 	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool {
 		b, ok := img.Broker(id)
 		return ok && !b.Fenced

@@ -63,9 +63,9 @@ snapshot was saved. Recover those with "skiff topic alter --partitions".
 Use --id if the name is unknown, or if several deleted topics had the same name.`,
 		Example: "  skiff topic undelete --list --controllers c1:9093\n  skiff topic undelete orders --controllers c1:9093\n" +
 			"  skiff topic undelete --id q83vEjRWeJASNFZ4kBI0Vg --name orders-rescued --controllers c1:9093",
-		Args: u.read,
+		Args: u.parseArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := f.within(cmd)
+			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			c, _, err := f.quorum()
 			if err != nil {
@@ -75,7 +75,7 @@ Use --id if the name is unknown, or if several deleted topics had the same name.
 			if u.list {
 				return u.printList(ctx, cmd, c)
 			}
-			return u.bringBack(ctx, cmd, c)
+			return u.undelete(ctx, cmd, c)
 		},
 	}
 	flags := cmd.Flags()
@@ -87,7 +87,7 @@ Use --id if the name is unknown, or if several deleted topics had the same name.
 }
 
 // parseArgs validates the combination of arguments and flags.
-func (u *undeleting) read(cmd *cobra.Command, args []string) error {
+func (u *undeleting) parseArgs(cmd *cobra.Command, args []string) error {
 	wrong := func(format string, args ...any) error {
 		return config.Usage(cmd.CommandPath()+" --help", format, args...)
 	}
@@ -110,13 +110,13 @@ func (u *undeleting) read(cmd *cobra.Command, args []string) error {
 }
 
 func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
-	answer, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: operator("ListStrays")})
+	resp, err := c.ListStrays(ctx, &controllerv1.ListStraysRequest{Context: requestContext("ListStrays")})
 	if err != nil {
-		return refusedBy("list strays", err)
+		return quorumError("list strays", err)
 	}
 	list := []strayTopic{}
 	table := output.Rows{Head: []string{"topic", "id", "partitions", "held", "replicas", "bytes", "since"}}
-	for _, t := range answer.GetTopics() {
+	for _, t := range resp.GetTopics() {
 		s := summariseStray(t)
 		list = append(list, s)
 		table.Add(s.Name, s.ID, s.Partitions, s.Held, s.Replicas, s.Bytes, s.Since)
@@ -125,7 +125,7 @@ func (u *undeleting) printList(ctx context.Context, cmd *cobra.Command, c *clien
 				s.Name, s.Known, s.Partitions, s.Name, s.Partitions)
 		}
 	}
-	if missing := answer.GetMissingBrokers(); len(missing) > 0 {
+	if missing := resp.GetMissingBrokers(); len(missing) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: brokers %v have not reported their replicas, so the list may be incomplete\n", missing)
 	}
 	return output.Print(cmd.OutOrStdout(), u.f.format, list, table)
@@ -151,8 +151,8 @@ func rawIDText(raw []byte) string {
 	return id.String()
 }
 
-func (u *undeleting) bringBack(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
-	req := &controllerv1.UndeleteTopicRequest{Context: operator("UndeleteTopic"), Name: u.name, ValidateOnly: u.dryRun}
+func (u *undeleting) undelete(ctx context.Context, cmd *cobra.Command, c *client.Client) error {
+	req := &controllerv1.UndeleteTopicRequest{Context: requestContext("UndeleteTopic"), Name: u.name, ValidateOnly: u.dryRun}
 	if u.id != "" {
 		id, err := fsm.ParseUUID(u.id)
 		if err != nil {
@@ -160,17 +160,17 @@ func (u *undeleting) bringBack(ctx context.Context, cmd *cobra.Command, c *clien
 		}
 		req.TopicId = id.Bytes()
 	}
-	answer, err := c.UndeleteTopic(ctx, req)
+	resp, err := c.UndeleteTopic(ctx, req)
 	if err != nil {
-		return refusedBy("undelete", err)
+		return quorumError("undelete", err)
 	}
-	if refused := answer.GetError(); refused != nil {
+	if refused := resp.GetError(); refused != nil {
 		return config.Failed("skiff topic undelete --list", "undelete: %s", refused.GetMessage())
 	}
 	value := undeleted{
-		ID: rawIDText(answer.GetTopicId()), Name: answer.GetName(), Partitions: answer.GetNumPartitions(), DryRun: u.dryRun,
-		Empty: append([]int32{}, answer.GetEmptyPartitions()...), DroppedConfigs: append([]string{}, answer.GetDroppedConfigs()...),
-		Factor: answer.GetReplicationFactor(), Thin: append([]int32{}, answer.GetThinPartitions()...),
+		ID: rawIDText(resp.GetTopicId()), Name: resp.GetName(), Partitions: resp.GetNumPartitions(), DryRun: u.dryRun,
+		Empty: append([]int32{}, resp.GetEmptyPartitions()...), DroppedConfigs: append([]string{}, resp.GetDroppedConfigs()...),
+		Factor: resp.GetReplicationFactor(), Thin: append([]int32{}, resp.GetThinPartitions()...),
 	}
 	for _, warning := range value.warnings() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
@@ -185,17 +185,17 @@ func (u *undeleting) bringBack(ctx context.Context, cmd *cobra.Command, c *clien
 
 // warnings lists the parts of the topic that cannot be recovered.
 func (u undeleted) warnings() []string {
-	var said []string
+	var text []string
 	if len(u.Empty) > 0 {
-		said = append(said, fmt.Sprintf("no broker has a replica of partitions %v; they start empty", u.Empty))
+		text = append(text, fmt.Sprintf("no broker has a replica of partitions %v; they start empty", u.Empty))
 	}
 	if len(u.Thin) > 0 {
-		said = append(said, fmt.Sprintf("topic %s had %d replicas, but %d of its %d partitions now have fewer, because too few brokers are available; start more brokers, then run "+
+		text = append(text, fmt.Sprintf("topic %s had %d replicas, but %d of its %d partitions now have fewer, because too few brokers are available; start more brokers, then run "+
 			"`skiff reassign plan --topic %s --replication-factor %d -o json > plan.json && skiff reassign apply plan.json`",
 			u.Name, u.Factor, len(u.Thin), u.Partitions, u.Name, u.Factor))
 	}
 	if len(u.DroppedConfigs) > 0 {
-		said = append(said, "these configs are no longer valid and were dropped: "+strings.Join(u.DroppedConfigs, ", "))
+		text = append(text, "these configs are no longer valid and were dropped: "+strings.Join(u.DroppedConfigs, ", "))
 	}
-	return said
+	return text
 }

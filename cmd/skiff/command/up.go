@@ -23,7 +23,7 @@ to shift all ports.`,
 		Example: `  skiff up
   skiff up --brokers 6 --racks a,b,c
   skiff up --controllers 1 --brokers 1 --port 0 --ready-file ready.json`,
-		Args: none,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, abort, stop := untilSignal(cmd.Context())
 			defer stop()
@@ -61,7 +61,7 @@ to shift all ports.`,
 	f.StringVar(&o.ReadyFile, "ready-file", "", "write the cluster's addresses to this JSON `FILE` when all nodes are ready")
 	f.StringArrayVar(&o.Set, "set", nil, "set a config key on all nodes, as `KEY=VALUE` (repeatable)")
 	o.Wait = time.Minute
-	f.Var((*patience)(&o.Wait), "wait", "how long to wait for all nodes to become ready")
+	f.Var((*timeoutFlag)(&o.Wait), "wait", "how long to wait for all nodes to become ready")
 	return cmd
 }
 

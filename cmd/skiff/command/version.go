@@ -10,7 +10,7 @@ import (
 func versionCommand() *cobra.Command {
 	format := output.Table
 	cmd := &cobra.Command{
-		Use: "version", Short: "Print the version and build information", Args: none,
+		Use: "version", Short: "Print the version and build information", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			info := daemon.ReadBuildInfo()
 			table := output.Rows{}
