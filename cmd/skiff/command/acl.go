@@ -1,20 +1,15 @@
 package command
 
 import (
-	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/quorum/client"
-	"github.com/skiffmq/skiff/quorum/controller"
 )
 
 func aclCommand() *cobra.Command {
@@ -152,133 +147,4 @@ func aclText(e *metadatav1.AccessControlEntry) string {
 		return err.Error()
 	}
 	return a.String()
-}
-
-func (f *finder) aclCreate() *cobra.Command {
-	var flags aclFlags
-	dryRun := false
-	cmd := &cobra.Command{
-		Use: "create", Short: "Create ACLs (stored, but not enforced yet)", Args: noArgs,
-		Example: "  skiff acl create --resource topic --name orders --principal User:alice --operation read,describe",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			entries, err := flags.entries()
-			if err != nil {
-				return err
-			}
-			notEnforced(cmd, "access control entries")
-			return f.mutate(cmd, dryRun, mutation{verb: "create access control entries", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: requestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})
-				out := outcome{dryRun: resp.GetRehearsal()}
-				for i, r := range resp.GetResults() {
-					out.items = append(out.items, item(aclText(entries[i]), r.GetError()))
-				}
-				return out, err
-			}})
-		},
-	}
-	flags.add(cmd, " (required)")
-	return dryRunFlag(cmd, &dryRun)
-}
-
-func (f *finder) aclDelete() *cobra.Command {
-	var flags aclFlags
-	dryRun := false
-	cmd := &cobra.Command{
-		Use: "delete", Short: "Delete the ACLs that match the flags", Args: noArgs,
-		Example: "  skiff acl delete --principal User:alice --dry-run",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			filters, err := flags.filters()
-			if err != nil {
-				return err
-			}
-			if flags.empty() {
-				return config.Usage("pass at least one filter, for example --principal User:alice", "no ACL filter was given")
-			}
-			notEnforced(cmd, "access control entries")
-			return f.mutate(cmd, dryRun, mutation{verb: "delete access control entries", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				resp, err := c.DeleteAcls(ctx, &controllerv1.DeleteAclsRequest{Context: requestContext("DeleteAcls"), Filters: filters, ValidateOnly: dryRun})
-				out := outcome{dryRun: resp.GetRehearsal()}
-				for _, r := range resp.GetResults() {
-					if r.GetError() != nil {
-						out.items = append(out.items, item("filter", r.GetError()))
-					}
-					for _, e := range r.GetEntries() {
-						out.items = append(out.items, item(aclText(e), nil))
-					}
-				}
-				return out, err
-			}})
-		},
-	}
-	flags.add(cmd, "")
-	return dryRunFlag(cmd, &dryRun)
-}
-
-func (a *aclFlags) empty() bool {
-	return a.resource+a.name+a.pattern+a.principal+a.host+a.permission == "" && len(a.operations) == 0
-}
-
-// listedACL is one entry in the output of list.
-type listedACL struct {
-	ID    string `json:"id"`
-	Entry string `json:"entry"`
-}
-
-var listACLs = query[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{"list access control entries", (*client.Client).ListAcls, controller.ListAcls}
-
-func (f *finder) aclList() *cobra.Command {
-	var flags aclFlags
-	cmd := &cobra.Command{
-		Use: "list", Short: "List the ACLs that match the flags", Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			filters, err := flags.filters()
-			if err != nil {
-				return err
-			}
-			list := []listedACL{}
-			table := output.Rows{Head: []string{"id", "entry"}}
-			for _, filter := range filters {
-				resp, err := listACLs.run(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter})
-				if err != nil {
-					return err
-				}
-				for _, e := range resp.GetEntries() {
-					id, err := fsm.UUIDFromBytes(e.GetId())
-					if err != nil {
-						return err
-					}
-					list = append(list, listedACL{ID: id.String(), Entry: aclText(e)})
-					table.Add(id.String(), aclText(e))
-				}
-			}
-			return output.Print(cmd.OutOrStdout(), f.format, list, table)
-		},
-	}
-	flags.add(cmd, "")
-	return f.asOfFlag(cmd)
-}
-
-// withQuorum calls do with a quorum client, within --timeout.
-func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
-	c, _, err := f.quorum()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if err := do(ctx, c); err != nil {
-		return quorumError(verb, err)
-	}
-	return nil
-}
-
-// principalsOrUsage checks that each principal has Kafka's format, TYPE:NAME.
-func principalsOrUsage(principals ...string) error {
-	for _, p := range principals {
-		if kind, name, ok := strings.Cut(p, ":"); !ok || kind == "" || name == "" {
-			return config.Usage("use TYPE:NAME, for example User:alice", "invalid principal %q", p)
-		}
-	}
-	return nil
 }

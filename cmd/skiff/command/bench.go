@@ -28,30 +28,6 @@ func benchCommand() *cobra.Command {
 	return cmd
 }
 
-func (f *benchFlags) failover() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "failover", Short: "Kill the active controller and measure the time until a topic can be created", Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.repeat(cmd, "active controller lost to next commit", func(c *bench.Cluster, ctx context.Context, _ int, s syscall.Signal) (time.Duration, error) {
-				return c.Failover(ctx, s)
-			})
-		},
-	}
-	f.addPause(cmd)
-	return cmd
-}
-
-func (f *benchFlags) brokerLoss() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "broker-loss", Short: "Kill a broker and measure the time until its partitions have new leaders", Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return f.repeat(cmd, "broker lost to live leaders everywhere", (*bench.Cluster).BrokerLoss)
-		},
-	}
-	f.addPause(cmd)
-	return cmd
-}
-
 func (f *benchFlags) addPause(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.pause, "pause", false, "pause the process (SIGSTOP) instead of killing it (SIGKILL)")
 }
@@ -82,41 +58,4 @@ func (f *benchFlags) repeat(cmd *cobra.Command, what string, run measurement) er
 		runs = append(runs, took)
 	}
 	return runs.Print(cmd.OutOrStdout(), fmt.Sprintf("%s (%s)", what, how))
-}
-
-func (f *benchFlags) idle() *cobra.Command {
-	var settle, span time.Duration
-	cmd := &cobra.Command{
-		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if f.runs < 1 || span <= 0 {
-				return config.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)
-			}
-			cluster, err := bench.Attach(f.data)
-			if err != nil {
-				return err
-			}
-			for range f.runs {
-				if err := idleOnce(cmd, cluster, settle, span); err != nil {
-					return err
-				}
-			}
-			return nil
-		},
-	}
-	cmd.Flags().DurationVar(&settle, "settle", 30*time.Second, "how long to wait before measuring")
-	cmd.Flags().DurationVar(&span, "span", time.Minute, "how long to measure")
-	return cmd
-}
-
-func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, settle, span time.Duration) error {
-	processes, err := cluster.Processes(cmd.Context())
-	if err != nil {
-		return config.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
-	}
-	figures, err := bench.Idle(cmd.Context(), processes, settle, span)
-	if err != nil {
-		return config.Failed("`skiff node list` shows which processes are running", "%v", err)
-	}
-	return bench.PrintIdle(cmd.OutOrStdout(), figures)
 }

@@ -1,15 +1,13 @@
 package command
 
 import (
-	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/daemon"
-	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
 // configCommand groups the commands for node configuration and for dynamic configs. check and print have one subcommand
@@ -27,76 +25,78 @@ func configCommand() *cobra.Command {
 	return cmd
 }
 
-func checkCommand(role config.Role) *cobra.Command {
-	cmd := &cobra.Command{Use: role.String(), Short: "Validate the configuration and addresses of " + role.String(), Args: noArgs}
-	flags := config.AddFlags(cmd.Flags(), role)
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		in, err := flags.Input()
-		if err != nil {
-			return err
-		}
-		warnings, err := checkConfig(cmd.Context(), role, in)
-		if err != nil {
-			return err
-		}
-		for _, w := range warnings {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)
-		}
-		fmt.Fprintln(cmd.OutOrStdout(), "ok")
-		return nil
-	}
-	return cmd
+// configVerbs returns the subcommands of `skiff config` that act on a running cluster.
+func configVerbs() []*cobra.Command {
+	return []*cobra.Command{configGet(), configChange("set", "KEY=VALUE..."), configChange("unset", "KEY...")}
 }
 
-// checkConfig loads a configuration as the node would, and checks its addresses against DNS and the quorum.
-func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnings []string, err error) {
-	if role == config.RoleQuorum {
-		q, err := config.LoadQuorum(in)
-		if err != nil {
-			return nil, err
-		}
-		return append(q.Warnings, daemon.CheckAddresses(ctx, q.CheckAddresses)...), nil
-	}
-	b, err := config.LoadBroker(in)
-	if err != nil {
-		return nil, err
-	}
-	unreachable, conflicts := daemon.CheckQuorum(ctx, b)
-	return slices.Concat(b.Warnings, daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
+// configTarget is a config resource: a topic, a broker, or the cluster-wide defaults.
+type configTarget struct {
+	kind metadatav1.ConfigResourceType
+	name string
+	// rest holds the arguments after the resource.
+	rest []string
 }
 
-// printedValue is one key in the output of print.
-type printedValue struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Source string `json:"source"`
-	Doc    string `json:"doc"`
+// parseTarget reads "topic NAME ...", "broker ID ..." or "cluster ...".
+func parseTarget(args []string) (configTarget, error) {
+	const usage = "specify topic NAME, broker ID or cluster"
+	if len(args) == 0 {
+		return configTarget{}, config.Usage(usage, "missing resource")
+	}
+	if slices.Contains(args, "") {
+		return configTarget{}, config.Usage("is a shell variable unset?", "an argument is empty")
+	}
+	broker := metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER
+	switch {
+	case args[0] == "cluster":
+		return configTarget{kind: broker, rest: args[1:]}, nil
+	case len(args) < 2:
+		return configTarget{}, config.Usage(usage, "missing name or id after %s", args[0])
+	case args[0] == "topic":
+		return configTarget{kind: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, name: args[1], rest: args[2:]}, nil
+	case args[0] == "broker":
+		if _, err := parseBroker(args[1]); err != nil {
+			return configTarget{}, err
+		}
+		return configTarget{kind: broker, name: args[1], rest: args[2:]}, nil
+	}
+	return configTarget{}, config.Usage(usage, "unknown resource type %q", args[0])
 }
 
-func printCommand(role config.Role) *cobra.Command {
-	format := output.Table
-	cmd := &cobra.Command{Use: role.String(), Short: "Print the configuration of " + role.String(), Args: noArgs}
-	flags := config.AddFlags(cmd.Flags(), role)
-	cmd.Flags().VarP(&format, "output", "o", "output format; json and yaml include a description of each key")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		in, err := flags.Input()
-		if err != nil {
-			return err
-		}
-		values, err := config.Load(role, in)
-		if err != nil {
-			return err
-		}
-		var list []printedValue
-		table := output.Rows{Head: []string{"key", "value", "source"}}
-		for _, v := range values.All() {
-			list = append(list, printedValue{Key: v.Key.Name, Value: v.Shown(), Source: v.Source.String(), Doc: v.Key.Doc})
-			table.Add(v.Key.Name, v.Shown(), v.Source)
-		}
-		for _, w := range values.Warnings() {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)
-		}
-		return output.Print(cmd.OutOrStdout(), format, list, table)
+func (t configTarget) String() string {
+	switch {
+	case t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
+		return "topic " + t.name
+	case t.name == "":
+		return "cluster"
 	}
-	return cmd
+	return "broker " + t.name
+}
+
+// lookup reports whether the key is valid for this type of resource.
+func (t configTarget) lookup(key string) (known bool) {
+	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+		_, known = topicconfig.Lookup(key)
+	} else {
+		_, known = topicconfig.LookupServer(key)
+	}
+	return known
+}
+
+// unknownKey returns the usage error for an invalid key.
+func (t configTarget) unknownKey(key string) error {
+	refused := topicconfig.ValidateServer(key, "")
+	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+		refused = topicconfig.Validate(key, "")
+	}
+	return config.Usage(t.keysFix(), "%s: %v", t, refused)
+}
+
+// keysFix suggests the command that lists the valid keys.
+func (t configTarget) keysFix() string {
+	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+		return "`skiff config get topic NAME` shows the keys and their values"
+	}
+	return "`skiff config get broker ID` shows the keys and their values"
 }

@@ -1,10 +1,16 @@
 package command
 
 import (
+	"context"
+	"fmt"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 func electCommand() *cobra.Command {
@@ -44,4 +50,73 @@ are lost. Until recovery.election.wait.ms has passed, it also requires --now.`,
 	flags.BoolVar(&now, "now", false, "with --awaiting: do not wait for recovery.election.wait.ms to pass")
 	flags.BoolVar(&dryRun, "dry-run", false, "show the result of the elections without changing anything")
 	return cmd
+}
+
+// elect requests preferred or unclean elections.
+func (f *finder) elect(cmd *cobra.Command, kind controllerv1.ElectionType, names []string, dryRun bool) error {
+	var partitions []*controllerv1.TopicPartition
+	for _, name := range names {
+		topic, partition, err := parsePartition(name)
+		if err != nil {
+			return err
+		}
+		partitions = append(partitions, &controllerv1.TopicPartition{Topic: topic, PartitionId: partition})
+	}
+	return f.mutate(cmd, dryRun, mutation{verb: "elect", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		resp, err := c.ElectLeaders(ctx, &controllerv1.ElectLeadersRequest{Context: requestContext("ElectLeaders"), Type: kind, Partitions: partitions, ValidateOnly: dryRun})
+		out := outcome{dryRun: resp.GetRehearsal()}
+		for _, p := range resp.GetPartitions() {
+			out.items = append(out.items, item(partitionText(p.GetTopic(), p.GetPartitionId()), p.GetError()))
+		}
+		return out, err
+	}})
+}
+
+// electAwaitingResult is what elect --awaiting prints.
+type electAwaitingResult struct {
+	DryRun    bool               `json:"dry_run"`
+	Elections []recoveryElection `json:"elections"`
+	Refused   []string           `json:"refused"`
+}
+
+// electAwaiting elects leaders among the replicas that have reported so far.
+func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
+	partitions, err := parsePartitions(names)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
+	if err != nil {
+		return quorumError("elect", err)
+	}
+	if refused := resp.GetError(); refused != nil {
+		return config.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
+	}
+	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
+	table := awaitingStatus{}.table()
+	for _, e := range resp.GetElections() {
+		election := electionOf(e)
+		value.Elections = append(value.Elections, election)
+		election.addTo(&table)
+	}
+	for _, r := range resp.GetRefused() {
+		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
+	}
+	if dryRun {
+		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
+	}
+	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
+		return err
+	}
+	if len(value.Refused) > 0 {
+		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), strings.Join(value.Refused, "; "))
+	}
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -155,14 +153,6 @@ func setRange(req *quorumv1.HistoryRequest, since, until moment, now time.Time) 
 		return config.Usage("swap the two values", "--since %s is after --until %s", since, until)
 	}
 	return nil
-}
-
-func parseBroker(text string) (int32, error) {
-	id, err := strconv.ParseInt(text, 10, 32)
-	if err != nil || id < 0 {
-		return 0, config.Usage("skiff broker list", "%q is not a valid broker id", text)
-	}
-	return int32(id), nil
 }
 
 // collapseMin is the number of partition changes of one topic and event from which the table shows a single row.
@@ -351,43 +341,4 @@ func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.
 		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(controllers, ", "))
 	}
 	return quorumError(what, faults)
-}
-
-// asOfFlag adds --as-of to a command that reads the metadata.
-func (f *finder) asOfFlag(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().Var((*moment)(&f.asOf), "as-of", "show the state at an earlier `MOMENT`: a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes ago)")
-	return cmd
-}
-
-// maxClockSkew is how far --as-of may be in the future. Times copied from `skiff history` come from the controller's
-// clock, which may be ahead of this machine's.
-const maxClockSkew = time.Minute
-
-// imageAsOf returns the metadata at an earlier offset or time.
-func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, error) {
-	now := time.Now()
-	at, err := parseMoment(moment, now)
-	if err != nil {
-		return nil, err
-	}
-	if ms := at.GetTimeMs(); ms > now.Add(maxClockSkew).UnixMilli() {
-		return nil, config.Usage("omit --as-of to see the current state", "--as-of %s is in the future: the current time is %s", moment, timeText(now.UnixMilli()))
-	}
-	var img *fsm.Image
-	err = f.tryNodes(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
-		img, err = c.ImageAsOf(ctx, address, at)
-		return err
-	})
-	return img, withFix(err, "`skiff history` shows the available offsets and times")
-}
-
-// withFix adds a next step to an exit error that has none.
-func withFix(err error, fix string) error {
-	var exit *config.ExitError
-	if !errors.As(err, &exit) || exit.Fix != "" {
-		return err
-	}
-	with := *exit
-	with.Fix = fix
-	return &with
 }

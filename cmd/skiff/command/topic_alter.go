@@ -3,8 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -80,42 +78,4 @@ func addPartitions(topic string, count int32) mutation {
 		}
 		return out, err
 	}}
-}
-
-// dryRunCreate sends the dry run directly to the controller, because the Kafka protocol cannot return its details.
-func (f *finder) dryRunCreate(cmd *cobra.Command, names []string, partitions int32, replicas int16, configs map[string]*string) error {
-	return f.mutate(cmd, true, mutation{verb: "create topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		req := &controllerv1.CreateTopicsRequest{Context: requestContext("CreateTopics"), ValidateOnly: dryRun}
-		for _, name := range names {
-			topic := &controllerv1.CreatableTopic{Name: name, NumPartitions: partitions, ReplicationFactor: int32(replicas)}
-			for _, key := range slices.Sorted(maps.Keys(configs)) {
-				topic.Configs = append(topic.Configs, &controllerv1.TopicConfig{Key: key, Value: configs[key]})
-			}
-			req.Topics = append(req.Topics, topic)
-		}
-		resp, err := c.CreateTopics(ctx, req)
-		var out outcome
-		for _, t := range resp.GetTopics() {
-			out.items = append(out.items, item("topic "+t.GetName(), t.GetError()))
-		}
-		out.dryRun = resp.GetRehearsal()
-		return out, err
-	}})
-}
-
-// dryRunDelete sends the dry run directly to the controller, because Kafka's DeleteTopics has no validate-only mode.
-func (f *finder) dryRunDelete(cmd *cobra.Command, names []string) error {
-	return f.mutate(cmd, true, mutation{verb: "delete topics", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-		req := &controllerv1.DeleteTopicsRequest{Context: requestContext("DeleteTopics"), ValidateOnly: dryRun}
-		for _, name := range names {
-			req.Topics = append(req.Topics, &controllerv1.DeletableTopic{Name: name})
-		}
-		resp, err := c.DeleteTopics(ctx, req)
-		var out outcome
-		for _, t := range resp.GetTopics() {
-			out.items = append(out.items, item(fmt.Sprintf("topic %s", t.GetName()), t.GetError()))
-		}
-		out.dryRun = resp.GetRehearsal()
-		return out, err
-	}})
 }

@@ -3,15 +3,114 @@ package command
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
+
+// nodeStatus is one quorum node in the output of status.
+type nodeStatus struct {
+	ID             int32  `json:"id"`
+	Address        string `json:"address"`
+	State          string `json:"state"`
+	Term           uint64 `json:"term"`
+	LeaderID       int32  `json:"leader_id"`
+	LastLogIndex   uint64 `json:"last_log_index"`
+	CommitIndex    uint64 `json:"commit_index"`
+	AppliedIndex   uint64 `json:"applied_index"`
+	SnapshotIndex  uint64 `json:"snapshot_index"`
+	Lineage        string `json:"lineage"`
+	MetadataOffset int64  `json:"metadata_offset"`
+	Epoch          int64  `json:"controller_epoch"`
+	Digest         string `json:"digest"`
+	Active         bool   `json:"active"`
+	Ready          bool   `json:"ready"`
+	Trouble        string `json:"trouble"`
+	// Unconfirmed is set between a restore and `skiff quorum confirm`.
+	Unconfirmed bool `json:"unconfirmed"`
+	// DiskLow is set if the disk is nearly full.
+	DiskLow bool `json:"disk_low"`
+	// Frozen is set if the node has stopped applying metadata. Trouble has the reason.
+	Frozen bool `json:"-"`
+	// The remaining fields are used only for the diagnosis.
+	Cluster   string        `json:"-"`
+	Directory string        `json:"-"`
+	Voters    []quorumVoter `json:"-"`
+	lineage   fsm.LineageID
+}
+
+// quorumStatus is the whole output of status.
+type quorumStatus struct {
+	ClusterID string       `json:"cluster_id"`
+	ActiveID  int32        `json:"active_id"`
+	Healthy   bool         `json:"healthy"`
+	Nodes     []nodeStatus `json:"nodes"`
+}
+
+func (f *finder) quorumStatus() *cobra.Command {
+	return &cobra.Command{
+		Use: "status", Short: "Show the health of each quorum node", Args: noArgs,
+		Long: "Show the health of each quorum node. If the quorum is unhealthy, print the cause and the next step.\n\nExits with 0 if the quorum is healthy, 10 if it is unhealthy, and 1 if no node responds.",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			c, controllers, err := f.quorum()
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			status := fetchQuorumStatus(ctx, c, controllers)
+			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
+				return err
+			}
+			if status.unconfirmed() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: changes to topics and configs are rejected until you run `skiff quorum confirm`")
+			}
+			return status.exitError()
+		},
+	}
+}
+
+func (s quorumStatus) table() output.Rows {
+	table := output.Rows{Head: []string{"id", "address", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "trouble"}}
+	for _, n := range s.Nodes {
+		table.Add(n.idText(), n.Address, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active, s.shortTrouble(n))
+	}
+	return table
+}
+
+// shorten truncates a digest for a table.
+func shorten(digest string) string { return digest[:min(12, len(digest))] }
+
+// exitError returns nil if the quorum is healthy, and the diagnosis otherwise.
+func (s quorumStatus) exitError() error {
+	d := s.diagnose()
+	switch {
+	case d == diagnosis{}:
+		return nil
+	case !slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
+		return config.Failed(d.fix, "%s", d.cause)
+	}
+	return &config.ExitError{Code: config.ExitUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
+}
+
+// lineageText formats a lineage, and the zero value as "".
+func lineageText(id fsm.LineageID) string {
+	if id == (fsm.LineageID{}) {
+		return ""
+	}
+	return id.String()
+}
 
 // Node states besides Raft's own.
 const (

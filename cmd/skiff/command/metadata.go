@@ -207,3 +207,22 @@ func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 		}
 	}
 }
+
+// image returns the cluster's current metadata, or its metadata at the time of --as-of.
+func (f *finder) image(cmd *cobra.Command) (*fsm.Image, error) {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	return f.imageIn(ctx)
+}
+
+func (f *finder) imageIn(ctx context.Context) (*fsm.Image, error) {
+	if f.asOf != "" {
+		return f.imageAsOf(ctx, f.asOf)
+	}
+	c, controllers, err := f.quorum()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return f.currentImage(ctx, c, controllers)
+}

@@ -2,7 +2,6 @@ package command
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -66,53 +65,4 @@ Partitions that are waiting for brokers continue to wait.`,
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the effect without confirming")
 	return cmd
-}
-
-// electAwaitingResult is what elect --awaiting prints.
-type electAwaitingResult struct {
-	DryRun    bool               `json:"dry_run"`
-	Elections []recoveryElection `json:"elections"`
-	Refused   []string           `json:"refused"`
-}
-
-// electAwaiting elects leaders among the replicas that have reported so far.
-func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun bool) error {
-	partitions, err := parsePartitions(names)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
-	c, _, err := f.quorum()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	resp, err := c.ElectAwaiting(ctx, &controllerv1.ElectAwaitingRequest{Partitions: partitions, Now: now, ValidateOnly: dryRun})
-	if err != nil {
-		return quorumError("elect", err)
-	}
-	if refused := resp.GetError(); refused != nil {
-		return config.Failed("wait, or pass --now", "elect: %s", refused.GetMessage())
-	}
-	value := electAwaitingResult{DryRun: dryRun, Elections: []recoveryElection{}, Refused: []string{}}
-	table := awaitingStatus{}.table()
-	for _, e := range resp.GetElections() {
-		election := electionOf(e)
-		value.Elections = append(value.Elections, election)
-		election.addTo(&table)
-	}
-	for _, r := range resp.GetRefused() {
-		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
-	}
-	if dryRun {
-		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was changed; without --dry-run, records that only the missing replicas have are lost")
-	}
-	if err := output.Print(cmd.OutOrStdout(), f.format, value, table); err != nil {
-		return err
-	}
-	if len(value.Refused) > 0 {
-		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), strings.Join(value.Refused, "; "))
-	}
-	return nil
 }

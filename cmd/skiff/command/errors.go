@@ -3,11 +3,16 @@ package command
 import (
 	"errors"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // kafkaError formats a Kafka error as "CODE: message". Without a message it uses the code's generic description.
@@ -71,4 +76,62 @@ func fixForCode(code controllerv1.ErrorCode) string {
 		return "check `skiff quorum awaiting`, then run `skiff quorum confirm`"
 	}
 	return ""
+}
+
+// quorumError converts an error of the quorum client to an exit error, with a next step if one is known.
+func quorumError(what string, err error) error {
+	var exit *config.ExitError
+	if errors.As(err, &exit) {
+		return err
+	}
+	var refused *client.Error
+	if errors.As(err, &refused) {
+		return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: fixForCode(refused.Code), Err: err}
+	}
+	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
+}
+
+// firstError returns the first non-nil error.
+func firstError(errs ...error) error {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+		return errs[i]
+	}
+	return nil
+}
+
+// withFix adds a next step to an exit error that has none.
+func withFix(err error, fix string) error {
+	var exit *config.ExitError
+	if !errors.As(err, &exit) || exit.Fix != "" {
+		return err
+	}
+	with := *exit
+	with.Fix = fix
+	return &with
+}
+
+// failures collects per-item errors of a command that continues with the other items.
+type failures struct {
+	texts []string
+	fix   string // next step for the first error that has one
+}
+
+func (f *failures) add(item string, err error, message string) {
+	if f.fix == "" {
+		f.fix = fixFor(err)
+	}
+	f.texts = append(f.texts, item+": "+kafkaError(err, message))
+}
+
+// report prints the successful items, and returns an error that lists the failed ones.
+func (f failures) report(w io.Writer, format output.Format, value any, table output.Rows) error {
+	if len(table.Lines) > 0 || len(f.texts) == 0 {
+		if err := output.Print(w, format, value, table); err != nil {
+			return err
+		}
+	}
+	if len(f.texts) == 0 {
+		return nil
+	}
+	return config.Failed(f.fix, "%s", strings.Join(f.texts, "; "))
 }

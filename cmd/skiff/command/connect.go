@@ -2,19 +2,27 @@ package command
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/user"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
@@ -155,15 +163,77 @@ func (f *finder) brokers(ctx context.Context) ([]string, error) {
 	return slices.Clip(servers), nil
 }
 
-// quorumError converts an error of the quorum client to an exit error, with a next step if one is known.
-func quorumError(what string, err error) error {
-	var exit *config.ExitError
-	if errors.As(err, &exit) {
+// withQuorum calls do with a quorum client, within --timeout.
+func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum()
+	if err != nil {
 		return err
 	}
-	var refused *client.Error
-	if errors.As(err, &refused) {
-		return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %s", what, refused.Message), Fix: fixForCode(refused.Code), Err: err}
+	defer c.Close()
+	if err := do(ctx, c); err != nil {
+		return quorumError(verb, err)
 	}
-	return &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("%s: %v", what, err), Err: err}
+	return nil
+}
+
+// requestContext returns a new request id together with the local user's name, which the history records. Retries must
+// reuse the context, so that the controller can recognise them.
+func requestContext(kind string) *controllerv1.RequestContext {
+	id := make([]byte, 16)
+	_, _ = rand.Read(id) // crypto/rand.Read never returns an error
+	who := "operator"
+	if u, err := user.Current(); err == nil {
+		who = u.Username
+	}
+	return &controllerv1.RequestContext{RequestId: id, Cause: &metadatav1.Cause{Principal: "Operator:" + who, RequestKind: kind}}
+}
+
+// hungAfter is added to a request's own timeout. After that, the client tries another broker.
+const hungAfter = 2 * time.Second
+
+// kafka calls do with a Kafka admin client, within --timeout.
+func (f *finder) kafka(cmd *cobra.Command, do func(context.Context, *kadm.Client) error) error {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	return f.kafkaWith(ctx, do)
+}
+
+func (f *finder) kafkaWith(ctx context.Context, do func(context.Context, *kadm.Client) error) error {
+	return f.withKafkaClient(ctx, func(cl *kgo.Client) error { return do(ctx, f.admin(cl)) })
+}
+
+// admin returns an admin client. Its requests time out after half of --timeout, which leaves time for a retry.
+func (f *finder) admin(cl *kgo.Client) *kadm.Client {
+	admin := kadm.NewClient(cl)
+	admin.SetTimeoutMillis(int32(max(f.timeout/2, time.Second).Milliseconds()))
+	return admin
+}
+
+// withKafkaClient calls do with a Kafka client, and converts its error to an exit error.
+func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error) error {
+	servers, err := f.brokers(ctx)
+	if err != nil {
+		return err
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
+		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter))
+	if err != nil {
+		return config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+	}
+	defer cl.Close()
+	err = do(cl)
+	var exit *config.ExitError
+	if err == nil || errors.As(err, &exit) {
+		return err
+	}
+	var refused *kerr.Error
+	if errors.As(err, &refused) {
+		return config.Failed(fixFor(refused), "%s", kafkaError(refused, ""))
+	}
+	return &config.ExitError{
+		Code: config.ExitFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
+		Fix: "check the brokers with `skiff broker list`", Err: err,
+	}
 }

@@ -1,0 +1,47 @@
+package command
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/bench"
+)
+
+func (f *benchFlags) idle() *cobra.Command {
+	var settle, span time.Duration
+	cmd := &cobra.Command{
+		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.runs < 1 || span <= 0 {
+				return config.Usage("-n 1 --span 60s", "-n is %d and --span %v; both must be positive", f.runs, span)
+			}
+			cluster, err := bench.Attach(f.data)
+			if err != nil {
+				return err
+			}
+			for range f.runs {
+				if err := idleOnce(cmd, cluster, settle, span); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	cmd.Flags().DurationVar(&settle, "settle", 30*time.Second, "how long to wait before measuring")
+	cmd.Flags().DurationVar(&span, "span", time.Minute, "how long to measure")
+	return cmd
+}
+
+func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, settle, span time.Duration) error {
+	processes, err := cluster.Processes(cmd.Context())
+	if err != nil {
+		return config.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
+	}
+	figures, err := bench.Idle(cmd.Context(), processes, settle, span)
+	if err != nil {
+		return config.Failed("`skiff node list` shows which processes are running", "%v", err)
+	}
+	return bench.PrintIdle(cmd.OutOrStdout(), figures)
+}

@@ -1,0 +1,154 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+// configValue is one key in the output of get.
+type configValue struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Source string `json:"source"`
+}
+
+func configGet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "get topic NAME|broker ID|cluster [KEY...]", Short: "Show the effective configs of a topic, a broker or the cluster",
+		Args: func(_ *cobra.Command, args []string) error {
+			_, err := parseTarget(args)
+			return err
+		},
+		Example: "  skiff config get topic orders\n  skiff config get broker 1 log.retention.ms\n  skiff config get cluster",
+	}
+	f := addFinder(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target, err := parseTarget(args)
+		if err != nil {
+			return err
+		}
+		if f.asOf != "" {
+			return f.configAsOf(cmd, target)
+		}
+		return f.kafkaReads(cmd, func(ctx context.Context, admin *kadm.Client) error {
+			described, err := target.describe(ctx, admin)
+			if err != nil {
+				return err
+			}
+			if described.Err != nil {
+				return config.Failed(fixFor(described.Err), "%s: %s", target, kafkaError(described.Err, described.ErrMessage))
+			}
+			var values []configValue
+			for _, c := range described.Configs {
+				values = append(values, configValue{Key: c.Key, Value: c.MaybeValue(), Source: c.Source.String()})
+			}
+			return f.printConfigs(cmd, target, values)
+		})
+	}
+	return f.asOfFlag(cmd)
+}
+
+// printConfigs prints the requested keys, or all keys if none were requested.
+func (f *finder) printConfigs(cmd *cobra.Command, target configTarget, values []configValue) error {
+	for _, key := range target.rest {
+		if !target.lookup(key) && !slices.ContainsFunc(values, func(v configValue) bool { return v.Key == key }) {
+			return target.unknownKey(key)
+		}
+	}
+	wanted := []configValue{}
+	table := output.Rows{Head: []string{"key", "value", "source"}}
+	for _, v := range values {
+		if len(target.rest) > 0 && !slices.Contains(target.rest, v.Key) {
+			continue
+		}
+		wanted = append(wanted, v)
+		table.Add(v.Key, v.Value, v.Source)
+	}
+	return output.Print(cmd.OutOrStdout(), f.format, wanted, table)
+}
+
+// configAsOf prints the dynamic configs at the time of --as-of. The history does not record the brokers' files.
+func (f *finder) configAsOf(cmd *cobra.Command, target configTarget) error {
+	img, err := f.image(cmd)
+	if err != nil {
+		return err
+	}
+	own, source := fsm.ConfigResource{Type: target.kind, Name: target.name}, kmsg.ConfigSourceDynamicBrokerConfig
+	switch {
+	case target.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
+		if _, ok := img.TopicByName(target.name); !ok {
+			return missingAsOf(img, target.name)
+		}
+		source = kmsg.ConfigSourceDynamicTopicConfig
+	case target.name == "":
+		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	var values []configValue
+	for _, c := range img.Configs(own) {
+		values = append(values, configValue{Key: c.Key, Value: c.Value, Source: source.String()})
+	}
+	if source == kmsg.ConfigSourceDynamicBrokerConfig {
+		values = append(values, inherited(img, own)...)
+	}
+	fmt.Fprintln(cmd.ErrOrStderr(), "showing dynamic configs only; defaults and values from broker files are not in the history")
+	return f.printConfigs(cmd, target, values)
+}
+
+// inherited returns the cluster-wide configs that the broker does not override.
+func inherited(img *fsm.Image, broker fsm.ConfigResource) []configValue {
+	var values []configValue
+	for _, c := range img.Configs(fsm.BrokerResource("")) {
+		if _, own := img.ConfigValue(broker, c.Key); !own {
+			values = append(values, configValue{Key: c.Key, Value: c.Value, Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig.String()})
+		}
+	}
+	return values
+}
+
+// describe sends DescribeConfigs for the resource.
+func (t configTarget) describe(ctx context.Context, admin *kadm.Client) (kadm.ResourceConfig, error) {
+	var results kadm.ResourceConfigs
+	var err error
+	switch {
+	case t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
+		results, err = admin.DescribeTopicConfigs(ctx, t.name)
+	case t.name == "":
+		results, err = admin.DescribeBrokerConfigs(ctx)
+	default:
+		results, err = describeBrokerConfigs(ctx, admin, t.name)
+	}
+	if err != nil {
+		return kadm.ResourceConfig{}, err
+	}
+	if len(results) != 1 {
+		return kadm.ResourceConfig{}, fmt.Errorf("got %d results for %s, want 1", len(results), t)
+	}
+	return results[0], nil
+}
+
+// describeBrokerConfigs queries the broker itself, because the result includes values from its local file.
+func describeBrokerConfigs(ctx context.Context, admin *kadm.Client, name string) (kadm.ResourceConfigs, error) {
+	id, err := parseBroker(name)
+	if err != nil {
+		return nil, err
+	}
+	served, err := admin.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(served.Brokers.NodeIDs(), id) {
+		return nil, config.Failed("check `skiff broker list`; `skiff config get cluster` shows the cluster-wide values",
+			"broker %d is not up, so its configuration cannot be read", id)
+	}
+	return admin.DescribeBrokerConfigs(ctx, id)
+}

@@ -1,0 +1,128 @@
+package command
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// checkUnset rejects unknown keys, because the controller would report a typo as a success. An unknown key that is
+// currently set, for example by an older version, is accepted.
+func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []string) error {
+	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
+	if len(unknown) == 0 {
+		return nil
+	}
+	img, err := f.image(cmd)
+	if err != nil {
+		return err
+	}
+	for _, key := range unknown {
+		if _, set := img.ConfigValue(fsm.ConfigResource{Type: target.kind, Name: target.name}, key); !set {
+			return target.unknownKey(key)
+		}
+	}
+	return nil
+}
+
+// configChange returns the set or the unset command.
+func configChange(verb, what string) *cobra.Command {
+	dryRun := false
+	cmd := &cobra.Command{
+		Use:   verb + " topic NAME|broker ID|cluster " + what,
+		Short: map[string]string{"set": "Set configs of a topic, a broker or the cluster", "unset": "Reset configs of a topic, a broker or the cluster to their defaults"}[verb],
+		Args: func(cmd *cobra.Command, args []string) error {
+			target, err := parseTarget(args)
+			if err == nil && len(target.rest) == 0 {
+				err = config.Usage(cmd.CommandPath()+" --help", "no keys to %s", verb)
+			}
+			if err == nil {
+				_, err = configChanges(verb, target.rest)
+			}
+			return err
+		},
+		Example: map[string]string{
+			"set":   "  skiff config set topic orders retention.ms=86400000\n  skiff config set cluster log.retention.ms=86400000 --dry-run",
+			"unset": "  skiff config unset topic orders retention.ms",
+		}[verb],
+	}
+	f := addFinder(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		target, err := parseTarget(args)
+		if err != nil {
+			return err
+		}
+		changes, err := configChanges(verb, target.rest)
+		if err != nil {
+			return err
+		}
+		if verb == "unset" {
+			if err := f.checkUnset(cmd, target, target.rest); err != nil {
+				return err
+			}
+		}
+		return f.mutate(cmd, dryRun, alterConfigs(target, changes))
+	}
+	return dryRunFlag(cmd, &dryRun)
+}
+
+func configChanges(verb string, words []string) ([]*controllerv1.ConfigChange, error) {
+	var changes []*controllerv1.ConfigChange
+	for _, word := range words {
+		if verb == "unset" {
+			changes = append(changes, &controllerv1.ConfigChange{Key: word, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE})
+			continue
+		}
+		key, value, found := strings.Cut(word, "=")
+		if !found || key == "" {
+			return nil, config.Usage("write key=value", "%q is not key=value", word)
+		}
+		changes = append(changes, &controllerv1.ConfigChange{Key: key, Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String(value)})
+	}
+	return changes, nil
+}
+
+// alterConfigs changes the configs of one resource. It does a dry run first, to warn about irreversible effects.
+func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mutation {
+	return mutation{verb: "change configs", send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		req := &controllerv1.AlterConfigsRequest{
+			Context: requestContext("AlterConfigs"), ValidateOnly: true,
+			Resources: []*controllerv1.AlterConfigsResource{{Type: int32(target.kind), Name: target.name, Changes: changes}},
+		}
+		resp, err := c.AlterConfigs(ctx, req)
+		var out outcome
+		if !dryRun && err == nil {
+			for _, text := range resp.GetRehearsal().GetIrreversible() {
+				out.notes = append(out.notes, "warning: "+text)
+			}
+			req.ValidateOnly = false
+			resp, err = c.AlterConfigs(ctx, req)
+		}
+		for _, r := range resp.GetResources() {
+			out.items = append(out.items, target.item(r.GetError()))
+		}
+		out.dryRun = resp.GetRehearsal()
+		return out, err
+	}}
+}
+
+// item converts the controller's result for the resource, and adds a next step to errors.
+func (t configTarget) item(err *controllerv1.Error) itemOutcome {
+	changed := item(t.String(), err)
+	switch {
+	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG:
+		changed.fix = t.keysFix()
+	case err.GetCode() == controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST && t.kind != metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC && t.name != "":
+		changed.fix = "`skiff broker list` shows the broker ids; `skiff config set cluster KEY=VALUE` applies to all brokers"
+	}
+	return changed
+}

@@ -1,0 +1,129 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// mutation is a request that changes the metadata and supports --dry-run.
+type mutation struct {
+	// verb names the operation in errors, for example "add partitions".
+	verb string
+	send func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
+}
+
+// outcome is the result of a mutation or of its dry run.
+type outcome struct {
+	items  []itemOutcome
+	dryRun *controllerv1.Rehearsal
+	// notes are printed to standard error.
+	notes []string
+}
+
+// itemOutcome is the result for one item of a request, such as one topic.
+type itemOutcome struct {
+	Item  string `json:"item"`
+	Done  bool   `json:"done"`
+	Error string `json:"error,omitempty"`
+	fix   string // next step after the error, if known
+}
+
+func item(name string, err *controllerv1.Error) itemOutcome {
+	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: fixForCode(err.GetCode())}
+}
+
+// mutate sends a mutation, or its dry run, and prints the result.
+func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	out, err := what.send(ctx, c, dryRun)
+	if err != nil {
+		return quorumError(what.verb, err)
+	}
+	for _, note := range out.notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), note)
+	}
+	if dryRun {
+		err = f.printDryRun(cmd, out)
+	} else {
+		table := output.Rows{Head: []string{"item", "done"}}
+		for _, i := range out.items {
+			table.Add(i.Item, i.Done)
+		}
+		err = output.Print(cmd.OutOrStdout(), f.format, out.items, table)
+		if len(out.items) == 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: there is nothing to do\n", what.verb)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return out.failed(what.verb)
+}
+
+// validate does a dry run, and returns an error if the controller would reject the mutation.
+func (f *finder) validate(cmd *cobra.Command, what mutation) error {
+	out, err := f.dryRun(cmd, what)
+	if err != nil {
+		return err
+	}
+	return out.failed(what.verb + " (nothing was changed)")
+}
+
+// warnIrreversible prints the irreversible effects of a mutation before it is sent. It ignores a failed dry run,
+// because the real request will report the error.
+func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
+	out, err := f.dryRun(cmd, what)
+	if err != nil {
+		return
+	}
+	for _, line := range out.dryRun.GetIrreversible() {
+		fmt.Fprintln(cmd.ErrOrStderr(), "this cannot be undone:", line)
+	}
+}
+
+// dryRun returns the result that a mutation would have.
+func (f *finder) dryRun(cmd *cobra.Command, what mutation) (outcome, error) {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	c, _, err := f.quorum()
+	if err != nil {
+		return outcome{}, err
+	}
+	defer c.Close()
+	out, err := what.send(ctx, c, true)
+	if err != nil {
+		return outcome{}, quorumError(what.verb, err)
+	}
+	return out, nil
+}
+
+// failed returns an error that lists the rejected items, or nil.
+func (out outcome) failed(verb string) error {
+	var refused []string
+	fix := ""
+	for _, i := range out.items {
+		if !i.Done {
+			refused = append(refused, i.Item+": "+i.Error)
+			fix = cmp.Or(fix, i.fix)
+		}
+	}
+	if len(refused) == 0 {
+		return nil
+	}
+	return config.Failed(fix, "%s: %s", verb, strings.Join(refused, "; "))
+}

@@ -1,0 +1,108 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+)
+
+// initResult is what init prints.
+type initResult struct {
+	ClusterID string `json:"cluster_id"`
+	PlanID    string `json:"plan_id"`
+	Lineage   string `json:"lineage"`
+	Changed   bool   `json:"changed"`
+}
+
+func (f *finder) quorumInit() *cobra.Command {
+	var voters, clusterID string
+	cmd := &cobra.Command{
+		Use:   "init --voters ID@HOST:PORT,...",
+		Short: "Create a new cluster from running, empty quorum nodes",
+		Long: `Create a new cluster from quorum nodes that are running with empty data directories. Run it once,
+from any machine that can reach all of them.
+
+The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
+quorum.`,
+		Example: "  skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093",
+		Args:    noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			list, err := parseVoters(voters)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			result, err := initQuorum(ctx, list, clusterID, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
+			if err != nil {
+				return err
+			}
+			for _, w := range result.Warnings {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)
+			}
+			if result.AlreadyInitialised {
+				fmt.Fprintln(cmd.ErrOrStderr(), "already initialised, nothing changed")
+			}
+			value := initResult{ClusterID: result.ClusterID, PlanID: result.PlanID.String(), Lineage: result.Lineage.String(), Changed: !result.AlreadyInitialised}
+			table := output.Rows{Head: []string{"cluster id", "changed"}}
+			table.Add(value.ClusterID, value.Changed)
+			return output.Print(cmd.OutOrStdout(), f.format, value, table)
+		},
+	}
+	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
+	cmd.Flags().StringVar(&clusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
+	return cmd
+}
+
+// parseVoters parses a comma-separated list of ID@HOST:PORT.
+func parseVoters(text string) ([]bootstrap.Voter, error) {
+	var voters []bootstrap.Voter
+	for item := range strings.SplitSeq(text, ",") {
+		id, address, found := strings.Cut(strings.TrimSpace(item), "@")
+		n, err := strconv.ParseInt(id, 10, 32)
+		if err == nil && found {
+			_, _, err = net.SplitHostPort(address)
+		}
+		if !found || err != nil || n < 0 {
+			return nil, config.Usage("write --voters 101@host1:9093,102@host2:9093,103@host3:9093", "voter %q is not ID@HOST:PORT", item)
+		}
+		voters = append(voters, bootstrap.Voter{NodeID: int32(n), Address: address})
+	}
+	return voters, nil
+}
+
+// initQuorum initialises a quorum and converts errors to exit errors.
+func initQuorum(ctx context.Context, voters []bootstrap.Voter, clusterID string, progress func(string)) (bootstrap.Result, error) {
+	result, err := bootstrap.Init(ctx, voters, bootstrap.Options{ClusterID: clusterID, Progress: progress})
+	if err == nil {
+		return result, nil
+	}
+	var refused *bootstrap.RefusedError
+	switch {
+	case errors.As(err, &refused):
+		return result, &config.ExitError{Code: config.ExitRefused, Cause: refused.Cause, Fix: refused.Fix, Err: err}
+	case errors.Is(err, bootstrap.ErrVoters):
+		return result, &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
+	}
+	return result, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
+}
+
+// initialise initialises the quorum of a local cluster.
+func initialise(ctx context.Context, nodes []localcluster.Spec) error {
+	voters := make([]bootstrap.Voter, 0, len(nodes))
+	for _, s := range nodes {
+		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
+	}
+	_, err := initQuorum(ctx, voters, "", nil)
+	return err
+}

@@ -1,0 +1,72 @@
+package command
+
+import (
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// listedQuota is one quota in the output of list.
+type listedQuota struct {
+	Entity []quotaPart `json:"entity"`
+	Key    string      `json:"key"`
+	Value  float64     `json:"value"`
+}
+
+// quotaPart is one component of a quota entity. Name is nil for the default entity.
+type quotaPart struct {
+	Type string  `json:"type"`
+	Name *string `json:"name"`
+}
+
+func (f *finder) quotaList() *cobra.Command {
+	return &cobra.Command{
+		Use: "list [" + quotaClients + "]", Short: "List client quotas",
+		Example: "  skiff quota list\n  skiff quota list user alice\n  skiff quota list default-client-id --as-of 1h",
+		Args: func(_ *cobra.Command, args []string) error {
+			target, err := parseQuotaTarget(args)
+			if err == nil && len(target.rest) > 0 {
+				err = config.Usage("write "+quotaClients, "unknown quota entity type %q", target.rest[0])
+			}
+			return err
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			target, err := parseQuotaTarget(args)
+			if err != nil {
+				return err
+			}
+			img, err := f.image(cmd)
+			if err != nil {
+				return err
+			}
+			list := []listedQuota{}
+			table := output.Rows{Head: []string{"clients", "key", "value"}}
+			for q := range img.Quotas() {
+				if !target.covers(q.Entity) {
+					continue
+				}
+				l := listedQuota{Key: q.Key, Value: q.Value}
+				for _, p := range q.Entity.Proto() {
+					l.Entity = append(l.Entity, quotaPart{Type: p.GetType(), Name: p.Name})
+				}
+				list = append(list, l)
+				table.Add(q.Entity, q.Key, strconv.FormatFloat(q.Value, 'f', -1, 64))
+			}
+			return output.Print(cmd.OutOrStdout(), f.format, list, table)
+		},
+	}
+}
+
+// covers reports whether the entity matches every component of the target.
+func (t quotaTarget) covers(e fsm.QuotaEntity) bool {
+	for _, p := range []struct{ wanted, is fsm.QuotaPart }{{t.entity.User, e.User}, {t.entity.ClientID, e.ClientID}, {t.entity.IP, e.IP}} {
+		if p.wanted.Given && p.wanted != p.is {
+			return false
+		}
+	}
+	return true
+}
