@@ -278,6 +278,9 @@ func TestCallerClusterAndLineageAreChecked(t *testing.T) {
 			if codeOf(err) != tc.want {
 				t.Errorf("%s: %v", name, err)
 			}
+			if _, err := controllerv1.NewSecurityServiceClient(conn).CreateAcls(ctx, &controllerv1.CreateAclsRequest{}); codeOf(err) != tc.want {
+				t.Errorf("%s: CreateAcls: %v", name, err)
+			}
 			if got := header.Get(rpc.ClusterIDKey); len(got) != 1 || got[0] != own.ClusterID() {
 				t.Errorf("%s: the answer names cluster %v", name, got)
 			}
