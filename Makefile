@@ -102,7 +102,7 @@ torture: ## the same for SECONDS=900 (SEED=42 OUT=report.md)
 MISTAKES ?= 200
 
 .PHONY: mistakes
-mistakes: ## make random operator mistakes on a real cluster and check each recovery; about 25 minutes (MISTAKES=200 SEED=42)
+mistakes: ## make random operator mistakes on a real cluster and check each recovery; about 10 minutes (MISTAKES=200 SEED=42)
 	go test -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
 
 .PHONY: mutants

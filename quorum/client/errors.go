@@ -19,6 +19,9 @@ type Error struct {
 	Message string
 	// ActiveController is host:port of the active controller according to the rejecting node. It may be empty.
 	ActiveController string
+
+	// foreignNode is set if the response came from a node of another cluster. The other nodes may still be the right ones.
+	foreignNode bool
 }
 
 // Error returns code and message.
@@ -68,7 +71,7 @@ var notDoneCodes = map[controllerv1.ErrorCode]bool{
 	controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED: true,
 }
 
-func (e *Error) notDone() bool { return notDoneCodes[e.Code] }
+func (e *Error) notDone() bool { return notDoneCodes[e.Code] || e.foreignNode }
 
 // mayRepeat reports whether the request can be retried after this error.
 func (e *Error) mayRepeat(repeatable bool) bool {
@@ -105,7 +108,8 @@ func outcomeUnknown(last error) *Error {
 // otherCluster returns the error for a response from another cluster.
 func otherCluster(addr, own, theirs string) *Error {
 	return &Error{
-		Code:    controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
-		Message: fmt.Sprintf("%s belongs to cluster %q, but this client belongs to cluster %q", addr, theirs, own),
+		Code:        controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
+		Message:     fmt.Sprintf("%s belongs to cluster %q, but this client belongs to cluster %q", addr, theirs, own),
+		foreignNode: true,
 	}
 }

@@ -134,10 +134,8 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 	if e.ActiveController != "" {
 		f.client.addAddress(e.ActiveController)
 	}
-	if e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
-		return e
-	}
-	if e.Code != controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND {
+	// Both errors make a broker exit for good. One misconfigured quorum node must not stop all brokers, so every node has to agree.
+	if e.Code != controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND && e.Code != controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
 		return nil
 	}
 	f.refused[addr] = e

@@ -104,13 +104,14 @@ func (c *Client) search(ctx context.Context, s *search) {
 	}
 	began, report := time.Now(), time.NewTimer(reportAfter)
 	defer report.Stop()
-	active, foreign := "", 0
-	for active == "" && foreign < len(wakes) && ctx.Err() == nil {
+	active, foreign := "", map[string]bool{}
+	for active == "" && len(foreign) < len(wakes) && ctx.Err() == nil {
 		select {
 		case f := <-found:
 			active = f.active
+			delete(foreign, f.addr)
 			if f.wrongCluster != nil {
-				foreign++
+				foreign[f.addr] = true
 				s.err = f.wrongCluster
 			}
 		case addr := <-s.hints:
@@ -128,20 +129,22 @@ func (c *Client) search(ctx context.Context, s *search) {
 	if active != "" {
 		c.active = active
 	}
-	if foreign < len(wakes) {
+	if len(foreign) < len(wakes) {
 		s.err = nil
 	}
 	c.searching = nil
 	close(s.done)
 }
 
-// probeResult is the final result of probe: the node is active, or it belongs to another cluster.
+// probeResult is a node's response to probe. active is its address if it is the active controller.
 type probeResult struct {
+	addr         string
 	active       string
 	wrongCluster *Error
 }
 
-// probe polls one node until it has a probeResult or ctx is done.
+// probe polls one node until it is the active controller or ctx is done. That includes a node of another cluster,
+// because the operator may repair it.
 func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, found chan<- probeResult) {
 	deliver := func(f probeResult) {
 		select {
@@ -155,8 +158,7 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 		switch e := refusalIn(err); {
 		case e != nil && e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 			c.setReason(addr, e.Message)
-			deliver(probeResult{wrongCluster: e})
-			return
+			deliver(probeResult{addr: addr, wrongCluster: e})
 		case err != nil && ctx.Err() != nil:
 			return
 		case err != nil:
@@ -165,10 +167,11 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 		case st.GetActive():
 			c.setReason(addr, "")
 			c.addVoters(st)
-			deliver(probeResult{active: addr})
+			deliver(probeResult{addr: addr, active: addr})
 			return
 		default:
 			c.setReason(addr, inactiveReason(st))
+			deliver(probeResult{addr: addr})
 			c.addVoters(st)
 			if active := st.GetActiveController(); active != "" && active != addr {
 				c.addAddress(active)

@@ -100,7 +100,7 @@ func (r *mistakeRun) try(number int, m mistake, random *rand.Rand, longest time.
 
 	correct := m.make(s)
 	over := time.After(lasts)
-	if !m.losesMajority {
+	if !m.blocksWrites {
 		if err := r.awaitWrite(); err != nil {
 			return fmt.Errorf("during the mistake: %w", err)
 		}

@@ -19,8 +19,8 @@ type mistake struct {
 	make func(scene) (correct func())
 	// votersOnly is set if the mistake cannot be made on a broker.
 	votersOnly bool
-	// losesMajority is set if the quorum may be unavailable until the mistake is corrected.
-	losesMajority bool
+	// blocksWrites is set if metadata writes may fail until the mistake is corrected.
+	blocksWrites bool
 }
 
 // scene is where a mistake happens: on node, with other as a second node of the same role.
@@ -41,14 +41,15 @@ func (c *operatedCluster) catalog() []mistake {
 		{name: "broker as quorum address", make: func(s scene) func() { return s.runWith("--controllers", s.brokers[0].address) }},
 		{name: "file of another node", make: func(s scene) func() { return s.runWith("--config", s.other.config) }},
 		{name: "second process with the same id", make: scene.startTwin},
-		{name: "swapped ports", make: scene.swapPorts, losesMajority: true},
-		{name: "swapped disks", make: scene.swapDisks, losesMajority: true},
-		{name: "random order of start", make: scene.startInRandomOrder, losesMajority: true},
+		{name: "swapped ports", make: scene.swapPorts, blocksWrites: true},
+		{name: "swapped disks", make: scene.swapDisks, blocksWrites: true},
+		{name: "random order of start", make: scene.startInRandomOrder, blocksWrites: true},
 		{name: "directory gone", make: scene.removeDirectory},
 		{name: "suspended machine", make: scene.suspend},
 		{name: "transfer to a dead node", make: scene.transferToDead, votersOnly: true},
 		{name: "transfer to a suspended node", make: scene.transferToSuspended, votersOnly: true},
 		{name: "second init", make: scene.initAgain, votersOnly: true},
+		{name: "init of a node with an empty disk", make: scene.initEmptied, votersOnly: true, blocksWrites: true},
 	}
 	if c.disks != nil {
 		list = append(list, mistake{name: "disk full", make: scene.fillDisk})
@@ -172,6 +173,21 @@ func (s scene) transfer(ctx context.Context) error {
 func (s scene) initAgain() func() {
 	s.mustReject(s.init(s.t.Context(), s.node))
 	return func() {}
+}
+
+// initEmptied turns a voter into a cluster of its own, at an address that the brokers use. A restart of the other
+// voters then makes the brokers try that address.
+func (s scene) initEmptied() func() {
+	s.node.stop(syscall.SIGTERM)
+	correct := s.removeDirectory()
+	s.node.restart()
+	s.must(s.init(s.t.Context(), s.node))
+	for _, voter := range s.voters {
+		if voter != s.node {
+			voter.restart()
+		}
+	}
+	return correct
 }
 
 func (s scene) mustReject(err error) {
