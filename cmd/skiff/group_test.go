@@ -70,7 +70,7 @@ func groups(k tool) {
 		k.t.Errorf("explain does not know the group: %v\n%s", err, out)
 	}
 	k.fails("2", "fix: skiff explain broker 1", "explain", "broker/1")
-	const compacted = "warning: topic read is compacted from then on: records without a key are removed"
+	const compacted = "warning: topic read becomes compacted: only the newest record of each key is kept"
 	k.warns(compacted, "config", "set", "topic", "read", "cleanup.policy=compact")
 	var gone []string
 	k.runJSON(&gone, "group", "delete", "readers")

@@ -91,7 +91,7 @@ func features(k tool) {
 	k.t.Helper()
 	var lowered []any // new clusters start with the feature enabled
 	k.runJSON(&lowered, "feature", "downgrade", "eligible.leader.replicas.version=0")
-	k.warns("this cannot be undone: eligible.leader.replicas.version can be lowered again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
+	k.warns("this cannot be undone: eligible.leader.replicas.version can be downgraded again only while", "feature", "upgrade", "eligible.leader.replicas.version=1")
 }
 
 func topics(k tool) {
@@ -192,7 +192,7 @@ func quotas(k tool) {
 	if len(all) != 2 || len(hers) != 1 || len(hers[0].Entity) != 2 || hers[0].Key != "controller_mutation_rate" || hers[0].Value != 2.5 {
 		k.t.Errorf("all %+v, hers %+v", all, hers)
 	}
-	k.fails("1", "is no quota of user alice", "quota", "set", "user", "alice", "speed=1")
+	k.fails("1", "for user alice; expected one of", "quota", "set", "user", "alice", "speed=1")
 	change("unset", "default-user", "producer_byte_rate")
 	change("unset", "client-id", "batch", "user", "alice", "controller_mutation_rate")
 	if k.runJSON(&none, "quota", "list"); len(none) != 0 {

@@ -64,19 +64,19 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 	a, err := fsm.ACLFromProto(entry)
 	switch {
 	case err != nil || !a.ID.IsZero():
-		return a, itemError(invalidACL, "an entry gets its id from the controller")
+		return a, itemError(invalidACL, "a new ACL must not have an id; the controller assigns it")
 	case a.ResourceType < aclConcreteFirst || a.ResourceType > aclResourceMax:
-		return a, itemError(invalidACL, "resource type %d is none of a resource", a.ResourceType)
+		return a, itemError(invalidACL, "invalid ACL resource type %d", a.ResourceType)
 	case a.PatternType != aclLiteral && a.PatternType != aclPrefixed:
 		return a, itemError(invalidACL, "pattern type %d is neither literal nor prefixed", a.PatternType)
 	case a.Operation < aclAll || a.Operation > aclOperationMax:
-		return a, itemError(invalidACL, "operation %d is none that can be allowed or denied", a.Operation)
+		return a, itemError(invalidACL, "invalid ACL operation %d", a.Operation)
 	case a.Permission != aclDeny && a.Permission != aclAllow:
 		return a, itemError(invalidACL, "permission %d is neither deny nor allow", a.Permission)
 	case a.ResourceName == "" || len(a.ResourceName) > fsm.MaxNameBytes:
-		return a, itemError(invalidACL, "a resource name of %d bytes; it has 1 to %d", len(a.ResourceName), fsm.MaxNameBytes)
+		return a, itemError(invalidACL, "the resource name has %d bytes; expected 1 to %d", len(a.ResourceName), fsm.MaxNameBytes)
 	case a.ResourceType == aclCluster && a.ResourceName != clusterResource:
-		return a, itemError(invalidACL, "the cluster's only name is %s, not %.60q", clusterResource, a.ResourceName)
+		return a, itemError(invalidACL, "the cluster resource must be named %s, not %.60q", clusterResource, a.ResourceName)
 	}
 	if err := checkPrincipalText(a.Principal); err != nil {
 		return a, err
@@ -84,7 +84,7 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 	if a.Host != everyHost {
 		// An IPv6 zone such as %eth0 has a meaning on one machine only, and its length is unbounded.
 		if address, err := netip.ParseAddr(a.Host); err != nil || address.Zone() != "" {
-			return a, itemError(invalidACL, "host %.60q is neither an address nor %s", a.Host, everyHost)
+			return a, itemError(invalidACL, "invalid host %.60q; expected an IP address or %s", a.Host, everyHost)
 		}
 	}
 	return a, nil
@@ -93,7 +93,7 @@ func checkACL(entry *metadatav1.AccessControlEntry) (fsm.ACL, *controllerv1.Erro
 // checkPrincipalText requires Kafka's type:name form, for example User:alice.
 func checkPrincipalText(principal string) *controllerv1.Error {
 	if kind, name, ok := strings.Cut(principal, ":"); !ok || kind == "" || name == "" || len(principal) > fsm.MaxNameBytes {
-		return itemError(invalidACL, "principal %.60q is not type:name, such as User:alice", principal)
+		return itemError(invalidACL, "invalid principal %.60q; expected type:name, for example User:alice", principal)
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) D
 			}
 			if limit := env.Limits.MaxRecordsPerBatch; len(records) >= limit {
 				return refuse[*controllerv1.DeleteAclsResponse](invalidACL,
-					"the filters match more than %d access control entries, which is what one request may remove; nothing was removed, narrow the filters", limit)
+					"the filters match more than %d ACLs, the limit for one request; nothing was removed, use narrower filters", limit)
 			}
 			removed[a.ID] = true
 			records = append(records, &metadatav1.Record{Kind: &metadatav1.Record_RemoveAccessControlEntry{
@@ -156,7 +156,7 @@ func checkFilter(f *controllerv1.AclFilter) *controllerv1.Error {
 		{"operation", f.GetOperation(), aclOperationMax}, {"permission", f.GetPermission(), aclAllow},
 	} {
 		if n.is < aclAny || n.is > n.max {
-			return itemError(invalidACL, "%s %d of the filter is unknown", n.what, n.is)
+			return itemError(invalidACL, "unknown %s %d in the ACL filter", n.what, n.is)
 		}
 	}
 	return nil
@@ -214,7 +214,7 @@ func refuseFull(what string, n, limit int) *Refusal {
 	if n <= limit {
 		return nil
 	}
-	return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "there would be %d %s, and a cluster has at most %d; nothing was changed", n, what, limit)
+	return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "the cluster would have %d %s, but the limit is %d; nothing was changed", n, what, limit)
 }
 
 // newID returns an unused random UUID (version 4). Like Kafka's Uuid.randomUuid, it skips ids that start with a dash,

@@ -19,7 +19,7 @@ func BalanceLeaders(img *fsm.Image, env *Env) Decision[bool] {
 		return Decision[bool]{}
 	}
 	prefer := func(fsm.PartitionID) election { return electPreferred }
-	why := reason("leaders_balanced", "partitions went back to their preferred leaders")
+	why := reason("leaders_balanced", "leadership was moved back to the preferred replicas")
 	return env.electSome(img, env.readyForPreferred(img), why, prefer)
 }
 
@@ -46,7 +46,7 @@ func (e *Env) readyForPreferred(img *fsm.Image) iter.Seq[fsm.PartitionID] {
 // controller may have committed only the first ones.
 func ElectLeaderless(img *fsm.Image, env *Env) Decision[bool] {
 	automatic := func(id fsm.PartitionID) election { return env.automatic(img, id.Topic) }
-	why := reason("leaderless_elected", "partitions without a leader may have one")
+	why := reason("leaderless_elected", "a periodic check found replicas that can lead offline partitions")
 	if d := env.electSome(img, img.Leaderless(), why, automatic); len(d.Batches) > 0 {
 		for range ledByDrained(img) {
 			d.Reply = true
@@ -54,7 +54,7 @@ func ElectLeaderless(img *fsm.Image, env *Env) Decision[bool] {
 		}
 		return d
 	}
-	why = reason("leaders_drained", "leaderships left brokers that are drained")
+	why = reason("leaders_drained", "leadership was moved off drained brokers")
 	return env.electSome(img, ledByDrained(img), why, automatic)
 }
 

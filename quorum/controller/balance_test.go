@@ -42,7 +42,7 @@ func TestBalanceLeadersMovesOnlyToACaughtUpBroker(t *testing.T) {
 			w.liveness.Forget(b.ID)
 			w.liveness.Touch(b.ID, b.Epoch-1, w.img.AppliedOffset(), w.env.Now)
 		}, false},
-		{"never told what it applied", func(w *world, b *fsm.Broker) {
+		{"never reported its offset", func(w *world, b *fsm.Broker) {
 			w.liveness.Forget(b.ID)
 			w.liveness.Touch(b.ID, b.Epoch, unknownOffset, w.env.Now)
 		}, false},
@@ -228,7 +228,7 @@ func (s *rolling) judge(img *fsm.Image, c *metadatav1.PartitionChange) {
 		s.complain("partition %d goes to %d, which is silent", id.Partition, to)
 	}
 	if s.moves[id]++; s.moves[id] > 1 {
-		s.complain("partition %d moves again although nobody stopped", id.Partition)
+		s.complain("partition %d moves again although no broker stopped", id.Partition)
 	}
 }
 
@@ -316,7 +316,7 @@ func TestBalanceCheckerFindsPlantedFaults(t *testing.T) {
 		balance func(*fsm.Image, *Env) Decision[bool]
 		found   string
 	}{
-		"nobody balances": {func(*fsm.Image, *Env) Decision[bool] { return Decision[bool]{} }, "even is"},
+		"no balancing": {func(*fsm.Image, *Env) Decision[bool] { return Decision[bool]{} }, "even is"},
 		"not caught up": {func(img *fsm.Image, env *Env) Decision[bool] {
 			return env.electSome(img, img.Imbalanced(), reason("fault", "fault"), prefer)
 		}, "which"},

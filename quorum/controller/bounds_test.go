@@ -121,7 +121,7 @@ func TestLargeClustersFence(t *testing.T) {
 		t.Fatalf("%d brokers expired in %d batches", len(d.Reply), len(d.Batches))
 	}
 	text := d.Batches[0].GetReason().GetText()
-	if !strings.HasSuffix(text, "broker 8 missed its session by 51.0 s, and 3 more") {
+	if !strings.HasSuffix(text, "broker 8 sent no heartbeat for 60.0 s, and 3 more (session timeout 9s)") {
 		t.Errorf("reason %q", text)
 	}
 	commit(w, d, nil)
@@ -134,9 +134,9 @@ func TestLargeClustersFence(t *testing.T) {
 func TestTopicIDsAreNeverGivenTwice(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
-	w.env.Rand = dice(1)
+	w.env.Rand = seeded(1)
 	w.create("a", []int32{1})
-	w.env.Rand = dice(1) // the same seed produces the id of topic a again
+	w.env.Rand = seeded(1) // the same seed produces the id of topic a again
 	w.create("b", []int32{1})
 	a, _ := w.img.TopicByName("a")
 	b, _ := w.img.TopicByName("b")

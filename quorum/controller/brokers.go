@@ -34,7 +34,7 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 	rec := records[len(records)-1].GetRegisterBroker()
 	if size := proto.Size(rec); size > maxRegistrationBytes {
 		return refuse[*controllerv1.RegisterResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			"the registration of broker %d has %d bytes, at most %d are taken", rec.GetBrokerId(), size, maxRegistrationBytes)
+			"the registration of broker %d has %d bytes, but the limit is %d; use fewer or shorter listeners", rec.GetBrokerId(), size, maxRegistrationBytes)
 	}
 	was, _ := img.Broker(req.GetBrokerId())
 	epoch, now := rec.GetBrokerEpoch(), env.Now
@@ -76,7 +76,7 @@ func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*me
 	if known && was.Epoch != fsm.VoidEpoch && bytes.Equal(was.IncarnationID.Bytes(), req.GetIncarnationId()) {
 		rec.BrokerEpoch, rec.Fenced, rec.InControlledShutdown = was.Epoch, was.Fenced, was.InControlledShutdown
 		records = e.leaveDirectories(img, was, droppedDirectories(was, req))
-		why = reason("broker_amended", "broker %d registered again with the same incarnation", was.ID)
+		why = reason("broker_amended", "broker %d registered again without a restart", was.ID)
 	} else {
 		silent := e.silentWith(img, was)
 		records = slices.Collect(e.leave(img, append(idsOf(silent), req.GetBrokerId()), lostBy(was, known, req)))
@@ -142,7 +142,7 @@ func registrationReason(was *fsm.Broker, known bool, silent []*fsm.Broker, req *
 	why := startReason(was, known, req)
 	for i, b := range silent[:min(len(silent), maxNamedInReason)] {
 		if i == 0 {
-			why.Text += "; fenced with it, because they were not heard: broker "
+			why.Text += "; also fenced for missing heartbeats: broker "
 		} else {
 			why.Text += ", "
 		}
@@ -157,15 +157,15 @@ func registrationReason(was *fsm.Broker, known bool, silent []*fsm.Broker, req *
 func startReason(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *metadatav1.Reason {
 	switch {
 	case known && was.Epoch == fsm.VoidEpoch:
-		return reason("broker_registered", "broker %d registered, which an earlier lineage knew", was.ID)
+		return reason("broker_registered", "broker %d registered after a restore", was.ID)
 	case !known:
-		return reason("broker_registered", "broker %d registered, which was not known", req.GetBrokerId())
+		return reason("broker_registered", "broker %d registered as a new broker", req.GetBrokerId())
 	case req.GetPreviousBrokerEpoch() == was.Epoch:
-		return reason("broker_registered", "broker %d started again after a clean stop", was.ID)
+		return reason("broker_registered", "broker %d restarted after a clean stop", was.ID)
 	case onlyProcessDied(was, req):
-		return reason("broker_registered", "broker %d started again after its process had died; its logs are complete", was.ID)
+		return reason("broker_registered", "broker %d restarted after a process crash; its logs are complete", was.ID)
 	}
-	return reason("broker_registered", "broker %d started again without a clean stop", was.ID)
+	return reason("broker_registered", "broker %d restarted without a clean stop", was.ID)
 }
 
 // UnregisterBroker implements Kafka's UnregisterBroker. The id stays in the replica lists until a reassignment removes

@@ -112,7 +112,7 @@ func (c *configuring) resource(r *controllerv1.AlterConfigsResource) (fsm.Config
 	switch r.GetType() {
 	case resourceTopic:
 		if r.GetName() == "" {
-			return fsm.ConfigResource{}, itemError(invalid, "topics have no default resource; set the cluster's default on brokers")
+			return fsm.ConfigResource{}, itemError(invalid, "the topic name is empty; to set a default for all topics, alter the cluster-wide broker config")
 		}
 		if _, ok := c.img.TopicByName(r.GetName()); !ok {
 			return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "there is no topic %.60q", r.GetName())
@@ -132,13 +132,13 @@ func (c *configuring) brokerResource(name string) (fsm.ConfigResource, *controll
 	}
 	n, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
-		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60q is no broker id", name)
+		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "invalid broker id %.60q; expected a number", name)
 	}
 	id := int32(n)
 	_, broker := c.img.Broker(id)
 	_, controller := c.img.Controller(id)
 	if !broker && !controller {
-		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "no broker %d is registered", id)
+		return fsm.ConfigResource{}, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "broker %d is not registered", id)
 	}
 	return fsm.BrokerResource(strconv.FormatInt(n, 10)), nil
 }
@@ -152,7 +152,7 @@ func changedConfigs(resource fsm.ConfigResource, was map[string]string, r *contr
 	seen := map[string]bool{}
 	for _, change := range r.GetChanges() {
 		if seen[change.GetKey()] {
-			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60s is changed twice", change.GetKey())
+			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60s appears twice in the request", change.GetKey())
 		}
 		seen[change.GetKey()] = true
 		if err := applyChange(resource, now, change); err != nil {
@@ -180,7 +180,7 @@ func applyChange(resource fsm.ConfigResource, now map[string]string, change *con
 		return changeList(resource, now, change)
 	case controllerv1.ConfigOperation_CONFIG_OPERATION_UNSPECIFIED, controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE:
 	}
-	return itemError(invalid, "operation %d on %.60s is unknown", operation-1, key)
+	return itemError(invalid, "unknown config operation %d for %.60s", operation-1, key)
 }
 
 // changeList implements APPEND and SUBTRACT. An unset key starts from its default: appending "compact" to an unset
@@ -188,7 +188,7 @@ func applyChange(resource fsm.ConfigResource, now map[string]string, change *con
 func changeList(resource fsm.ConfigResource, now map[string]string, change *controllerv1.ConfigChange) *controllerv1.Error {
 	key, ok := lookupConfig(resource, change.GetKey())
 	if !ok || key.Type != topicconfig.TypeList {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%.60s is no list, so that nothing can be appended or subtracted", change.GetKey())
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG, "%.60s is not a list: APPEND and SUBTRACT are not supported", change.GetKey())
 	}
 	value, set := now[change.GetKey()]
 	if !set {
@@ -233,10 +233,10 @@ func (e *Env) checkConfig(img *fsm.Image, resource fsm.ConfigResource, key, valu
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER {
 		check = topicconfig.ValidateServer
 		if resource.Name != "" && key == topicconfig.UncleanLeaderElectionEnable {
-			return itemError(invalid, "%s is the controller's affair: set it for the cluster or for a topic", key)
+			return itemError(invalid, "%s cannot be set for a single broker; set it for the cluster or for a topic", key)
 		}
 		if resource.Name != "" && key == topicconfig.MinInSyncReplicas && img.FeatureLevel(fsm.FeatureELR) > 0 {
-			return itemError(invalid, "%s of a single broker has no meaning with %s: set it for the cluster or for a topic", key, fsm.FeatureELR)
+			return itemError(invalid, "%s cannot be set for a single broker while %s is on; set it for the cluster or for a topic", key, fsm.FeatureELR)
 		}
 	}
 	if err := check(key, value); err != nil {
@@ -254,7 +254,7 @@ func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]
 	_, had := was[topicconfig.MinInSyncReplicas]
 	if _, has := now[topicconfig.MinInSyncReplicas]; had && !has {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_CONFIG,
-			"the cluster's %s cannot be taken away while %s is on; set another value", topicconfig.MinInSyncReplicas, fsm.FeatureELR)
+			"the cluster's %s cannot be deleted while %s is on; set another value instead", topicconfig.MinInSyncReplicas, fsm.FeatureELR)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func RegisterController(img *fsm.Image, env *Env, rec *metadatav1.ControllerRegi
 	if was, ok := img.Controller(rec.GetNodeId()); ok && sameController(was, rec) {
 		return Decision[struct{}]{}
 	}
-	why := reason("controller_registered", "quorum node %d told where it is reached", rec.GetNodeId())
+	why := reason("controller_registered", "quorum node %d registered its address", rec.GetNodeId())
 	record := &metadatav1.Record{Kind: &metadatav1.Record_ControllerRegistered{ControllerRegistered: rec}}
 	return Decision[struct{}]{Batches: env.batches(img, why, []*metadatav1.Record{record})}
 }
@@ -29,7 +29,7 @@ func checkController(rec *metadatav1.ControllerRegistered) error {
 	}
 	for _, raw := range [][]byte{rec.GetDirectoryId(), rec.GetIncarnationId()} {
 		if id, err := fsm.UUIDFromBytes(raw); err != nil || id.IsZero() {
-			return errors.New("it must name its directory and its incarnation, 16 bytes each")
+			return errors.New("the directory id and the incarnation id must be non-zero and 16 bytes long")
 		}
 	}
 	if _, err := fsm.ListenersFromProto(rec.GetListeners()); err != nil {

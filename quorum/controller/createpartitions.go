@@ -38,7 +38,7 @@ func CreatePartitions(img *fsm.Image, env *Env, req *controllerv1.CreatePartitio
 	}
 	if limit := env.Limits.MaxPartitionsPerRequest; g.added > limit {
 		return refuse[*controllerv1.CreatePartitionsResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"the request asks for %d partitions, one request may ask for %d; split the request", g.added, limit)
+			"the request would create %d partitions, but the limit is %d; split the request", g.added, limit)
 	}
 	batches, refused := env.oneBatch(img, g.reason(), g.records)
 	if refused != nil {
@@ -64,7 +64,7 @@ type growth struct {
 func (g *growth) reason() *metadatav1.Reason {
 	back := ""
 	if g.returned > 0 {
-		back = fmt.Sprintf(", %d of them with the records that brokers still hold", g.returned)
+		back = fmt.Sprintf(", %d of them recovered from logs on the brokers", g.returned)
 	}
 	if len(g.names) == 1 {
 		return reason("partitions_created", "topic %s got %d more partitions%s", g.names[0], len(g.records), back)
@@ -82,11 +82,11 @@ func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *
 	has, wants := topic.NumPartitions(), t.GetCount()
 	switch {
 	case topic.Name() == consumerOffsetsTopic:
-		return nil, itemError(invalid, "the number of partitions of %s stays: it says where the offsets of each consumer group are", topic.Name())
+		return nil, itemError(invalid, "cannot add partitions to %s: consumer groups would no longer find their committed offsets", topic.Name())
 	case wants == has:
-		return nil, itemError(invalid, "topic %s has %d partitions already", topic.Name(), has)
+		return nil, itemError(invalid, "topic %s already has %d partitions", topic.Name(), has)
 	case wants < has:
-		return nil, itemError(invalid, "topic %s has %d partitions, which is more than %d; partitions cannot be taken away", topic.Name(), has, wants)
+		return nil, itemError(invalid, "topic %s has %d partitions and cannot shrink to %d", topic.Name(), has, wants)
 	}
 	if g.added += int64(wants) - int64(has); g.added > g.env.Limits.MaxPartitionsPerRequest {
 		return nil, nil // the caller refuses the whole request
@@ -125,7 +125,7 @@ func (g *growth) placeMore(t *controllerv1.GrowingTopic, n, factor int) ([]place
 		return g.automatic(n, factor)
 	}
 	if len(t.GetAssignments()) != n {
-		return nil, badAssignment("%d new partitions, and %d assignments", n, len(t.GetAssignments()))
+		return nil, badAssignment("the request adds %d partitions but has %d assignments", n, len(t.GetAssignments()))
 	}
 	out := make([]placement, n)
 	for i, a := range t.GetAssignments() {

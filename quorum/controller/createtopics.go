@@ -23,7 +23,7 @@ func CreateTopics(img *fsm.Image, env *Env, req *controllerv1.CreateTopicsReques
 	}
 	if total := env.partitionsRequested(req); total > env.Limits.MaxPartitionsPerRequest {
 		return refuse[*controllerv1.CreateTopicsResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"the request asks for %d partitions, one request may ask for %d; split the request", total, env.Limits.MaxPartitionsPerRequest)
+			"the request would create %d partitions, but the limit is %d; split the request", total, env.Limits.MaxPartitionsPerRequest)
 	}
 	c := &creation{img: img, env: env, quota: env.meter(img, req.GetContext()), times: countNames(req), metricNames: map[string]string{}}
 	reply := &controllerv1.CreateTopicsResponse{}
@@ -141,7 +141,7 @@ func (c *creation) checkName(name string) *controllerv1.Error {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %s is reserved", name)
 	}
 	if t, ok := c.img.TopicByName(name); ok {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s exists, with id %s", name, t.ID())
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s already exists, with id %s", name, t.ID())
 	}
 	if err := fsm.CheckTopicName(name); err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION, "%s", err)
@@ -152,7 +152,7 @@ func (c *creation) checkName(name string) *controllerv1.Error {
 	}
 	if collides {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_TOPIC_EXCEPTION,
-			"topic %s would have the same metrics as topic %s: in their names '.' and '_' are one", name, existing)
+			"topic %s collides with topic %s, because metric names treat '.' and '_' as equal; choose another name", name, existing)
 	}
 	return nil
 }

@@ -29,10 +29,10 @@ func (c *creation) placements(t *controllerv1.CreatableTopic) ([]placement, *con
 	switch {
 	case factor < -1 || factor == 0 || factor > math.MaxInt16:
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR,
-			"replication factor %d: it must be from 1 to %d, or -1 for the default", factor, math.MaxInt16)
+			"invalid replication factor %d; expected 1 to %d, or -1 for the default", factor, math.MaxInt16)
 	case partitions < -1 || partitions == 0:
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS,
-			"%d partitions: there must be at least 1, or -1 for the default", partitions)
+			"invalid partition count %d; expected at least 1, or -1 for the default", partitions)
 	}
 	if factor == -1 {
 		factor = c.env.Defaults.ReplicationFactor
@@ -95,7 +95,7 @@ func (c *creation) manual(t *controllerv1.CreatableTopic) ([]placement, *control
 	for i := range out {
 		p, ok := byID[int32(i)] //nolint:gosec // MaxPartitionsPerRequest bounds it
 		if !ok {
-			return nil, badAssignment("%d partitions are assigned, and partition %d is not among them; they must be 0 to %d", len(byID), i, len(byID)-1)
+			return nil, badAssignment("the %d assignments lack partition %d; they must cover partitions 0 to %d", len(byID), i, len(byID)-1)
 		}
 		out[i] = p
 	}
@@ -113,11 +113,11 @@ func whyNoNewReplicas(b *fsm.Broker) string {
 	case b.AcceptsReplicas():
 		return ""
 	case b.Cordoned():
-		return "all its log directories are cordoned; take one out of its cordoned.log.dirs"
+		return "all its log directories are cordoned; remove one from cordoned.log.dirs"
 	case b.Drained():
-		return fmt.Sprintf("it is drained; `skiff broker resume %d` ends that", b.ID)
+		return fmt.Sprintf("it is drained; run `skiff broker resume %d` first", b.ID)
 	}
-	return fmt.Sprintf("it is held fenced; `skiff broker resume %d` ends that", b.ID)
+	return fmt.Sprintf("an operator has fenced it; run `skiff broker resume %d` first", b.ID)
 }
 
 // checkAssignment validates the replicas of one partition. Fenced brokers are allowed if one active broker can lead. A
@@ -125,7 +125,7 @@ func whyNoNewReplicas(b *fsm.Broker) string {
 func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int) *controllerv1.Error {
 	ids := a.GetBrokerIds()
 	if len(ids) == 0 {
-		return badAssignment("partition %d is assigned to no broker", a.GetPartitionId())
+		return badAssignment("partition %d has an empty replica list", a.GetPartitionId())
 	}
 	seen := map[int32]bool{}
 	for _, id := range ids {
@@ -134,7 +134,7 @@ func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int
 			return badAssignment("partition %d is assigned to broker %d, which is not registered", a.GetPartitionId(), id)
 		}
 		if why := whyNoNewReplicas(b); why != "" {
-			return badAssignment("partition %d is assigned to broker %d, which gets no new replicas: %s", a.GetPartitionId(), id, why)
+			return badAssignment("partition %d is assigned to broker %d, which accepts no new replicas: %s", a.GetPartitionId(), id, why)
 		}
 		if seen[id] {
 			return badAssignment("partition %d is assigned to broker %d twice", a.GetPartitionId(), id)
@@ -142,7 +142,7 @@ func (c *creation) checkAssignment(a *controllerv1.ReplicaAssignment, factor int
 		seen[id] = true
 	}
 	if factor != 0 && len(ids) != factor {
-		return badAssignment("partition %d is assigned to %d brokers, the partitions before it to %d", a.GetPartitionId(), len(ids), factor)
+		return badAssignment("partition %d has %d replicas, but the other partitions have %d", a.GetPartitionId(), len(ids), factor)
 	}
 	if len(c.activeOf(ids)) == 0 {
 		return badAssignment("none of the brokers %v of partition %d is up", ids, a.GetPartitionId())

@@ -73,12 +73,12 @@ func (e *Env) oneBatch(img *fsm.Image, why *metadatav1.Reason, records []*metada
 		return nil, nil
 	}
 	if limit := e.Limits.MaxRecordsPerBatch; len(records) > limit {
-		return nil, tooLarge("%d records; one request may write %d", len(records), limit)
+		return nil, tooLarge("%d metadata records, but the limit is %d", len(records), limit)
 	}
 	batch := e.emptyBatch(img, why)
 	batch.Records = records
 	if size, limit := proto.Size(batch), e.Limits.MaxBatchBytes; size > limit {
-		return nil, tooLarge("%d bytes of records; one request may write %d", size, limit)
+		return nil, tooLarge("%d bytes of metadata, but the limit is %d", size, limit)
 	}
 	return []*metadatav1.Batch{batch}, nil
 }

@@ -64,7 +64,7 @@ type deletion struct {
 func (d *deletion) find(t *controllerv1.DeletableTopic) (*fsm.Topic, *controllerv1.Error) {
 	switch byName, byID := t.GetName() != "", len(t.GetTopicId()) > 0; {
 	case byName && byID:
-		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is named by name and by id; one of them must be left out", t.GetName())
+		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "topic %.60q is given by both name and id; use only one", t.GetName())
 	case byName:
 		if topic, ok := d.img.TopicByName(t.GetName()); ok {
 			return topic, nil
@@ -73,14 +73,14 @@ func (d *deletion) find(t *controllerv1.DeletableTopic) (*fsm.Topic, *controller
 	case byID:
 		id, err := fsm.UUIDFromBytes(t.GetTopicId())
 		if err != nil {
-			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic id has 16 bytes, not %d", len(t.GetTopicId()))
+			return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the topic id has %d bytes; expected 16", len(t.GetTopicId()))
 		}
 		if topic, ok := d.img.Topic(id); ok {
 			return topic, nil
 		}
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, "no topic has id %s", id)
 	}
-	return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic is named neither by name nor by id")
+	return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic name or id is required")
 }
 
 func (d *deletion) count(t *controllerv1.DeletableTopic) {

@@ -99,11 +99,11 @@ func (e *Env) updateDirectories(img *fsm.Image, b *fsm.Broker, req *controllerv1
 func directoryReason(b *fsm.Broker, failed, online []fsm.UUID) *metadatav1.Reason {
 	switch {
 	case len(failed) > 0 && len(online) == 0:
-		return reason("directory_failed", "all log directories of broker %d failed, %s last", b.ID, directoryNames(failed))
+		return reason("directory_failed", "all log directories of broker %d failed (last: %s)", b.ID, directoryNames(failed))
 	case len(failed) > 0:
 		return reason("directory_failed", "log directory %s of broker %d failed", directoryNames(failed), b.ID)
 	}
-	return reason("directory_cordoned", "broker %d says which of its log directories get new replicas", b.ID)
+	return reason("directory_cordoned", "broker %d changed its cordoned log directories", b.ID)
 }
 
 // directoryNames formats the first few directory ids for a reason (I20).

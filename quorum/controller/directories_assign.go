@@ -24,7 +24,7 @@ func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRe
 	}
 	if n := len(req.GetReplicas()); n > maxAssignedReplicas {
 		return refuse[*controllerv1.AssignReplicasResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"%d replicas in one request, at most %d; split it", n, maxAssignedReplicas)
+			"the request has %d replicas, but the limit is %d; split the request", n, maxAssignedReplicas)
 	}
 	a := &assigning{view: newView(img), env: env, broker: b}
 	reply := &controllerv1.AssignReplicasResponse{}
@@ -36,7 +36,7 @@ func AssignReplicas(img *fsm.Image, env *Env, req *controllerv1.AssignReplicasRe
 			records = append(records, changeRecord(rec))
 		}
 	}
-	why := reason("replicas_assigned", "broker %d told in which directories %d of its replicas are", b.ID, len(records))
+	why := reason("replicas_assigned", "broker %d reported the log directories of %d replicas", b.ID, len(records))
 	return Decision[*controllerv1.AssignReplicasResponse]{Batches: env.batches(img, why, records), Reply: reply}
 }
 
@@ -63,12 +63,12 @@ func (a *assigning) assign(item *controllerv1.ReplicaAssignmentToDirectory) (*me
 	at := slices.Index(was.Replicas, a.broker.ID)
 	if at < 0 {
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_NOT_LEADER_OR_FOLLOWER,
-			"broker %d is none of the replicas %v of %s-%d", a.broker.ID, was.Replicas, topic.Name(), id.Partition)
+			"broker %d is not one of the replicas %v of %s-%d", a.broker.ID, was.Replicas, topic.Name(), id.Partition)
 	}
 	directory, err := fsm.UUIDFromBytes(item.GetDirectory())
 	if err != nil || (isReserved(directory) && directory != fsm.LostDirectory) {
 		return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"%s-%d: %x names no directory; name one by its 16 bytes", topic.Name(), id.Partition, item.GetDirectory())
+			"%s-%d: invalid directory id %x; expected 16 bytes that are not a reserved id", topic.Name(), id.Partition, item.GetDirectory())
 	}
 	if err := a.checkKept(id, was, directory, topic.Name()); err != nil {
 		return nil, err
@@ -87,13 +87,13 @@ func (a *assigning) checkKept(id fsm.PartitionID, was fsm.Partition, directory f
 		return nil
 	case was.AwaitingInventory:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"%s-%d awaits what directory %s of broker %d has, which is offline; bring it back, or have a leader elected without it: `skiff quorum awaiting`",
+			"%s-%d is waiting for its log in offline directory %s of broker %d; bring the directory back, or see `skiff quorum awaiting` to elect a leader without it",
 			topic, id.Partition, old, a.broker.ID)
 	case !a.env.hasOnlyCompleteLog(a.img, id, was, a.broker.ID):
 		return nil
 	}
 	return itemError(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-		"only the replica of %s-%d in directory %s of broker %d, which is offline, has all its records; bring that directory back, or give the records up by moving the partition and electing a leader uncleanly",
+		"the only complete log of %s-%d is in offline directory %s of broker %d; bring the directory back, or accept the loss: reassign the partition and run `skiff elect --unclean`",
 		topic, id.Partition, old, a.broker.ID)
 }
 

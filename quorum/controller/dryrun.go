@@ -37,7 +37,7 @@ func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 		}
 		r, err := seeded.dryRun(img, d.Batches)
 		if err != nil {
-			return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "the decision does not fold: %v", err)
+			return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "internal error: the dry run produced invalid metadata records: %v", err)
 		}
 		setDryRun(d.Reply, r)
 		return Decision[Resp]{Reply: d.Reply}
@@ -197,14 +197,14 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 	for _, t := range delta.Topics {
 		switch {
 		case t.New == nil:
-			lines = append(lines, fmt.Sprintf("topic %s is deleted with its %d partitions; `skiff topic undelete` brings it back for 24 hours, or until a broker's space gets low, and nothing does later",
+			lines = append(lines, fmt.Sprintf("topic %s and its %d partitions are deleted; `skiff topic undelete` can recover them for 24 hours, or less if a broker runs low on disk space",
 				t.Name, t.Old.NumPartitions()))
 			if t.Name == consumerOffsetsTopic {
-				lines = append(lines, "every consumer group loses its committed offsets, and begins where its consumers' auto.offset.reset says")
+				lines = append(lines, "every consumer group loses its committed offsets and restarts according to auto.offset.reset")
 			}
 			continue
 		case t.Old != nil && t.New.NumPartitions() > t.Old.NumPartitions():
-			lines = append(lines, fmt.Sprintf("topic %s has %d partitions from then on: partitions cannot be taken away, and keys map to other ones",
+			lines = append(lines, fmt.Sprintf("topic %s grows to %d partitions and cannot shrink again; existing keys may map to different partitions",
 				t.Name, t.New.NumPartitions()))
 		}
 		for _, p := range t.Partitions {
@@ -219,7 +219,7 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 	}
 	for _, b := range delta.Brokers {
 		if b.New == nil {
-			lines = append(lines, fmt.Sprintf("broker %d is forgotten; it still stands in %d replica lists, and registers again if its process lives",
+			lines = append(lines, fmt.Sprintf("broker %d is unregistered but stays in %d replica lists; if it is still running, it registers again",
 				b.ID, after.NumReplicasOf(b.ID)))
 			lines = append(lines, soleCopies(before, b.ID)...)
 		}
@@ -265,7 +265,7 @@ func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Rec
 	var lines []string
 	check := func(static topicconfig.Static, topic string) {
 		if _, ok := before.TopicByName(topic); ok && !topicconfig.Of(before, static, topic).Compact && topicconfig.Of(after, static, topic).Compact {
-			lines = append(lines, fmt.Sprintf("topic %s is compacted from then on: records without a key are removed, and of each key all but the newest", topic))
+			lines = append(lines, fmt.Sprintf("topic %s becomes compacted: only the newest record of each key is kept, and records without a key are removed", topic))
 		}
 	}
 	for _, r := range records {
@@ -289,7 +289,7 @@ func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Rec
 func lostELRs(before *fsm.Image, records []*metadatav1.Record) []string {
 	for _, r := range records {
 		if r.GetClearElr() != nil && before.FeatureLevel(fsm.FeatureELR) > 0 {
-			return []string{"lists of eligible replicas are emptied: until the ISRs are large enough again, a lost ISR can be replaced only uncleanly"}
+			return []string{"the eligible leader replicas are cleared: a partition that is below min.insync.replicas needs an unclean election if it loses its ISR"}
 		}
 	}
 	return nil
@@ -300,10 +300,10 @@ func raisedELR(before, after *fsm.Image, records []*metadatav1.Record) []string 
 	if before.FeatureLevel(fsm.FeatureELR) > 0 || after.FeatureLevel(fsm.FeatureELR) == 0 {
 		return nil
 	}
-	lines := []string{fmt.Sprintf("%s can be lowered again only while every partition has somebody in its ISR", fsm.FeatureELR)}
+	lines := []string{fmt.Sprintf("%s can be downgraded again only while no partition has an empty ISR", fsm.FeatureELR)}
 	for _, r := range records {
 		if c := r.GetConfig(); c != nil && c.Value == nil {
-			return append(lines, fmt.Sprintf("%s of single brokers is taken away, and does not come back when the level is lowered", topicconfig.MinInSyncReplicas))
+			return append(lines, fmt.Sprintf("per-broker values of %s are deleted, and a downgrade does not restore them", topicconfig.MinInSyncReplicas))
 		}
 	}
 	return lines
@@ -316,5 +316,5 @@ func bounded(lines []string) []string {
 	if len(lines) <= maxWarnings {
 		return lines
 	}
-	return append(lines[:maxWarnings], fmt.Sprintf("and %d more of this kind", len(lines)-maxWarnings))
+	return append(lines[:maxWarnings], fmt.Sprintf("and %d more warnings", len(lines)-maxWarnings))
 }

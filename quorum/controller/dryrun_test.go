@@ -81,12 +81,12 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 		{configs(resourceBroker, "1", "min.insync.replicas", proto.String("2")), []string{"min.insync.replicas of broker 1: not set -> 2"}},
 		{feature(1, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE), []string{
 			"feature eligible.leader.replicas.version: level 0 -> level 1", "min.insync.replicas of cluster: not set -> 1", "min.insync.replicas of broker 1: 2 -> not set",
-			"eligible.leader.replicas.version can be lowered again only while every partition has somebody in its ISR",
-			"min.insync.replicas of single brokers is taken away, and does not come back when the level is lowered",
+			"eligible.leader.replicas.version can be downgraded again only while no partition has an empty ISR",
+			"per-broker values of min.insync.replicas are deleted, and a downgrade does not restore them",
 		}},
 		{feature(0, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE), []string{
 			"feature eligible.leader.replicas.version: level 1 -> level 0",
-			"lists of eligible replicas are emptied: until the ISRs are large enough again, a lost ISR can be replaced only uncleanly",
+			"the eligible leader replicas are cleared: a partition that is below min.insync.replicas needs an unclean election if it loses its ISR",
 		}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_DRAINED), []string{"hold of broker 1: none -> drained"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_FENCED), []string{"hold of broker 1: drained -> fenced"}},
@@ -112,8 +112,8 @@ func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 	remove := func(name string) []string {
 		return valuesOf(w, DeleteTopics, &controllerv1.DeleteTopicsRequest{Topics: []*controllerv1.DeletableTopic{{Name: name}}})
 	}
-	const compacted = " is compacted from then on: records without a key are removed, and of each key all but the newest"
-	const deleted = " is deleted with its 1 partitions; `skiff topic undelete` brings it back for 24 hours, or until a broker's space gets low, and nothing does later"
+	const compacted = " becomes compacted: only the newest record of each key is kept, and records without a key are removed"
+	const deleted = " and its 1 partitions are deleted; `skiff topic undelete` can recover them for 24 hours, or less if a broker runs low on disk space"
 	for i, c := range []struct{ got, want []string }{
 		{set(resourceTopic, "orders", "cleanup.policy", "compact"), []string{"topic orders" + compacted}},
 		{set(resourceTopic, "orders", "cleanup.policy", "compact,delete"), nil},
@@ -122,7 +122,7 @@ func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 		{set(resourceBroker, "", "log.cleanup.policy", "compact"), []string{"topic events" + compacted}},
 		{remove("events"), []string{"topic events" + deleted}},
 		{remove("__consumer_offsets"), []string{
-			"topic __consumer_offsets" + deleted, "every consumer group loses its committed offsets, and begins where its consumers' auto.offset.reset says",
+			"topic __consumer_offsets" + deleted, "every consumer group loses its committed offsets and restarts according to auto.offset.reset",
 		}},
 	} {
 		if !slices.Equal(c.got, c.want) {
@@ -139,6 +139,6 @@ func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	w.create("copied", []int32{1, 2})
 	said := valuesOf(w, UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
 	if want := "alone-0: only broker 1 has all records; they are lost if it starts again with an empty disk"; len(said) != 2 || said[1] != want {
-		t.Errorf("said %q, want %q", said, want)
+		t.Errorf("got %q, want %q", said, want)
 	}
 }

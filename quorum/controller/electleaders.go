@@ -56,7 +56,7 @@ func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersReques
 
 func (e *Env) electionReason(img *fsm.Image, kind election, records []*metadatav1.Record) *metadatav1.Reason {
 	if kind != electUnclean {
-		return reason("preferred_election_requested", "preferred leaders were asked for")
+		return reason("preferred_election_requested", "a preferred leader election was requested")
 	}
 	why := reason("unclean_election_requested", "an unclean election was requested")
 	for _, r := range records[:min(len(records), maxNamedInReason)] {
@@ -98,9 +98,9 @@ func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) 
 	}
 	switch {
 	case kind == electPreferred && was.Leader == was.Replicas[0]:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "broker %d leads already and is preferred", was.Leader), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the preferred replica %d is already the leader", was.Leader), nil
 	case kind == electUnclean && was.Leader != noLeader:
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "broker %d leads", was.Leader), nil
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition already has a leader, broker %d", was.Leader), nil
 	}
 	c := e.change(v.img, id, was, active(v.img))
 	c.election = kind
@@ -115,7 +115,7 @@ func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) 
 	switch {
 	case rec == nil && kind == electPreferred && c.isDrained(was.Replicas[0]):
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE,
-			"the preferred leader %d is drained; `skiff broker resume %d` ends that", was.Replicas[0], was.Replicas[0]), nil
+			"the preferred leader %d is drained; run `skiff broker resume %d` first", was.Replicas[0], was.Replicas[0]), nil
 	case rec == nil && kind == electPreferred:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE,
 			"the preferred leader %d is down or not in the ISR %v", was.Replicas[0], was.ISR), nil

@@ -76,11 +76,11 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 	switch update.GetType() {
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE:
 		if level < now {
-			return itemError(invalid, "feature %s is at level %d; level %d must be asked for as a downgrade", name, now, level)
+			return itemError(invalid, "feature %s is at level %d; request a downgrade to set level %d", name, now, level)
 		}
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UNSAFE_DOWNGRADE:
 		if level > now {
-			return itemError(invalid, "feature %s is at level %d; level %d is no downgrade", name, now, level)
+			return itemError(invalid, "feature %s is at level %d; request an upgrade to set level %d", name, now, level)
 		}
 		return checkDowngrade(img, name, level)
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UNSPECIFIED:
@@ -137,7 +137,7 @@ func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Erro
 		}
 		topic, _ := img.Topic(id.Topic)
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
-			"partition %s-%d has no ISR, and only its list of eligible replicas %v says who has its records; bring one of them back first",
+			"cannot downgrade while partition %s-%d has an empty ISR; first start one of its eligible replicas %v",
 			topic.Name(), id.Partition, p.ELR)
 	}
 	return nil

@@ -124,7 +124,7 @@ func staleBroker(b *fsm.Broker, id int32, epoch int64) *controllerv1.Error {
 	case b == nil:
 		return itemError(stale, "broker %d is not registered", id)
 	case b.Epoch == fsm.VoidEpoch:
-		return itemError(stale, "broker %d is not registered in this lineage; it must register again", id)
+		return itemError(stale, "broker %d has not registered since the metadata was restored; it must register again", id)
 	}
 	return itemError(stale, "broker %d is registered with broker epoch %d, not %d", id, b.Epoch, epoch)
 }
@@ -182,7 +182,7 @@ func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *c
 		}
 	case stateControlledShutdown:
 		records := e.beginShutdown(img, b)
-		why := reason("controlled_shutdown", "broker %d hands over its leaderships before it stops", b.ID)
+		why := reason("controlled_shutdown", "broker %d began a controlled shutdown", b.ID)
 		d.Batches = e.batches(img, why, records)
 		offset := img.AppliedOffset() + int64(len(records))
 		d.Update = func(s *SoftState) { s.Liveness.SetControlledShutdownOffset(b.ID, offset) }
@@ -202,13 +202,13 @@ func afterFencing(broker int32, goodbye bool) func(*SoftState) {
 func fenceReason(b *fsm.Broker, req *controllerv1.SessionRequest) *metadatav1.Reason {
 	switch {
 	case req.GetGoodbye():
-		return reason("broker_goodbye", "broker %d said goodbye", b.ID)
+		return reason("broker_goodbye", "broker %d shut down and ended its session", b.ID)
 	case req.GetWantFence() && req.GetWantShutDown():
 		return reason("broker_wants_fence", "broker %d asked to be fenced and to stop", b.ID)
 	case req.GetWantFence():
 		return reason("broker_wants_fence", "broker %d asked to be fenced", b.ID)
 	}
-	return reason("broker_stopped", "broker %d leads nothing and may stop", b.ID)
+	return reason("broker_stopped", "broker %d is shutting down and leads no partitions", b.ID)
 }
 
 // fence yields the records that fence brokers. Partition changes come first, because a fenced broker must not lead

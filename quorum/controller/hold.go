@@ -28,13 +28,13 @@ func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) D
 	switch {
 	case !ok:
 		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED,
-			"broker %d is not registered; `skiff broker list` shows those that are", req.GetBrokerId())
+			"broker %d is not registered; see `skiff broker list`", req.GetBrokerId())
 	case b.Epoch == fsm.VoidEpoch:
 		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED,
-			"broker %d has not registered since the metadata was restored; repeat the request when it has", b.ID)
+			"broker %d has not registered since the metadata was restored; start it and retry", b.ID)
 	case b.HeldFenced() && req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED:
 		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"broker %d is held fenced, and drained it would serve again; if it shall, `skiff broker resume %d` first", b.ID, b.ID)
+			"broker %d was fenced by an operator, and draining would unfence it; run `skiff broker resume %d` first", b.ID, b.ID)
 	}
 	h := &holding{img: img, env: env, broker: b, hold: req.GetHold()}
 	var records []*metadatav1.Record
@@ -48,7 +48,7 @@ func HoldBroker(img *fsm.Image, env *Env, req *controllerv1.HoldBrokerRequest) D
 		records, why = h.resume(), reason("broker_resumed", "broker %d was resumed by request", b.ID)
 	default:
 		return refuse[*controllerv1.HoldBrokerResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"hold %d of broker %d is unknown; it is 0 for none, 1 for drained or 2 for fenced", req.GetHold(), b.ID)
+			"invalid hold %d for broker %d; expected 0 (none), 1 (drained) or 2 (fenced)", req.GetHold(), b.ID)
 	}
 	d := Decision[*controllerv1.HoldBrokerResponse]{
 		Batches: env.batches(img, why, records),

@@ -52,7 +52,7 @@ func storedResponse[Resp any](a *fsm.StoredResponse) Decision[Resp] {
 	typed, is := m.(Resp)
 	if !ok || !is {
 		return refuse[Resp](controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN,
-			"the request took effect at metadata offset %d, and its answer cannot be read by this controller", a.Offset)
+			"the request took effect at metadata offset %d, but this controller cannot decode the stored response", a.Offset)
 	}
 	if f := m.ProtoReflect().Descriptor().Fields().ByName("metadata_offset"); f != nil && f.Kind() == protoreflect.Int64Kind {
 		m.ProtoReflect().Set(f, protoreflect.ValueOfInt64(a.Offset))

@@ -41,7 +41,7 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	trial := proto.Clone(req).(*controllerv1.CreateTopicsRequest)
 	trial.ValidateOnly = true
 	if rehearsal := create(w.img, w.env, trial); rehearsal.Reply.GetTopics()[0].GetError() == nil {
-		t.Errorf("a rehearsal under the id of a request is answered %v", rehearsal.Reply)
+		t.Errorf("a dry run with a used request id returned %v", rehearsal.Reply)
 	}
 }
 

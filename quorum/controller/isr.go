@@ -95,7 +95,7 @@ func (e *Env) alterPartition(v *view, sender int32, item *controllerv1.AlterPart
 	v.changed[id] = now
 	if now.Leader != sender { // the change completed a reassignment that removes the leader
 		result.Error = itemError(controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED,
-			"the change was made, and by it the leadership moved from broker %d to %d", sender, now.Leader)
+			"the ISR change succeeded and moved leadership from broker %d to %d", sender, now.Leader)
 		return result, rec
 	}
 	result.Leader, result.LeaderEpoch = now.Leader, now.LeaderEpoch
@@ -125,13 +125,13 @@ func checkProposal(img *fsm.Image, was fsm.Partition, sender int32, item *contro
 			"partition epoch %d is newer than the controller's %d", item.GetPartitionEpoch(), was.PartitionEpoch)
 	case item.GetLeaderEpoch() < was.LeaderEpoch:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH,
-			"leader epoch %d is over, it is now %d", item.GetLeaderEpoch(), was.LeaderEpoch)
+			"leader epoch %d is stale; the current one is %d", item.GetLeaderEpoch(), was.LeaderEpoch)
 	case sender != was.Leader:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"broker %d does not lead the partition, broker %d does", sender, was.Leader)
+			"broker %d is not the leader; the leader is %d", sender, was.Leader)
 	case item.GetPartitionEpoch() < was.PartitionEpoch:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
-			"partition epoch %d is over, it is now %d", item.GetPartitionEpoch(), was.PartitionEpoch)
+			"partition epoch %d is stale; the current one is %d", item.GetPartitionEpoch(), was.PartitionEpoch)
 	}
 	isr := memberIDs(item.GetNewIsr())
 	if err := checkISR(was, sender, isr); err != nil {
@@ -140,7 +140,7 @@ func checkProposal(img *fsm.Image, was fsm.Partition, sender int32, item *contro
 	switch {
 	case item.GetRecovering() && len(isr) > 1:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"the ISR %v has %d members, while the leader recovers it has one", isr, len(isr))
+			"the ISR %v has %d members, but a recovering partition must have exactly one", isr, len(isr))
 	case item.GetRecovering() && !was.Recovering:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a recovered partition cannot be set to recovering")
 	}
@@ -151,11 +151,11 @@ func checkISR(was fsm.Partition, leader int32, isr []int32) *controllerv1.Error 
 	for i, id := range isr {
 		if id < 0 || !slices.Contains(was.Replicas, id) || slices.Contains(isr[:i], id) {
 			return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-				"the ISR %v is not a set of the replicas %v", isr, was.Replicas)
+				"the ISR %v must be a subset of the replicas %v, without duplicates", isr, was.Replicas)
 		}
 	}
 	if !slices.Contains(isr, leader) {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the ISR %v is without the leader %d", isr, leader)
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the ISR %v does not contain the leader %d", isr, leader)
 	}
 	return nil
 }
@@ -176,7 +176,7 @@ func checkEligible(img *fsm.Image, was *fsm.Partition, members []*controllerv1.I
 		case b.Fenced:
 			return itemError(ineligible, "broker %d is fenced", b.ID)
 		case m.GetBrokerEpoch() != -1 && m.GetBrokerEpoch() != b.Epoch:
-			return itemError(ineligible, "broker %d is registered with broker epoch %d, the leader saw %d", b.ID, b.Epoch, m.GetBrokerEpoch())
+			return itemError(ineligible, "broker %d has broker epoch %d, but the leader sent %d", b.ID, b.Epoch, m.GetBrokerEpoch())
 		case !b.Online(was.DirectoryOf(b.ID)):
 			return itemError(ineligible, "directory %s of broker %d is offline", was.DirectoryOf(b.ID), b.ID)
 		}

@@ -32,13 +32,13 @@ func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Ref
 		b, ok := img.Broker(by.GetBrokerId())
 		if !ok || by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE,
-				"broker %d was fenced after the request had arrived there, so the client may be gone; nothing was done, send the request again", by.GetBrokerId())
+				"the request may be outdated, because broker %d was fenced after receiving it; nothing was changed, send it again", by.GetBrokerId())
 		}
 	}
 	for _, known := range rc.GetKnownTopics() {
 		if topic, ok := img.TopicByName(known.GetName()); ok && !bytes.Equal(topic.ID().Bytes(), known.GetTopicId()) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
-				"topic %.60q was deleted and created again after the request had arrived; nothing was done, send the request again if it means the new topic",
+				"topic %.60q was deleted and recreated after the request was sent; nothing was changed, send it again to apply it to the new topic",
 				known.GetName())
 		}
 	}

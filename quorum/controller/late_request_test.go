@@ -68,7 +68,7 @@ func TestARequestMeansTheTopicThatItsBrokerKnew(t *testing.T) {
 		t.Fatal("the topic is still there")
 	}
 	if d := remove(w.img, w.env, req); d.Refused != nil {
-		t.Fatalf("a topic that does not exist is for the request itself to judge: %v", d.Refused)
+		t.Fatalf("the wrapper refused an unknown topic: %v", d.Refused)
 	}
 	commit(w, CreateTopics(w.img, w.env, &controllerv1.CreateTopicsRequest{Topics: topics}), nil)
 	if d := remove(w.img, w.env, req); d.Refused == nil || d.Refused.Code != controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION {

@@ -25,7 +25,7 @@ func TestSessionsExpireStrictlyAfterTheTimeout(t *testing.T) {
 		}
 	}
 	if w.liveness.Alive(1, b.Epoch+1, now) || w.liveness.Alive(2, b.Epoch, now) {
-		t.Error("a session is alive that nobody opened")
+		t.Error("a broker without heartbeats has a session")
 	}
 }
 

@@ -120,7 +120,7 @@ func TestAnUncleanLeaderIsAloneAndRecovering(t *testing.T) {
 	c.isr, c.election = nil, electUnclean
 	rec = c.record()
 	if rec.GetLeader() != 3 || rec.Recovering != nil {
-		t.Errorf("record %v, want leader 3 and recovering not said again", rec)
+		t.Errorf("record %v, want leader 3 and no Recovering field", rec)
 	}
 }
 

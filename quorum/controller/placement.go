@@ -139,11 +139,11 @@ func (p *placer) check(replicationFactor int) error {
 	case replicationFactor <= 0:
 		return fmt.Errorf("replication factor %d is not positive", replicationFactor)
 	case p.usable == 0:
-		return errors.New("no broker is registered, or all are shutting down, cordoned or held")
+		return errors.New("no broker accepts new replicas: none is registered, or all are shutting down, cordoned, drained or fenced by an operator")
 	case p.unfenced == 0:
-		return fmt.Errorf("none of the %d usable brokers is up", p.usable)
+		return fmt.Errorf("all %d usable brokers are fenced; see `skiff broker list`", p.usable)
 	case replicationFactor > p.usable:
-		return fmt.Errorf("replication factor %d cannot be reached with %d usable brokers", replicationFactor, p.usable)
+		return fmt.Errorf("replication factor %d is larger than the number of usable brokers (%d)", replicationFactor, p.usable)
 	}
 	return nil
 }

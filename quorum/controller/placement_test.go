@@ -32,12 +32,12 @@ func cluster(t testing.TB, racks map[int32]string, fenced ...int32) *fsm.Image {
 	return w.img
 }
 
-func dice(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }
+func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }
 
 // With 200 partitions of two replicas on four brokers, each broker leads 50, and every ordered pair of brokers occurs.
 func TestPlacementIsEven(t *testing.T) {
 	for seed := range uint64(20) {
-		p := newPlacer(cluster(t, map[int32]string{0: "", 1: "", 2: "", 3: ""}), dice(seed))
+		p := newPlacer(cluster(t, map[int32]string{0: "", 1: "", 2: "", 3: ""}), seeded(seed))
 		leaders, pairs := map[int32]int{}, map[[2]int32]int{}
 		for range 200 {
 			r := p.place(2)
@@ -63,7 +63,7 @@ func TestPlacementIsEven(t *testing.T) {
 // With as many racks as replicas, each replica is in a different rack. Leaders alternate between the racks.
 func TestPlacementSpreadsOverRacks(t *testing.T) {
 	racks := map[int32]string{1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"}
-	p := newPlacer(cluster(t, racks), dice(7))
+	p := newPlacer(cluster(t, racks), seeded(7))
 	leaders := map[string]int{}
 	for range 60 {
 		r := p.place(3)
@@ -84,7 +84,7 @@ func TestPlacementSpreadsOverRacks(t *testing.T) {
 }
 
 func TestPlacementOfOneBroker(t *testing.T) {
-	p := newPlacer(cluster(t, map[int32]string{9: ""}), dice(1))
+	p := newPlacer(cluster(t, map[int32]string{9: ""}), seeded(1))
 	for range 10 {
 		if r := p.place(1); !slices.Equal(r, []int32{9}) {
 			t.Fatalf("replicas %v", r)
@@ -99,12 +99,12 @@ func TestPlacementErrors(t *testing.T) {
 		factor int
 		want   string
 	}{
-		{nil, nil, 1, "no broker is registered"},
-		{map[int32]string{1: "", 2: ""}, []int32{1, 2}, 1, "none of the 2 usable brokers is up"},
-		{map[int32]string{1: "", 2: ""}, nil, 3, "replication factor 3 cannot be reached with 2 usable brokers"},
+		{nil, nil, 1, "none is registered"},
+		{map[int32]string{1: "", 2: ""}, []int32{1, 2}, 1, "all 2 usable brokers are fenced; see `skiff broker list`"},
+		{map[int32]string{1: "", 2: ""}, nil, 3, "replication factor 3 is larger than the number of usable brokers (2)"},
 		{map[int32]string{1: ""}, nil, 0, "replication factor 0 is not positive"},
 	} {
-		err := newPlacer(cluster(t, row.racks, row.fenced...), dice(1)).check(row.factor)
+		err := newPlacer(cluster(t, row.racks, row.fenced...), seeded(1)).check(row.factor)
 		if err == nil || !strings.Contains(err.Error(), row.want) {
 			t.Errorf("got %v, want %q", err, row.want)
 		}
@@ -115,7 +115,7 @@ func TestPlacementErrors(t *testing.T) {
 func TestPlacementKeepsItsPromises(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		brokers := rapid.IntRange(1, 9).Draw(t, "brokers")
-		p := &placer{rand: dice(rapid.Uint64().Draw(t, "seed"))}
+		p := &placer{rand: seeded(rapid.Uint64().Draw(t, "seed"))}
 		up := map[int32]bool{}
 		for id := range int32(brokers) {
 			b := &fsm.Broker{ID: id, Rack: rapid.SampledFrom([]string{"", "a", "b", "c"}).Draw(t, "rack")}
@@ -150,7 +150,7 @@ func TestPlacementKeepsItsPromises(t *testing.T) {
 
 func TestPlacementIsDeterministic(t *testing.T) {
 	img := cluster(t, map[int32]string{1: "a", 2: "a", 3: "b", 4: "", 5: ""}, 5)
-	a, b := newPlacer(img, dice(3)), newPlacer(img, dice(3))
+	a, b := newPlacer(img, seeded(3)), newPlacer(img, seeded(3))
 	for range 100 {
 		if x, y := a.place(3), b.place(3); !slices.Equal(x, y) {
 			t.Fatalf("%v and %v", x, y)

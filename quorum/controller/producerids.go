@@ -23,12 +23,12 @@ func ReserveProducerIDs(img *fsm.Image, env *Env, req *controllerv1.ReserveProdu
 	first := img.NextProducerID()
 	if first > math.MaxInt64-ProducerIDBlock {
 		return refuse[*controllerv1.ReserveProducerIDsResponse](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR,
-			"producer ids are used up: the next one is %d, and a block has %d", first, ProducerIDBlock)
+			"producer ids are exhausted: the next id is %d, and a block needs %d", first, ProducerIDBlock)
 	}
 	record := &metadatav1.Record{Kind: &metadatav1.Record_ProducerIds{ProducerIds: &metadatav1.ProducerIDs{
 		BrokerId: b.ID, BrokerEpoch: b.Epoch, NextProducerId: first + ProducerIDBlock,
 	}}}
-	why := reason("producer_ids_reserved", "broker %d asked for producer ids", b.ID)
+	why := reason("producer_ids_reserved", "broker %d reserved a block of producer ids", b.ID)
 	return Decision[*controllerv1.ReserveProducerIDsResponse]{
 		Batches: env.batches(img, why, []*metadatav1.Record{record}),
 		Reply:   &controllerv1.ReserveProducerIDsResponse{FirstProducerId: first, Count: ProducerIDBlock},

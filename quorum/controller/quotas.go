@@ -57,7 +57,7 @@ func AlterClientQuotas(img *fsm.Image, env *Env, req *controllerv1.AlterClientQu
 			changed++
 		}
 	}
-	batches, refused := env.oneBatch(img, reason("quotas_altered", "quotas of %d kinds of clients were altered", changed), records)
+	batches, refused := env.oneBatch(img, reason("quotas_altered", "quotas of %d entities were altered", changed), records)
 	if refused != nil {
 		return Decision[*controllerv1.AlterClientQuotasResponse]{Refused: refused}
 	}
@@ -79,7 +79,7 @@ func alterQuotas(img *fsm.Image, entry *controllerv1.AlterQuotas, times map[fsm.
 	wanted := map[string]*float64{}
 	for _, change := range entry.GetChanges() {
 		if _, twice := wanted[change.GetKey()]; twice {
-			return nil, itemError(invalid, "%.60s is changed twice", change.GetKey())
+			return nil, itemError(invalid, "%.60s appears twice in the request", change.GetKey())
 		}
 		value, err := checkQuota(entity, change)
 		if err != nil {
@@ -96,7 +96,7 @@ func checkAddress(entity fsm.QuotaEntity) *controllerv1.Error {
 		return nil
 	}
 	if _, err := netip.ParseAddr(entity.IP.Name); err != nil {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60q is no IP address", entity.IP.Name)
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60q is not an IP address", entity.IP.Name)
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func checkQuota(entity fsm.QuotaEntity, change *controllerv1.QuotaChange) (*floa
 	}
 	key, ok := keys[change.GetKey()]
 	if !ok {
-		return nil, itemError(invalid, "%.60q is no quota of %s; there are %v", change.GetKey(), entity, slices.Sorted(maps.Keys(keys)))
+		return nil, itemError(invalid, "unknown quota %.60q for %s; expected one of %v", change.GetKey(), entity, slices.Sorted(maps.Keys(keys)))
 	}
 	if change.Value == nil {
 		return nil, nil

@@ -54,11 +54,11 @@ type moving struct {
 func (m *moving) reason() *metadatav1.Reason {
 	switch {
 	case m.cancelled == 0:
-		return reason("reassignment_started", "moves of %d partitions were asked for", m.started)
+		return reason("reassignment_started", "reassignment of %d partitions was requested", m.started)
 	case m.started == 0:
-		return reason("reassignment_cancelled", "moves of %d partitions were cancelled", m.cancelled)
+		return reason("reassignment_cancelled", "reassignment of %d partitions was cancelled", m.cancelled)
 	}
-	return reason("reassignment_started", "moves of %d partitions were asked for, of %d cancelled", m.started, m.cancelled)
+	return reason("reassignment_started", "%d reassignments were started and %d were cancelled", m.started, m.cancelled)
 }
 
 // move starts or cancels the reassignment of one partition. The record is nil if nothing changes.
@@ -106,7 +106,7 @@ func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 
 func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Error {
 	if len(target) == 0 {
-		return badAssignment("the partition is assigned to no broker")
+		return badAssignment("the target replica list is empty")
 	}
 	for i, id := range target {
 		if slices.Contains(target[:i], id) {
@@ -117,12 +117,12 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 			return badAssignment("the partition is assigned to broker %d, which is not registered", id)
 		}
 		if why := whyNoNewReplicas(b); why != "" && !slices.Contains(was.Replicas, id) {
-			return badAssignment("the partition is assigned to broker %d, which gets no new replicas: %s", id, why)
+			return badAssignment("the partition is assigned to broker %d, which accepts no new replicas: %s", id, why)
 		}
 	}
 	if have := len(was.Replicas) - len(was.Removing); m.keepFactor && len(target) != have {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR,
-			"the replication factor is %d, the target has %d replicas, and the request does not allow to change it", have, len(target))
+			"the replication factor would change from %d to %d, which the request does not allow", have, len(target))
 	}
 	return nil
 }
@@ -131,17 +131,17 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 // in the ISR, the first one becomes the ISR. That can lose records, so it requires unclean.leader.election.enable.
 func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.was.Adding) == 0 && len(c.was.Removing) == 0 {
-		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS, "no move of the partition is running")
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS, "the partition is not being reassigned")
 	}
 	c.election = m.env.automatic(m.img, c.id.Topic)
 	c.isr, c.replicas = without(c.was.ISR, c.was.Adding...), without(c.was.Replicas, c.was.Adding...)
 	c.adding, c.removing = nil, nil
 	if len(c.replicas) == 0 {
-		return badAssignment("the move cannot be cancelled: every replica arrives by it")
+		return badAssignment("cannot cancel the reassignment: no original replica is left")
 	}
 	if len(c.isr) == 0 && len(c.was.ISR) > 0 {
 		if c.election != electUnclean {
-			return badAssignment("the move cannot be cancelled: none of the replicas %v before it is in the ISR %v, and unclean elections are off",
+			return badAssignment("cannot cancel the reassignment: none of the original replicas %v is in the ISR %v, and unclean.leader.election.enable is false",
 				c.replicas, c.was.ISR)
 		}
 		c.isr, c.recovering = c.replicas[:1], true

@@ -106,7 +106,7 @@ func newPlanner(img *fsm.Image, o PlanOptions) (*planner, error) {
 		}
 	}
 	if len(p.usable) == 0 {
-		return nil, errors.New("no broker is up that takes new replicas and is not excluded")
+		return nil, errors.New("no broker can receive replicas: all are down, drained, cordoned or excluded")
 	}
 	for _, name := range o.Topics {
 		if _, ok := img.TopicByName(name); !ok {
@@ -151,7 +151,7 @@ func (p *planner) leaveExcluded(part *plannedPartition) error {
 		}
 		broker, ok := p.best(part, at)
 		if !ok {
-			return fmt.Errorf("%s-%d has %d replicas, and there are %d brokers for them", part.topic, part.id, len(part.to), len(p.usable))
+			return fmt.Errorf("%s-%d has %d replicas, but only %d brokers are usable; exclude fewer brokers or start more", part.topic, part.id, len(part.to), len(p.usable))
 		}
 		p.replace(part, at, broker)
 	}
@@ -163,7 +163,7 @@ func (p *planner) grow(part *plannedPartition, replicas int) error {
 	for len(part.to) < replicas {
 		broker, ok := p.best(part, len(part.to))
 		if !ok {
-			return fmt.Errorf("%s-%d shall have %d replicas, and there are %d brokers for them", part.topic, part.id, replicas, len(p.usable))
+			return fmt.Errorf("%s-%d needs %d replicas, but only %d brokers are usable; lower the replication factor or start more brokers", part.topic, part.id, replicas, len(p.usable))
 		}
 		part.to = append(part.to, broker)
 		p.count(broker, false, 1)

@@ -22,14 +22,14 @@ func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterReques
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	if id := req.GetClusterId(); id != "" && id != img.ClusterID() {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID,
-			"broker %d belongs to cluster %s, this is cluster %s", req.GetBrokerId(), id, img.ClusterID())
+			"broker %d belongs to cluster %s, but this is cluster %s", req.GetBrokerId(), id, img.ClusterID())
 	}
 	if req.GetBrokerId() < 0 {
 		return refusal(invalid, "broker id %d is negative", req.GetBrokerId())
 	}
 	incarnation, err := fsm.UUIDFromBytes(req.GetIncarnationId())
 	if err != nil || incarnation.IsZero() {
-		return refusal(invalid, "broker %d sent no incarnation id of 16 bytes", req.GetBrokerId())
+		return refusal(invalid, "broker %d sent an invalid incarnation id; expected 16 bytes, not all zero", req.GetBrokerId())
 	}
 	if r := e.checkNotAlive(img, req, incarnation); r != nil {
 		return r
@@ -62,7 +62,7 @@ func (e *Env) checkOthersHeard(img *fsm.Image, req *controllerv1.RegisterRequest
 	for b := range img.Brokers() {
 		if b.ID != was.ID && !b.Fenced && e.Liveness.silence(b, e.Now) == silenceUnclear {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED,
-				"this controller is new and has not heard broker %d yet; register again in a moment", b.ID)
+				"the controller has just taken over and is waiting for a heartbeat from broker %d; retry in a moment", b.ID)
 		}
 	}
 	return nil
@@ -105,7 +105,7 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 			first = fmt.Sprintf("%s-%d", t.Name(), id.Partition)
 		}
 		if len(p.Replicas) > 1 {
-			others = "; `skiff elect --unclean` before that keeps what other replicas have"
+			others = ". Run `skiff elect --unclean` first to keep the records that other replicas have"
 		}
 		n++
 	}
@@ -113,7 +113,7 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 		return nil
 	}
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-		"broker %d starts without its earlier log directories, and only these have all records of %d partitions, %s among them. "+
+		"broker %d started without its previous log directories, which hold the only complete copy of %d partitions, including %s. "+
 			"To keep the records, start it with these directories. To give them up, run `skiff broker unregister %d` and start it again%s",
 		was.ID, n, first, was.ID, others)
 }
@@ -145,24 +145,24 @@ func checkDirectories(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusa
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	id := req.GetBrokerId()
 	if len(req.GetDirectories()) == 0 {
-		return refusal(invalid, "broker %d names no directory", id)
+		return refusal(invalid, "broker %d registered no log directory", id)
 	}
 	seen := map[fsm.UUID]bool{}
 	for _, raw := range req.GetDirectories() {
 		directory, err := fsm.UUIDFromBytes(raw)
 		switch {
 		case err != nil:
-			return refusal(invalid, "broker %d names a directory id of %d bytes, not 16", id, len(raw))
+			return refusal(invalid, "broker %d sent a directory id of %d bytes; expected 16", id, len(raw))
 		case isReserved(directory):
-			return refusal(invalid, "broker %d names directory %s, which is reserved", id, directory)
+			return refusal(invalid, "broker %d sent the reserved directory id %s", id, directory)
 		case seen[directory]:
-			return refusal(invalid, "broker %d names directory %s twice", id, directory)
+			return refusal(invalid, "broker %d has two log directories with id %s; one is probably a copy of the other", id, directory)
 		}
 		seen[directory] = true
 	}
 	for _, raw := range req.GetCordonedDirectories() {
 		if directory, err := fsm.UUIDFromBytes(raw); err != nil || !seen[directory] {
-			return refusal(invalid, "broker %d cordons directory %s, which is none of its own; name one of its %d directories", id, directory, len(seen))
+			return refusal(invalid, "broker %d cordons directory %s, which is not one of its %d log directories", id, directory, len(seen))
 		}
 	}
 	for other := range img.Brokers() {
@@ -171,7 +171,7 @@ func checkDirectories(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusa
 		}
 		for _, directory := range other.Directories {
 			if seen[directory] {
-				return refusal(invalid, "directory %s of broker %d belongs to broker %d", directory, id, other.ID)
+				return refusal(invalid, "log directory %s of broker %d belongs to broker %d; start a new broker with an empty directory, not a copy", directory, id, other.ID)
 			}
 		}
 	}
@@ -220,17 +220,17 @@ func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d: %s", id, err)
 	}
 	if named := func(f fsm.Feature) bool { return f.Name == FeatureName }; len(features) > 0 && !slices.ContainsFunc(features, named) {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d does not say which %s it supports", id, FeatureName)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d did not send its supported levels of %s", id, FeatureName)
 	}
 	for _, f := range features {
 		if level := finalizedLevel(img, f.Name); !supports(features, f.Name, level) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
-				"broker %d supports %s from %d to %d, the cluster is at %d", id, f.Name, f.Min, f.Max, level)
+				"broker %d supports %s levels %d to %d, but the cluster is at level %d; run a version that supports it", id, f.Name, f.Min, f.Max, level)
 		}
 	}
 	for name, level := range img.FeatureLevels() {
 		if !supports(features, name, level) {
-			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "broker %d does not support %s, the cluster is at %d", id, name, level)
+			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "broker %d does not support %s, but the cluster is at level %d; upgrade the broker", id, name, level)
 		}
 	}
 	return nil

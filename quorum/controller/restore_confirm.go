@@ -13,7 +13,7 @@ func refuseUnconfirmed(img *fsm.Image) *Refusal {
 		return nil
 	}
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED,
-		"the metadata was restored and lineage %s is not confirmed, so nothing was changed; look at `skiff quorum awaiting`, then run `skiff quorum confirm`",
+		"changes are refused because the restore (lineage %s) is not confirmed; check `skiff quorum awaiting`, then run `skiff quorum confirm`",
 		img.Lineage().ID)
 }
 
@@ -26,19 +26,19 @@ func ConfirmLineage(img *fsm.Image, env *Env, req *controllerv1.ConfirmLineageRe
 	named, err := fsm.LineageIDFromProto(req.GetLineage())
 	switch {
 	case err != nil:
-		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v; the cluster's is %s", err, is)
+		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v; the cluster has lineage %s", err, is)
 	case named != is:
 		return refuse[*controllerv1.ConfirmLineageResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-			"lineage %s is to be confirmed and the cluster's is %s; look at `skiff quorum awaiting` again", named, is)
+			"cannot confirm the restore with lineage %s, because the cluster has lineage %s; check `skiff quorum awaiting` again", named, is)
 	}
 	reply := &controllerv1.ConfirmLineageResponse{Already: img.Confirmed(), Awaiting: int32(img.NumAwaiting())} //nolint:gosec // no image has so many partitions
 	if img.Confirmed() {
 		return Decision[*controllerv1.ConfirmLineageResponse]{Reply: reply}
 	}
 	records := []*metadatav1.Record{{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}}
-	why := reason("lineage_confirmed", "lineage %s was confirmed", is)
+	why := reason("lineage_confirmed", "the restore with lineage %s was confirmed", is)
 	if back, refused := env.lostOffsets(img); refused != nil {
-		why.Text += ", and " + consumerOffsetsTopic + " did not come back: " + refused.Message
+		why.Text += ", and " + consumerOffsetsTopic + " could not be recovered: " + refused.Message
 	} else if back != nil {
 		records, reply.Undeleted = append(records, back.records...), back.reply
 	}

@@ -178,7 +178,7 @@ func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 	}
 	return Decision[bool]{Reply: more, Batches: append(
 		env.batches(img, reason("inventories_complete", "all replicas of %d partitions have reported their logs", len(records)), records),
-		env.batches(img, reason("replicas_rejoined", "brokers that are no replicas of %d partitions have more of them", len(rejoined)), rejoined)...)}
+		env.batches(img, reason("replicas_rejoined", "%d partitions have longer logs on brokers outside their replica lists", len(rejoined)), rejoined)...)}
 }
 
 // allReported is a cheap check that avoids building a ballot for most waiting partitions.
@@ -200,7 +200,7 @@ func (e *Env) allReported(img *fsm.Image, replicas []int32) bool {
 func ElectAwaiting(img *fsm.Image, env *Env, req *controllerv1.ElectAwaitingRequest) Decision[*controllerv1.ElectAwaitingResponse] {
 	if left := env.recoveryWaitLeft(); left > 0 && !req.GetNow() && img.NumAwaiting() > 0 {
 		return refuse[*controllerv1.ElectAwaitingResponse](controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"brokers may report their logs for %d ms more; wait, or elect now and give up what they have beyond the others", left.Milliseconds())
+			"brokers have %d ms left to report their logs; wait, or use --now and lose the records that only the missing brokers have", left.Milliseconds())
 	}
 	r := &forcedElection{img: img, env: env, reply: &controllerv1.ElectAwaitingResponse{}, size: proto.Size(env.emptyBatch(img, forcedElectionReason()))}
 	if len(req.GetPartitions()) == 0 {
@@ -226,7 +226,7 @@ func ElectAwaiting(img *fsm.Image, env *Env, req *controllerv1.ElectAwaitingRequ
 }
 
 func forcedElectionReason() *metadatav1.Reason {
-	return reason("recovery_election_requested", "leaders were asked for with the inventories there are")
+	return reason("recovery_election_requested", "an operator requested elections without waiting for the missing brokers")
 }
 
 // forcedElection holds the state of one ElectAwaiting request.
@@ -252,9 +252,9 @@ func (g *forcedElection) electNamed(tp *controllerv1.TopicPartition) {
 	case !ok:
 		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "topic %s has no partition %d", topic.Name(), tp.GetPartitionId())
 	case !p.AwaitingInventory:
-		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition awaits no inventory")
+		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_ELECTION_NOT_NEEDED, "the partition is not waiting for brokers to report their logs")
 	case g.seen[id]:
-		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the partition is named twice")
+		g.refuse(tp, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the partition appears twice in the request")
 	default:
 		if g.seen == nil {
 			g.seen = map[fsm.PartitionID]bool{}
@@ -273,7 +273,7 @@ func (g *forcedElection) elect(id fsm.PartitionID) {
 	if rec := g.env.rejoin(g.img, id, p, more); rec != nil {
 		if g.add(rec) {
 			g.refuse(named, controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE,
-				"the brokers %v are no replicas and have more of it: they become replicas again; ask once more when they have reported", more)
+				"brokers %v have longer logs and are being added as replicas; retry when they have reported again", more)
 		}
 		return
 	}

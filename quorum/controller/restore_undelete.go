@@ -42,7 +42,7 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 	if refused := u.decide(); refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
 	}
-	why := reason("topic_undeleted", "topic %s came back from strays under its id %s", t.name, t.id)
+	why := reason("topic_undeleted", "topic %s was undeleted with its old id %s", t.name, t.id)
 	batches, refused := env.oneBatch(img, why, u.records)
 	if refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
@@ -59,7 +59,7 @@ func (e *Env) refuseUnreported(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !b.Fenced && !e.Inventories.upToDate(img, b.ID) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED,
-				"broker %d has not told this controller yet which replicas it holds; repeat the request when it has", b.ID)
+				"broker %d has not reported its logs yet; retry in a moment", b.ID)
 		}
 	}
 	return nil
@@ -71,7 +71,7 @@ func (e *Env) refuseIfBrokerDown(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !e.Inventories.upToDate(img, b.ID) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-				"broker %d is away, and may hold the newest records, or the only ones; start it, or, if it is gone for good, `skiff broker unregister %d`", b.ID, b.ID)
+				"broker %d is down and may hold the only copy of some records; start it, or run `skiff broker unregister %d` if it is permanently lost", b.ID, b.ID)
 		}
 	}
 	return nil
@@ -85,47 +85,47 @@ func (e *Env) findStray(img *fsm.Image, req *controllerv1.UndeleteTopicRequest) 
 	}
 	id, err := fsm.UUIDFromBytes(req.GetTopicId())
 	if err != nil {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic id has 16 bytes, not %d", len(req.GetTopicId()))
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the topic id has %d bytes; expected 16", len(req.GetTopicId()))
 	}
 	if alive, ok := img.Topic(id); ok {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s is not gone: its name is %s", id, alive.Name())
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s still exists, with the name %s", id, alive.Name())
 	}
 	found := e.strays(img, func(h *replicaLog) bool { return h.id.Topic == id })
 	if len(found) == 0 {
-		return nil, refusal(unknown, "no broker that has reported holds a stray of topic %s", id)
+		return nil, refusal(unknown, "no broker has reported a log of the deleted topic with id %s", id)
 	}
 	t := found[0]
 	if req.GetName() != "" {
 		t.name = req.GetName()
 	}
 	if t.name == "" {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "nobody knows the name that topic %s had; give it one", id)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the former name of topic %s is unknown; specify a name", id)
 	}
 	return t, nil
 }
 
 func (e *Env) findStrayByName(img *fsm.Image, name string) (*strayTopic, *Refusal) {
 	if name == "" {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "name the topic, or give its id")
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic name or id is required")
 	}
 	found := e.strays(img, nil)
 	found = slices.DeleteFunc(found, func(t *strayTopic) bool { return t.name != name })
 	if i := slices.IndexFunc(found, func(t *strayTopic) bool { return t.known > 0 }); i >= 0 {
 		t := found[i]
 		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS,
-			"topic %s is there with %d of its %d partitions; `skiff topic alter %s --partitions %d` brings the others back", name, t.known, t.numPartitions, name, t.numPartitions)
+			"topic %s exists with %d of its %d partitions; run `skiff topic alter %s --partitions %d` to recover the others", name, t.known, t.numPartitions, name, t.numPartitions)
 	}
 	if _, alive := img.TopicByName(name); alive && len(found) == 0 {
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s is not gone", name)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_TOPIC_ALREADY_EXISTS, "topic %s exists and does not need to be undeleted", name)
 	}
 	switch len(found) {
 	case 0:
-		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "no broker that has reported holds a stray of a topic %.60q", name)
+		return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION, "no broker has reported a log of a deleted topic named %.60q", name)
 	case 1:
 		return found[0], nil
 	}
 	return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST,
-		"%d topics had the name %.60q, %s and %s among them; name one by its id", len(found), name, found[0].id, found[1].id)
+		"%d deleted topics were named %.60q, including %s and %s; select one by its id", len(found), name, found[0].id, found[1].id)
 }
 
 // undeletion holds the state of one UndeleteTopic request.
@@ -154,7 +154,7 @@ func (u *undeletion) decide() *Refusal {
 	}
 	if int64(t.numPartitions) > u.env.Limits.MaxPartitionsPerRequest {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
-			"topic %s has %d partitions, one request may bring back %d", t.name, t.numPartitions, u.env.Limits.MaxPartitionsPerRequest)
+			"topic %s has %d partitions, but at most %d can be undeleted", t.name, t.numPartitions, u.env.Limits.MaxPartitionsPerRequest)
 	}
 	u.records = append(u.records, &metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: t.name, TopicId: t.id.Bytes()}}})
 	u.configs()
@@ -248,13 +248,13 @@ func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 		}
 	}
 	if replicas = u.fill(replicas, factor, int(i)); len(replicas) == 0 {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, "partition %d of topic %s begins empty, and no broker is up", i, u.topic.name)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICATION_FACTOR, "cannot recreate partition %d of topic %s: it has no log left, and no broker accepts new replicas", i, u.topic.name)
 	}
 	if len(replicas) < factor {
 		u.reply.ThinPartitions = append(u.reply.ThinPartitions, i)
 	}
 	if epoch > math.MaxInt32-2*undeletePartitionEpochs {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "leader epoch %d of partition %d of topic %s leaves no room", epoch, i, u.topic.name)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "leader epoch %d of partition %d of topic %s is too high to continue from", epoch, i, u.topic.name)
 	}
 	u.placed = append(u.placed, undeleted{replicas: replicas, leaderEpoch: max(epoch+1, u.img.NextEpoch())})
 	return nil

@@ -89,11 +89,11 @@ func (a *scramAlteration) user(id fsm.ScramID) *scramUser {
 	switch {
 	case u.err != nil:
 	case id.User == "" || len(id.User) > fsm.MaxNameBytes:
-		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNACCEPTABLE_CREDENTIAL, "a user name of %d bytes; it has 1 to %d", len(id.User), fsm.MaxNameBytes)
+		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNACCEPTABLE_CREDENTIAL, "the user name has %d bytes; expected 1 to %d", len(id.User), fsm.MaxNameBytes)
 	case twice:
 		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_RESOURCE, "user %.60q is altered twice in the request", id.User)
 	case scramHash(id.Mechanism) == nil:
-		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_SASL_MECHANISM, "there is no SCRAM mechanism %d", id.Mechanism)
+		u.err = itemError(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_SASL_MECHANISM, "unknown SCRAM mechanism %d", id.Mechanism)
 	}
 	return u
 }
@@ -121,11 +121,11 @@ func (a *scramAlteration) upsert(w *controllerv1.ScramUpsertion) {
 	case u.err != nil:
 		return
 	case n < scramIterationsMin:
-		u.err = itemError(unacceptable, "%s: too few iterations, %d; at least %d", id, n, scramIterationsMin)
+		u.err = itemError(unacceptable, "%s: too few iterations (%d); the minimum is %d", id, n, scramIterationsMin)
 	case n > scramIterationsMax:
-		u.err = itemError(unacceptable, "%s: too many iterations, %d; at most %d", id, n, scramIterationsMax)
+		u.err = itemError(unacceptable, "%s: too many iterations (%d); the maximum is %d", id, n, scramIterationsMax)
 	case len(w.GetSalt()) == 0 || len(w.GetSalt()) > maxSaltBytes || len(w.GetSaltedPassword()) == 0 || len(w.GetSaltedPassword()) > maxSaltBytes:
-		u.err = itemError(unacceptable, "%s: a salt of %d bytes and a salted password of %d; each has 1 to %d", id, len(w.GetSalt()), len(w.GetSaltedPassword()), maxSaltBytes)
+		u.err = itemError(unacceptable, "%s: the salt has %d bytes and the salted password %d; each must have 1 to %d", id, len(w.GetSalt()), len(w.GetSaltedPassword()), maxSaltBytes)
 	}
 	if u.err != nil {
 		return

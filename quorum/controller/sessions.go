@@ -69,10 +69,10 @@ func (e *Env) expiryReason(brokers []*fsm.Broker) *metadatav1.Reason {
 			parts = append(parts, fmt.Sprintf("and %d more", len(brokers)-maxNamedInReason))
 			break
 		}
-		late := e.Liveness.Overdue(b, e.Now).Round(100 * time.Millisecond).Seconds()
-		parts = append(parts, fmt.Sprintf("broker %d missed its session by %.1f s", b.ID, late))
+		silent := (e.Liveness.Overdue(b, e.Now) + e.Liveness.SessionTimeout()).Round(100 * time.Millisecond).Seconds()
+		parts = append(parts, fmt.Sprintf("broker %d sent no heartbeat for %.1f s", b.ID, silent))
 	}
-	return reason("session_expired", "%s", strings.Join(parts, ", "))
+	return reason("session_expired", "%s (session timeout %s)", strings.Join(parts, ", "), e.Liveness.SessionTimeout())
 }
 
 // FenceBroker fences one broker, with the given reason. It does nothing if the broker is already fenced.
@@ -120,9 +120,9 @@ func FenceRefused(img *fsm.Image, env *Env, refused []RefusedProbe) Decision[[]i
 }
 
 func (r RefusedProbe) text() string {
-	what := "closed its session without a goodbye"
+	what := "its connection closed"
 	if r.AfterClaim {
-		what = "was not heard since the claim"
+		what = "it did not contact the new controller"
 	}
-	return fmt.Sprintf("broker %d %s and %s, which accepted connections before, refuses them", r.BrokerID, what, r.Address)
+	return fmt.Sprintf("broker %d has died: %s and %s refuses connections", r.BrokerID, what, r.Address)
 }

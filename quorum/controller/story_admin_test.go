@@ -31,10 +31,10 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 		return d // the script itself requested a dry run
 	}
 	if len(rehearsed.Batches) > 0 || rehearsed.Update != nil || w.img.Digest() != before {
-		w.t.Errorf("a rehearsal changes something")
+		w.t.Errorf("the dry run changed the state")
 	}
 	if (d.Refused == nil) != (rehearsed.Refused == nil) {
-		w.t.Errorf("refused %v, in the rehearsal %v", d.Refused, rehearsed.Refused)
+		w.t.Errorf("refused %v, in the dry run %v", d.Refused, rehearsed.Refused)
 	}
 	if d.Refused != nil {
 		return d
@@ -45,11 +45,11 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 		written = append(written, b.GetRecords()...)
 	}
 	if len(written) != len(shown.GetRecords()) {
-		w.t.Fatalf("%d records, %d in the rehearsal", len(written), len(shown.GetRecords()))
+		w.t.Fatalf("%d records, %d in the dry run", len(written), len(shown.GetRecords()))
 	}
 	for i, r := range written {
 		if !proto.Equal(fsm.Redacted(r), shown.GetRecords()[i]) {
-			w.t.Errorf("record %d is %v, in the rehearsal %v", i, r, shown.GetRecords()[i])
+			w.t.Errorf("record %d is %v, in the dry run %v", i, r, shown.GetRecords()[i])
 		}
 	}
 	return d

@@ -20,7 +20,7 @@ func (w *world) cmdClose(d *datadriven.TestData) string {
 		w.liveness.Closed(id, b.Epoch, w.env.Now)
 		w.watch.Closed(w.img, w.liveness, id, b.Epoch, w.env.Now)
 		if w.watch.MassDisconnects() > herds {
-			fmt.Fprintf(&out, "broker %d closes in a herd\n", id)
+			fmt.Fprintf(&out, "broker %d closes in a mass disconnect\n", id)
 		}
 	}
 	return out.String()
@@ -80,7 +80,7 @@ func (w *world) cmdAnswer(d *datadriven.TestData) string {
 	}
 	out := commit(w, FenceRefused(w.img, w.env, gone), func(ids []int32) string {
 		if len(ids) == 0 {
-			return "nobody is fenced\n"
+			return "no broker is fenced\n"
 		}
 		return ""
 	})

@@ -83,10 +83,10 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 	}
 	if i := slices.IndexFunc(req.GetRenewers(), func(p string) bool { return !strings.HasPrefix(p, userPrincipal) }); i >= 0 {
 		return refuse[*controllerv1.CreateDelegationTokenResponse](controllerv1.ErrorCode_ERROR_CODE_INVALID_PRINCIPAL_TYPE,
-			"renewer %.60q is no user; only users renew tokens", req.GetRenewers()[i])
+			"invalid renewer %.60q; expected User:name", req.GetRenewers()[i])
 	}
 	if n := len(req.GetRenewers()); n > fsm.MaxRenewers {
-		return refuse[*controllerv1.CreateDelegationTokenResponse](invalidACL, "%d renewers; a token has at most %d", n, fsm.MaxRenewers)
+		return refuse[*controllerv1.CreateDelegationTokenResponse](invalidACL, "the token has %d renewers, but the limit is %d", n, fsm.MaxRenewers)
 	}
 	if refused := refuseFull("delegation tokens", img.NumTokens()+1, fsm.MaxTokens); refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
@@ -100,7 +100,7 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 		TokenId: id.String(), Owner: owner, Requester: requester, Renewers: req.GetRenewers(),
 		IssueTimeMs: now, ExpiryTimeMs: now + min(lifetime, env.Defaults.Tokens.expiryMs()), MaxTimeMs: now + lifetime,
 	}
-	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was made", id, owner), []*metadatav1.Record{tokenRecord(t)})
+	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was created", id, owner), []*metadatav1.Record{tokenRecord(t)})
 	if refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
 	}
@@ -125,7 +125,7 @@ func (e *Env) namedToken(img *fsm.Image, proof []byte, id string) (*fsm.Token, *
 			continue
 		}
 		if who := e.Cause.GetPrincipal(); t.Owner != who && !slices.Contains(t.Renewers, who) {
-			return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH, "%s neither owns nor renews the delegation token", who)
+			return nil, refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_OWNER_MISMATCH, "%s is neither the owner nor a renewer of the delegation token", who)
 		}
 		return t, nil
 	}
@@ -168,7 +168,7 @@ func ExpireDelegationToken(img *fsm.Image, env *Env, req *controllerv1.ExpireDel
 	switch ms := req.GetExpiryPeriodMs(); {
 	case refused != nil:
 	case ms < 0:
-		batches, refused = env.oneBatch(img, reason("token_removed", "delegation token %s of %s was ended", t.ID, t.Owner), []*metadatav1.Record{removedToken(t.ID)})
+		batches, refused = env.oneBatch(img, reason("token_removed", "delegation token %s of %s was expired by request", t.ID, t.Owner), []*metadatav1.Record{removedToken(t.ID)})
 	default:
 		if refused = env.refuseExpired(t); refused == nil {
 			batches, expiry, refused = env.expireAt(img, t, ms)
@@ -196,7 +196,7 @@ func (e *Env) expireAt(img *fsm.Image, t *fsm.Token, periodMs int64) ([]*metadat
 	}
 	record := t.Record()
 	record.ExpiryTimeMs = expiry
-	batches, refused := e.oneBatch(img, reason("token_renewed", "delegation token %s of %s ends at %s", t.ID, t.Owner, instant(expiry)), []*metadatav1.Record{tokenRecord(record)})
+	batches, refused := e.oneBatch(img, reason("token_renewed", "delegation token %s of %s now expires at %s", t.ID, t.Owner, instant(expiry)), []*metadatav1.Record{tokenRecord(record)})
 	return batches, expiry, refused
 }
 
@@ -206,7 +206,7 @@ func expired(t *fsm.Token, nowMs int64) bool { return t.MaxTimeMs < nowMs || t.E
 
 func (e *Env) refuseExpired(t *fsm.Token) *Refusal {
 	if expired(t, e.Now.UnixMilli()) {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_EXPIRED, "delegation token %s ended at %s", t.ID, instant(t.ExpiryTimeMs))
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_DELEGATION_TOKEN_EXPIRED, "delegation token %s expired at %s", t.ID, instant(t.ExpiryTimeMs))
 	}
 	return nil
 }
@@ -231,7 +231,7 @@ func RemoveExpiredTokens(img *fsm.Image, env *Env) Decision[bool] {
 		}
 		records = append(records, removedToken(t.ID))
 	}
-	batches, refused := env.oneBatch(img, reason("tokens_expired", "%d delegation tokens have ended", len(records)), records)
+	batches, refused := env.oneBatch(img, reason("tokens_expired", "%d delegation tokens expired", len(records)), records)
 	return Decision[bool]{Batches: batches, Reply: more, Refused: refused}
 }
 

@@ -51,11 +51,11 @@ func (r TopicRules) Validate(t NewTopic) error {
 	}
 	switch {
 	case r.MaxPartitions > 0 && t.NumPartitions > r.MaxPartitions:
-		return violation("%d partitions, and create.topic.policy.max.partitions is %d", t.NumPartitions, r.MaxPartitions)
+		return violation("%d partitions exceed create.topic.policy.max.partitions=%d", t.NumPartitions, r.MaxPartitions)
 	case r.MinReplicationFactor > 0 && t.ReplicationFactor < r.MinReplicationFactor:
-		return violation("replication factor %d, and create.topic.policy.min.replication.factor is %d", t.ReplicationFactor, r.MinReplicationFactor)
+		return violation("replication factor %d is below create.topic.policy.min.replication.factor=%d", t.ReplicationFactor, r.MinReplicationFactor)
 	case r.MaxReplicationFactor > 0 && t.ReplicationFactor > r.MaxReplicationFactor:
-		return violation("replication factor %d, and create.topic.policy.max.replication.factor is %d", t.ReplicationFactor, r.MaxReplicationFactor)
+		return violation("replication factor %d is above create.topic.policy.max.replication.factor=%d", t.ReplicationFactor, r.MaxReplicationFactor)
 	case r.NamePattern != nil && !r.NamePattern.MatchString(t.Name):
 		return violation("the name does not match create.topic.policy.name.pattern %s", r.NamePattern)
 	}

@@ -40,10 +40,10 @@ func TestBrokerWalkCoverage(t *testing.T) {
 // Each case corrupts the image in one way, and the checker must notice.
 func TestBrokerWalkFindsPlantedFaults(t *testing.T) {
 	for name, spoil := range map[string]func(*fsm.Broker) *metadatav1.BrokerRegistrationChange{
-		"a directory fails and nobody moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
+		"a directory fails and no leader moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
 			return &metadatav1.BrokerRegistrationChange{Directories: &metadatav1.DirectoryIDs{}, CordonedDirectories: &metadatav1.DirectoryIDs{}}
 		},
-		"a broker is drained and nobody moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
+		"a broker is drained and no leader moves": func(*fsm.Broker) *metadatav1.BrokerRegistrationChange {
 			return &metadatav1.BrokerRegistrationChange{Hold: metadatav1.BrokerHold_BROKER_HOLD_DRAINED.Enum()}
 		},
 	} {
@@ -64,7 +64,7 @@ func TestBrokerWalkFindsPlantedFaults(t *testing.T) {
 			found = w.violation() != ""
 		}
 		if !found {
-			t.Errorf("%s: the judge does not see it", name)
+			t.Errorf("%s: the checker missed the fault", name)
 		}
 	}
 }
@@ -147,9 +147,9 @@ func (w *brokerWalk) step() {
 }
 
 // register registers a new or the same incarnation, with one or both directories. Some may be cordoned.
-func (w *brokerWalk) register(id int32, anew bool) {
+func (w *brokerWalk) register(id int32, restart bool) {
 	req := w.registration(id)
-	if was, ok := w.img.Broker(id); ok && !anew {
+	if was, ok := w.img.Broker(id); ok && !restart {
 		w.incarnations[id]--
 		req.IncarnationId = was.IncarnationID.Bytes()
 	}
@@ -264,7 +264,7 @@ func (w *brokerWalk) hold(id int32) {
 		w.t.Fatalf("hold %v again: %v", req, again.Batches)
 	}
 	if n := again.Reply.GetRemainingLeaders(); req.GetHold() == metadatav1.BrokerHold_BROKER_HOLD_DRAINED && int(n) != w.img.NumLedBy(id) {
-		w.t.Fatalf("broker %d leads %d, and %d are told", id, w.img.NumLedBy(id), n)
+		w.t.Fatalf("broker %d leads %d, but the reply has %d", id, w.img.NumLedBy(id), n)
 	}
 }
 
@@ -367,7 +367,7 @@ func (w *brokerWalk) judgePartition(id fsm.PartitionID, p *fsm.Partition) string
 			continue // its log was there and could not be opened; now it can
 		}
 		if b, ok := w.before.Broker(eligible); ok && slices.Contains(was.ELR, eligible) && !b.Online(was.DirectoryOf(eligible)) && p.DirectoryOf(eligible) != was.DirectoryOf(eligible) {
-			return fmt.Sprintf("broker %d is eligible by a log that it has begun anew", eligible)
+			return fmt.Sprintf("broker %d is eligible with a recreated log", eligible)
 		}
 	}
 	// The directory of the last ISR member is not forgotten while it is offline.
@@ -377,7 +377,7 @@ func (w *brokerWalk) judgePartition(id fsm.PartitionID, p *fsm.Partition) string
 	last := was.ISR[0]
 	b, ok := w.before.Broker(last)
 	if ok && !b.Online(was.DirectoryOf(last)) && p.DirectoryOf(last) != was.DirectoryOf(last) {
-		return fmt.Sprintf("broker %d has its last records in %s, and is said to have them elsewhere", last, was.DirectoryOf(last))
+		return fmt.Sprintf("broker %d has its last records in %s, but the metadata has another directory", last, was.DirectoryOf(last))
 	}
 	return ""
 }

@@ -29,14 +29,14 @@ func Broker(f Facts, id int32) Explanation {
 	e.State = fmt.Sprintf("%s, broker epoch %d, %d replicas, leads %d", stateOf(b), b.Epoch, f.Image.NumReplicasOf(id), f.Image.NumLedBy(id))
 	switch {
 	case b.Epoch == voidEpoch:
-		e.because("the metadata was restored, and the broker has not registered with the new lineage yet")
-		e.needs("the broker must reach the quorum; one of another lineage ends with exit code 78 and says so")
+		e.because("the broker has not registered since the metadata was restored")
+		e.needs("the broker must connect to the quorum; if it exits with code 78, follow the advice in its log")
 	case b.HeldFenced():
 		e.heldFenced(f, b)
 	case b.Fenced:
 		e.fenced(f, b)
 	case b.InControlledShutdown:
-		e.because("it asked to shut down, and gives up its leaderships first")
+		e.because("it is shutting down and handing over its leaderships")
 	}
 	if _, ok := f.Image.Controller(id); ok {
 		e.State += "; a quorum node has the same node.id"
@@ -66,14 +66,14 @@ func (e *Explanation) soleCopies(f Facts, id int32) {
 	if n == 0 {
 		return
 	}
-	e.because("only broker %d has all records of %d partitions, %s among them: it is refused if it starts with an empty disk", id, n, first)
-	e.needs("start it with its log directories; if they are lost, `skiff broker unregister %d` gives these records up, and it can start with empty ones", id)
+	e.because("broker %d has the only complete copy of %d partitions, including %s, so it cannot start with an empty disk", id, n, first)
+	e.needs("start it with its log directories; if they are lost, accept the loss with `skiff broker unregister %d` and start it empty", id)
 }
 
 // heldFenced explains a broker that an operator has fenced.
 func (e *Explanation) heldFenced(f Facts, b *fsm.Broker) {
-	e.because("an operator holds it fenced, whatever its process says%s", since(f, b.ID))
-	e.needs("skiff broker resume %d; it is unfenced with the next heartbeat after that, if it runs and has caught up", b.ID)
+	e.because("an operator keeps it fenced%s", since(f, b.ID))
+	e.needs("run skiff broker resume %d; the broker is unfenced once it is running and has caught up", b.ID)
 }
 
 // since describes when and why the broker was fenced. It returns "" if the history no longer has the event.
@@ -82,17 +82,17 @@ func since(f Facts, id int32) string {
 	if last == nil {
 		return ""
 	}
-	return fmt.Sprintf("; it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
+	return fmt.Sprintf("; it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
 }
 
 // restrictions reports a drain, and failed or cordoned directories.
 func (e *Explanation) restrictions(f Facts, b *fsm.Broker) {
 	if b.Drained() {
-		e.because("an operator drained it: it leads only what nobody else can, and gets no new replicas")
+		e.because("an operator drained it: it gets no new replicas, and leads only partitions that no other broker can lead")
 		e.needs("skiff broker resume %d ends the drain", b.ID)
 	}
 	if b.Fenced && len(b.Directories) == 0 && lastFencing(f.Fencings, b.ID).GetReason().GetCode() == directoryFailed {
-		e.needs("it must start again with a log directory that works: all that it had failed")
+		e.needs("all its log directories failed; restart it with a working one")
 	}
 	if b.Cordoned() {
 		e.because("all its log directories are cordoned (cordoned.log.dirs): it gets no new replicas")
@@ -112,14 +112,14 @@ func stateOf(b *fsm.Broker) string {
 // fenced explains a fenced broker. It is unfenced once a heartbeat shows that it has caught up (KIP-631).
 func (e *Explanation) fenced(f Facts, b *fsm.Broker) {
 	if last := lastFencing(f.Fencings, b.ID); last != nil {
-		e.because("it was fenced at %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
+		e.because("it was fenced at metadata offset %d (%s): %s", last.GetMetadataOffset(), formatTime(last.GetTimeMs()), orUnknown(reason(last)))
 	} else if registered := lastChange(f.Fencings, b.ID, "registered"); registered != nil {
-		e.because("it registered at %d (%s) and has not been unfenced since", registered.GetMetadataOffset(), formatTime(registered.GetTimeMs()))
+		e.because("it registered at metadata offset %d (%s) and has not been unfenced since", registered.GetMetadataOffset(), formatTime(registered.GetTimeMs()))
 	} else {
-		e.because("when and why it was fenced is not in the history any more")
+		e.because("it is fenced, and the history no longer has the reason")
 	}
 	e.needs("the broker must run, reach the quorum and send heartbeats with broker epoch %d", b.Epoch)
-	e.needs("it must have applied the metadata up to offset %d; it is unfenced with the next heartbeat after that", b.Epoch)
+	e.needs("it is unfenced once it has applied the metadata up to offset %d", b.Epoch)
 }
 
 func orUnknown(text string) string {

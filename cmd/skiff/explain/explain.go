@@ -58,7 +58,7 @@ func formatEvent(e *quorumv1.HistoryEvent, change *quorumv1.HistoryChange) strin
 	return line
 }
 
-// reason returns the controller's reason for an event. If there is none, it names the request.
+// reason returns the controller's reason for an event. Without one, it names the request.
 func reason(e *quorumv1.HistoryEvent) string {
 	if text := e.GetReason().GetText(); text != "" {
 		return text
@@ -68,9 +68,9 @@ func reason(e *quorumv1.HistoryEvent) string {
 	case c.GetRequestKind() == "":
 		return ""
 	case c.GetPrincipal() != "" && c.GetClientAddress() != "":
-		return fmt.Sprintf("%s asked for %s from %s", c.GetPrincipal(), c.GetRequestKind(), c.GetClientAddress())
+		return fmt.Sprintf("%s sent %s from %s", c.GetPrincipal(), c.GetRequestKind(), c.GetClientAddress())
 	case c.GetPrincipal() != "":
-		return fmt.Sprintf("%s asked for %s", c.GetPrincipal(), c.GetRequestKind())
+		return fmt.Sprintf("%s sent %s", c.GetPrincipal(), c.GetRequestKind())
 	}
 	return "of a request " + c.GetRequestKind()
 }

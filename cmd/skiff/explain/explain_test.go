@@ -133,15 +133,15 @@ func TestHealthy(t *testing.T) {
 
 func TestAFencedBrokerAndItsPartition(t *testing.T) {
 	c := newCluster(t)
-	c.fence(1, true, "broker 1 missed its session by 3.1 s",
+	c.fence(1, true, "broker 1 sent no heartbeat for 3.1 s",
 		change(func(p *metadatav1.PartitionChange) { p.Isr, p.Leader = idList(2, 3), proto.Int32(2) }))
-	want(t, Broker(c.f, 1), false, []string{"missed its session by 3.1 s"},
+	want(t, Broker(c.f, 1), false, []string{"sent no heartbeat for 3.1 s"},
 		[]string{"send heartbeats with broker epoch 1", "applied the metadata up to offset 1"})
 	e := c.partition()
-	want(t, e, false, []string{"replica 1 is not in the ISR: broker 1 is fenced since 11: broker 1 missed its session by 3.1 s", "leader 2 is not the preferred leader 1"},
+	want(t, e, false, []string{"replica 1 is not in the ISR: broker 1 was fenced at metadata offset 11: broker 1 sent no heartbeat for 3.1 s", "leader 2 is not the preferred leader 1"},
 		[]string{"replica 1 must be in the ISR before it can lead"})
 	last := e.Story[len(e.Story)-1]
-	if !strings.Contains(last, "at 11, controller epoch 14: leader 2") || !strings.HasSuffix(last, "because broker 1 missed its session by 3.1 s") {
+	if !strings.Contains(last, "at 11, controller epoch 14: leader 2") || !strings.HasSuffix(last, "because broker 1 sent no heartbeat for 3.1 s") {
 		t.Errorf("story %q", last)
 	}
 }
@@ -158,7 +158,7 @@ func TestALeaderlessPartition(t *testing.T) {
 	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
 	want(t, c.partition(), false,
 		[]string{"only replicas [1] can lead without losing records"},
-		[]string{"broker 1 must come back: broker 1 is fenced since 12: its session ended", "the longest log of brokers [2 3]"})
+		[]string{"broker 1 must come back: broker 1 was fenced at metadata offset 12: its session ended", "the longest log of brokers [2 3]"})
 	c.f.Live = &controllerv1.DiagnoseResponse{Leaderless: []*controllerv1.LeaderlessPartition{{
 		Logs: []*controllerv1.ReplicaReport{{BrokerId: 3, LogEndOffset: 2000}}, ElectionInMs: proto.Int64(90_000),
 	}}}
@@ -174,7 +174,7 @@ func TestAStuckReassignment(t *testing.T) {
 	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: its broker is alive and copies from leader 1"},
 		[]string{"replica 4 must catch up", "reassign cancel orders-0"})
 	c.fence(4, true, "it was killed")
-	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 is fenced since 12: it was killed"},
+	want(t, c.partition(), false, []string{"adding [4], removing [3]", "waits for replica 4: broker 4 was fenced at metadata offset 12: it was killed"},
 		[]string{"broker 4 must come back", "reassign cancel orders-0"})
 }
 
@@ -191,7 +191,7 @@ func TestAMoveOfASingleReplicaMayRefuseWrites(t *testing.T) {
 		ResourceType: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, ResourceName: topicName, Key: "min.insync.replicas", Value: proto.String("2"),
 	}}})
 	want(t, c.partition(), false,
-		append([]string{"the ISR has 1 members and min.insync.replicas asks for 2: writes with acks=all are refused", "no more than the 1 replicas that there were before the move"}, moves...),
+		append([]string{"the ISR has 1 members, but min.insync.replicas requires 2: writes with acks=all are refused", "capped at the replication factor, 1"}, moves...),
 		append([]string{"skiff config set topic orders min.insync.replicas=1"}, needs...))
 }
 
@@ -223,8 +223,8 @@ func TestABrokerThatAloneHasRecords(t *testing.T) {
 	c.fold("", change(func(p *metadatav1.PartitionChange) { p.Isr = idList(1) }))
 	c.fence(1, true, "its session ended", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(-1) }))
 	want(t, Broker(c.f, 1), false,
-		[]string{"its session ended", "only broker 1 has all records of 1 partitions, orders-0 among them"},
-		[]string{"send heartbeats", "applied the metadata", "`skiff broker unregister 1` gives these records up"})
+		[]string{"its session ended", "broker 1 has the only complete copy of 1 partitions, including orders-0"},
+		[]string{"send heartbeats", "applied the metadata", "accept the loss with `skiff broker unregister 1`"})
 }
 
 func TestConflictsBetweenBrokers(t *testing.T) {

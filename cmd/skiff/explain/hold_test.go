@@ -23,16 +23,16 @@ func TestABrokerThatIsHeldFenced(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_FENCED, proto.Bool(true), "broker 4 was fenced by request")
 	want(t, Broker(c.f, 4), false,
-		[]string{"an operator holds it fenced, whatever its process says; it was fenced at 11 (1970-01-01T00:16:50.000Z): broker 4 was fenced by request"},
+		[]string{"an operator keeps it fenced; it was fenced at metadata offset 11 (1970-01-01T00:16:50.000Z): broker 4 was fenced by request"},
 		[]string{"skiff broker resume 4"})
 	c.f.Fencings = nil
-	want(t, Broker(c.f, 4), false, []string{"an operator holds it fenced, whatever its process says"}, []string{"skiff broker resume 4"})
+	want(t, Broker(c.f, 4), false, []string{"an operator keeps it fenced"}, []string{"skiff broker resume 4"})
 }
 
 func TestABrokerThatIsDrained(t *testing.T) {
 	c := newCluster(t)
 	c.hold(4, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, nil, "broker 4 was drained by request")
-	want(t, Broker(c.f, 4), false, []string{"an operator drained it: it leads only what nobody else can"}, []string{"skiff broker resume 4 ends the drain"})
+	want(t, Broker(c.f, 4), false, []string{"an operator drained it: it gets no new replicas"}, []string{"skiff broker resume 4 ends the drain"})
 }
 
 // A broker that lost all its directories must be restarted.
@@ -41,7 +41,7 @@ func TestABrokerWithoutDirectories(t *testing.T) {
 	c.fence(4, true, "all log directories of broker 4 failed")
 	c.f.Fencings[len(c.f.Fencings)-1].Reason.Code = directoryFailed
 	want(t, Broker(c.f, 4), false, []string{"all log directories of broker 4 failed"},
-		[]string{"send heartbeats", "applied the metadata", "it must start again with a log directory that works"})
+		[]string{"send heartbeats", "applied the metadata", "restart it with a working one"})
 }
 
 func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {
@@ -49,7 +49,7 @@ func TestAPartitionThatADrainedBrokerDoesNotLead(t *testing.T) {
 	c.hold(1, metadatav1.BrokerHold_BROKER_HOLD_DRAINED, nil, "broker 1 was drained by request")
 	c.fold("broker 1 was drained by request", change(func(p *metadatav1.PartitionChange) { p.Leader = proto.Int32(2) }))
 	want(t, c.partition(), false, []string{"leader 2 is not the preferred leader 1"},
-		[]string{"broker 1 is drained by an operator and leads only what nobody else can; skiff broker resume 1 ends that"})
+		[]string{"an operator has drained broker 1; run skiff broker resume 1 to let it lead again"})
 }
 
 // The broker is alive, so the explanation must name the directory.

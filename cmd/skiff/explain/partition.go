@@ -48,13 +48,13 @@ func formatLeader(id int32) string {
 }
 
 func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
-	e.because("the metadata was restored: no leader is elected before the replicas %v have said what their logs hold", p.Replicas)
+	e.because("after a restore or an undelete, it has no leader until replicas %v have reported their logs", p.Replicas)
 	for _, id := range p.Replicas {
 		if why := whyUnavailable(f, id); why != "" {
 			e.needs("broker %d must report: %s", id, why)
 		}
 	}
-	e.needs("or an operator decides without the missing ones: skiff quorum awaiting, then skiff elect --awaiting %s", e.Subject)
+	e.needs("or elect a leader without the missing brokers: check skiff quorum awaiting, then run skiff elect --awaiting %s", e.Subject)
 }
 
 // leaderless lists the replicas that could lead, and why each is unavailable.
@@ -121,10 +121,10 @@ func (e *Explanation) underMinISR(f Facts, topic string, p fsm.Partition) {
 	if p.Leader == noLeader || len(p.ISR) >= needed {
 		return
 	}
-	e.because("the ISR has %d members and min.insync.replicas asks for %d: writes with acks=all are refused, and consumers see no new records", len(p.ISR), needed)
+	e.because("the ISR has %d members, but min.insync.replicas requires %d: writes with acks=all are refused, and consumers see no new records", len(p.ISR), needed)
 	if before := len(p.Replicas) - len(p.Adding); before < needed {
-		e.because("min.insync.replicas is %d, which asked for no more than the %d replicas that there were before the move", wanted, before)
-		e.needs("min.insync.replicas=%d accepts writes during the move: skiff config set topic %s min.insync.replicas=%d", len(p.ISR), topic, len(p.ISR))
+		e.because("min.insync.replicas is %d; before the reassignment it was capped at the replication factor, %d", wanted, before)
+		e.needs("to accept writes during the reassignment, lower the minimum to %d: skiff config set topic %s min.insync.replicas=%d", len(p.ISR), topic, len(p.ISR))
 	}
 }
 
@@ -138,8 +138,8 @@ func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {
 			e.because("replica %d is not in the ISR: %s", id, why)
 			continue
 		}
-		e.because("replica %d is not in the ISR: its broker is alive, but it has not fetched up to the leader's log end", id)
-		e.needs("replica %d must catch up with leader %s; the leader then asks for it to be taken in", id, formatLeader(p.Leader))
+		e.because("replica %d is not in the ISR: its broker is alive, but it has not caught up with the leader", id)
+		e.needs("replica %d must catch up with leader %s; it then rejoins the ISR automatically", id, formatLeader(p.Leader))
 	}
 }
 
@@ -152,11 +152,11 @@ func (e *Explanation) imbalanced(f Facts, p fsm.Partition) {
 	b, ok := f.Image.Broker(preferred)
 	switch {
 	case ok && b.Drained():
-		e.needs("broker %d is drained by an operator and leads only what nobody else can; skiff broker resume %d ends that", preferred, preferred)
+		e.needs("an operator has drained broker %d; run skiff broker resume %d to let it lead again", preferred, preferred)
 	case !slices.Contains(p.ISR, preferred):
 		e.needs("replica %d must be in the ISR before it can lead", preferred)
 	default:
-		e.needs("replica %d is in the ISR and can lead: the controller moves leaderships back by itself, skiff elect does so at once", preferred)
+		e.needs("replica %d is in the ISR and can lead: wait for the automatic rebalance, or run skiff elect --preferred", preferred)
 	}
 }
 
@@ -167,12 +167,12 @@ func whyUnavailable(f Facts, id int32) string {
 	case !ok:
 		return fmt.Sprintf("broker %d is not registered", id)
 	case b.Epoch == voidEpoch:
-		return fmt.Sprintf("broker %d has not registered with the restored metadata", id)
+		return fmt.Sprintf("broker %d has not registered since the metadata was restored", id)
 	case b.HeldFenced():
-		return fmt.Sprintf("broker %d is held fenced by an operator; skiff broker resume %d ends that", id, id)
+		return fmt.Sprintf("an operator has fenced broker %d; run skiff broker resume %d to unfence it", id, id)
 	case b.Fenced:
 		if last := lastFencing(f.Fencings, id); last != nil {
-			return fmt.Sprintf("broker %d is fenced since %d: %s", id, last.GetMetadataOffset(), orUnknown(reason(last)))
+			return fmt.Sprintf("broker %d was fenced at metadata offset %d: %s", id, last.GetMetadataOffset(), orUnknown(reason(last)))
 		}
 		return fmt.Sprintf("broker %d is fenced", id)
 	case b.InControlledShutdown:

@@ -24,7 +24,7 @@ func Waits(f Facts, p fsm.Partition) []string {
 		}
 	}
 	if p.Recovering {
-		waits = append(waits, "the leader: it recovers from an unclean election")
+		waits = append(waits, "the leader to recover from an unclean election")
 	}
 	return waits
 }
@@ -52,10 +52,10 @@ func (e *Explanation) reassigned(f Facts, p fsm.Partition) {
 	}
 	for _, id := range awaited(p) {
 		if whyUnavailable(f, id) == "" {
-			e.needs("replica %d must catch up and join the ISR, which it does by itself", id)
+			e.needs("replica %d must catch up and join the ISR; this happens automatically", id)
 		} else {
-			e.needs("broker %d must come back, then replica %d catches up and joins the ISR by itself: skiff explain broker %d says what the broker lacks", id, id, id)
+			e.needs("broker %d must come back so that replica %d can catch up; see skiff explain broker %d", id, id, id)
 		}
 	}
-	e.needs("or it is given up, and the replicas are those of before: skiff reassign cancel %s", e.Subject)
+	e.needs("or return to the original replicas: skiff reassign cancel %s", e.Subject)
 }

@@ -52,7 +52,7 @@ func dryRunMatches(t *testing.T, a *administration) {
 		return nil
 	})
 	out, err := a.Skiff("topic", "delete", "rehearsed-1", "--dry-run")
-	if err != nil || !strings.Contains(out, "cannot be undone") || !strings.Contains(out, "topic rehearsed-1 is deleted with its 5 partitions") {
+	if err != nil || !strings.Contains(out, "cannot be undone") || !strings.Contains(out, "topic rehearsed-1 and its 5 partitions are deleted") {
 		t.Errorf("%v\n%s", err, out)
 	}
 	if _, err := topicDetail(ctx, admin, "rehearsed-1"); err != nil {

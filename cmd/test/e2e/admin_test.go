@@ -242,7 +242,7 @@ func replicasMove(t *testing.T, a *administration) {
 		t.Fatalf("%+v, %v", answers, err)
 	}
 	a.eventually(t, "the tool says what the move waits for", func() error {
-		if out, err := a.Skiff("reassign", "list"); err != nil || !strings.Contains(out, "is fenced") {
+		if out, err := a.Skiff("reassign", "list"); err != nil || !strings.Contains(out, "was fenced") {
 			return fmt.Errorf("%w\n%s", err, out)
 		}
 		return nil

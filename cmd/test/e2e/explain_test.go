@@ -65,12 +65,12 @@ func TestExplainSaysWhyAndAsOfShowsBothStates(t *testing.T) {
 	alone := leaderOnBroker(t, c, "single", 2)
 
 	c.Kill("b2")
-	awaitExplained(t, c, "refuses them", "broker", "2")
-	e := awaitExplained(t, c, "replica 2 is not in the ISR: broker 2 is fenced", led)
-	if story := e.Story[len(e.Story)-1]; !strings.Contains(story, "leader 2 -> ") || !strings.Contains(story, "refuses them") {
+	awaitExplained(t, c, "refuses connections", "broker", "2")
+	e := awaitExplained(t, c, "replica 2 is not in the ISR: broker 2 was fenced", led)
+	if story := e.Story[len(e.Story)-1]; !strings.Contains(story, "leader 2 -> ") || !strings.Contains(story, "refuses connections") {
 		t.Errorf("the story of %s ends with %q", led, story)
 	}
-	awaitExplained(t, c, "it has no leader: of its replicas only [2] may lead without losing records", alone)
+	awaitExplained(t, c, "it has no leader: only replicas [2] can lead without losing records", alone)
 	awaitExplained(t, c, "creating it is refused: INVALID_REPLICATION_FACTOR", "larger", "--partitions", "1", "--replication-factor", "4")
 	after := offsetOf(t, c)
 	wantAsOf(t, c, before, "active", "broker", "2")

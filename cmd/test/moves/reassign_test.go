@@ -200,7 +200,7 @@ func (s *stuck) list(t *testing.T) {
 
 // blames reports whether a sentence names the missing replica and why its broker is down.
 func (s *stuck) blames(sentence string, dead int32) bool {
-	fenced := fmt.Sprintf("replica %d: broker %d is fenced since ", dead, dead)
+	fenced := fmt.Sprintf("replica %d: broker %d was fenced at ", dead, dead)
 	_, why, found := strings.Cut(sentence, fenced)
 	_, why, told := strings.Cut(why, ": ")
 	return found && told && why != "" && !strings.Contains(why, "no reason is recorded")

@@ -18,7 +18,7 @@ var moveEdits = []Edit{
 		New: "c.isr, c.replicas = without(c.was.ISR, c.was.Adding...), without(c.was.Replicas, c.was.Adding...)\n" +
 			"\tif mutated(\"a cancelled move goes back\") {\n\t\tc.isr, c.replicas = without(c.was.ISR, c.was.Removing...), without(c.was.Replicas, c.was.Removing...)\n\t}",
 	},
-	unless(moveFile, "if %s {\n\t\t\treturn badAssignment(\"the move cannot be cancelled: none", "c.election != electUnclean", "a move is cancelled uncleanly where that is allowed"),
+	unless(moveFile, "if %s {\n\t\t\treturn badAssignment(\"cannot cancel the reassignment: none", "c.election != electUnclean", "a move is cancelled uncleanly where that is allowed"),
 	{
 		File: moveFile,
 		Old:  "adding := without(target, without(c.was.Replicas, c.was.Adding...)...)",
@@ -28,7 +28,7 @@ var moveEdits = []Edit{
 	unless(moveFile, "m.keepFactor && %s {", "len(target) != have", "the replication factor is kept when asked for"),
 	unless(changeFile, "now.Leader != c.was.Leader || %s {", "c.dropsReplicas(now)", "a new leader epoch when replicas leave"),
 	unless(partFile, "if %s {\n\t\tp.leader.commit(r", "newer", "a leader hears of new replicas"),
-	unless("quorum/controller/idempotent.go", "img.Answer(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
+	unless("quorum/controller/idempotent.go", "img.StoredResponse(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
 }
 
 var simulatedMoves = []string{

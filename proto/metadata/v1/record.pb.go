@@ -497,7 +497,7 @@ type Reason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// code is stable and snake_case, for example "session_expired".
 	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	// text is a sentence, for example "broker 2 missed its session by 3.1 s".
+	// text is a sentence, for example "broker 2 sent no heartbeat for 9.4 s".
 	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
