@@ -198,3 +198,17 @@ func TestAcknowledgedChangesSurviveAKilledLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyVoterLeadsWithoutATimeout(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 1, nil)
+		only := c.Active()
+		c.Crash(only)
+		start := time.Now()
+		c.Start(only)
+		c.Await("a new claim", func() bool { return c.Active() != nil })
+		if took := time.Since(start); took >= electionTimeout/2 {
+			t.Errorf("the election took %s", took)
+		}
+	})
+}

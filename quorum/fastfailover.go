@@ -132,6 +132,7 @@ func (f *fastFailover) connectionLost(peer transport.PeerID) {
 
 // run checks the leader after each lost connection or denied vote.
 func (f *fastFailover) run() {
+	f.campaignIfOnlyVoter()
 	for {
 		select {
 		case <-f.leaderLost:
@@ -242,4 +243,16 @@ func (f *fastFailover) campaignOnce() error {
 	ctx, cancel := context.WithTimeout(f.m.ctx, campaignTimeout)
 	defer cancel()
 	return f.m.network.Campaign(ctx, f.m.self)
+}
+
+// campaignIfOnlyVoter skips the election timeout at startup. Raft would wait 0.5 to 1 s to hear from another leader, which
+// cannot exist in a quorum of one.
+func (f *fastFailover) campaignIfOnlyVoter() {
+	o := f.view()
+	if o.unfit || o.state != raft.Follower || len(o.voters) != 1 || o.voters[0] != o.self {
+		return
+	}
+	if err := f.campaignOnce(); err != nil {
+		f.m.logger.Debug("early election not started, waiting for the election timeout", "error", err)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -39,7 +40,14 @@ func (n *nodes) client(address string) (quorumv1.QuorumServiceClient, error) {
 	if conn, ok := n.conns[address]; ok {
 		return quorumv1.NewQuorumServiceClient(conn), nil
 	}
-	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
+	options := []grpc.DialOption{
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		// Nodes often start together with init. gRPC's default backoff of 1 s to 2 min would find them late.
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: n.opts.AttemptTimeout,
+		}),
+	}
 	if n.opts.Dial != nil {
 		options = append(options, grpc.WithContextDialer(n.opts.Dial))
 	}
