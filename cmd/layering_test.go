@@ -69,6 +69,7 @@ var layers = []string{
 	"cmd/localcluster/netns",
 	"cmd/skiff/output",
 	"cmd/localcluster",
+	"skifftest",
 	"cmd/skiff/bench",
 	"cmd/skiff/bench/load",
 	"cmd/skiff/explain",
@@ -167,8 +168,8 @@ func forbiddenImport(pkg, imported string, inTest bool) string {
 		return "only the quorum may use Raft"
 	case under(pkg, "quorum") && under(imported, "brokerd"):
 		return "the quorum never calls a broker"
-	case under(imported, "cmd") && !under(pkg, "cmd"):
-		return "only commands may import cmd"
+	case under(imported, "cmd") && !under(pkg, "cmd") && pkg != "skifftest":
+		return "only commands and skifftest may import cmd"
 	case inTest:
 		return ""
 	case under(pkg, "brokerd") && pkg != "brokerd/brokerdtest" && under(imported, "quorum") && imported != "quorum/client":

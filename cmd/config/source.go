@@ -8,6 +8,7 @@ type SourceKind int
 // The kinds in ascending precedence.
 const (
 	SourceDefault SourceKind = iota
+	SourceImage
 	SourceFile
 	SourceEnv
 	SourceFlag
@@ -25,6 +26,8 @@ type Source struct {
 // String returns, for example, "server.properties:12", "env KAFKA_NODE_ID", "flag --node-id" or "default".
 func (s Source) String() string {
 	switch s.Kind {
+	case SourceImage:
+		return "default of the container image"
 	case SourceFile:
 		return fmt.Sprintf("%s:%d", s.Name, s.Line)
 	case SourceEnv:

@@ -1,4 +1,5 @@
-// Package localcluster runs a cluster of real processes on this machine: `skiff up`.
+// Package localcluster supervises Skiff processes on this machine. [Container] runs the roles of one container. [Run] runs a whole
+// cluster, for `skiff up` and package skifftest, as described below.
 //
 // DATA is the directory of one cluster:
 //

@@ -14,6 +14,7 @@ const logBytesMax = 64 << 20
 // launcher starts the processes of the nodes.
 type launcher struct {
 	executable string
+	env        []string
 	children   *Starter
 	network    *network // nil without namespaces
 }
@@ -31,7 +32,7 @@ func (l *launcher) start(s Spec, where layout) (*exec.Cmd, error) {
 	}
 	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
-	cmd.Env = childEnvironment(os.Environ())
+	cmd.Env = append(childEnvironment(os.Environ()), l.env...)
 	if err := l.children.Start(cmd); err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}

@@ -2,7 +2,9 @@ package localcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"sync/atomic"
 	"syscall"
@@ -194,7 +196,7 @@ func (n *node) kill(force bool) error {
 		}
 	}
 	n.wanted = false
-	if err := n.cmd.Process.Kill(); err != nil {
+	if err := n.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return config.Failed("", "%s: %v", n.spec.Name, err)
 	}
 	n.recordExit(<-n.exited, Stopped)
@@ -209,7 +211,7 @@ func (n *node) stop() error {
 		n.state = Stopped
 		return nil
 	}
-	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return config.Failed("", "%s: %v", n.spec.Name, err)
 	}
 	if n.state == Paused {

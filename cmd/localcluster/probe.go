@@ -3,6 +3,7 @@ package localcluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,9 +22,9 @@ const (
 // probeClient does not reuse connections, because a connection to a node that has restarted is stale.
 var probeClient = &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// FetchStatus reads a node's /status page and checks the node id in it.
-func FetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.Admin()+"/status", nil)
+// ReadStatus reads the /status page at the admin address of a node.
+func ReadStatus(ctx context.Context, admin string) (*daemon.Status, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/status", nil)
 	if err != nil {
 		return nil, err
 	}
@@ -33,16 +34,48 @@ func FetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s returned %s", s.Admin(), response.Status)
+		return nil, fmt.Errorf("%s returned %s", admin, response.Status)
 	}
 	var status daemon.Status
 	if err := json.NewDecoder(io.LimitReader(response.Body, statusBytes)).Decode(&status); err != nil {
-		return nil, fmt.Errorf("%s: %w", s.Admin(), err)
+		return nil, fmt.Errorf("%s: %w", admin, err)
+	}
+	return &status, nil
+}
+
+// AwaitStatus polls a node until ok accepts its status. It returns an error only if ctx is done first.
+func AwaitStatus(ctx context.Context, admin string, ok func(*daemon.Status) bool) error {
+	for start := time.Now(); ; {
+		status, err := ReadStatus(ctx, admin)
+		if err == nil && ok(status) {
+			return nil
+		}
+		if err == nil {
+			err = errors.New(status.NotReadyReason)
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("the node at %s is not ready: %w", admin, err)
+		case <-time.After(pollDelay(start)):
+		}
+	}
+}
+
+// pollDelay is a tenth of the time since start, within limits. A fast node is noticed at once, and a slow one is polled rarely.
+func pollDelay(start time.Time) time.Duration {
+	return min(max(time.Since(start)/10, 5*time.Millisecond), 5*probeInterval)
+}
+
+// FetchStatus is ReadStatus with a check of the node id.
+func FetchStatus(ctx context.Context, s Spec) (*daemon.Status, error) {
+	status, err := ReadStatus(ctx, s.Admin())
+	if err != nil {
+		return nil, err
 	}
 	if status.NodeID != s.ID {
 		return nil, fmt.Errorf("%s belongs to node %d, not %d", s.Admin(), status.NodeID, s.ID)
 	}
-	return &status, nil
+	return status, nil
 }
 
 // probePID returns the process id that a node's admin server reports.

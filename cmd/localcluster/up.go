@@ -42,6 +42,10 @@ type Options struct {
 	Wait time.Duration
 	// Executable is the binary that the nodes run.
 	Executable string
+	// Env holds additional environment variables of the nodes.
+	Env []string
+	// OnReady, if not nil, is called once when all nodes are ready.
+	OnReady func([]Node)
 	// Init initialises a quorum of the given nodes. It must be idempotent.
 	Init func(ctx context.Context, voters []Spec) error
 	// Stdout receives the table of nodes, and Stderr receives events.
@@ -81,6 +85,9 @@ func Run(ctx, abort context.Context, o Options) (err error) {
 	}
 	if err := c.announce(); err != nil {
 		return err
+	}
+	if o.OnReady != nil {
+		o.OnReady(c.list())
 	}
 	<-ctx.Done()
 	return nil
@@ -165,7 +172,7 @@ type cluster struct {
 func newCluster(abort context.Context, o Options, where layout, state State, wires *network) *cluster {
 	c := &cluster{
 		options: o, where: where, state: state, network: wires, byName: make(map[string]*node), quit: make(chan struct{}),
-		launch: &launcher{executable: o.Executable, children: NewStarter(), network: wires},
+		launch: &launcher{executable: o.Executable, env: o.Env, children: NewStarter(), network: wires},
 	}
 	for _, s := range state.Nodes {
 		n := &node{spec: s, where: where, launch: c.launch, report: c.report, probe: probePID, abort: abort, commands: make(chan command), state: Stopped}
@@ -216,6 +223,10 @@ func (c *cluster) start(ctx context.Context) error {
 func (c *cluster) initialise(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, initTimeout)
 	defer cancel()
+	// Init would wait for the nodes too, but it polls less often.
+	if err := c.await(ctx, c.ofRole(Quorum), func(*node, *daemon.Status) string { return "" }); err != nil {
+		return err
+	}
 	watched, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go func() { stop(c.firstDown(watched)) }()
@@ -287,9 +298,7 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 
 // await polls the nodes until check returns an empty reason for each of them.
 func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, *daemon.Status) string) error {
-	ticker := time.NewTicker(probeInterval)
-	defer ticker.Stop()
-	reason := ""
+	start, reason := time.Now(), ""
 	for {
 		if err := c.down(); err != nil {
 			return err
@@ -300,7 +309,7 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 		select {
 		case <-ctx.Done():
 			return config.Failed("read "+c.where.log(waiting[0].spec.Name), "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
-		case <-ticker.C:
+		case <-time.After(pollDelay(start)):
 		}
 	}
 }

@@ -85,6 +85,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	stopAdmin := daemon.ServeAll(admins, admin(broker), logger)
 	defer stopAdmin()
 	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
+	daemon.NotifyStarted(logger)
 	return broker.Run(ctx)
 }
 

@@ -94,6 +94,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	defer stopAdmin()
 	logger.Info("quorumd starting", "version", daemon.Version(), "address", node.Addr().String(),
 		"admin", daemon.Addresses(admins), "dir", cfg.DataDir)
+	daemon.NotifyStarted(logger)
 	return node.Run(ctx)
 }
 

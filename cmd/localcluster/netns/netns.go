@@ -51,7 +51,7 @@ func Possible() error {
 	if _, err := exec.LookPath("ip"); err != nil {
 		return errors.New("network namespaces need the ip command (iproute2), which is not on PATH")
 	}
-	name := fmt.Sprintf("skiff-probe-%d", os.Getpid())
+	name := fmt.Sprintf("skiff-probe-%d", rand.Uint64())
 	if err := ip("netns add "+name, "netns delete "+name); err != nil {
 		return fmt.Errorf("network namespaces are not permitted here: %w", err)
 	}

@@ -77,6 +77,9 @@ func (f *finder) find() (addresses, error) {
 		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum)}, nil
 	}
 	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
+		if inContainerImage() {
+			return containerAddresses()
+		}
 		return addresses{}, errNoCluster
 	}
 	if errors.Is(err, os.ErrNotExist) {

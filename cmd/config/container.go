@@ -1,0 +1,196 @@
+package config
+
+import (
+	"encoding/base64"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Container is the configuration of the container image: a quorum node, a broker, or both (ADR 0054).
+type Container struct {
+	// Quorum and Broker are nil if process.roles does not include the role.
+	Quorum *Quorum
+	Broker *Broker
+	// Voters maps node ids to addresses. It is empty if the configuration names only bootstrap servers.
+	Voters map[int32]string
+	// ClusterID is the required cluster id. If it is empty, a new cluster gets a random one.
+	ClusterID string
+	// Warnings are logged once at startup.
+	Warnings []string
+}
+
+// Nodes returns the configuration of each process, the quorum node first.
+func (c *Container) Nodes() []Node {
+	var nodes []Node
+	if c.Quorum != nil {
+		nodes = append(nodes, c.Quorum.Node)
+	}
+	if c.Broker != nil {
+		nodes = append(nodes, c.Broker.Node)
+	}
+	return nodes
+}
+
+// containerLoader merges the sources of a container into one setting per key.
+type containerLoader struct {
+	root     string
+	roles    Role
+	settings map[string]Setting
+	result   Container
+}
+
+// LoadContainer reads the variables and files that the apache/kafka and bitnami/kafka images accept, and fills in defaults for a
+// single node. It looks for mounted files and volumes below root, which is "/" except in tests. The error is an [*ExitError].
+func LoadContainer(root string, environ []string) (*Container, error) {
+	l := &containerLoader{root: root, settings: make(map[string]Setting)}
+	if err := l.readMountedFile(); err != nil {
+		return nil, err
+	}
+	if err := l.readVariables(environ); err != nil {
+		return nil, err
+	}
+	for _, step := range []func() error{l.resolveRoles, l.resolveClusterID, l.resolveAddresses, l.resolveDirectories, l.loadRoles} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	return &l.result, nil
+}
+
+// put overrides earlier settings of the same key.
+func (l *containerLoader) put(s Setting) {
+	if key, ok := keysByName[s.Key]; ok {
+		s.Key = key.Name
+		delete(l.settings, key.Name+secretFileSuffix)
+	}
+	l.settings[s.Key] = s
+}
+
+func (l *containerLoader) value(key string) string { return l.settings[key].Value }
+
+// set changes the value of a key but keeps its source, so that errors still name the user's variable.
+func (l *containerLoader) set(key, value string) {
+	s, ok := l.settings[key]
+	if !ok {
+		s = Setting{Key: key, Source: Source{Kind: SourceImage}}
+	}
+	s.Value = value
+	l.settings[key] = s
+}
+
+func (l *containerLoader) setDefault(key, value string) {
+	if l.value(key) == "" {
+		l.set(key, value)
+	}
+}
+
+func (l *containerLoader) warn(warning string) {
+	if !slices.Contains(l.result.Warnings, warning) {
+		l.result.Warnings = append(l.result.Warnings, warning)
+	}
+}
+
+func (l *containerLoader) invalid(key, reason, fix string) error {
+	return Usage(fix, "configuration: %s = %q (%s): %s", key, l.value(key), l.settings[key].Source, reason)
+}
+
+func (l *containerLoader) resolveRoles() error {
+	// If this key were ignored, three brokers that shared a ZooKeeper would silently start three separate clusters.
+	if l.value("zookeeper.connect") != "" {
+		return l.invalid("zookeeper.connect", "Skiff does not use ZooKeeper",
+			"remove it; for more than one node, set controller.quorum.voters instead (docs/install.md)")
+	}
+	l.setDefault("node.id", "1")
+	l.setDefault("process.roles", "broker,controller")
+	for _, name := range splitList(l.value("process.roles")) {
+		switch name {
+		case "broker":
+			l.roles |= RoleBroker
+		case "controller":
+			l.roles |= RoleQuorum
+		default:
+			return l.invalid("process.roles", "unknown role "+name, "use broker, controller or broker,controller")
+		}
+	}
+	if l.roles == 0 {
+		return l.invalid("process.roles", "the list is empty", "use broker, controller or broker,controller")
+	}
+	if l.roles == roleBoth && l.value("admin.listeners") != "" && len(splitList(l.value("admin.listeners"))) != 2 {
+		return l.invalid("admin.listeners", "two roles need two addresses", "list the quorum node's address, then the broker's, for example :9644,:9645")
+	}
+	return nil
+}
+
+// resolveClusterID also accepts ids whose last character has unused bits set, such as Bitnami's example abcdefghijklmnopqrstuv.
+func (l *containerLoader) resolveClusterID() error {
+	id := l.value("cluster.id")
+	raw, err := base64.RawURLEncoding.DecodeString(id)
+	if id != "" && (err != nil || len(raw) != 16) {
+		return l.invalid("cluster.id", "want 22 characters of URL-safe base64", "remove it, and Skiff generates a cluster id")
+	}
+	l.result.ClusterID = base64.RawURLEncoding.EncodeToString(raw)
+	if l.result.ClusterID != id {
+		l.warn(fmt.Sprintf("cluster id %s is stored in its canonical form %s", id, l.result.ClusterID))
+	}
+	delete(l.settings, "cluster.id")
+	return nil
+}
+
+func (l *containerLoader) loadRoles() (err error) {
+	if l.roles&RoleBroker != 0 {
+		if l.result.Broker, err = LoadBroker(l.input(RoleBroker)); err != nil {
+			return err
+		}
+	}
+	if l.roles&RoleQuorum != 0 {
+		if l.result.Quorum, err = LoadQuorum(l.input(RoleQuorum)); err != nil {
+			return err
+		}
+	}
+	for _, node := range l.result.Nodes() {
+		if len(node.AdminListeners) == 0 {
+			return l.invalid("admin.listeners", "the health check needs an admin port", "remove the setting")
+		}
+		for _, warning := range node.Values.Warnings() {
+			l.warn(warning)
+		}
+	}
+	return nil
+}
+
+// input returns the settings of one of the container's processes.
+func (l *containerLoader) input(role Role) Input {
+	var in Input
+	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
+		s := l.settings[name]
+		if key, ok := keysByName[strings.TrimSuffix(name, secretFileSuffix)]; ok && l.roles == roleBoth && key.roles&role == 0 {
+			continue // used by the other process
+		}
+		switch name {
+		case "process.roles":
+			s.Value = role.kafkaRole()
+		case "log.dirs", "metadata.log.dir", "cordoned.log.dirs":
+			s.Value = roleDirectories(s.Value, role)
+		case "admin.listeners":
+			if both := splitList(s.Value); l.roles == roleBoth && len(both) == 2 {
+				s.Value = map[Role]string{RoleQuorum: both[0], RoleBroker: both[1]}[role]
+			}
+		}
+		in.Flags = append(in.Flags, s)
+	}
+	return in
+}
+
+// Environ returns SKIFF_* variables that give a child process the same configuration. Unlike command-line flags, they do not
+// show secrets to other users.
+func (v *Values) Environ() []string {
+	var environ []string
+	for _, value := range v.All() {
+		if value.Source.Kind != SourceDefault {
+			environ = append(environ, "SKIFF_"+envName(value.Key.Name)+"="+value.Text)
+		}
+	}
+	return environ
+}

@@ -1,0 +1,125 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// resolveAddresses completes the listeners and determines the voters.
+func (l *containerLoader) resolveAddresses() (err error) {
+	if l.result.Voters, err = parsePeers(l.value("controller.quorum.voters")); err != nil {
+		return l.invalid("controller.quorum.voters", err.Error(), "write id@host:port,...")
+	}
+	listeners, err := ParseListeners(l.value("listeners"))
+	if err != nil {
+		return l.invalid("listeners", err.Error(), "write NAME://host:port")
+	}
+	if len(listeners) == 0 && l.roles&RoleBroker != 0 {
+		if listeners, err = l.defaultBrokerListeners(); err != nil {
+			return err
+		}
+	}
+	if l.roles&RoleQuorum != 0 {
+		if listeners, err = l.addQuorumListener(listeners); err != nil {
+			return err
+		}
+	}
+	var texts []string
+	for _, listener := range listeners {
+		if listener.wildcard() {
+			listener.Host = "" // 0.0.0.0 cannot be advertised; an empty host advertises the host name
+		}
+		texts = append(texts, listener.String())
+	}
+	l.set("listeners", strings.Join(texts, ","))
+	return nil
+}
+
+// defaultBrokerListeners returns PLAINTEXT for clients on the host and INTERNAL for other containers. If advertised.listeners
+// uses other names, it binds the advertised ports instead.
+func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
+	// Several brokers cannot share localhost:9092, so the brokers of a larger cluster advertise their host names.
+	if l.roles == roleBoth && len(l.result.Voters) <= 1 && len(splitList(l.value("controller.quorum.bootstrap.servers"))) <= 1 {
+		l.setDefault("advertised.listeners", "PLAINTEXT://localhost:9092")
+	}
+	advertised, err := ParseListeners(l.value("advertised.listeners"))
+	if err != nil {
+		return nil, l.invalid("advertised.listeners", err.Error(), "write NAME://host:port")
+	}
+	if slices.ContainsFunc(advertised, func(a Listener) bool { return a.Name != "PLAINTEXT" && a.Name != "INTERNAL" }) {
+		for i := range advertised {
+			advertised[i].Host = ""
+		}
+		return advertised, nil
+	}
+	l.defaultToPlaintext("INTERNAL")
+	return []Listener{{Name: "INTERNAL", Port: 19092}, {Name: "PLAINTEXT", Port: 9092}}, nil
+}
+
+// defaultToPlaintext adds a listener to the user's protocol map. The user's own entry comes later and wins.
+func (l *containerLoader) defaultToPlaintext(name string) {
+	if protocols := l.value("listener.security.protocol.map"); protocols != "" {
+		l.set("listener.security.protocol.map", name+":PLAINTEXT,"+protocols)
+	}
+}
+
+// addQuorumListener adds the quorum's listener if it is missing. A node that has no peers configured becomes the only voter.
+func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, error) {
+	id, err := strconv.ParseInt(l.value("node.id"), 10, 32)
+	if err != nil {
+		return nil, l.invalid("node.id", "want a number", "correct node.id")
+	}
+	voters, servers := l.result.Voters, splitList(l.value("controller.quorum.bootstrap.servers"))
+	if len(voters) == 0 && len(servers) == 1 {
+		voters[int32(id)] = servers[0] // safe: init fails if another node has this address
+	}
+	address, isVoter := voters[int32(id)]
+	if len(voters) > 0 && !isVoter {
+		return nil, l.invalid("controller.quorum.voters", fmt.Sprintf("node %d has the controller role but is not listed", id),
+			"correct node.id, or set process.roles=broker")
+	}
+	standalone := len(voters) == 0 && len(servers) == 0
+
+	l.setDefault("controller.listener.names", "CONTROLLER")
+	name, _, _ := strings.Cut(strings.ToUpper(l.value("controller.listener.names")), ",")
+	l.defaultToPlaintext(name)
+	at := slices.IndexFunc(listeners, func(listener Listener) bool { return listener.Name == name })
+	if at < 0 {
+		added, err := parseListener(name + "://" + cmp.Or(address, ":9093"))
+		if err != nil {
+			return nil, l.invalid("controller.listener.names", err.Error(), "add the controller's listener to listeners")
+		}
+		added.Host = ""
+		if standalone && l.roles == roleBoth {
+			// The port has no authentication, and only this container needs it.
+			added.Host, added.Port = "127.0.0.1", unusedPort(listeners, added.Port)
+		}
+		at, listeners = len(listeners), append(listeners, added)
+	}
+	if standalone {
+		voters[int32(id)] = localAddress(listeners[at])
+		l.set("controller.quorum.bootstrap.servers", voters[int32(id)])
+		l.setDefault("group.initial.rebalance.delay.ms", "0")
+	}
+	return listeners, nil
+}
+
+// unusedPort returns the first port, starting at port, that no listener has.
+func unusedPort(listeners []Listener, port uint16) uint16 {
+	for slices.ContainsFunc(listeners, func(l Listener) bool { return l.Port == port }) {
+		port++
+	}
+	return port
+}
+
+// localAddress returns the address at which this container reaches its own listener.
+func localAddress(l Listener) string {
+	if l.wildcard() {
+		return net.JoinHostPort("127.0.0.1", strconv.Itoa(int(l.Port)))
+	}
+	return l.Address()
+}

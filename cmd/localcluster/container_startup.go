@@ -1,0 +1,107 @@
+package localcluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// waitLogInterval is how often a container logs that it is still waiting for the quorum.
+const waitLogInterval = 10 * time.Second
+
+// maybeInitialise runs init if this node is the voter with the lowest id.
+//
+// It runs at every start, so that an interrupted init completes. This is safe: init needs a response from every voter and changes
+// nothing if one of them belongs to an existing quorum. A node that lost its volume therefore cannot start a second cluster.
+func (c *Container) maybeInitialise(ctx context.Context) {
+	var voters []bootstrap.Voter
+	for _, id := range slices.Sorted(maps.Keys(c.Config.Voters)) {
+		voters = append(voters, bootstrap.Voter{NodeID: id, Address: c.Config.Voters[id]})
+	}
+	if len(voters) == 0 {
+		c.Logger.Info("no voters configured", "hint", "to create a new quorum, set controller.quorum.voters or run `skiff quorum init`")
+		return
+	}
+	if c.NoInit || voters[0].NodeID != c.Config.Quorum.NodeID {
+		return
+	}
+	if AwaitStatus(ctx, c.Config.Quorum.AdminListeners[0], func(*daemon.Status) bool { return true }) != nil {
+		return // the container is stopping
+	}
+	for !c.tryInitialise(ctx, voters) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// tryInitialise runs init once. It returns false if a retry can help.
+func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter) (done bool) {
+	attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
+	defer cancel()
+	result, err := bootstrap.Init(attempt, voters, bootstrap.Options{ClusterID: c.Config.ClusterID})
+	var refused *bootstrap.RefusedError
+	switch {
+	case ctx.Err() != nil || result.AlreadyInitialised:
+	case errors.As(err, &refused):
+		c.Logger.Warn("quorum initialisation skipped", "reason", refused.Cause, "hint", refused.Fix)
+	case err != nil:
+		c.Logger.Warn("could not confirm that all voters are initialised, retrying", "error", err)
+		return false
+	default:
+		c.Logger.Info("quorum initialised", "cluster_id", result.ClusterID, "voters", len(voters))
+		daemon.LogWarnings(ctx, c.Logger, result.Warnings)
+	}
+	return true
+}
+
+// awaitQuorum waits for an active controller and checks its cluster id.
+func (c *Container) awaitQuorum(ctx context.Context) error {
+	servers := c.Config.Nodes()[0].BootstrapServers
+	quorum, err := client.New(client.Config{Controllers: servers})
+	if err != nil {
+		return err
+	}
+	defer quorum.Close()
+	for {
+		attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
+		_, err := quorum.ActiveStatus(attempt)
+		timedOut := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil {
+			break
+		}
+		if !timedOut {
+			return fmt.Errorf("find the active controller: %w", err)
+		}
+		c.Logger.Warn("waiting for an active controller", "address", strings.Join(servers, ","), "error", err)
+	}
+	if want := c.Config.ClusterID; want != "" && want != quorum.ClusterID() {
+		return &config.ExitError{
+			Code: config.ExitRefused, Cause: fmt.Sprintf("the configured cluster id is %s, but the quorum belongs to cluster %s", want, quorum.ClusterID()),
+			Fix: "correct or remove CLUSTER_ID, or check the volume and the quorum's addresses",
+		}
+	}
+	return nil
+}
+
+// announce waits until all roles are ready, then calls OnReady.
+func (c *Container) announce(ctx context.Context) {
+	for _, node := range c.Config.Nodes() {
+		if AwaitStatus(ctx, node.AdminListeners[0], func(s *daemon.Status) bool { return s.Ready }) != nil {
+			return // the container is stopping
+		}
+	}
+	c.OnReady()
+}

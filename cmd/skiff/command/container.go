@@ -1,0 +1,62 @@
+package command
+
+import (
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+)
+
+func containerCommand() *cobra.Command {
+	var c localcluster.Container
+	var readyMessage string
+	cmd := &cobra.Command{
+		Use:   "container",
+		Short: "Run the roles of a container (the image's default command)",
+		Long: `Runs a quorum node, a broker or both, configured by KAFKA_*, KAFKA_CFG_* and SKIFF_* variables and by
+/mnt/shared/config/server.properties. Without configuration it runs a single-node cluster on port 9092.
+
+A new quorum is initialised as soon as all voters are running. See docs/install.md.`,
+		Example: "  docker run -p 9092:9092 localhost/skiff",
+		Args:    noArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			ctx, abort, stop := untilSignal(cmd.Context())
+			defer stop()
+			if c.Config, err = config.LoadContainer("/", os.Environ()); err != nil {
+				return err
+			}
+			if c.Executable, err = os.Executable(); err != nil {
+				return fmt.Errorf("find this executable: %w", err)
+			}
+			// Scripts wait for the ready message, so log.level must not hide it.
+			logging := config.Logging{JSON: c.Config.Nodes()[0].Logging.JSON, Level: "info"}
+			c.Logger = logging.Logger(cmd.ErrOrStderr(), "container")
+			daemon.LogWarnings(ctx, c.Logger, c.Config.Warnings)
+			var fields []any
+			if c.Config.Broker != nil {
+				fields = []any{"advertised_listeners", fmt.Sprint(c.Config.Broker.Advertised)}
+			}
+			c.OnReady = func() { c.Logger.Info(readyMessage, fields...) }
+			return c.Run(ctx, abort)
+		},
+	}
+	cmd.Flags().BoolVar(&c.NoInit, "no-init", false, "do not initialise a new quorum; use this to restore a snapshot")
+	cmd.Flags().StringVar(&readyMessage, "ready-message", "container ready", "`TEXT` to log when all roles are ready")
+	return cmd
+}
+
+// inContainerImage reports whether this process runs in Skiff's container image, which sets the variable.
+func inContainerImage() bool { return os.Getenv("SKIFF_CONTAINER") != "" }
+
+// containerAddresses returns the addresses of the quorum that this container belongs to.
+func containerAddresses() (addresses, error) {
+	c, err := config.LoadContainer("/", os.Environ())
+	if err != nil {
+		return addresses{}, err
+	}
+	return addresses{controllers: c.Nodes()[0].BootstrapServers}, nil
+}
