@@ -47,6 +47,8 @@ func (c *Config) shareMemory() {
 	// One request, and four responses, must fit into their budgets.
 	bound(&c.Limits.RequestBytesMax, defaultRequestBytes, int(b.Requests))
 	bound(&c.Limits.FetchBytesMax, defaultFetchBytes, int(b.Answers/4))
+	// Other requests can grow a hundredfold when they are decoded.
+	bound(&c.Limits.SmallRequestBytesMax, defaultSmallRequestBytes, int(b.Requests/32))
 }
 
 // connectionBytes is the memory per connection that no budget counts: its buffers and one small request.
@@ -71,6 +73,8 @@ func (c *Config) logMemory() {
 const (
 	// defaultRequestBytes is Kafka's default of socket.request.max.bytes.
 	defaultRequestBytes = 100 << 20
+	// defaultSmallRequestBytes bounds requests other than Produce.
+	defaultSmallRequestBytes = 4 << 20
 	// defaultFetchBytes bounds the records in one Fetch response.
 	defaultFetchBytes = 16 << 20
 )

@@ -60,3 +60,11 @@ func TestConnectionsFitIntoFilesAndMemory(t *testing.T) {
 		t.Errorf("the limit that was set became %d", got)
 	}
 }
+
+func TestADecodedRequestFitsIntoASmallContainer(t *testing.T) {
+	for limit, want := range map[int64]int{128 << 20: 512 << 10, 1 << 30: 4 << 20, 0: 4 << 20} {
+		if got := (Config{MemoryLimit: limit}).withDefaults().Limits.SmallRequestBytesMax; got != want {
+			t.Errorf("with %d MiB of memory, a request may have %d bytes, want %d", limit>>20, got, want)
+		}
+	}
+}
