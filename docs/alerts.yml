@@ -104,3 +104,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A request hit a bug on {{ $labels.instance }}. Please report the stack trace from its log."
+      - alert: SkiffUncleanElection
+        expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[1h]) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: "An unclean leader election may have lost acknowledged records. Run skiff history."
