@@ -148,10 +148,10 @@ func readsOwnWrites(k tool) {
 	first, behind := k.c.Node("b1"), k.c.Node("b3")
 	for _, at := range [][]string{nil, {"--bootstrap-server", behind.Addresses[0]}} {
 		for i := range 6 {
-			var told, set []struct{ Configs map[string]string }
+			var created, set []struct{ Configs map[string]string }
 			name, retention := fmt.Sprintf("new-%d-%d", len(at), i), fmt.Sprint(1000+i)
 			k.c.Pause(behind.Name)
-			k.runJSON(&told, "topic", "create", name, "--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
+			k.runJSON(&created, "topic", "create", name, "--config", "retention.ms="+retention, "--bootstrap-server", first.Addresses[0])
 			awake := make(chan error, 1)
 			go func() {
 				_, err := k.c.Skiff("node", "resume", behind.Name)
