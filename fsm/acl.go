@@ -12,21 +12,21 @@ import (
 // MaxACLs bounds the access control entries of a cluster (I20).
 const MaxACLs = 100_000
 
-// ACL is an access control entry: who may, or may not, do what to which resources. Its numbers are those of Kafka's
-// protocol; see metadata.v1.AccessControlEntry. It is comparable, and with the zero ID it is the entry's meaning alone.
+// ACL is an access control entry: it allows or denies a principal an operation on a resource. The numeric fields use
+// the values of Kafka's protocol; see metadata.v1.AccessControlEntry. ACLs can be compared with ==.
 type ACL struct {
-	// ID of the entry. Invariant: it names no other entry, and no two entries mean the same but by a bug.
+	// ID is unique within the cluster. The controller does not create two entries with the same Binding.
 	ID           UUID
 	ResourceType int32
 	ResourceName string
 	PatternType  int32
-	// Principal with its type, for example "User:alice", and Host in digits or "*".
+	// Principal includes its type, for example "User:alice". Host is an IP address or "*".
 	Principal, Host string
 	Operation       int32
 	Permission      int32
 }
 
-// Binding is the entry without its id: two entries with one binding mean the same.
+// Binding returns the entry without its id, like Kafka's AclBinding. Use it to find duplicates.
 func (a ACL) Binding() ACL {
 	a.ID = UUID{}
 	return a
@@ -41,7 +41,7 @@ func (img *Image) NumACLs() int { return img.acls.Len() }
 // ACL returns the entry with this id.
 func (img *Image) ACL(id UUID) (ACL, bool) { return img.acls.Get(id) }
 
-// Record returns the entry as the record that states it.
+// Record converts the entry to a metadata record.
 func (a ACL) Record() *metadatav1.AccessControlEntry {
 	return &metadatav1.AccessControlEntry{
 		Id: a.ID.Bytes(), ResourceType: a.ResourceType, ResourceName: a.ResourceName, PatternType: a.PatternType,
@@ -49,7 +49,7 @@ func (a ACL) Record() *metadatav1.AccessControlEntry {
 	}
 }
 
-// ACLFromProto reads an entry without judging it; a missing id is the zero one.
+// ACLFromProto converts an entry without validating it. A missing id becomes the zero UUID.
 func ACLFromProto(r *metadatav1.AccessControlEntry) (ACL, error) {
 	a := ACL{
 		ResourceType: r.GetResourceType(), ResourceName: r.GetResourceName(), PatternType: r.GetPatternType(),
@@ -62,7 +62,8 @@ func ACLFromProto(r *metadatav1.AccessControlEntry) (ACL, error) {
 	return a, err
 }
 
-// aclFromRecord reads a record. It judges form only: a later build may know more resources and operations.
+// aclFromRecord converts and validates a record. It rejects filter values such as ANY, but accepts unknown resource
+// types and operations, because a newer build may define more of them.
 func aclFromRecord(r *metadatav1.AccessControlEntry) (ACL, error) {
 	if _, err := requireUUID("id", r.GetId()); err != nil {
 		return ACL{}, err
@@ -87,10 +88,10 @@ func aclFromRecord(r *metadatav1.AccessControlEntry) (ACL, error) {
 	return a, checkPrincipal(a.Principal)
 }
 
-// MaxNameBytes bounds what entries, credentials and tokens name.
+// MaxNameBytes is the maximum length of a name in an ACL, a credential or a token.
 const MaxNameBytes = maxStringBytes
 
-// checkText wants a string that is there and not longer than any other.
+// checkText checks that s has 1 to maxStringBytes bytes.
 func checkText(what, s string) error {
 	if s == "" || len(s) > maxStringBytes {
 		return fmt.Errorf("%s of %d bytes, want 1 to %d", what, len(s), maxStringBytes)
@@ -98,7 +99,7 @@ func checkText(what, s string) error {
 	return nil
 }
 
-// checkPrincipal wants a type before a name, as Kafka writes principals.
+// checkPrincipal checks that a principal has Kafka's form type:name.
 func checkPrincipal(principal string) error {
 	kind, name, ok := strings.Cut(principal, ":")
 	if !ok || kind == "" || name == "" || len(principal) > maxStringBytes {
@@ -117,7 +118,7 @@ func (a ACL) sum() sum {
 	return c.sum()
 }
 
-// accessControlEntry adds an entry; one that is there is never changed.
+// accessControlEntry adds an entry. Existing entries can be removed but not changed.
 func (f *fold) accessControlEntry(r *metadatav1.AccessControlEntry) error {
 	a, err := aclFromRecord(r)
 	if err != nil {
@@ -157,7 +158,7 @@ func checkACLs(img *Image) *Violation {
 	return tooManyOf("access control entries", img.acls.Len(), MaxACLs)
 }
 
-// Kafka's words for its numbers, as its tools print them.
+// The names that Kafka's tools print, indexed by protocol value.
 var (
 	aclResourceTypes = []string{2: "topic", 3: "group", 4: "cluster", 5: "transactional-id", 6: "delegation-token", 7: "user"}
 	aclPatternTypes  = []string{1: "any", 2: "match", 3: "literal", 4: "prefixed"}
@@ -175,8 +176,8 @@ func aclWord(words []string, n int32) string {
 	return words[n]
 }
 
-// ACLNumber returns Kafka's number for a word of one of the enumerations "resource", "pattern", "operation" and
-// "permission", as [ACL.String] writes them.
+// ACLNumber returns the protocol value of a name that [ACL.String] prints. The enumeration is "resource", "pattern",
+// "operation" or "permission". For example, ACLNumber("operation", "read") is 3.
 func ACLNumber(enumeration, word string) (int32, bool) {
 	words := map[string][]string{
 		"resource": aclResourceTypes, "pattern": aclPatternTypes, "operation": aclOperations, "permission": aclPermissions,

@@ -8,25 +8,27 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Entry is one entry of the metadata log with what its reader knows beside its bytes.
+// Entry is a decoded entry of the metadata log, together with its position in the log.
 type Entry struct {
-	// Envelope as DecodeEnvelope returned it.
+	// Envelope is the result of DecodeEnvelope.
 	Envelope *metadatav1.Envelope
 	// ControllerEpoch is epoch base + Raft term on a quorum node, and comes from the feed on a broker.
 	ControllerEpoch int64
-	// FirstOffset is the metadata offset of the first record. Only Follow looks at it.
+	// FirstOffset is the metadata offset of the first record. Only Follow uses it.
 	FirstOffset int64
 }
 
-// Outcome is what became of an entry.
+// Outcome classifies the result of applying an entry.
 type Outcome int
 
 const (
-	// Applied: the entry passed the guard and took effect as a whole.
+	// Applied means that the entry passed the guard and all its records took effect.
 	Applied Outcome = iota + 1
-	// Dropped: the entry failed the guard and changed nothing, not even the metadata offset (I2).
+	// Dropped means that the entry failed the guard and changed nothing, not even the metadata offset (I2). This is
+	// normal after a controller failover.
 	Dropped
-	// Broken: the entry passed the guard and does not fold; the node must freeze its image (I3).
+	// Broken means that the entry is malformed, or passed the guard but cannot be folded. The node must freeze its
+	// image (I3). Skipping the entry is not safe, because a node with another build may have applied it.
 	Broken
 )
 
@@ -44,21 +46,21 @@ func (o Outcome) String() string {
 	}
 }
 
-// Mismatch is a check that failed, with both values. It is an error.
+// Mismatch is the error for an envelope field that does not match the image.
 type Mismatch struct {
 	// Check is the field of the envelope, for example "claim_offset".
 	Check string
-	// Want is what the image has, Got what the entry has.
+	// Want is the image's value, and Got is the entry's.
 	Want, Got string
 }
 
 // Error returns for example "claim_offset: want 7, got 3".
 func (m *Mismatch) Error() string { return fmt.Sprintf("%s: want %s, got %s", m.Check, m.Want, m.Got) }
 
-// Result is what became of an entry, and the image after it.
+// Result is the result of Apply or Follow.
 type Result struct {
 	Outcome Outcome
-	// Image after the entry; the untouched input unless the outcome is Applied.
+	// Image is the new image if the outcome is Applied, and the input image otherwise.
 	Image *Image
 	// Delta is what the entry changed; nil unless the outcome is Applied.
 	Delta *Delta
@@ -66,19 +68,19 @@ type Result struct {
 	Mismatch *Mismatch
 	// Err says why the entry is broken.
 	Err error
-	// Alarm is set when the image was not the one that the entry was decided on, although every equation of the
-	// guard holds: this node or the decider has diverged. The entry was folded all the same.
+	// Alarm is set if the entry passed the guard but its digest does not match the image. Either this node or the
+	// controller has diverged (I1). The entry is applied anyway, so that the nodes' digests can be compared later.
 	Alarm *Mismatch
-	// FirstOffset is the metadata offset of the entry's first record, ControllerEpoch its epoch. Both belong beside
-	// the entry's bytes in the feed; they are set only when the outcome is Applied.
+	// FirstOffset and ControllerEpoch are the values that brokers need for Follow. They are set only if the outcome is
+	// Applied.
 	FirstOffset, ControllerEpoch int64
 }
 
-// Apply judges and folds one entry on a quorum node. It never panics and never changes img.
+// Apply checks the guard and folds one entry on a quorum node. It does not modify img, and no entry makes it panic.
 func Apply(img *Image, e Entry) Result { return apply(img, e, checkGuard) }
 
-// Follow folds one entry that took effect on a quorum node. A follower has no term of its own, so the guard's
-// equations are not judged again: only lineage, contiguity and that the controller epoch never falls (I6).
+// Follow folds an entry that a quorum node has already applied. A follower does not know the Raft term, so it cannot
+// repeat the guard. It checks only the cluster, the lineage, that no offset is skipped, and the controller epoch (I6).
 func Follow(img *Image, e Entry) Result { return apply(img, e, checkFeed) }
 
 func apply(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch) Result {
@@ -113,8 +115,10 @@ func checkAndFold(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch
 	}
 }
 
-// FoldBatches folds what the active controller has decided into its tip: no guard, because there is no entry yet.
-// A claim is refused, it is never decided on a tip.
+// FoldBatches folds batches that have not been proposed yet, so it skips the guard. It rejects a claim record.
+//
+// The active controller folds every decision before it proposes it (ADR 0004). A bug in a decision then fails one
+// request. If the batch reached the log instead, it would freeze every node, again at every restart.
 func FoldBatches(img *Image, batches []*metadatav1.Batch, controllerEpoch int64) (*Image, *Delta, error) {
 	f, err := foldDecided(img, batches, controllerEpoch)
 	if err != nil {
@@ -124,7 +128,7 @@ func FoldBatches(img *Image, batches []*metadatav1.Batch, controllerEpoch int64)
 	return next, delta, nil
 }
 
-// Advance is FoldBatches for whoever does not ask what changed, which costs a large decision as much as the rest of it.
+// Advance is FoldBatches without the Delta. For large batches the Delta costs as much as the fold.
 func Advance(img *Image, batches []*metadatav1.Batch, controllerEpoch int64) (*Image, error) {
 	f, err := foldDecided(img, batches, controllerEpoch)
 	if err != nil {
@@ -147,7 +151,13 @@ func foldDecided(img *Image, batches []*metadatav1.Batch, controllerEpoch int64)
 	return f, nil
 }
 
-// checkGuard verifies the equations of I2. A claim cannot know where it lands: for it cluster and lineage must do.
+// checkGuard checks that an entry is applied to the same state that it was decided on (I2).
+//
+// Raft alone does not guarantee this. Suppose that node A decides in term 5, pauses, and is elected again in term 7
+// after node B has made changes in term 6. Raft will commit A's old proposal in term 7. The envelope still has the old
+// epoch and offsets, so every node drops it (ADR 0003).
+//
+// A claim is proposed before its node knows the end of the log, so only its cluster and lineage are checked.
 func checkGuard(img *Image, e Entry, claims bool) *Mismatch {
 	env := e.Envelope
 	if m := checkOrigin(img, env); m != nil || claims {
@@ -162,7 +172,7 @@ func checkGuard(img *Image, e Entry, claims bool) *Mismatch {
 		got   *int64
 	}{
 		{"controller_epoch", e.ControllerEpoch, env.ControllerEpoch},
-		// An entry belongs to the term of the claim that it names: a term that was won and not claimed decides nothing.
+		// A leader must commit a claim in its own term before its entries count.
 		{"controller_epoch of the claim", img.controllerEpoch, &e.ControllerEpoch},
 		{"claim_offset", img.claimOffset, env.ClaimOffset},
 		{"first_metadata_offset", img.nextOffset, env.FirstMetadataOffset},
@@ -174,7 +184,7 @@ func checkGuard(img *Image, e Entry, claims bool) *Mismatch {
 	return nil
 }
 
-// checkFeed verifies what a follower can.
+// checkFeed is the follower's replacement for checkGuard.
 func checkFeed(img *Image, e Entry, claims bool) *Mismatch {
 	if m := checkOrigin(img, e.Envelope); m != nil {
 		return m

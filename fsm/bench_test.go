@@ -34,7 +34,7 @@ func bigImage(tb reporter, topics, partitions, brokers int) *Image {
 	return w.img
 }
 
-// spread makes uuids that lie as random ones do; sequential ones would leave the trees half empty.
+// spread returns well-distributed UUIDs, so that the trees have the same shape as with real topic ids.
 func spread(n int) UUID {
 	h := sha256.Sum256(binary.BigEndian.AppendUint64(nil, uint64(n)))
 	return UUID(h[:16])
@@ -49,7 +49,7 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkApplyMillion is the same with a million partitions; it reports what they cost on the heap.
+// BenchmarkApplyMillion is BenchmarkApply with a million partitions. It also reports their heap size.
 func BenchmarkApplyMillion(b *testing.B) {
 	for _, shape := range []struct{ topics, partitions, brokers int }{{10_000, 100, 12}, {100_000, 10, 12}, {1_000, 1_000, 100}} {
 		b.Run(fmt.Sprintf("topics=%d/partitions=%d/brokers=%d", shape.topics, shape.partitions, shape.brokers), func(b *testing.B) {
@@ -113,7 +113,7 @@ func BenchmarkFence(b *testing.B) {
 	}
 }
 
-// BenchmarkLocal asks what a change of one partition in a large image means for a broker.
+// BenchmarkLocal measures Delta.Local for one changed partition in a large image.
 func BenchmarkLocal(b *testing.B) {
 	w := &world{tb: b, img: bigImage(b, 10_000, 10, 12)}
 	_, d, err := FoldBatches(w.img, w.batch(changeISR(spread(0), 0, []int32{0, 1})), 1)
@@ -127,8 +127,8 @@ func BenchmarkLocal(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshotMillion writes and reads back a million partitions. The processor's time is told besides the clock's,
-// which says little on a machine that others use too.
+// BenchmarkSnapshotMillion writes and reads a million partitions. It also reports CPU time, because wall time is
+// unreliable on a shared machine.
 func BenchmarkSnapshotMillion(b *testing.B) {
 	img := bigImage(b, 10_000, 100, 12)
 	var stream bytes.Buffer
@@ -143,8 +143,8 @@ func BenchmarkSnapshotMillion(b *testing.B) {
 	})
 }
 
-// BenchmarkDiffMillion compares a million partitions with those of another image that shares nothing with it, as a follower
-// does that is given a snapshot.
+// BenchmarkDiffMillion compares two images of a million partitions that share no memory, as a broker does when it
+// receives a snapshot.
 func BenchmarkDiffMillion(b *testing.B) {
 	img := bigImage(b, 10_000, 100, 12)
 	other := throughSnapshot(b, img)

@@ -41,8 +41,7 @@ func directoriesOf(n int) [][]byte {
 	return list
 }
 
-// TestRegistrationsAtTheirBounds folds the greatest registration that is allowed, takes it through a snapshot, and
-// refuses each one that is greater by one (I20).
+// The largest valid registration survives a snapshot. Exceeding any limit by one is rejected (I20).
 func TestRegistrationsAtTheirBounds(t *testing.T) {
 	long := strings.Repeat("x", maxStringBytes)
 	for _, c := range []struct {
@@ -73,7 +72,6 @@ func TestRegistrationsAtTheirBounds(t *testing.T) {
 	}
 }
 
-// TestMalformedRegistrations has what neither a broker nor a quorum node can be.
 func TestMalformedRegistrations(t *testing.T) {
 	node := func(edit func(*metadatav1.ControllerRegistered)) record {
 		r := parseRecord(t, "controller node=101 incarnation=5")
@@ -132,7 +130,7 @@ func partitionWith(edit func(*metadatav1.Partition)) record {
 	return r
 }
 
-// TestPartitionsAtTheirBounds: the greatest replica list, and epochs that cannot grow any more.
+// The limits are the length of the replica list and the largest epoch.
 func TestPartitionsAtTheirBounds(t *testing.T) {
 	replicas := make([]int32, MaxReplicas+1)
 	for i := range replicas {
@@ -171,7 +169,7 @@ func TestPartitionsAtTheirBounds(t *testing.T) {
 	}
 }
 
-// TestConfigsAtTheirBounds: the longest value and the most keys.
+// The limits are the length of a value and the number of keys.
 func TestConfigsAtTheirBounds(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
@@ -197,7 +195,6 @@ func TestConfigsAtTheirBounds(t *testing.T) {
 	mustBeSound(t, w.img)
 }
 
-// TestAncestorsTravel takes a lineage with a past through a snapshot.
 func TestAncestorsTravel(t *testing.T) {
 	img, err := Genesis(&metadatav1.LineageStarted{
 		ClusterId: testCluster, Lineage: LineageID{Number: 2, UUID: uuid(2)}.Proto(), NextMetadataOffset: 2 << 44, EpochBase: 3 << 20,
@@ -219,7 +216,7 @@ func TestAncestorsTravel(t *testing.T) {
 	mustBeSound(t, w.img)
 }
 
-// TestReaders asks an image for what the other tests do not.
+// TestReaders covers the Image accessors that no other test uses.
 func TestReaders(t *testing.T) {
 	img := soundImage(t)
 	b, _ := img.Broker(1)

@@ -13,19 +13,19 @@ const (
 	maxListeners   = 64
 	maxFeatures    = 256
 	maxDirectories = 1024
-	// maxStringBytes is the limit of Kafka for a config value, used for every free string.
+	// maxStringBytes limits every string that has no limit of its own. It is Kafka's limit for a config value.
 	maxStringBytes = 32767
 )
 
 // Listener is an endpoint that a process advertises.
 type Listener struct {
-	// Name of the listener, for example "PLAINTEXT".
+	// Name is the listener name, for example "PLAINTEXT".
 	Name string
-	// Host as advertised, verbatim.
+	// Host is the advertised host. It is not resolved or normalized.
 	Host string
-	// Port from 1 to 65535.
+	// Port is never 0.
 	Port uint16
-	// SecurityProtocol as Kafka numbers it: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+	// SecurityProtocol uses Kafka's values: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
 	SecurityProtocol int32
 }
 
@@ -42,20 +42,20 @@ type Feature struct {
 	Min, Max int32
 }
 
-// Broker is a registration. It is immutable.
+// Broker is a broker's registration, like Kafka's BrokerRegistration (KIP-631). It is immutable.
 type Broker struct {
 	// ID is the broker's node id.
 	ID int32
-	// Epoch is the metadata offset of the RegisterBroker record of this incarnation.
-	// Invariant: a broker has caught up with its registration once it has applied this offset.
+	// Epoch is the metadata offset of this incarnation's RegisterBroker record (ADR 0013). So it is unique, and a
+	// broker that has applied this offset has caught up with its own registration.
 	Epoch int64
 	// IncarnationID is new for each start of the process.
 	IncarnationID UUID
-	// Listeners in the order in which the broker named them.
+	// Listeners are in the order of the broker's configuration.
 	Listeners []Listener
-	// Features that the broker supports.
+	// Features are the feature levels that the broker supports.
 	Features []Feature
-	// Rack is meaningful only when HasRack is set: an empty rack is not no rack.
+	// Rack is valid only if HasRack is set. Kafka distinguishes an empty rack from a null one.
 	Rack    string
 	HasRack bool
 	// Fenced brokers lead nothing and are not offered to clients. Invariant: I7.
@@ -66,8 +66,8 @@ type Broker struct {
 	Directories []UUID
 	// CordonedDirectories get no new replicas (KIP-1066). Invariant: a duplicate-free subset of Directories.
 	CordonedDirectories []UUID
-	// Hold is what an operator keeps the broker from; it outlives the incarnation. Invariant: a broker that is held fenced
-	// is fenced.
+	// Hold is set by an operator to drain or fence the broker, and survives broker restarts (ADR 0034). Invariant:
+	// BROKER_HOLD_FENCED implies Fenced.
 	Hold metadatav1.BrokerHold
 }
 
@@ -77,7 +77,7 @@ func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
 // Listener returns the endpoint with this name.
 func (b *Broker) Listener(name string) (Listener, bool) { return findListener(b.Listeners, name) }
 
-// Record returns the registration as the record that states it.
+// Record converts the registration to a metadata record.
 func (b *Broker) Record() *metadatav1.RegisterBroker {
 	r := &metadatav1.RegisterBroker{
 		BrokerId:             b.ID,
@@ -98,7 +98,7 @@ func (b *Broker) Record() *metadatav1.RegisterBroker {
 	return r
 }
 
-// brokerFromRecord reads the record without judging whether it may follow on what was before.
+// brokerFromRecord converts and validates a record. The caller compares it with the previous registration.
 func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 	b := &Broker{
 		ID:                   r.GetBrokerId(),
@@ -134,7 +134,7 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 	return b, b.checkCordonsAndHold()
 }
 
-// directoriesFromProto reads the log directories of a registration: each names something, none twice.
+// directoriesFromProto converts a list of log directory ids. It rejects zero and duplicate ids.
 func directoriesFromProto(raw [][]byte) ([]UUID, error) {
 	if len(raw) > maxDirectories {
 		return nil, fmt.Errorf("%d directories, at most %d", len(raw), maxDirectories)
@@ -153,7 +153,7 @@ func directoriesFromProto(raw [][]byte) ([]UUID, error) {
 	return list, nil
 }
 
-// ListenersFromProto reads listeners: names are unique and not empty, ports are real.
+// ListenersFromProto converts listeners. It rejects empty or duplicate names and invalid ports.
 func ListenersFromProto(list []*metadatav1.Listener) ([]Listener, error) {
 	if len(list) > maxListeners {
 		return nil, fmt.Errorf("%d listeners, at most %d", len(list), maxListeners)
@@ -184,7 +184,7 @@ func ListenersProto(list []Listener) []*metadatav1.Listener {
 	return out
 }
 
-// FeaturesFromProto reads feature ranges: names are unique and not empty, no range is empty.
+// FeaturesFromProto converts feature ranges. It rejects empty or duplicate names and empty ranges.
 func FeaturesFromProto(list []*metadatav1.Feature) ([]Feature, error) {
 	if len(list) > maxFeatures {
 		return nil, fmt.Errorf("%d features, at most %d", len(list), maxFeatures)

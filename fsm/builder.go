@@ -4,8 +4,8 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// imageBuilder builds an image from objects of any source: a snapshot, or another image. It takes states, not changes, and
-// judges nothing: Check judges the result.
+// imageBuilder builds an image from complete objects, which come from a snapshot or from another image. It is faster
+// than a fold because it modifies its maps in place. It validates nothing; use Check on the result.
 type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]
@@ -18,9 +18,9 @@ type imageBuilder struct {
 	responses   *immutable.SortedMapBuilder[int64, *StoredResponse]
 	security    securityBuilder
 	index       *indexEdit
-	// edition is what topics and index are written under.
+	// edition lets the builder modify topics and index in place.
 	edition *edition
-	// topic is the one whose partitions are being added.
+	// topic receives the partitions from addPartition.
 	topic *Topic
 }
 
@@ -41,13 +41,13 @@ func newImageBuilder() *imageBuilder {
 	}
 }
 
-// beginTopic ends the topic before it.
+// beginTopic finishes the current topic and starts a new one.
 func (a *imageBuilder) beginTopic(id UUID, name string) {
 	a.endTopic()
 	a.topic = &Topic{id: id, name: name}
 }
 
-// addPartition adds the next partition of the topic that was begun.
+// addPartition appends a partition to the current topic.
 func (a *imageBuilder) addPartition(p *Partition) {
 	t := a.topic
 	if t.count%chunkPartitions == 0 {
@@ -72,13 +72,14 @@ func (a *imageBuilder) endTopic() {
 	a.index.addTopic(t)
 }
 
-// addConfig adds one key of a resource; the keys of a resource come in order.
+// addConfig adds one config key. The keys of a resource must be added in sorted order.
 func (a *imageBuilder) addConfig(r ConfigResource, e ConfigEntry) {
 	entries, _ := a.configs.Get(r)
 	a.configs.Set(r, append(entries, e))
 }
 
-// image publishes what was added, whose digests add up to objects; nothing may be added after it.
+// image returns the finished image. objects is the sum of the hashes of all added objects. The builder must not be used
+// afterwards.
 func (a *imageBuilder) image(g guard, objects sum) *Image {
 	a.endTopic()
 	img := newImage(g)

@@ -7,9 +7,8 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// Check verifies every invariant that can be seen in one image, recomputing the digest (I1) and the derived
-// indexes (I11). It costs as much as reading the whole image, and returns a *Violation with the number of the
-// first invariant that does not hold.
+// Check verifies all invariants that concern a single image. It recomputes the digest (I1) and the derived indexes
+// (I11), so its cost is proportional to the size of the image. It returns the first *Violation that it finds.
 func Check(img *Image) error {
 	if err := checkObjects(img); err != nil {
 		return err
@@ -22,8 +21,8 @@ func Check(img *Image) error {
 	return nil
 }
 
-// checkObjects is Check for an image that was put together just now from objects that were hashed on the way: digest and
-// indexes are what a recomputation would give again.
+// checkObjects is Check without the digest and the indexes. It is enough for an image that was just read from a
+// snapshot, because both were computed during the read.
 func checkObjects(img *Image) error {
 	for _, check := range []func(*Image) *Violation{
 		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs, checkRecoveries, checkFeatures, checkQuotas,
@@ -36,7 +35,7 @@ func checkObjects(img *Image) error {
 	return nil
 }
 
-// checkGuardState verifies the scalars: a state that no history leads to cannot judge an entry (I2, I6).
+// checkGuardState checks the offsets and epochs that the guard relies on (I2, I6).
 func checkGuardState(img *Image) *Violation { return img.guard.check() }
 
 func (g *guard) check() *Violation {
@@ -136,7 +135,7 @@ func checkTopics(img *Image) *Violation {
 	return nil
 }
 
-// checkShape verifies that the chunks hold exactly the partitions that the topic says it has.
+// checkShape checks that a topic's chunks match its partition count.
 func checkShape(t *Topic) *Violation {
 	object := "topic " + t.name
 	if t.count < 1 {
@@ -226,7 +225,7 @@ func (h *hostIndex) equal(o *hostIndex) bool {
 	return same && h.replicas == o.replicas && h.led == o.led
 }
 
-// sameMaps returns a key at which two sorted maps differ.
+// sameMaps reports whether two maps are equal. If not, it also returns a key at which they differ.
 func sameMaps[K, V any](a, b *immutable.SortedMap[K, V], same func(V, V) bool) (K, bool) {
 	for it := a.Iterator(); !it.Done(); {
 		key, v, _ := it.Next()
@@ -246,7 +245,7 @@ func sameMaps[K, V any](a, b *immutable.SortedMap[K, V], same func(V, V) bool) (
 
 func equal[V comparable](a, b V) bool { return a == b }
 
-// sameTopics returns a topic of which two maps say different things.
+// sameTopics is sameMaps for topicMap.
 func sameTopics[V any](a, b topicMap[V], same func(V, V) bool) (UUID, bool) {
 	for id, v := range a.all() {
 		if w, ok := b.get(id); !ok || !same(v, w) {
@@ -273,7 +272,7 @@ func checkImageDigest(img *Image) *Violation {
 	return nil
 }
 
-// sumObjects hashes every object of the image anew.
+// sumObjects recomputes the sum of the hashes of all objects.
 func (img *Image) sumObjects() sum {
 	var objects sum
 	for b := range img.Brokers() {

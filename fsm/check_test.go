@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// brokenImages breaks one sound image by hand in one way each; the error must name the invariant. I3, I4 and I12 and
-// above say something about entries and processes and cannot be seen in an image; I5 is a property of snapshots.
+// brokenImages lists ways to corrupt a valid image, each with the invariant that Check must report. Invariants about
+// entries or processes, such as I3 and I4, are not visible in an image.
 func brokenImages() []struct {
 	invariant int
 	what      string
@@ -111,7 +111,7 @@ func breakBroker(id int32, f func(*Broker)) func(*Image) {
 	}
 }
 
-// breakHost changes what is counted of one broker and one topic.
+// breakHost corrupts the index counts of one broker.
 func breakHost(broker int32, by hosted) func(*Image) {
 	return func(img *Image) {
 		x := img.index.edit(&edition{})
@@ -129,7 +129,7 @@ func breakTopic(f func(*Topic)) func(*Image) {
 	}
 }
 
-// breakPartition writes a state that no fold would accept, and keeps the indexes right.
+// breakPartition stores an invalid partition and updates the indexes to match.
 func breakPartition(f func(*Partition)) func(*Image) {
 	return func(img *Image) {
 		breakTopic(func(t *Topic) {
@@ -148,7 +148,7 @@ func breakPartition(f func(*Partition)) func(*Image) {
 	}
 }
 
-// soundImage has something of everything.
+// soundImage returns a valid image with many kinds of objects.
 func soundImage(tb reporter) *Image { return soundImageBy(tb, NewestDigest) }
 
 func soundImageBy(tb reporter, digest DigestVersion) *Image {
@@ -171,7 +171,6 @@ func soundImageBy(tb reporter, digest DigestVersion) *Image {
 	return w.img
 }
 
-// TestCheckNamesTheInvariant breaks a sound image in every way and expects the number of what does not hold.
 func TestCheckNamesTheInvariant(t *testing.T) {
 	sound := soundImage(t)
 	for _, c := range brokenImages() {
@@ -193,8 +192,7 @@ func TestCheckNamesTheInvariant(t *testing.T) {
 	}
 }
 
-// TestReadSnapshotRefusesABrokenImage writes what must not be and reads it back: the stream is sound, the image is
-// not.
+// The snapshot has correct checksums, so only the invariant checks can reject it.
 func TestReadSnapshotRefusesABrokenImage(t *testing.T) {
 	for _, invariant := range []int{7, 8} {
 		for _, c := range brokenImages() {
@@ -216,7 +214,7 @@ func TestReadSnapshotRefusesABrokenImage(t *testing.T) {
 	}
 }
 
-// reseal gives an image the digest that its objects have.
+// reseal recomputes the digest of a modified image.
 func reseal(img *Image) *Image {
 	c := *img
 	c.objects = c.sumObjects()

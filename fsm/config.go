@@ -9,20 +9,20 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// ConfigResource is what a config belongs to.
+// ConfigResource identifies the owner of a config: a topic, a broker or the cluster.
 type ConfigResource struct {
-	// Type of the resource.
+	// Type is topic or broker.
 	Type metadatav1.ConfigResourceType
 	// Name is a topic's name or a broker's id; an empty broker id is the cluster's default.
 	Name string
 }
 
-// TopicResource is the resource of a topic's configs.
+// TopicResource returns the config resource of a topic.
 func TopicResource(name string) ConfigResource {
 	return ConfigResource{Type: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC, Name: name}
 }
 
-// BrokerResource is the resource of a broker's configs; an empty id is the cluster's default.
+// BrokerResource returns the config resource of a broker. An empty id means the cluster-wide default (KIP-226).
 func BrokerResource(id string) ConfigResource {
 	return ConfigResource{Type: metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_BROKER, Name: id}
 }
@@ -41,7 +41,7 @@ func (r ConfigResource) String() string {
 	}
 }
 
-// check says why the resource cannot exist, whatever the image holds.
+// check validates the type and the syntax of the name.
 func (r ConfigResource) check() error {
 	switch r.Type {
 	case metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC:
@@ -50,7 +50,7 @@ func (r ConfigResource) check() error {
 		if r.Name == "" {
 			return nil
 		}
-		// One spelling for one broker: "01" would be a second resource for broker 1.
+		// Require the canonical form. Otherwise "01" and "1" would be two resources for one broker.
 		id, err := strconv.ParseInt(r.Name, 10, 32)
 		if err != nil || id < 0 || strconv.FormatInt(id, 10) != r.Name {
 			return fmt.Errorf("broker resource %q is not a broker id", r.Name)
@@ -65,15 +65,15 @@ func compareResources(a, b ConfigResource) int {
 	return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 }
 
-// ConfigEntry is what one key is set to.
+// ConfigEntry is a config key and its value. This package stores any key; package topicconfig validates them.
 type ConfigEntry struct {
-	// Key as Kafka names it.
+	// Key is Kafka's name, for example "retention.ms".
 	Key string
-	// Value as text.
+	// Value is not parsed here.
 	Value string
 }
 
-// maxConfigKeys bounds the keys of one resource (I20); Kafka knows fewer than 300.
+// maxConfigKeys limits the keys of one resource (I20). Kafka defines a few hundred.
 const maxConfigKeys = 4096
 
 func findConfig(entries []ConfigEntry, key string) (int, bool) {

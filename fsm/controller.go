@@ -6,24 +6,25 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Controller is a quorum node as it registered itself. It is immutable.
+// Controller is the registration of a quorum node (KIP-919). It is immutable.
 type Controller struct {
 	// ID is the node id.
 	ID int32
-	// DirectoryID names the node's directory; together with ID it is the node's name in Raft.
+	// DirectoryID identifies the node's data directory. It is part of the node's Raft id, so a node with a wiped disk
+	// cannot vote under its old identity.
 	DirectoryID UUID
 	// IncarnationID is new for each start of the process.
 	IncarnationID UUID
-	// Listeners where the node is reached.
+	// Listeners are the node's advertised endpoints.
 	Listeners []Listener
-	// Features that the node supports.
+	// Features are the feature levels that the node supports.
 	Features []Feature
 }
 
 // Listener returns the endpoint with this name.
 func (n *Controller) Listener(name string) (Listener, bool) { return findListener(n.Listeners, name) }
 
-// Record returns the registration as the record that states it.
+// Record converts the registration to a metadata record.
 func (n *Controller) Record() *metadatav1.ControllerRegistered {
 	return &metadatav1.ControllerRegistered{
 		NodeId:        n.ID,
@@ -55,15 +56,13 @@ func controllerFromRecord(r *metadatav1.ControllerRegistered) (*Controller, erro
 	return n, nil
 }
 
-// Claim is who opened the claim in force: the active controller since ClaimOffset.
+// Claim identifies the process that has been the active controller since Image.ClaimOffset.
 type Claim struct {
-	// NodeID of the active controller.
-	NodeID int32
-	// DirectoryID of its directory.
-	DirectoryID UUID
-	// IncarnationID of its process.
+	// NodeID, DirectoryID and IncarnationID have the same meaning as in Controller.
+	NodeID        int32
+	DirectoryID   UUID
 	IncarnationID UUID
-	// Nonce tells two claims of one process apart.
+	// Nonce distinguishes two claims of the same process.
 	Nonce UUID
 }
 
@@ -85,7 +84,7 @@ func claimFromRecord(r *metadatav1.ControllerClaimed) (Claim, error) {
 	return c, nil
 }
 
-// record is the claim as the record that stated it.
+// record converts the claim to a metadata record.
 func (c Claim) record() *metadatav1.ControllerClaimed {
 	return &metadatav1.ControllerClaimed{
 		NodeId:        c.NodeID,

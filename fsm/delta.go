@@ -6,41 +6,42 @@ import (
 	"strings"
 )
 
-// Delta is what an entry, or a snapshot, changed. It is immutable.
+// Delta lists what an entry or a snapshot changed, like Kafka's MetadataDelta. It lets subscribers do work that is
+// proportional to the change instead of scanning the image. It is immutable.
 type Delta struct {
 	// From and To are the next metadata offsets before and after.
 	From, To int64
-	// Lineage of the image after.
+	// Lineage is the lineage of the new image.
 	Lineage LineageID
-	// Snapshot says that the delta leads from one whole image to another and not over one entry.
+	// Snapshot is true if the delta comes from Diff. It can then span any number of entries.
 	Snapshot bool
-	// Brokers by id.
+	// Brokers is sorted by id.
 	Brokers []BrokerDelta
-	// Topics by name; of two with one name the removed one comes first.
+	// Topics is sorted by name. If a topic was deleted and created again, the deletion comes first.
 	Topics []TopicDelta
 	// Configs are the resources with a key that was set or removed.
 	Configs []ConfigResource
 	// Controllers are the quorum nodes that registered.
 	Controllers []int32
-	// Recoveries are the partitions of which an election without every inventory was stated, amended or forgotten.
+	// Recoveries lists the partitions whose RecoveryElection was added, updated or removed.
 	Recoveries []PartitionID
-	// Features are the names of features whose level was stated.
+	// Features lists the features whose level was set.
 	Features []string
-	// Quotas are the kinds of clients of which a quota was set or removed.
+	// Quotas lists the entities for which a quota was set or removed.
 	Quotas []QuotaEntity
-	// Security is what changed of access control entries, credentials and tokens.
+	// Security lists the changed ACLs, credentials and tokens.
 	Security SecurityDelta
-	// ProducerIDs says that producer ids were given out.
+	// ProducerIDs is true if a block of producer ids was allocated.
 	ProducerIDs bool
-	// Claimed says that a claim was opened.
+	// Claimed is true if a claim was opened.
 	Claimed bool
-	// Confirmed says that the lineage was confirmed, or, of a snapshot, that Image.Confirmed is another.
+	// Confirmed is true if Image.Confirmed changed.
 	Confirmed bool
-	// Answered says that the answer to a request was stated.
+	// Answered is true if a response was stored.
 	Answered bool
 }
 
-// BrokerDelta is a registration before and after; nil when there was or is none.
+// BrokerDelta is a changed registration. Old is nil for a new broker, and New is nil for an unregistered one.
 type BrokerDelta struct {
 	ID       int32
 	Old, New *Broker
@@ -51,11 +52,11 @@ type TopicDelta struct {
 	ID       UUID
 	Name     string
 	Old, New *Topic
-	// Partitions that changed, by number; all of them when the topic was created or removed.
+	// Partitions lists the changed partitions in order. It has all partitions if the topic was created or removed.
 	Partitions []PartitionDelta
 }
 
-// PartitionDelta is a partition before and after; nil when there was or is none.
+// PartitionDelta is a changed partition. Old is nil if it was created, and New is nil if it was removed.
 type PartitionDelta struct {
 	Partition int32
 	Old, New  *Partition
@@ -67,7 +68,7 @@ func (d *Delta) Empty() bool {
 		d.Security.empty() && !d.ProducerIDs && !d.Claimed && !d.Confirmed && !d.Answered
 }
 
-// sort brings every list into the order that its field promises.
+// sort sorts the lists. Several are filled from Go maps, and all nodes must see the same order.
 func (d *Delta) sort() {
 	slices.SortFunc(d.Brokers, func(a, b BrokerDelta) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortFunc(d.Topics, compareTopicDeltas)

@@ -2,28 +2,27 @@ package fsm
 
 import "slices"
 
-// LocalChanges is what a delta means for one broker (KRaft's TopicsDelta.localChanges).
+// LocalChanges is the part of a delta that concerns one broker's replicas, like Kafka's LocalReplicaChanges.
 type LocalChanges struct {
-	// Deleted replicas are not the broker's any more: the topic is gone, or the broker is not among the replicas.
+	// Deleted lists replicas that the broker no longer has, because they were reassigned or their topic was deleted.
 	Deleted []LocalPartition
-	// Led partitions changed and are led by the broker, Followed ones changed and are led by another or by none.
+	// Led lists the changed partitions that the broker leads. Followed lists the others, including leaderless ones.
 	Led, Followed []LocalPartition
 }
 
-// LocalPartition is one of these changes.
+// LocalPartition is a changed partition in LocalChanges.
 type LocalPartition struct {
 	Topic     UUID
 	Name      string
 	Partition int32
-	// Old and New states; Old is nil when the partition did not exist, New when it does not any more.
+	// Old is nil if the partition was created, and New is nil if it was deleted.
 	Old, New *Partition
-	// NewLeaderEpoch says that the leader epoch is one that the broker has not seen: it changed, or the broker was
-	// no replica before.
+	// NewLeaderEpoch is true if the leader epoch changed or the broker has just become a replica.
 	NewLeaderEpoch bool
 }
 
-// Local returns what the delta means for one broker. A topic that was deleted and created again under its name
-// shows as both, since its id is another.
+// Local returns the changes to one broker's replicas. A topic that was deleted and created again appears twice, with
+// different ids.
 func (d *Delta) Local(broker int32) LocalChanges {
 	var c LocalChanges
 	for i := range d.Topics {

@@ -64,7 +64,7 @@ func TestDeltaShows(t *testing.T) {
 	}
 }
 
-// oneRecord is a legal record of a kind, with what must be in the same batch.
+// oneRecord returns a valid record of the given kind, plus the records that it needs in its batch.
 func oneRecord(tb reporter, w *world, kind string) []record {
 	next := w.img.NextOffset()
 	lines := map[string][]string{
@@ -98,7 +98,6 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 	return records
 }
 
-// TestFollowRefuses has what a follower must not fold, whoever sends it.
 func TestFollowRefuses(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 5)
@@ -133,7 +132,7 @@ func TestFollowRefuses(t *testing.T) {
 	}
 }
 
-// TestImagesAreConstants keeps what an image gave away from reaching back into it.
+// Modifying a value that an image returned must not change the image.
 func TestImagesAreConstants(t *testing.T) {
 	img := soundImage(t)
 	before := Describe(img)
@@ -202,7 +201,7 @@ func TestSlotRoundTrip(t *testing.T) {
 	}
 }
 
-// arrangements are all ordered selections of ids, the empty one too.
+// arrangements returns all permutations of all subsets of ids.
 func arrangements(ids []int32) [][]int32 {
 	all := [][]int32{nil}
 	for _, id := range ids {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Describe returns the image as text, one object a line, for scripts and tools. It is stable for one build and not
-// meant to be parsed.
+// Describe returns the image as text, with one line per object, for tests and tools. The format may change between
+// builds.
 func Describe(img *Image) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster %s lineage %s next offset %d epoch base %d\n", img.clusterID, img.lineage.ID, img.nextOffset, img.epochBase)
@@ -56,7 +56,7 @@ func Describe(img *Image) string {
 	return b.String()
 }
 
-// String returns the election and what it may have cost on one line.
+// String formats the election and its late inventories on one line.
 func (e *RecoveryElection) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "leader %d epoch %d log end %d/%d missing %v", e.Leader, e.LeaderEpoch, e.LastLeaderEpoch, e.LogEndOffset, e.Missing)
@@ -66,7 +66,7 @@ func (e *RecoveryElection) String() string {
 	return b.String()
 }
 
-// String returns the partition's state on one line; what is usual is left out.
+// String formats the partition on one line. It omits optional fields that are empty.
 func (p Partition) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "leader %d epoch %d/%d replicas %v isr %v", p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.ISR)
@@ -90,7 +90,7 @@ func (p Partition) String() string {
 	return b.String()
 }
 
-// state is the broker's control state in one word or two.
+// state returns the broker's state as text, for example "fenced".
 func (b *Broker) state() string {
 	switch {
 	case b.Fenced && b.InControlledShutdown:

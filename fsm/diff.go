@@ -6,8 +6,8 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// Diff returns the delta that leads from one image to another, so that who follows by deltas can take in a
-// snapshot as one more of them (I5). What both images share is not walked again.
+// Diff returns the delta between two images (I5). Subscribers can therefore handle a snapshot like any other change and
+// need no separate reload code. Diff skips topics and chunks that the two images share.
 func Diff(old, now *Image) *Delta {
 	d := &Delta{
 		From:        old.nextOffset,
@@ -115,7 +115,7 @@ func diffPartition(a, b *Topic, i int32) (PartitionDelta, bool) {
 	return d, d.Old == nil || d.New == nil || !d.Old.equal(d.New)
 }
 
-// numPartitions is NumPartitions of a topic that may not exist.
+// numPartitions is like NumPartitions, but returns 0 for a nil topic.
 func (t *Topic) numPartitions() int32 {
 	if t == nil {
 		return 0
@@ -123,7 +123,7 @@ func (t *Topic) numPartitions() int32 {
 	return t.count
 }
 
-// merge walks two sorted maps together; a key that one of them lacks has the zero value there.
+// merge calls visit for every key that is in either map. It passes the zero value for a missing entry.
 func merge[K comparable, V any](old, now *immutable.SortedMap[K, V], visit func(key K, a, b V)) {
 	var none V
 	for it := old.Iterator(); !it.Done(); {

@@ -10,16 +10,16 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// Change is one thing in which two images differ, in an operator's words.
+// Change is one difference between two images, formatted for an operator.
 type Change struct {
 	// Kind is "cluster", "quorum node", "broker", "topic", "partition", "config", "feature", "quota", "recovery election",
 	// "access control entry", "SCRAM credential" or "delegation token".
 	Kind string
 	// Name of the object, for example "foo-3" for a partition or "topic foo" for a config.
 	Name string
-	// Field that differs; empty when the whole object is new or gone.
+	// Field is the field that differs. It is empty if the whole object was added or removed.
 	Field string
-	// Old and New values; Old is empty for what is new, New for what is gone.
+	// Old is empty for an addition, and New is empty for a removal.
 	Old, New string
 }
 
@@ -42,10 +42,11 @@ func orNone(s string) string {
 	return s
 }
 
-// Changes yields what differs between two images, in a fixed order: the cluster's own state, quorum nodes, brokers,
-// topics by name with their partitions, configs, features, quotas, recovery elections, access control entries, credentials,
-// tokens. It holds one topic's changes at a
-// time, and what both images share is not walked. A topic is told by its id: under another name it is another.
+// Changes yields the differences between two images in a fixed order: cluster state, quorum nodes, brokers, topics with
+// their partitions, configs, features, quotas, recovery elections, ACLs, credentials, tokens.
+//
+// It keeps only one topic's changes in memory at a time. A topic that was deleted and created again has a new id, so it
+// appears as a removal and an addition.
 func Changes(old, now *Image) iter.Seq[Change] {
 	return func(yield func(Change) bool) {
 		w := &changeWalk{old: old, now: now, yield: yield}
@@ -57,14 +58,14 @@ func Changes(old, now *Image) iter.Seq[Change] {
 	}
 }
 
-// changeWalk yields changes until the caller has enough.
+// changeWalk is the state of one iteration of Changes. done is set when the caller stops early.
 type changeWalk struct {
 	old, now *Image
 	yield    func(Change) bool
 	done     bool
 }
 
-// field yields a change of one field, if it is one.
+// field yields a change if the two values differ.
 func (w *changeWalk) field(kind, name, field string, old, now any) {
 	if a, b := fmt.Sprint(old), fmt.Sprint(now); a != b {
 		w.send(Change{Kind: kind, Name: name, Field: field, Old: a, New: b})
@@ -103,7 +104,7 @@ func (w *changeWalk) registrations() {
 	})
 }
 
-// words are the fields of an object, each with its value, in a fixed order; nil for an object that is not there.
+// words lists an object's fields as (name, value) pairs in a fixed order. It is nil if the object does not exist.
 type words [][2]string
 
 func (w words) String() string {
@@ -116,7 +117,7 @@ func (w words) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// object yields an object that is new or gone as a whole, and otherwise its fields that differ.
+// object yields one change for an added or removed object, and otherwise one for each field that differs.
 func (w *changeWalk) object(kind, name string, old, now words) {
 	switch {
 	case old == nil:
@@ -160,7 +161,7 @@ func featureWords(list []Feature) string {
 	return strings.Join(parts, ", ")
 }
 
-// listWords is a list, or nothing for an empty one.
+// listWords formats a list. It returns "" for an empty one.
 func listWords[T any](list []T) string {
 	if len(list) == 0 {
 		return ""
@@ -187,7 +188,7 @@ func (w *changeWalk) topics() {
 	}
 }
 
-// compareHeads tells which of two iterators has the smaller key next; one that is done has the greatest.
+// compareHeads compares the next keys of two iterators. A finished iterator sorts last.
 func compareHeads(a, b *immutable.SortedMapIterator[string, UUID]) int {
 	switch {
 	case b.Done():
@@ -199,14 +200,14 @@ func compareHeads(a, b *immutable.SortedMapIterator[string, UUID]) int {
 	return strings.Compare(x, y)
 }
 
-// head is the next key, which stays the next.
+// head returns the next key without advancing the iterator.
 func head(it *immutable.SortedMapIterator[string, UUID]) string {
 	ahead := *it
 	key, _, _ := ahead.Next()
 	return key
 }
 
-// topic yields what differs in the topics that have one name, the zero id for none.
+// topic compares the old and the new topic of one name. A zero id means that the topic does not exist in that image.
 func (w *changeWalk) topic(was, is UUID) {
 	a, _ := w.old.topics.get(was)
 	b, _ := w.now.topics.get(is)

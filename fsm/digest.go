@@ -11,37 +11,39 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Digest is a fingerprint of an image: two images with equal digests are the same (I1).
+// Digest is the checksum of an image. Nodes compare digests to detect that their state has diverged (I1). It protects
+// against bugs and corruption, not against an attacker.
 //
-// It finds faults and not forgers. It is the sum modulo 2^128 of one hash for each object of the image and one for the guard's state. A sum does
-// not care for order, and one object is replaced by subtracting its old hash and adding its new one, so that a
-// digest costs what changed. Only canonical fields are hashed, never protobuf bytes, which may differ between
-// two builds that say the same.
+// The digest is the sum, modulo 2^128, of one hash for each object and one for the guard state. To replace an object,
+// the fold subtracts its old hash and adds its new one. The cost is therefore proportional to the change, and every
+// entry can carry a digest. Hashing a snapshot instead would read the whole image each time.
+//
+// Objects are hashed in a canonical encoding, because two builds may encode the same protobuf message differently.
 type Digest [16]byte
 
 // String returns 32 hexadecimal digits.
 func (d Digest) String() string { return hex.EncodeToString(d[:]) }
 
-// Prefix returns the first 8 bytes, big endian: what an envelope carries as digest_before.
+// Prefix returns the first 8 bytes as a big-endian number. Envelopes carry it as digest_before.
 func (d Digest) Prefix() uint64 { return binary.BigEndian.Uint64(d[:8]) }
 
 // DigestVersion returns how the image is hashed. A build that does not know the version cannot follow the metadata.
 func (img *Image) DigestVersion() DigestVersion { return img.digestVersion }
 
-// DigestVersion says how the partitions of an image are hashed. All else is hashed by SHA-256.
+// DigestVersion selects the hash function for partitions. All other objects use SHA-256.
 type DigestVersion int32
 
 const (
-	// digestSHA256 is what lineages began with before there was another.
+	// digestSHA256 is used by lineages that older builds started.
 	digestSHA256 DigestVersion = iota
-	// digestXXH3 takes a tenth of the time: the loss of a broker changes hundreds of thousands of partitions.
+	// digestXXH3 is ten times faster. That matters when a broker fails and many partitions change at once (ADR 0040).
 	digestXXH3
 
-	// NewestDigest is what a new lineage begins with. It keeps it, so that all nodes agree.
+	// NewestDigest is the version for new lineages. A lineage never changes its version, so all nodes agree on it.
 	NewestDigest = digestXXH3
 )
 
-// sum is a Digest as two words, so that it can be added to.
+// sum is a Digest in the form of a 128-bit integer.
 type sum struct{ hi, lo uint64 }
 
 func (s sum) add(t sum) sum {
@@ -63,7 +65,8 @@ func (s sum) digest() Digest {
 	return d
 }
 
-// objectKind keys the hash of an object, so that two objects of different kinds never hash the same bytes.
+// objectKind is hashed before an object's fields, so that objects of different kinds never have the same encoding. The
+// values are part of the digest: add new kinds only at the end.
 type objectKind byte
 
 const (
@@ -82,12 +85,12 @@ const (
 	tokenObject
 )
 
-// canonical collects the fields of one object in a form with exactly one spelling: integers big endian, strings
-// and lists preceded by their length. Its methods append and return, so that it can live on the caller's stack: a
-// partition is hashed twice at every change.
+// canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length
+// prefix. The methods work like append, so the buffer can stay on the caller's stack. That matters because every
+// partition change computes two hashes.
 type canonical []byte
 
-// canonicalBuf is what most objects need.
+// canonicalBuf is large enough for most objects.
 type canonicalBuf [256]byte
 
 func newCanonical(buf []byte, kind objectKind) canonical {
@@ -143,13 +146,13 @@ func (c canonical) features(list []Feature) canonical {
 	return c
 }
 
-// sum hashes what was collected.
+// sum returns the first 128 bits of the SHA-256 hash.
 func (c canonical) sum() sum {
 	h := sha256.Sum256(c)
 	return sum{hi: binary.BigEndian.Uint64(h[0:8]), lo: binary.BigEndian.Uint64(h[8:16])}
 }
 
-// sumBy is sum for objects that come by the million.
+// sumBy hashes a partition with the function that v selects.
 func (c canonical) sumBy(v DigestVersion) sum {
 	if v == digestSHA256 {
 		return c.sum()
@@ -172,7 +175,7 @@ func (b *Broker) sum() sum {
 	c = c.bool(b.InControlledShutdown)
 	c = c.uuids(b.Directories)
 	if len(b.CordonedDirectories) > 0 || b.Hold != metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED {
-		// Present only then: the digest of an image from before there were cordons and holds stays.
+		// These fields were added later. Hashing them only when set keeps the digests of older images valid.
 		c = c.uuids(b.CordonedDirectories)
 		c = c.int32(int32(b.Hold))
 	}
@@ -190,7 +193,7 @@ func (n *Controller) sum() sum {
 	return c.sum()
 }
 
-// topicSum hashes a topic without its partitions, which are objects of their own.
+// topicSum hashes a topic's id and name. Each partition is hashed separately.
 func topicSum(id UUID, name string) sum {
 	var buf canonicalBuf
 	c := newCanonical(buf[:], topicObject)
@@ -271,7 +274,7 @@ func (g *guard) sum() sum {
 	c = c.int64(g.lastBatchTimeMs)
 	c = c.int64(g.nextProducerID)
 	if g.unconfirmed {
-		// Present only then: the digest of an image that was written before lineages could be unconfirmed stays.
+		// This field was added later. Hashing it only when set keeps the digests of older images valid.
 		c = c.bool(true)
 	}
 	if g.digestVersion != digestSHA256 {

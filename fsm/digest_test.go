@@ -18,8 +18,7 @@ func TestDigestIsFixed(t *testing.T) {
 	}
 }
 
-// TestALineageKeepsItsDigest: the first claim says how partitions are hashed, also for a snapshot of an older build; later ones say
-// nothing, and one that this build does not know is no entry for it.
+// Only the first claim sets the digest version, also after a restore by an older build. An unknown version is rejected.
 func TestALineageKeepsItsDigest(t *testing.T) {
 	for _, first := range []DigestVersion{digestSHA256, digestXXH3} {
 		w := newWorld(t)
@@ -81,8 +80,7 @@ func TestDigestDoesNotDependOnOrder(t *testing.T) {
 
 func ptr(s string) *string { return &s }
 
-// TestDigestTellsObjectsApart changes one field at a time; no two states may hash alike, nor may a string that moves
-// from one field to its neighbour.
+// Changing any single field must change the hash. So must moving bytes between adjacent fields.
 func TestDigestTellsObjectsApart(t *testing.T) {
 	base := Partition{Replicas: []int32{1, 2}, ISR: []int32{1}, Leader: 1}
 	sums := map[sum]string{}
@@ -195,7 +193,6 @@ func guards(add func(string, sum)) {
 	}
 }
 
-// TestGenesisRefuses has the births that are none.
 func TestGenesisRefuses(t *testing.T) {
 	good := func() *metadatav1.LineageStarted {
 		return &metadatav1.LineageStarted{

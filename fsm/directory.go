@@ -8,34 +8,34 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Directories that no broker registers: Kafka's DirectoryId (KIP-858).
+// Reserved directory ids, as in Kafka's DirectoryId (KIP-858).
 var (
-	// UnassignedDirectory is that of a replica of which nobody has said where it is. It is taken to be online.
+	// UnassignedDirectory means that the broker has not reported the replica's directory yet. It counts as online.
 	UnassignedDirectory = UUID{}
-	// LostDirectory is that of a replica whose directory is gone for good.
+	// LostDirectory means that the replica's directory no longer exists.
 	LostDirectory = UUID{15: 1}
-	// MigratingDirectory is what Kafka says of a replica from before there were directory ids; the same as unassigned.
+	// MigratingDirectory is Kafka's value for a replica that is older than directory ids. It is treated as unassigned.
 	MigratingDirectory = UUID{15: 2}
 )
 
-// Drained reports whether the broker shall lead nothing as long as another replica can.
+// Drained reports whether an operator has drained the broker. It then leads a partition only if no other replica can.
 func (b *Broker) Drained() bool { return b.Hold == metadatav1.BrokerHold_BROKER_HOLD_DRAINED }
 
-// HeldFenced reports whether the broker stays fenced whatever it says of itself.
+// HeldFenced reports whether an operator has fenced the broker. Heartbeats do not unfence it.
 func (b *Broker) HeldFenced() bool { return b.Hold == metadatav1.BrokerHold_BROKER_HOLD_FENCED }
 
-// Cordoned reports whether every directory of the broker is cordoned. A broker without a directory is not.
+// Cordoned reports whether the broker has directories and all of them are cordoned.
 func (b *Broker) Cordoned() bool {
 	return len(b.Directories) > 0 && len(b.CordonedDirectories) == len(b.Directories)
 }
 
-// AcceptsReplicas reports whether the broker may get new replicas: it is neither held nor wholly cordoned.
+// AcceptsReplicas reports whether new replicas may be placed on the broker.
 func (b *Broker) AcceptsReplicas() bool {
 	return b.Hold == metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED && !b.Cordoned()
 }
 
-// Online reports whether a replica in this directory can be served by the broker. One of which nobody has said where it is
-// is believed to be.
+// Online reports whether the broker can serve a replica in the given directory. An unassigned directory counts as
+// online, because a new partition could otherwise not get a leader.
 func (b *Broker) Online(directory UUID) bool {
 	if directory == UnassignedDirectory || directory == MigratingDirectory {
 		return true
@@ -51,8 +51,8 @@ func (b *Broker) OnlyDirectory() UUID {
 	return b.Directories[0]
 }
 
-// DirectoryOf returns where the replica of a broker is as far as the partition says, else UnassignedDirectory. A broker
-// with one directory has all its replicas there, whether the partition says so or not.
+// DirectoryOf returns the recorded directory of a broker's replica, or UnassignedDirectory. The directory may be
+// unrecorded if the broker has only one; see Broker.OnlyDirectory.
 func (p *Partition) DirectoryOf(broker int32) UUID {
 	if i := slices.Index(p.Replicas, broker); i >= 0 && i < len(p.Directories) {
 		return p.Directories[i]
@@ -60,7 +60,7 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 	return UnassignedDirectory
 }
 
-// checkCordonsAndHold verifies what a registration says of its directories and its hold.
+// checkCordonsAndHold checks the invariants of CordonedDirectories and Hold.
 func (b *Broker) checkCordonsAndHold() error {
 	for i, u := range b.CordonedDirectories {
 		if !slices.Contains(b.Directories, u) || slices.Contains(b.CordonedDirectories[:i], u) {
@@ -79,7 +79,7 @@ func (b *Broker) checkCordonsAndHold() error {
 	return nil
 }
 
-// holdWord is the hold in an operator's word, nothing for none.
+// holdWord returns "drained", "fenced" or "".
 func (b *Broker) holdWord() string {
 	switch b.Hold {
 	case metadatav1.BrokerHold_BROKER_HOLD_DRAINED:

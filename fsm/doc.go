@@ -1,19 +1,39 @@
-// Package fsm says what is so: it folds the facts of the metadata log into an Image.
+// Package fsm is the metadata state machine. It folds the records of the metadata log into an [Image], which holds the
+// brokers, topics, partitions and configs of the cluster. To fold is to apply records to one image and get the next.
 //
-// An Image is a constant. Everything that can be reached from a published *Image is never written again, so a
-// reader takes the pointer once and stays with it, and copying an image costs nothing: the maps are persistent
-// and share what did not change. The same fold runs on every quorum node, on every broker, on the active
-// controller's tip and in every dry run.
+//	entry --DecodeEnvelope--> Envelope --Apply--> Applied: new image and delta
+//	                                              Dropped: the entry is stale
+//	                                              Broken:  the entry is invalid
 //
-//	entry --DecodeEnvelope--> Envelope --Apply (guard, fold)--> Result{Applied, image', delta}
-//	                                                           Result{Dropped, which check, both values}
-//	                                                           Result{Broken, why}
+// The same code runs on quorum nodes, on brokers, on the active controller's speculative image and in dry runs.
 //
-// The package is pure. It is told neither the time nor chance, it knows no term and no index of Raft (the
-// caller computes the controller epoch), it starts no goroutine, takes no lock and does no I/O but to the
-// io.Writer and io.Reader of a snapshot. No input makes it panic: bytes that were committed once are read
-// again at every start.
+// # Records are facts
 //
-// The invariants that this package keeps, by their numbers in ARCHITECTURE.md, are I1 to I3 and I5 to I11.
-// Fold keeps them at every step for what a batch touched, Check verifies them for a whole image.
+// A record says "the leader of foo-0 is broker 2", not "elect a leader". The controller makes every choice once, and
+// this package only stores the result. If the log held commands instead, a build with different placement or election
+// logic would compute a different image from the same log (ADR 0001).
+//
+// # Images are immutable
+//
+// Nothing that is reachable from a returned *Image is ever modified. A reader loads the pointer once and has a
+// consistent view without a lock. Consecutive images share all unchanged data, so keeping an old one is cheap (ADR
+// 0005).
+//
+// # The package is pure
+//
+// It uses no clock, randomness, goroutine or lock, and it does not depend on Raft. Its only I/O is to the reader or
+// writer of a snapshot. No input may cause a panic: a committed entry is replayed at every start, so a panic would keep
+// all nodes down.
+//
+// The package maintains the invariants I1 to I3 and I5 to I11 of ARCHITECTURE.md. A fold checks the objects that it
+// changes, and [Check] checks a whole image.
+//
+// # Where to look
+//
+//   - apply.go: the entry points and the guard.
+//   - fold*.go: the effect of each record kind.
+//   - image.go, slot.go, topic_map.go, index.go: the data structures.
+//   - delta*.go, diff*.go: differences between images.
+//   - snapshot_*.go: the snapshot format.
+//   - lineage_start.go, repair.go: what a restore does to an image.
 package fsm

@@ -13,14 +13,14 @@ import (
 const (
 	// EnvelopeFormat is the format of Envelope that this build reads and writes.
 	EnvelopeFormat = 1
-	// MaxEntryBytes bounds an encoded envelope (I20): an entry must not stall replication.
+	// MaxEntryBytes limits an encoded envelope (I20), so that a single entry cannot stall Raft replication.
 	MaxEntryBytes = 1 << 20
 	// MaxBatchRecords bounds the records of one batch (I20), as Kafka does.
 	MaxBatchRecords = 10_000
 )
 
-// DecodeEnvelope reads what one Raft entry carries. It refuses what this build does not know (a format, a kind, a
-// field at any depth), because folding half of an entry would make this node differ from the others.
+// DecodeEnvelope decodes the data of a Raft entry. It rejects an unknown format, record kind or field. Protobuf
+// normally ignores unknown fields, but then an older node would apply only a part of the entry and silently diverge.
 func DecodeEnvelope(entry []byte) (*metadatav1.Envelope, error) {
 	if len(entry) > MaxEntryBytes {
 		return nil, fmt.Errorf("decode envelope: %d bytes, at most %d", len(entry), MaxEntryBytes)
@@ -35,7 +35,7 @@ func DecodeEnvelope(entry []byte) (*metadatav1.Envelope, error) {
 	return env, nil
 }
 
-// EncodeEnvelope is the reverse of DecodeEnvelope and refuses what DecodeEnvelope would.
+// EncodeEnvelope encodes an envelope. It runs the same checks as DecodeEnvelope.
 func EncodeEnvelope(env *metadatav1.Envelope) ([]byte, error) {
 	if err := errors.Join(checkEnvelope(env), refuseUnknown(env.ProtoReflect())); err != nil {
 		return nil, fmt.Errorf("encode envelope: %w", err)
@@ -50,8 +50,8 @@ func EncodeEnvelope(env *metadatav1.Envelope) ([]byte, error) {
 	return entry, nil
 }
 
-// checkEnvelope verifies the shape of an envelope, not what it states. Apply does so too: it may be handed an
-// envelope that was never decoded.
+// checkEnvelope checks the structure of an envelope, but not the content of its records. Apply calls it too, because an
+// envelope may have been built in memory.
 func checkEnvelope(env *metadatav1.Envelope) error {
 	if env == nil {
 		return errors.New("no envelope")
@@ -84,7 +84,7 @@ func checkBatch(b *metadatav1.Batch) error {
 	return nil
 }
 
-// checkKinds refuses a batch with a record that this build does not know before any of it is folded.
+// checkKinds rejects a batch that contains an unknown record kind.
 func checkKinds(b *metadatav1.Batch) error {
 	for i, r := range b.GetRecords() {
 		if recordKind(r) == 0 {
@@ -126,8 +126,8 @@ func refuseUnknownIn(list protoreflect.List) error {
 	return nil
 }
 
-// isClaim reports whether the entry is a claim: one batch with one record and none of the fields that a claimant
-// cannot know.
+// isClaim reports whether the entry is a claim: a single ControllerClaimed record, in an envelope without epoch,
+// offsets and digest.
 func isClaim(env *metadatav1.Envelope) bool {
 	if env.ControllerEpoch != nil || env.ClaimOffset != nil || env.FirstMetadataOffset != nil || env.DigestBefore != nil {
 		return false

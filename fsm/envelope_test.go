@@ -30,7 +30,6 @@ func unknownField() []byte {
 	return protowire.AppendBytes(protowire.AppendTag(nil, 1023, protowire.BytesType), []byte("x"))
 }
 
-// TestDecodeEnvelopeRefuses has one envelope for each thing that a node must not guess at.
 func TestDecodeEnvelopeRefuses(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
@@ -103,7 +102,7 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 	}
 }
 
-// TestEnvelopeAtItsBound encodes an entry of exactly the greatest size and batch (I20).
+// TestEnvelopeAtItsBound encodes an entry with exactly the maximum size and record count (I20).
 func TestEnvelopeAtItsBound(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
@@ -129,7 +128,7 @@ func TestEnvelopeAtItsBound(t *testing.T) {
 	}
 }
 
-// TestApplyWithoutDecoding hands Apply what DecodeEnvelope would have refused: it is broken, and never a panic.
+// Apply must return Broken, and not panic, for an envelope that DecodeEnvelope would reject.
 func TestApplyWithoutDecoding(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)

@@ -9,24 +9,24 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Names of the features that this build knows.
+// Feature names (KIP-584).
 const (
-	// FeatureVersion says which records may be written, as Kafka's metadata.version does. Every cluster is at level 1
-	// without a record of it.
+	// FeatureVersion controls which records may be written, like Kafka's metadata.version. Level 1 is implicit.
 	FeatureVersion = "skiff.version"
-	// FeatureELR is Kafka's name of the feature that lets ISRs become empty (KIP-966). At level 1 the controller writes
-	// down which replicas outside the ISR still have every committed record. They do because a leader does not raise its
-	// high watermark while the ISR is under min.insync.replicas, which brokers of every level obey.
+	// FeatureELR enables eligible leader replicas (KIP-966). At level 1 an ISR may become empty, and the controller
+	// tracks the replicas outside the ISR that still have all committed records. This works because a leader never
+	// advances the high watermark while its ISR is smaller than min.insync.replicas.
 	FeatureELR = "eligible.leader.replicas.version"
-	// FeatureKafkaVersion is the feature from which tools read the release of a Kafka cluster. It is always at
-	// [KafkaVersionLevel], has no record and is not registered.
+	// FeatureKafkaVersion exists only for Kafka's tools, which derive the cluster's release from it. Its level is
+	// always [KafkaVersionLevel] and is not stored.
 	FeatureKafkaVersion = "metadata.version"
 )
 
 // KafkaVersionLevel is Kafka's number for 4.1-IV1, the release whose protocol Skiff speaks.
 const KafkaVersionLevel = 27
 
-// Supported are the features and levels that this build folds and obeys, by name: what its processes register.
+// Supported returns the feature levels that this build supports, sorted by name. Processes send them when they
+// register.
 func Supported() []Feature {
 	return []Feature{{Name: FeatureELR, Min: 0, Max: 1}, {Name: FeatureVersion, Min: 1, Max: 1}}
 }
@@ -34,13 +34,13 @@ func Supported() []Feature {
 // maxFeatureLevels bounds the features that have a level (I20).
 const maxFeatureLevels = 256
 
-// FeatureLevel returns the level that the cluster is at of a feature; 0 when nobody has raised it.
+// FeatureLevel returns the stored level of a feature, or 0.
 func (img *Image) FeatureLevel(name string) int32 {
 	level, _ := img.features.Get(name)
 	return level
 }
 
-// FinalizedLevel returns the level that the cluster is at of a feature, also of those that have a level without a record.
+// FinalizedLevel is like FeatureLevel, but includes implicit levels.
 func (img *Image) FinalizedLevel(name string) int32 {
 	switch name {
 	case FeatureKafkaVersion:
@@ -80,7 +80,7 @@ func featureSum(name string, level int32) sum {
 	return c.sum()
 }
 
-// featureLevel sets the level of a feature; 0 takes it away.
+// featureLevel sets the level of a feature. Level 0 removes the feature.
 func (f *fold) featureLevel(r *metadatav1.FeatureLevel) error {
 	name, level := r.GetName(), r.GetLevel()
 	if err := checkFeatureLevel(name, level); err != nil {
@@ -118,8 +118,8 @@ func newFeatures() *immutable.SortedMap[string, int32] {
 	return immutable.NewSortedMap[string, int32](byName)
 }
 
-// clearELR empties the lists of eligible and last known leaders, of one topic or of all. A partition without an ISR
-// keeps them (I8), and a partition that has none is not touched.
+// clearELR empties the ELR and the last known ELR of one topic or of all topics, like Kafka's ClearElrRecord. A
+// partition with an empty ISR keeps both, because they are its only candidates for leader (I8).
 func (f *fold) clearELR(r *metadatav1.ClearElr) error {
 	if name := r.GetTopicName(); name != "" {
 		id, ok := f.img.names.Get(name)

@@ -6,9 +6,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// fold is one entry being folded: a private copy of the image and what was touched. Topics are edited beside the
-// image and written back once at the end, so that a batch copies each touched chunk once. Digest and indexes follow each
-// record.
+// fold is the working state while one entry is applied. It modifies a private copy of the image. If a record fails, the
+// copy is discarded, so an entry is atomic without any undo code (I2).
+//
+// Each record updates the digest immediately. Topic changes are collected in edits and written back by finish, so an
+// entry copies each chunk of partitions at most once.
 type fold struct {
 	base *Image
 	// img is the image under construction. Its topics are brought up to date by finish.
@@ -16,19 +18,19 @@ type fold struct {
 	controllerEpoch int64
 	claimAllowed    bool
 	edits           map[UUID]*topicEdit
-	// order of the edits, so that the same entry always finds the same fault first.
+	// order lists the keys of edits. Map order would let nodes report different errors for the same entry.
 	order []UUID
-	// last edit: most records are of the topic of the one before.
+	// last caches the latest edit, because consecutive records usually concern the same topic.
 	last *topicEdit
-	// edition is what the maps by topic are written under; index is that of img.
+	// edition marks the topicMap nodes that this fold may modify in place. index updates img.index.
 	edition *edition
 	index   *indexEdit
-	// fencing remembers how the records so far left a broker.
+	// fencing caches which brokers are unfenced. Every broker change resets it.
 	fencing fencingCache
-	// buf is where a partition is unpacked to be looked at.
+	// buf is scratch space for unpacking a partition.
 	buf partitionBuf
-	// brokers, controllers and configs are what the entry touched; brokers with the registration before it. Like
-	// edits they are made when first written to: most entries touch one kind of object.
+	// The following fields collect the changes for the Delta. brokers holds the registrations from before the entry.
+	// The maps are allocated lazily, because most entries change only one kind of object.
 	brokers     map[int32]*Broker
 	controllers map[int32]struct{}
 	configs     map[ConfigResource]struct{}
@@ -40,16 +42,16 @@ type fold struct {
 	claimed     bool
 	confirmed   bool
 	answered    bool
-	// touched since the batch began, for the invariants that hold at its end only.
+	// touched lists what checkBatchEnd must check.
 	touched batchTouched
 }
 
-// batchTouched lists in order of the records; what was touched twice is there twice.
+// batchTouched lists objects that the current batch changed, in record order. The lists may have duplicates.
 type batchTouched struct {
 	topics []UUID
-	// withFencedISR partitions had a fenced broker in their ISR when they were written.
+	// withFencedISR lists partitions that were written with a fenced broker in their ISR.
 	withFencedISR []touchedPartition
-	// fenced brokers were unfenced until a record of the batch fenced or removed them.
+	// fenced lists previously unfenced brokers that the batch fenced or removed.
 	fenced []int32
 }
 
@@ -87,7 +89,7 @@ func (f *fold) batch(b *metadatav1.Batch) error {
 	return f.checkBatchEnd()
 }
 
-// record folds one fact. Every kind that a log may hold has a case here.
+// record folds one record. HACKING.md explains how to add a record kind.
 func (f *fold) record(r *metadatav1.Record) error {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_PartitionChange:
@@ -137,14 +139,14 @@ func (f *fold) record(r *metadatav1.Record) error {
 	case *metadatav1.Record_RequestAnswered:
 		return f.requestAnswered(k.RequestAnswered)
 	case *metadatav1.Record_LineageStarted:
-		// It is folded offline only: a lineage that began in its own ancestor's log could begin twice.
+		// Only init and restore start a lineage, and they do so before its log exists.
 		return violation(0, "lineage", "LineageStarted is never in an entry")
 	default:
 		return violation(0, "record", "no kind that this build knows")
 	}
 }
 
-// finish writes the edited topics back and returns the image, and what changed if that is asked for.
+// finish writes the edited topics back and returns the new image. The Delta is nil unless withDelta is true.
 func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 	d := &Delta{}
 	for _, id := range f.order {
@@ -165,7 +167,7 @@ func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 	return f.img, d
 }
 
-// fillDelta fills in what changed besides topics.
+// fillDelta adds all changes except those of topics to d.
 func (f *fold) fillDelta(d *Delta) {
 	d.From, d.To, d.Lineage = f.base.nextOffset, f.img.nextOffset, f.img.lineage.ID
 	d.ProducerIDs, d.Claimed, d.Confirmed, d.Answered = f.producerIDs, f.claimed, f.confirmed, f.answered
@@ -196,7 +198,7 @@ func (f *fold) add(s sum) { f.img.objects = f.img.objects.add(s) }
 
 func (f *fold) remove(s sum) { f.img.objects = f.img.objects.sub(s) }
 
-// put is m[k] = v for a map that is made when it is first written to.
+// put sets m[k] = v and allocates the map if it is nil.
 func put[K comparable, V any](m *map[K]V, k K, v V) {
 	if *m == nil {
 		*m = make(map[K]V)

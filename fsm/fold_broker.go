@@ -10,9 +10,10 @@ func brokerName(id int32) string { return "broker " + strconv.Itoa(int(id)) }
 
 func controllerName(id int32) string { return "controller " + strconv.Itoa(int(id)) }
 
-// registerBroker folds a registration. A new incarnation gets the metadata offset of this very record as its
-// epoch and begins fenced; the same incarnation amends its registration and keeps epoch and state, unless its epoch is
-// one of an earlier lineage and void.
+// registerBroker folds a registration. There are two cases:
+//   - A new incarnation starts fenced, and its epoch is the metadata offset of this record. The same applies to a
+//     broker that registers again after a restore.
+//   - A known incarnation may update its registration, but keeps its epoch and state.
 func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 	b, err := brokerFromRecord(r)
 	if err != nil {
@@ -33,7 +34,7 @@ func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 }
 
 func (f *fold) unregisterBroker(r *metadatav1.UnregisterBroker) error {
-	// A void registration can be removed: its broker may never come back.
+	// Allow VoidEpoch here, because a broker may never return after a restore.
 	if b, ok := f.img.brokers.Get(r.GetBrokerId()); !ok || b.Epoch != r.GetBrokerEpoch() || b.Epoch != VoidEpoch {
 		if _, err := f.registered(r.GetBrokerId(), r.GetBrokerEpoch()); err != nil {
 			return err
@@ -72,7 +73,7 @@ func changesBroker(r *metadatav1.BrokerRegistrationChange) bool {
 	return r.Fenced != nil || r.InControlledShutdown != nil || r.Directories != nil || r.CordonedDirectories != nil || r.Hold != nil
 }
 
-// applyDirectoriesAndHold takes over directories and hold of a change, of a registration that is the caller's own.
+// applyDirectoriesAndHold copies the directories, cordons and hold that r sets. b must be a private copy.
 func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange) error {
 	for _, l := range []struct {
 		to   *[]UUID
@@ -93,7 +94,7 @@ func (b *Broker) applyDirectoriesAndHold(r *metadatav1.BrokerRegistrationChange)
 	return b.checkCordonsAndHold()
 }
 
-// registered returns the registration with this epoch; a stale epoch is refused, never guessed at (I19).
+// registered returns a broker's registration, or an error if its epoch is not the given one (I19).
 func (f *fold) registered(id int32, epoch int64) (*Broker, error) {
 	b, ok := f.img.brokers.Get(id)
 	if !ok {
@@ -108,7 +109,7 @@ func (f *fold) registered(id int32, epoch int64) (*Broker, error) {
 	return b, nil
 }
 
-// setBroker replaces a registration, nil removes it.
+// setBroker replaces a registration, or removes it if b is nil.
 func (f *fold) setBroker(id int32, b *Broker) {
 	f.fencing = fencingCache{}
 	old, _ := f.img.brokers.Get(id)
@@ -143,7 +144,7 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 	return nil
 }
 
-// beginDigest takes over how the first controller of a lineage has its partitions hashed.
+// beginDigest sets the digest version. Only the first claim of a lineage can raise it.
 func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 	v := DigestVersion(r.GetDigestVersion())
 	if v < 0 || v > NewestDigest {
@@ -156,7 +157,7 @@ func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 	return nil
 }
 
-// controllerClaimed opens a claim. Whatever the guard said, the controller epoch never falls (I6).
+// controllerClaimed opens a claim. The guard does not check the epoch of a claim, so I6 is checked here.
 func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	if !f.claimAllowed {
 		return violation(2, "claim", "ControllerClaimed stands alone in its entry, without the fields that a claimant cannot know")

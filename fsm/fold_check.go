@@ -1,8 +1,8 @@
 package fsm
 
-// checkBatchEnd verifies what holds at the end of a batch only. Inside a batch a partition may for an instant be
-// led by a broker that a later record unfences, or keep one that a later record fences. The cost follows what the
-// batch changed.
+// checkBatchEnd checks the invariants that may be broken temporarily inside a batch. For example, a new topic has no
+// partitions until the following records add them, and one record may fence a broker that the next removes from an ISR.
+// It visits only the objects that the batch changed.
 func (f *fold) checkBatchEnd() error {
 	for _, id := range f.touched.topics {
 		if e := f.edits[id]; e.after != nil && e.after.count == 0 {
@@ -86,14 +86,14 @@ func checkFencing(unfenced func(int32) bool, p *Partition, object partitionName)
 	return nil
 }
 
-// fencingCache are brokers that were looked up, each in the place of the last bits of its id: a large entry asks for the same few
-// hundreds of thousands of times.
+// fencingCache is a direct-mapped cache, indexed by the low bits of the broker id. A large entry looks up the same few
+// brokers once for each partition, and the sorted map is too slow for that.
 type fencingCache [32]struct {
 	broker          int32
 	known, unfenced bool
 }
 
-// unfenced tells how the records so far left a broker.
+// unfenced reports whether a broker is registered and unfenced after the records so far.
 func (f *fold) unfenced(broker int32) bool {
 	s := &f.fencing[uint32(broker)%uint32(len(f.fencing))]
 	if !s.known || s.broker != broker {
@@ -109,7 +109,7 @@ func unfencedIn(img *Image) func(int32) bool {
 	}
 }
 
-// unfencedCached is unfencedIn for a whole image: it looks each broker up once.
+// unfencedCached is like unfencedIn, but looks each broker up only once.
 func unfencedCached(img *Image) func(int32) bool {
 	known, ask := make(map[int32]bool), unfencedIn(img)
 	return func(broker int32) bool {

@@ -4,8 +4,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// config sets or removes one key. A topic's config needs the topic: RemoveTopic takes the configs along, and none
-// may be left behind for the next topic of that name.
+// config sets or removes one key. The topic must exist. Configs are stored by topic name, so a later topic with that
+// name would otherwise inherit them.
 func (f *fold) config(r *metadatav1.Config) error {
 	resource := ConfigResource{Type: r.GetResourceType(), Name: r.GetResourceName()}
 	object := "config of " + resource.String()
@@ -44,7 +44,8 @@ func (f *fold) setConfigs(resource ConfigResource, entries []ConfigEntry) {
 	f.img.configs = f.img.configs.Set(resource, entries)
 }
 
-// producerIds gives out producer ids: the next one only grows, or two producers would share an id.
+// producerIds allocates a block of producer ids (KIP-730). The next id must increase, or two producers would share an
+// id.
 func (f *fold) producerIds(r *metadatav1.ProducerIDs) error {
 	if _, err := f.registered(r.GetBrokerId(), r.GetBrokerEpoch()); err != nil {
 		return err

@@ -4,8 +4,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// lineageConfirmed ends the time in which users' changes are refused. It does so once: a second record would say
-// that somebody has decided on another image.
+// lineageConfirmed ends the read-only phase after a restore. The controller writes the record only once, so a second
+// one indicates a bug.
 func (f *fold) lineageConfirmed() error {
 	if !f.img.unconfirmed {
 		return violation(0, "lineage", "%s is confirmed already", f.img.lineage.ID)
@@ -15,7 +15,8 @@ func (f *fold) lineageConfirmed() error {
 	return nil
 }
 
-// recoveryElected states an election that this entry or an earlier one made, or adds late reports to it.
+// recoveryElected stores a RecoveryElection for the partition's current leader, or adds late inventories to an existing
+// one.
 func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	t, err := f.currentTopic(r.GetTopicId())
 	if err != nil {
@@ -46,7 +47,7 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	return nil
 }
 
-// currentTopic returns a topic as the records so far left it, without making it one that the entry changes.
+// currentTopic returns a topic after the records so far. Unlike edit, it does not add the topic to the Delta.
 func (f *fold) currentTopic(raw []byte) (*Topic, error) {
 	id, err := requireUUID("topic id", raw)
 	if err != nil {
@@ -60,7 +61,7 @@ func (f *fold) currentTopic(raw []byte) (*Topic, error) {
 	return nil, violation(0, "topic "+id.String(), "does not exist")
 }
 
-// setRecovery replaces what is stated of a partition's election, nil removes it.
+// setRecovery replaces a partition's RecoveryElection, or removes it if e is nil.
 func (f *fold) setRecovery(id PartitionID, e *RecoveryElection) {
 	if old, ok := f.img.recoveries.Get(id); ok {
 		f.remove(old.sum(id))
@@ -76,7 +77,7 @@ func (f *fold) setRecovery(id PartitionID, e *RecoveryElection) {
 	f.img.recoveries = f.img.recoveries.Set(id, e)
 }
 
-// removeRecoveries forgets the elections of a topic that is removed.
+// removeRecoveries removes the recovery elections of a deleted topic.
 func (f *fold) removeRecoveries(t *Topic) {
 	if f.img.recoveries.Len() == 0 {
 		return

@@ -8,19 +8,19 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// topicEdit is a topic while an entry is folded.
+// topicEdit holds the changes of one entry to one topic.
 type topicEdit struct {
-	// before the entry; nil when the entry created the topic.
+	// before is the topic before the entry, or nil if the entry created it.
 	before *Topic
 	// after is a private copy; nil once the topic was removed.
 	after *Topic
-	// touched partitions in order of the records; what was touched twice may be there twice.
+	// touched lists the changed partitions in record order. It may have duplicates.
 	touched []int32
-	// grown says that partitions were added.
+	// grown is true if partitions were added.
 	grown bool
 }
 
-// owned returns chunk k of the private copy, copied first if it is still the image's.
+// owned returns chunk k for writing. It copies the chunk first if the previous image shares it.
 func (e *topicEdit) owned(k int) *chunk {
 	if k == len(e.after.chunks) {
 		e.after.chunks = append(e.after.chunks, &chunk{})
@@ -31,12 +31,12 @@ func (e *topicEdit) owned(k int) *chunk {
 	return e.after.chunks[k]
 }
 
-// shares reports whether chunk k is still the one of the image before, which must not be written.
+// shares reports whether chunk k is shared with the previous image.
 func (e *topicEdit) shares(k int) bool {
 	return e.before != nil && k < len(e.before.chunks) && e.before.chunks[k] == e.after.chunks[k]
 }
 
-// edit returns the edit of a topic that exists.
+// edit returns the topicEdit of an existing topic, and creates it on first use.
 func (f *fold) edit(raw []byte) (*topicEdit, error) {
 	if e := f.last; e != nil && e.after != nil && string(e.after.id[:]) == string(raw) {
 		return e, nil
@@ -116,7 +116,7 @@ func (f *fold) removeTopic(r *metadatav1.RemoveTopic) error {
 	return nil
 }
 
-// partition adds a partition. Ids are dense: the chunks are addressed by them.
+// partition adds a partition. Partition ids must be consecutive, because they are indexes into the chunks.
 func (f *fold) partition(r *metadatav1.Partition) error {
 	e, err := f.edit(r.GetTopicId())
 	if err != nil {
@@ -146,7 +146,7 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	if r.GetPartitionId() < 0 || r.GetPartitionId() >= e.after.count {
 		return violation(0, object.String(), "does not exist")
 	}
-	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions) // copied as a whole it is in the caches
+	c, at := e.owned(int(r.GetPartitionId()/chunkPartitions)), int(r.GetPartitionId()%chunkPartitions) // copy first, so that the read hits the CPU cache
 	old := c.view(at, &f.buf)
 	p, err := old.changed(r)
 	if err != nil {
@@ -159,8 +159,8 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	return nil
 }
 
-// setPartition writes a partition into the private copy of its topic, where it was old, or was not if that is nil, and
-// brings digest and indexes up to date. The lists are copied.
+// setPartition stores a copy of p and updates the digest and the indexes. old is the previous state, or nil for a new
+// partition.
 func (f *fold) setPartition(e *topicEdit, i int32, old, p *Partition) {
 	id := PartitionID{Topic: e.after.id, Partition: i}
 	f.add(p.sum(id, f.img.digestVersion))
@@ -176,7 +176,7 @@ func (f *fold) setPartition(e *topicEdit, i int32, old, p *Partition) {
 	if n := len(e.touched); n == 0 || e.touched[n-1] != i {
 		e.touched = append(e.touched, i)
 	}
-	if slices.ContainsFunc(p.ISR, func(id int32) bool { return !f.unfenced(id) }) { // the leader is one of them
+	if slices.ContainsFunc(p.ISR, func(id int32) bool { return !f.unfenced(id) }) { // this covers the leader (I8)
 		f.touched.withFencedISR = append(f.touched.withFencedISR, touchedPartition{e, i})
 	}
 }
@@ -207,7 +207,7 @@ func (e *topicEdit) changed() []int32 {
 	return list
 }
 
-// delta tells what an edit changed.
+// delta converts the edit to a TopicDelta.
 func (e *topicEdit) delta(id UUID) TopicDelta {
 	changed := e.changed()
 	d := TopicDelta{ID: id, Old: e.before, New: e.after, Partitions: make([]PartitionDelta, len(changed))}
@@ -231,7 +231,7 @@ func (e *topicEdit) delta(id UUID) TopicDelta {
 	return d
 }
 
-// compact gives back what growing chunks have reserved. Shared chunks are compact.
+// compact frees the spare capacity of the chunks that this edit has grown.
 func (e *topicEdit) compact() {
 	for k, c := range e.after.chunks {
 		if !e.shares(k) {
@@ -250,7 +250,7 @@ func (f *fold) removeName(name string) {
 	f.img.index.removeName(name)
 }
 
-// partitionName names a partition in an error; it is put together only when there is one.
+// partitionName names a partition in errors. It is a struct so that the string is built only if a check fails.
 type partitionName struct {
 	topic     string
 	partition int32

@@ -16,10 +16,10 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// writeSeeds writes the seeds of testdata/fuzz anew, after the log format has grown.
+// writeSeeds regenerates testdata/fuzz. Use it after extending the log format.
 var writeSeeds = flag.Bool("write-seeds", false, "write the fuzz seeds of testdata/fuzz anew")
 
-// seedHistories are logs as the fuzz targets take them: envelopes, each preceded by its length.
+// seedHistories returns logs in the input format of the fuzz targets: length-prefixed envelopes.
 func seedHistories(tb reporter) [][]byte {
 	var logs [][]byte
 	for seed := range uint64(10) {
@@ -60,7 +60,7 @@ func seedEnvelopes(tb reporter) [][]byte {
 	return entries
 }
 
-// TestFuzzSeeds keeps the committed seeds in step with the format: each must still be what it was written as.
+// TestFuzzSeeds checks that the committed seeds still match the format.
 func TestFuzzSeeds(t *testing.T) {
 	for name, seeds := range map[string][][]byte{
 		"FuzzApply": seedHistories(t), "FuzzReadSnapshot": seedSnapshots(t), "FuzzDecodeEnvelope": seedEnvelopes(t),
@@ -83,8 +83,8 @@ func TestFuzzSeeds(t *testing.T) {
 	}
 }
 
-// FuzzApply folds whatever a log may hold. The guard is made to hold for every other entry, or almost nothing would
-// reach the fold.
+// FuzzApply folds arbitrary entries. It fixes the guard fields of every second entry, or almost none would reach the
+// fold.
 func FuzzApply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, log []byte) {
 		w := newWorld(t)
@@ -113,7 +113,7 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// fuzzStep applies one entry and verifies that every outcome keeps its promise.
+// fuzzStep applies one entry and checks the guarantees of its outcome.
 func fuzzStep(t *testing.T, w *world, follower *Image, e Entry) *Image {
 	before := w.img
 	r := w.apply(e)
@@ -133,8 +133,8 @@ func fuzzStep(t *testing.T, w *world, follower *Image, e Entry) *Image {
 	return f.Image
 }
 
-// FuzzReadSnapshot reads whatever a stream may hold: first as it is, then with right checksums and a right trailer, so
-// that what is behind them is reached.
+// FuzzReadSnapshot reads arbitrary bytes. It then fixes checksums and trailer and reads again, to reach the deeper
+// checks.
 func FuzzReadSnapshot(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		fuzzRead(t, stream)
@@ -144,7 +144,7 @@ func FuzzReadSnapshot(f *testing.F) {
 	})
 }
 
-// fuzzRead demands of a stream that is accepted that it is the one stream of its image.
+// fuzzRead checks that an accepted snapshot survives a round trip.
 func fuzzRead(t *testing.T, stream []byte) {
 	img, err := ReadSnapshot(bytes.NewReader(stream))
 	if err != nil {
@@ -159,7 +159,7 @@ func fuzzRead(t *testing.T, stream []byte) {
 	}
 }
 
-// repair gives a stream the checksums and the trailer that its header and chunks deserve.
+// repair recomputes the checksums and the trailer of a snapshot.
 func repair(stream []byte) ([]byte, bool) {
 	s := newSnapshotStream(nil)
 	out := preamble()
@@ -182,7 +182,7 @@ func repair(stream []byte) ([]byte, bool) {
 	return appendFrame(out, trailerFrame, payload), err == nil
 }
 
-// FuzzDecodeEnvelope demands that what is decoded encodes to the same again.
+// FuzzDecodeEnvelope checks that a decoded envelope survives a round trip.
 func FuzzDecodeEnvelope(f *testing.F) {
 	f.Fuzz(func(t *testing.T, entry []byte) {
 		env, err := DecodeEnvelope(entry)

@@ -10,22 +10,22 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// chooser is where a random history takes its choices from: a seeded generator or rapid, which shrinks them.
+// chooser is a source of random choices: a seeded generator, or rapid, which can shrink them.
 type chooser interface{ IntN(n int) int }
 
-// history makes up what may happen to an image next. What it proposes is mostly legal.
+// history generates random entries for an image. Most of them are valid.
 type history struct {
 	chooser
 	w *world
-	// next numbers what must be new: topics, incarnations.
+	// next is a counter for new topic ids and incarnation ids.
 	next int
-	// elected is the election that the last change made without all replicas.
+	// elected is the recovery election of the last change, if any.
 	elected *metadatav1.RecoveryElected
 }
 
 func newHistory(w *world, c chooser) *history { return &history{chooser: c, w: w, next: 100} }
 
-// entry returns the next entry: a claim or what one decision would write.
+// entry returns a claim or the records of one decision.
 func (h *history) entry() Entry {
 	if h.w.img.ClaimOffset() < 0 || h.IntN(12) == 0 {
 		return h.w.claimEntry(int32(101+h.IntN(3)), max(h.w.img.ControllerEpoch(), h.w.img.EpochBase())+int64(h.IntN(2))+1)
@@ -53,7 +53,7 @@ func (h *history) records() []record {
 	}
 }
 
-// featureOrQuota states one of the rarer kinds, of few, so that they meet again.
+// featureOrQuota returns a record of a less common kind. It uses few names, so that records overwrite each other.
 func (h *history) featureOrQuota() record {
 	switch h.IntN(5) {
 	case 4:
@@ -165,13 +165,13 @@ func (h *history) active(ids []int32) []int32 {
 
 func (h *history) createTopic() []record {
 	id := h.fresh()
-	// Few names, so that some collide and some are taken.
+	// Use few names, so that collisions and duplicates occur.
 	name := fmt.Sprintf("%c%c%c", 'a'+h.IntN(3), "._-x"[h.IntN(4)], 'a'+h.IntN(3))
 	records := []record{topicRecord(name, id)}
 	if h.flip() {
 		records = append(records, configRecord(TopicResource(name), "retention.ms", proto.String("1")))
 	}
-	// Now and then one that fills a chunk.
+	// Occasionally the topic fills a whole chunk.
 	n := 1 + h.IntN(3)
 	if h.IntN(8) == 0 {
 		n = chunkPartitions + h.IntN(3)

@@ -12,8 +12,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Image is the whole metadata at one metadata offset. It is a constant: nothing that it reaches is written after
-// it was returned, so it may be read by any number of goroutines and kept for as long as wanted.
+// Image is the complete metadata at one metadata offset, like Kafka's MetadataImage. It is immutable, so any number of
+// goroutines may read it and keep it.
+//
+// Kafka's controller instead keeps mutable "timeline" collections that it can roll back. With immutable images, a
+// rollback is dropping a pointer, and a Raft snapshot is keeping one.
 type Image struct {
 	guard
 	brokers     *immutable.SortedMap[int32, *Broker]
@@ -22,36 +25,36 @@ type Image struct {
 	// names maps a topic's name to its id. Invariant: one to one with topics (I10).
 	names   *immutable.SortedMap[string, UUID]
 	configs *immutable.SortedMap[ConfigResource, []ConfigEntry]
-	// recoveries are the elections made without every inventory. Invariant: of partitions that exist.
+	// recoveries holds the elections for which some inventories were missing. Invariant: the partitions exist.
 	recoveries *immutable.SortedMap[PartitionID, *RecoveryElection]
-	// features are the levels above 0; quotas are those of the cluster's clients.
+	// features holds only levels above 0.
 	features *immutable.SortedMap[string, int32]
 	quotas   *immutable.SortedMap[quotaID, float64]
-	// responses are the last ones, by metadata offset.
+	// responses holds the latest stored responses, by metadata offset.
 	responses *immutable.SortedMap[int64, *StoredResponse]
 	security
 	// index is derived from topics and never in a snapshot (I11).
 	index index
-	// objects is the sum over every object but the guard's state; digest adds that.
+	// objects is the sum of the hashes of all objects. digest is objects plus the hash of the guard state.
 	objects sum
 	digest  Digest
 }
 
-// guard is the state that an entry is judged by, and the other scalars of an image.
+// guard holds the values that checkGuard compares an envelope with, and the image's other scalar fields.
 type guard struct {
 	clusterID string
 	lineage   Lineage
 	// nextOffset is the metadata offset of the next record (I6).
 	nextOffset int64
 	epochBase  int64
-	// controllerEpoch of the claim in force, 0 before the first (I6).
+	// controllerEpoch is the epoch of the current claim, or 0 before the first claim (I6).
 	controllerEpoch int64
-	// claimOffset is the metadata offset of the claim in force, -1 before the first.
+	// claimOffset is the metadata offset of the current claim, or -1 before the first claim.
 	claimOffset     int64
 	claim           Claim
 	lastBatchTimeMs int64
 	nextProducerID  int64
-	// unconfirmed: the lineage was born by restore or recovery and nobody has confirmed it yet.
+	// unconfirmed is true from a restore until `skiff quorum confirm`.
 	unconfirmed bool
 	// digestVersion never changes after the first claim.
 	digestVersion DigestVersion
@@ -75,10 +78,10 @@ func newImage(g guard) *Image {
 	return img
 }
 
-// seal computes the digest once all else is written.
+// seal computes the digest. It must be the last change to the image.
 func (img *Image) seal() { img.digest = img.objects.add(img.guard.sum()).digest() }
 
-// Genesis is the image that a lineage starts from when nothing was before it: no broker, no topic, no claim.
+// Genesis returns the first image of a new cluster. It has no brokers, topics or claim.
 func Genesis(r *metadatav1.LineageStarted) (*Image, error) {
 	if r == nil {
 		return nil, errors.New("genesis: no record")
@@ -118,29 +121,30 @@ func (img *Image) NextOffset() int64 { return img.nextOffset }
 // AppliedOffset returns the metadata offset of the last record folded.
 func (img *Image) AppliedOffset() int64 { return img.nextOffset - 1 }
 
-// EpochBase is added to the Raft term to give the controller epoch.
+// EpochBase returns the number that is added to the Raft term to get the controller epoch. Raft terms start again after
+// a restore, and the base keeps controller epochs increasing.
 func (img *Image) EpochBase() int64 { return img.epochBase }
 
-// ControllerEpoch returns the epoch of the claim in force, 0 before the first.
+// ControllerEpoch returns the epoch of the current claim, or 0 before the first claim.
 func (img *Image) ControllerEpoch() int64 { return img.controllerEpoch }
 
-// ClaimOffset returns the metadata offset of the claim in force, -1 before the first.
+// ClaimOffset returns the metadata offset of the current claim, or -1 before the first claim.
 func (img *Image) ClaimOffset() int64 { return img.claimOffset }
 
-// Claim returns who holds the claim in force, false before the first.
+// Claim returns the current claim. It returns false before the first claim.
 func (img *Image) Claim() (Claim, bool) { return img.claim, img.claimOffset >= 0 }
 
-// LastBatchTimeMs returns the controller's wall clock at the last batch, milliseconds since 1970 UTC.
+// LastBatchTimeMs returns the time at which the controller decided the last batch, in Unix milliseconds.
 func (img *Image) LastBatchTimeMs() int64 { return img.lastBatchTimeMs }
 
-// Digest returns the fingerprint of the image; it was computed when the image was made.
+// Digest returns the checksum of the image in constant time.
 func (img *Image) Digest() Digest { return img.digest }
 
-// NextProducerID returns the first producer id that is not given out.
+// NextProducerID returns the first producer id that has not been allocated.
 func (img *Image) NextProducerID() int64 { return img.nextProducerID }
 
-// Confirmed reports whether users' changes are accepted. A lineage that was born by init is confirmed, one that was
-// born by restore or recovery is not until a LineageConfirmed was folded (I22).
+// Confirmed returns false from a restore until an operator confirms it. During that time the controller rejects changes
+// by users and brokers delete nothing, so a restore of the wrong snapshot can be repeated (I22).
 func (img *Image) Confirmed() bool { return !img.unconfirmed }
 
 // Broker returns the registration of a broker.
@@ -188,8 +192,8 @@ func (img *Image) NumTopics() int { return img.topics.len() }
 // NumPartitions returns the number of partitions of all topics.
 func (img *Image) NumPartitions() int { return img.index.partitions }
 
-// TopicNameCollides returns another topic whose name differs from name only in '.' and '_', which metrics spell
-// alike.
+// TopicNameCollides finds another topic whose name differs from name only in '.' and '_'. Kafka forbids such pairs, for
+// example "a.b" and "a_b", because they would have the same metric names.
 func (img *Image) TopicNameCollides(name string) (existing string, collides bool) {
 	normal, may := normalName(name)
 	if !may {
@@ -213,13 +217,13 @@ func (img *Image) Partition(id PartitionID) (Partition, bool) {
 	return t.Partition(id.Partition)
 }
 
-// Configs returns what is set for a resource, sorted by key. The list is the caller's own.
+// Configs returns a copy of a resource's configs, sorted by key.
 func (img *Image) Configs(r ConfigResource) []ConfigEntry {
 	entries, _ := img.configs.Get(r)
 	return slices.Clone(entries)
 }
 
-// ConfigValue returns what one key of a resource is set to.
+// ConfigValue returns the value of a key on exactly this resource. Package topicconfig applies defaults.
 func (img *Image) ConfigValue(r ConfigResource, key string) (string, bool) {
 	entries, _ := img.configs.Get(r)
 	i, found := findConfig(entries, key)
@@ -266,7 +270,7 @@ func (img *Image) Leaderless() iter.Seq[PartitionID] {
 // NumAwaiting returns the number of partitions that await inventories.
 func (img *Image) NumAwaiting() int { return img.index.numAwaiting }
 
-// Awaiting yields the partitions that await inventories, by topic id and partition. They have no leader either.
+// Awaiting yields the partitions that await inventories, by topic id and partition. All of them are leaderless.
 func (img *Image) Awaiting() iter.Seq[PartitionID] {
 	return img.counted(img.index.awaiting, (*chunk).awaiting)
 }
@@ -305,7 +309,8 @@ func (img *Image) counted(m topicMap[int32], match func(*chunk) partitionMask) i
 	}
 }
 
-// scan yields the n partitions of a topic that match; it reports whether the walk goes on.
+// scan yields the matching partitions of a topic and stops after n, the count from the index. It returns false if yield
+// did.
 func (img *Image) scan(topic UUID, n int32, match func(*chunk) partitionMask, yield func(PartitionID) bool) bool {
 	t, ok := img.topics.get(topic)
 	if !ok {

@@ -9,39 +9,40 @@ import (
 	"github.com/benbjohnson/immutable"
 )
 
-// The derived indexes (I11) answer "which partitions" by topic: each counts the partitions of a topic that
-// belong to it, and a reader scans those topics. An index by partition would cost more than the partitions.
+// The derived indexes (I11) serve queries such as "which partitions does broker 2 lead?". They store only a count for
+// each topic, and a query scans the topics with a nonzero count. An index entry for each partition would need more
+// memory than the 28 bytes of the partition itself (ADR 0005).
 
-// hosted counts what one broker has of one topic.
+// hosted counts the replicas and leaders of one topic on one broker.
 type hosted struct {
 	replicas, led int32
 }
 
-// hostIndex is what one broker has. It is immutable once its image is published.
+// hostIndex holds the counts of one broker. It is immutable once its image is published.
 type hostIndex struct {
-	// topics that the broker has a replica of. Invariant: every count of replicas is above 0.
+	// topics has an entry only for topics with a replica on the broker.
 	topics topicMap[hosted]
-	// total over topics.
+	// replicas and led are the totals over all topics.
 	replicas, led int
 }
 
-// index is every derived index of an image; a copy is O(1).
+// index holds all derived indexes of an image. Copying it takes constant time.
 type index struct {
-	// hosts by broker, see hostKey.
+	// hosts is keyed by hostKey.
 	hosts topicMap[*hostIndex]
-	// leaderless and imbalanced count the partitions without a leader, and those led by another than the first
-	// replica, of each topic that has any. A leaderless partition is imbalanced too.
+	// leaderless counts each topic's partitions without a leader. imbalanced counts those that are not led by their
+	// preferred replica, including the leaderless ones. Zero counts are not stored.
 	leaderless, imbalanced topicMap[int32]
 	// awaiting counts the partitions of each topic that await inventories; they are leaderless too.
 	awaiting                                  topicMap[int32]
 	numLeaderless, numImbalanced, numAwaiting int
 	partitions                                int
-	// collisions has the names that are equal but for '.' and '_', by their normal form, sorted.
+	// collisions maps a normalName to the sorted names of the topics that have it.
 	collisions *immutable.SortedMap[string, []string]
 }
 
-// hostKey is a broker's id as a key of a topicMap. A topic with a hundred partitions changes what three hundred brokers host, which
-// that map takes in one go.
+// hostKey converts a broker id to a topicMap key. One new topic can change the counts of hundreds of brokers, and
+// topicMap handles such bulk updates with less copying than immutable.SortedMap.
 func hostKey(broker int32) (key UUID) {
 	binary.BigEndian.PutUint32(key[:], uint32(broker))
 	return key
@@ -66,14 +67,13 @@ func newIndex() index {
 	}
 }
 
-// indexEdit is an index being brought up to date, by an entry or for a whole image. What one topic changes is collected
-// while its partitions come one after the other, so that most of its counts are written once.
+// indexEdit updates an index. It adds up the changes of consecutive partitions of one topic and writes them together.
 type indexEdit struct {
 	*index
 	edition *edition
-	// hosts are private copies of those that change; finish writes them back.
+	// hosts holds private copies of the changed entries. finish writes them back.
 	hosts map[int32]*hostIndex
-	// topic of the last partition, what changes of what each broker hosts of it, and of its counts.
+	// topic is the current topic. The following fields are the pending changes to its counts.
 	topic                            UUID
 	hosted                           map[int32]hosted
 	leaderless, imbalanced, awaiting int32
@@ -81,7 +81,7 @@ type indexEdit struct {
 
 func (x *index) edit(e *edition) *indexEdit { return &indexEdit{index: x, edition: e} }
 
-// indexed is what the indexes know of a partition.
+// indexed holds the fields of a partition that the indexes depend on.
 type indexed struct {
 	replicas []int32
 	leader   int32
@@ -96,7 +96,7 @@ func (c *chunk) indexed(i int) indexed {
 	return indexed{replicas: c.replicas(i), leader: c.leader(i), awaits: c.awaits(i)}
 }
 
-// preferred is the first replica.
+// preferred returns the preferred leader, which is the first replica.
 func (p *indexed) preferred() int32 {
 	if len(p.replicas) == 0 {
 		return NoLeader
@@ -119,7 +119,7 @@ func (x *indexEdit) count(topic UUID, p indexed, sign int32) {
 	x.countLeader(p, sign)
 }
 
-// countLeader counts what a partition's leader decides.
+// countLeader updates the topic counts that depend on the partition's leader.
 func (x *indexEdit) countLeader(p indexed, sign int32) {
 	if p.leader == NoLeader {
 		x.leaderless += sign
@@ -132,8 +132,8 @@ func (x *indexEdit) countLeader(p indexed, sign int32) {
 	}
 }
 
-// recount is count of a partition before and after a change. Most changes leave the replicas as they are, and many the
-// leader.
+// recount updates the counts for a changed partition. It has fast paths, because most changes keep the replicas and
+// many keep the leader.
 func (x *indexEdit) recount(topic UUID, old, now indexed) {
 	if !slices.Equal(old.replicas, now.replicas) {
 		x.count(topic, old, -1)
@@ -152,7 +152,7 @@ func (x *indexEdit) recount(topic UUID, old, now indexed) {
 	}
 }
 
-// lead counts a partition that a broker leads.
+// lead adds sign to the number of partitions that broker leads.
 func (x *indexEdit) lead(broker, sign int32) {
 	if broker == NoLeader {
 		return
@@ -162,7 +162,7 @@ func (x *indexEdit) lead(broker, sign int32) {
 	put(&x.hosted, broker, h)
 }
 
-// enter writes what was counted when another topic comes.
+// enter makes topic the current topic, after writing the pending changes of the previous one.
 func (x *indexEdit) enter(topic UUID) {
 	if x.topic == topic {
 		return
@@ -187,7 +187,7 @@ func (x *indexEdit) leave() {
 	x.leaderless, x.imbalanced, x.awaiting = 0, 0, 0
 }
 
-// host is the private copy of what a broker has.
+// host returns a broker's hostIndex for writing.
 func (x *indexEdit) host(broker int32) *hostIndex {
 	if h, ok := x.hosts[broker]; ok {
 		return h
@@ -210,7 +210,7 @@ func (h *hostIndex) add(e *edition, topic UUID, by hosted) {
 	h.led += int(by.led)
 }
 
-// finish publishes what changed; the edit must not be used after it.
+// finish writes all pending changes. The edit must not be used afterwards.
 func (x *indexEdit) finish() {
 	x.leave()
 	for broker, h := range x.hosts {
@@ -234,7 +234,7 @@ func addCount(m *topicMap[int32], e *edition, topic UUID, by int32) {
 	}
 }
 
-// addTopic takes in a whole topic; it must be called once for each.
+// addTopic indexes a topic that is not in the index yet.
 func (x *indexEdit) addTopic(t *Topic) {
 	for i := range t.count {
 		c, at := t.at(i)
@@ -243,7 +243,7 @@ func (x *indexEdit) addTopic(t *Topic) {
 	x.addName(t.name)
 }
 
-// addName takes a topic's name into the index of collisions.
+// addName adds a topic name to the collision index.
 func (x *index) addName(name string) {
 	normal, may := normalName(name)
 	if !may {

@@ -8,18 +8,19 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// LineageID names one unbroken history of the metadata log.
+// LineageID identifies one unbroken history of the metadata log. Every restore starts a new lineage, much as a
+// PostgreSQL recovery starts a new timeline. Nodes compare lineages so that they never mix entries of two histories.
 type LineageID struct {
-	// Number grows with every lineage born by restore or recovery; the first is 1.
+	// Number starts at 1 and increases with every restore.
 	Number uint64
-	// UUID tells apart two lineages that were born with the same number.
+	// UUID distinguishes independent restores that chose the same number.
 	UUID UUID
 }
 
 // String returns number and uuid, for example "1/q83vEjRWeJASNFZ4kBI0Vg".
 func (id LineageID) String() string { return fmt.Sprintf("%d/%s", id.Number, id.UUID) }
 
-// IsZero reports whether id names no lineage.
+// IsZero reports whether id is unset.
 func (id LineageID) IsZero() bool { return id == LineageID{} }
 
 // Proto returns the protobuf form.
@@ -27,7 +28,7 @@ func (id LineageID) Proto() *metadatav1.LineageID {
 	return &metadatav1.LineageID{Number: id.Number, Uuid: id.UUID.Bytes()}
 }
 
-// LineageIDFromProto reads the protobuf form; an absent or malformed one is an error.
+// LineageIDFromProto converts the protobuf form. It returns an error if p is nil or malformed.
 func LineageIDFromProto(p *metadatav1.LineageID) (LineageID, error) {
 	if p == nil {
 		return LineageID{}, errors.New("lineage is absent")
@@ -44,17 +45,16 @@ func LineageIDFromProto(p *metadatav1.LineageID) (LineageID, error) {
 
 // Ancestor is a lineage that another one continues.
 type Ancestor struct {
-	// UUID of the ancestor.
+	// UUID is the ancestor's LineageID.UUID.
 	UUID UUID
 	// ForkOffset is the first metadata offset of the ancestor that the descendant does not contain.
 	ForkOffset int64
 }
 
-// Lineage is a history with the histories that it continues.
+// Lineage is a lineage id together with its ancestors.
 type Lineage struct {
-	// ID of the lineage itself.
 	ID LineageID
-	// Ancestors, oldest first. Shared: never written.
+	// Ancestors is ordered oldest first. It is shared between images and must not be modified.
 	Ancestors []Ancestor
 }
 
@@ -68,10 +68,10 @@ func (l Lineage) Descends(from LineageID) bool {
 	return false
 }
 
-// Unrelated are the lineages that other knows and l does not, oldest first: what a new lineage takes the place of when it
-// continues l, and other was there. next is the next metadata offset of l.
+// Unrelated returns those of other and its ancestors that are not in the history of l, oldest first. A restore from l
+// passes them as LineageParams.Replaced. next is the next metadata offset of l.
 func (l Lineage) Unrelated(other Lineage, next int64) []Ancestor {
-	// What both have is below the first offset at which either leaves the other.
+	// The shared history ends where either side first forked from the last common ancestor.
 	fork := int64(0)
 	var list []Ancestor
 	for _, a := range other.Ancestors {
@@ -93,7 +93,7 @@ func (l Lineage) Unrelated(other Lineage, next int64) []Ancestor {
 	return list
 }
 
-// maxAncestors bounds the ancestors of a lineage: each is one disaster.
+// maxAncestors limits the ancestors of a lineage (I20). Each restore adds one.
 const maxAncestors = 1024
 
 // lineageFromProto reads a lineage with its ancestors.
@@ -109,7 +109,7 @@ func lineageFromProto(id *metadatav1.LineageID, ancestors []*metadatav1.LineageA
 	return Lineage{ID: lid, Ancestors: list}, err
 }
 
-// AncestorsFromProto reads the protobuf form of ancestors; a malformed one is an error.
+// AncestorsFromProto converts and validates the protobuf form of ancestors.
 func AncestorsFromProto(ancestors []*metadatav1.LineageAncestor) ([]Ancestor, error) {
 	var list []Ancestor
 	for _, a := range ancestors {
@@ -125,7 +125,7 @@ func AncestorsFromProto(ancestors []*metadatav1.LineageAncestor) ([]Ancestor, er
 	return list, nil
 }
 
-// AncestorsProto is the protobuf form of ancestors.
+// AncestorsProto returns the protobuf form of ancestors.
 func AncestorsProto(ancestors []Ancestor) []*metadatav1.LineageAncestor {
 	var list []*metadatav1.LineageAncestor
 	for _, a := range ancestors {

@@ -6,48 +6,56 @@ import (
 	"slices"
 )
 
-// VoidEpoch is the broker epoch of a registration that an earlier lineage made. It is legal only for a fenced broker,
-// no call with it is served, and the broker registers anew, also the same incarnation.
+// VoidEpoch is the broker epoch of a registration from before a restore. Such a broker is fenced, and requests with
+// this epoch are rejected. The broker must register again, even if it has not restarted.
 const VoidEpoch int64 = -1
 
-// What a birth adds to the numbers of the image, for each lineage number that it goes on by. The image may be older than
-// what brokers and clients have seen, and by how much nobody knows; the steps are wider than any lineage gets in its life.
-// They are taken for each number because one file may be restored twice: what the first of the two lineages gave out is
-// then not in it, and the second is told of the first by its number.
+// A restore advances all counters by these steps.
+//
+// The snapshot is older than the lost quorum by an unknown amount. For example, it has leader epoch 7 while clients
+// have already seen epoch 12 and would ignore a leader with epoch 8. Each step is therefore larger than a lineage is
+// expected to use.
+//
+// The steps are multiplied by the increase of the lineage number. If the same snapshot is restored twice, the second
+// restore gets a higher number and so also skips the values of the first (ADR 0026).
 const (
 	// lineageOffsets is the number of metadata offsets that belong to each lineage number.
 	lineageOffsets = 1 << 44
 	// lineageEpochs is the number of controller epochs that belong to each lineage number.
 	lineageEpochs = 1 << 20
-	// lineageProducerIDs are left out of what is given to producers.
+	// lineageProducerIDs is the number of producer ids that are skipped.
 	lineageProducerIDs = 1 << 32
-	// partitionEpochs are left out of the leader epochs and of the partition epochs.
+	// partitionEpochs is the number of leader epochs and partition epochs that are skipped.
 	partitionEpochs = 1 << 16
 	// maxLineageNumber keeps a lineage's offsets below 2^63.
 	maxLineageNumber = math.MaxInt64/lineageOffsets - 1
 )
 
-// LineageParams says what lineage begins, and what is known of the lineages before it besides the image that it begins from.
+// LineageParams describes the lineage that a restore starts. A witness is a surviving data directory that shows how far
+// the lost quorum got.
 type LineageParams struct {
-	// ClusterID of the cluster from now on: the image's own or a new one.
+	// ClusterID is the id of the restored cluster. It may differ from the image's.
 	ClusterID string
-	// UUID of the lineage that begins.
+	// UUID identifies the new lineage.
 	UUID UUID
-	// Number of the lineage, greater than any that a witness shows; 0 for one more than the image's.
+	// Number must be higher than the lineage number of every witness. 0 means the image's number plus one.
 	Number uint64
 	// KnownNextOffset is the greatest next metadata offset that a witness shows, 0 for none.
 	KnownNextOffset int64
 	// KnownEpoch is the greatest controller epoch that a witness shows, 0 for none.
 	KnownEpoch int64
-	// Replaced are lineages that the image does not continue, and whose place the new one takes all the same, such as an
-	// earlier restore of the same snapshot: they become ancestors too, so that their brokers follow by themselves.
+	// Replaced lists other lineages that the new one supersedes, such as an earlier restore of the same snapshot. They
+	// become ancestors, so that their brokers follow without `skiff broker adopt` (ADR 0039).
 	Replaced []Ancestor
 }
 
-// StartLineage begins a new lineage from an image. Whatever an earlier lineage gave out (metadata offsets, controller epochs,
-// leader epochs, partition epochs, broker epochs, producer ids) is not given out again (I6, I9), also when the image is
-// older than the last of it. The new lineage trusts no leader and no ISR: every partition awaits the inventories of its
-// replicas. It is unconfirmed until a LineageConfirmed is folded.
+// StartLineage returns the first image of a restored cluster.
+//
+// It advances metadata offsets, producer ids and all epochs, so that no value of an earlier lineage is used again (I6,
+// I9). It also clears every leader and ISR: a replica that was in sync at the time of the snapshot may be far behind
+// now. The controller elects leaders from the brokers' inventories instead.
+//
+// The lineage is unconfirmed until a LineageConfirmed record is folded.
 func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	g, err := img.guard.nextLineage(b)
 	if err != nil {
@@ -62,7 +70,7 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 			return nil, fmt.Errorf("rebirth: %w", err)
 		}
 	}
-	// What is not named here stays as it is.
+	// Configs, quotas, features, security objects and stored responses are kept.
 	next := *img
 	next.guard = g
 	built := a.image(g, sum{})
@@ -73,7 +81,7 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	return &next, nil
 }
 
-// nextLineage is the guard's state at the birth of a lineage.
+// nextLineage returns the guard state of the new lineage.
 func (g *guard) nextLineage(b LineageParams) (guard, error) {
 	number, err := g.nextLineageNumber(b)
 	if err != nil {
@@ -108,7 +116,7 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 	}, nil
 }
 
-// nextAncestors are the ancestors of the lineage that begins: those of the image, the image's own, and those that it replaces.
+// nextAncestors returns the ancestors of the new lineage: the current ancestors, the current lineage and b.Replaced.
 func (g *guard) nextAncestors(b LineageParams) ([]Ancestor, error) {
 	if n := len(g.lineage.Ancestors) + 1 + len(b.Replaced); n > maxAncestors {
 		return nil, fmt.Errorf("lineage %s has %d ancestors already, and would have %d, at most %d", g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
@@ -139,7 +147,7 @@ func (l Lineage) contains(u UUID) bool {
 	return l.ID.UUID == u || slices.ContainsFunc(l.Ancestors, func(a Ancestor) bool { return a.UUID == u })
 }
 
-// voided is the registration in a new lineage: known, and void until the broker registers again.
+// voided returns a fenced copy of the registration with VoidEpoch.
 func (b *Broker) voided() *Broker {
 	c := *b
 	c.Epoch = VoidEpoch
@@ -148,7 +156,7 @@ func (b *Broker) voided() *Broker {
 	return &c
 }
 
-// addRestoredTopic takes a topic over with no leader and no ISR.
+// addRestoredTopic adds a copy of t without leaders and ISRs.
 func (a *imageBuilder) addRestoredTopic(t *Topic, lineages uint64) error {
 	a.beginTopic(t.id, t.name)
 	for i, p := range t.Partitions() {
@@ -160,7 +168,7 @@ func (a *imageBuilder) addRestoredTopic(t *Topic, lineages uint64) error {
 	return nil
 }
 
-// resetForRestore takes from a partition what only the lineages before can vouch for.
+// resetForRestore clears leader, ISR and ELR, and advances the epochs by one step for each of the given lineages.
 func (p *Partition) resetForRestore(lineages uint64) error {
 	if lineages >= math.MaxInt32/partitionEpochs || uint64(max(p.LeaderEpoch, p.PartitionEpoch)) > math.MaxInt32-(lineages+1)*partitionEpochs { //nolint:gosec // epochs are not negative
 		return fmt.Errorf("leader epoch %d or partition epoch %d leaves no room for a new lineage", p.LeaderEpoch, p.PartitionEpoch)
@@ -173,10 +181,12 @@ func (p *Partition) resetForRestore(lineages uint64) error {
 	return nil
 }
 
-// NextEpoch is a leader epoch above every one that any partition has had, also one that is gone and of which nobody is left to
-// tell (I9). A partition begins at FirstEpoch, or at the NextEpoch of its time when it comes back, and each new leader epoch takes
-// a record: none is above the number of records since the first lineage, plus the steps of the births. After 2^29 records it stays
-// where it is, and only what the logs tell counts.
+// NextEpoch returns a leader epoch that is higher than any partition, deleted ones included, has ever used (I9). An
+// undeleted partition starts with it.
+//
+// Every new leader epoch needs a record. The number of records in all lineages, plus the steps of the restores, is
+// therefore an upper bound. The count is capped at 2^29 records; beyond that, callers must rely on the epochs that
+// brokers report from their logs.
 func (img *Image) NextEpoch() int32 {
 	records := img.nextOffset % lineageOffsets
 	for _, a := range img.lineage.Ancestors {
@@ -185,9 +195,9 @@ func (img *Image) NextEpoch() int32 {
 	return img.FirstEpoch() + int32(min(records, 1<<29)) //nolint:gosec // bounded
 }
 
-// FirstEpoch is the leader epoch and the partition epoch of a partition that is added to a topic. An earlier lineage may have
-// added it before, after the snapshot that this one began with was taken: what was given out then is below (I9). It is 0 in
-// the first lineage.
+// FirstEpoch returns the initial leader epoch and partition epoch of a partition that is added to a topic. It is 0
+// until the first restore. After that it is higher, because the lost quorum may have added the same partition after the
+// snapshot was taken (I9).
 func (img *Image) FirstEpoch() int32 {
 	lineages := min(max(img.lineage.ID.Number, 1)-1, math.MaxInt32/partitionEpochs-1)
 	return int32(lineages) * partitionEpochs //nolint:gosec // bounded above

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// mustOnlyGrow verifies that no number that the older image may have given out can be given out again after a birth.
+// mustOnlyGrow checks that the new lineage cannot reuse an offset, epoch or id of the old one.
 func mustOnlyGrow(tb reporter, old, born *Image) {
 	tb.Helper()
 	if born.Lineage().ID.Number <= old.Lineage().ID.Number || born.NextOffset() < old.NextOffset() {
@@ -52,7 +52,7 @@ func mustOnlyGrow(tb reporter, old, born *Image) {
 	}
 }
 
-// mustKeep verifies that what no lineage can be wrong about is the same after a birth.
+// mustKeep checks the data that a restore must not change.
 func mustKeep(tb reporter, old, born *Image) {
 	tb.Helper()
 	kept := func(s state) state {
@@ -69,7 +69,7 @@ func mustKeep(tb reporter, old, born *Image) {
 	}
 }
 
-// TestRebirthOfAnyImage is born from what random histories lead to, folds on, and is born again.
+// The test restores random images, applies more entries, and restores again.
 func TestRebirthOfAnyImage(t *testing.T) {
 	var confirmed, recoveries int
 	rapid.Check(t, func(t *rapid.T) {
@@ -104,7 +104,7 @@ func TestRebirthOfAnyImage(t *testing.T) {
 	}
 }
 
-// TestFirstEpochHasABound: the last lineage that there can be has room for changes.
+// Even in the last possible lineage, epochs can still grow.
 func TestFirstEpochHasABound(t *testing.T) {
 	for number, want := range map[uint64]int32{1: 0, 2: 1 << 16, maxLineageNumber: math.MaxInt32 - 2*partitionEpochs + 1} {
 		img := &Image{guard: guard{lineage: Lineage{ID: LineageID{Number: number}}}}
@@ -114,7 +114,7 @@ func TestFirstEpochHasABound(t *testing.T) {
 	}
 }
 
-// TestNextEpochGoesOnInANewLineage: what a partition began with when it came back in the lineage before is not given out again (I9).
+// A restore must not reuse the epoch that an undeleted partition got in the previous lineage (I9).
 func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 	img := soundImage(t)
 	for number := uint64(2); number < 5; number++ {
@@ -134,7 +134,6 @@ func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 	}
 }
 
-// TestRebirthCountsOnWitnesses is born above all that anybody has seen.
 func TestRebirthCountsOnWitnesses(t *testing.T) {
 	img := soundImage(t)
 	born, err := StartLineage(img, LineageParams{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
@@ -151,7 +150,7 @@ func TestRebirthCountsOnWitnesses(t *testing.T) {
 	if born.Lineage().ID.Number != 2 || born.NextOffset() != 2<<44 || born.EpochBase() != 3<<20 || born.NextProducerID() != 1000+1<<32 {
 		t.Fatal(Describe(born))
 	}
-	// A file that is restored again does not give out what the lineage between has given out.
+	// A second restore of the same snapshot must not reuse the values of the first.
 	again, err := StartLineage(img, LineageParams{ClusterID: img.ClusterID(), UUID: uuid(9), Number: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -166,7 +165,7 @@ func TestRebirthCountsOnWitnesses(t *testing.T) {
 	}
 }
 
-// TestRebirthRefuses has the births that would give something out twice.
+// Parameters that could lead to a reused value are rejected.
 func TestRebirthRefuses(t *testing.T) {
 	sound := soundImage(t)
 	for what, c := range map[string]struct {

@@ -9,8 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// model is an image as a beginner would write it: maps of plain values, every question answered by a full scan.
-// It judges nothing; what it is compared with does.
+// model is a naive image: plain maps, and a full scan for every query. It does not validate records.
 type model struct {
 	topics     map[UUID]string
 	partitions map[PartitionID]Partition
@@ -184,7 +183,7 @@ func (m *model) mustMatchNames(tb reporter, img *Image) {
 	}
 }
 
-// local is Delta.Local by comparing everything before with everything after.
+// local computes Delta.Local by comparing two complete models.
 func (m *model) local(before *model, broker int32) string {
 	var lines []string
 	for id, old := range before.partitions {

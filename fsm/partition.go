@@ -7,7 +7,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// NoLeader is the leader of a partition that has none.
+// NoLeader is the value of Partition.Leader for an offline partition.
 const NoLeader int32 = -1
 
 // MaxReplicas bounds the replicas of a partition (I20), so that its record fits a frame of a snapshot.
@@ -17,38 +17,41 @@ const MaxReplicas = 1024
 type PartitionID struct {
 	// Topic is the topic's id.
 	Topic UUID
-	// Partition from 0.
+	// Partition is the index within the topic, starting at 0.
 	Partition int32
 }
 
-// Partition is the state of one partition. A value taken from an image is the reader's own copy.
+// Partition is the state of one partition, like Kafka's PartitionRegistration. Images return copies, which the caller
+// may modify.
 type Partition struct {
 	// Replicas in order of preference; the first is the preferred leader.
 	Replicas []int32
-	// ISR in the order in which the leader wrote it. Invariant: I8.
+	// ISR lists the in-sync replicas in the order in which the leader proposed them. Invariant: I8.
 	ISR []int32
-	// Adding arrive and Removing leave when the running reassignment completes. Invariant: subsets of Replicas,
-	// disjoint.
+	// Adding and Removing are the replicas that the current reassignment adds and removes (KIP-455). Invariant: they
+	// are disjoint subsets of Replicas.
 	Adding, Removing []int32
 	// Leader is a broker id or NoLeader. Invariant: in ISR or NoLeader (I8).
 	Leader int32
-	// LeaderEpoch grows with every record that names a leader (I9).
+	// LeaderEpoch increases with every record that sets the leader (I9). Replicas use it to find where their logs
+	// diverge (KIP-101), and brokers use it to reject stale requests (KIP-320).
 	LeaderEpoch int32
-	// PartitionEpoch grows by one with every change (I9).
+	// PartitionEpoch increases by one with every change (I9). An ISR proposal carries it, so the controller can reject
+	// one that is based on old state (KIP-497).
 	PartitionEpoch int32
-	// Recovering is Kafka's leader recovery state RECOVERING: the leader came from an unclean election.
+	// Recovering is true after an unclean election. It is Kafka's leader recovery state RECOVERING (KIP-704).
 	Recovering bool
-	// AwaitingInventory: no ISR is known until the replicas have reported their logs. Invariant: then there is
-	// neither leader nor ISR.
+	// AwaitingInventory is true while the controller waits for the replicas to report their logs, for example after a
+	// restore. Invariant: the partition then has no leader and an empty ISR.
 	AwaitingInventory bool
-	// ELR is KIP-966's eligible leader replicas, LastKnownELR its last known leader. Invariant: ELR is a subset of
-	// Replicas and disjoint from ISR (I8).
+	// ELR lists the eligible leader replicas, which are outside the ISR but have all committed records (KIP-966).
+	// LastKnownELR holds the last known leader. Invariant: ELR is a subset of Replicas and disjoint from ISR (I8).
 	ELR, LastKnownELR []int32
-	// Directories of the replicas in the order of Replicas; empty when none is known.
+	// Directories[i] is the log directory of Replicas[i] (KIP-858). The list is empty if no directory is recorded.
 	Directories []UUID
 }
 
-// Record returns the partition as the record that states it.
+// Record converts the partition to a metadata record.
 func (p *Partition) Record(id PartitionID) *metadatav1.Partition {
 	return &metadatav1.Partition{
 		TopicId:                id.Topic.Bytes(),
@@ -89,8 +92,8 @@ func partitionFromRecord(r *metadatav1.Partition) (Partition, error) {
 	}, nil
 }
 
-// OnlyOn reports whether no other broker than this one has all committed records of the partition: it is the only member of the ISR and
-// the eligible leader replicas or, if both are empty, the last known leader (KIP-966).
+// OnlyOn reports whether broker is the only replica known to have all committed records. That is the case if it is the
+// only member of ISR and ELR together or, if both are empty, the last known leader (KIP-966).
 func (p *Partition) OnlyOn(broker int32) bool {
 	complete := slices.Concat(p.ISR, p.ELR)
 	if len(complete) == 0 {
@@ -109,7 +112,7 @@ func (p *Partition) equal(q *Partition) bool {
 		slices.Equal(p.Directories, q.Directories)
 }
 
-// check verifies what must hold of the partition alone; I7 also needs the registrations.
+// check checks the invariants that need only the partition itself. checkFencing checks I7.
 func (p *Partition) check(object partitionName) *Violation {
 	if b := p.checkEpochs(object); b != nil {
 		return b
@@ -130,7 +133,7 @@ func (p *Partition) checkEpochs(object partitionName) *Violation {
 	return nil
 }
 
-// checkReplicaList verifies what is assigned, whoever leads.
+// checkReplicaList checks the replicas, their directories and the reassignment.
 func (p *Partition) checkReplicaList(object partitionName) *Violation {
 	if len(p.Replicas) == 0 || len(p.Replicas) > MaxReplicas {
 		return violation(8, object.String(), "%d replicas, want 1 to %d", len(p.Replicas), MaxReplicas)
@@ -162,7 +165,7 @@ func (p *Partition) checkSubset(object partitionName, name string, ids []int32) 
 	return nil
 }
 
-// checkEligible verifies the lists that a leader is taken from.
+// checkEligible checks the lists of leader candidates: ISR, ELR and last known ELR.
 func (p *Partition) checkEligible(object partitionName) *Violation {
 	if b := p.checkSubset(object, "ISR", p.ISR); b != nil {
 		return b
@@ -195,7 +198,8 @@ func (p *Partition) checkISR(object partitionName) *Violation {
 	return nil
 }
 
-// subset says what keeps list from being a duplicate-free subset of of, "" if nothing does.
+// subset returns "" if the first list is a subset of the second and has no duplicates. Otherwise it describes the
+// problem.
 func subset(list, of []int32) string {
 	if len(list) > len(of) {
 		return "more members than replicas"

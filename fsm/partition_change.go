@@ -8,7 +8,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// changed returns the partition after a change, with the epochs that I9 demands. It shares its lists with p and r.
+// changed returns the partition after applying r, like Kafka's PartitionRegistration.merge. Records normally carry no
+// epochs. They are derived here, so a decision cannot forget to raise them (I9). The result shares slices with p and r.
 func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 	q := *p
 	if !q.replaceLists(r) && r.Leader == nil && r.Recovering == nil && r.AwaitingInventory == nil {
@@ -37,8 +38,9 @@ func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 	return q, nil
 }
 
-// elect sets leader and leader epoch: every record that names a leader raises the epoch, even when it is the same
-// leader, and only the election that ends awaiting inventory may raise it by more than one.
+// elect sets the leader and the leader epoch. Every record that sets a leader raises the epoch by one, even if the
+// leader stays the same. Only an election from inventories may give an explicit epoch, because it must exceed the
+// epochs in the replicas' logs.
 func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 	if r.Leader == nil {
 		if r.LeaderEpoch != nil {
@@ -64,7 +66,7 @@ func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 	return nil
 }
 
-// replaceLists takes over the lists that are present; it reports whether any is.
+// replaceLists copies the broker lists that r sets. It reports whether r sets any list.
 func (p *Partition) replaceLists(r *metadatav1.PartitionChange) bool {
 	present := r.Directories != nil
 	for _, l := range []struct {

@@ -2,10 +2,10 @@ package fsm
 
 import "slices"
 
-// partitionMask are partitions of one chunk, a bit for each. Whoever walks a million partitions asks once for 64 of them.
+// partitionMask has one bit for each partition of a chunk. A scan therefore makes one indirect call per 64 partitions.
 type partitionMask uint64
 
-var _ [64 - chunkPartitions]struct{} // there is a bit for each
+var _ [64 - chunkPartitions]struct{} // does not compile if a chunk has more than 64 partitions
 
 // replicatedBy returns the partitions that have a replica on broker.
 func (c *chunk) replicatedBy(broker int32) (at partitionMask) {
@@ -17,7 +17,7 @@ func (c *chunk) replicatedBy(broker int32) (at partitionMask) {
 	return at
 }
 
-// ledBy returns the partitions that broker leads, or nobody if it is NoLeader.
+// ledBy returns the partitions that broker leads. NoLeader selects the leaderless ones.
 func (c *chunk) ledBy(broker int32) (at partitionMask) {
 	for i := range c.slots {
 		if c.leader(i) == broker {

@@ -17,31 +17,31 @@ import (
 // maxQuotas bounds the quotas of a cluster (I20).
 const maxQuotas = 100_000
 
-// QuotaEntity names a kind of client, by user, client id or address; for a part that is a default the name is absent.
+// QuotaEntity selects the clients that a quota applies to, by user, client id or IP address (KIP-546).
 type QuotaEntity struct {
-	// User, ClientID and IP are the parts. Invariant: an IP stands alone, and there is at least one part.
+	// Invariant: at least one part is given, and IP is never combined with the others.
 	User, ClientID, IP QuotaPart
 }
 
-// QuotaPart is one part of the name of a kind of client.
+// QuotaPart is one component of a QuotaEntity.
 type QuotaPart struct {
-	// Given tells that the part is there; Default that it stands for all that have no quota of their own.
+	// Given is true if the entity has this component. Default is true if it matches every name without a quota of its
+	// own.
 	Given, Default bool
-	// Name of the part, unless it is a default.
+	// Name is empty if Default is true.
 	Name string
 }
 
-// Quota is the value of one key for a kind of client.
+// Quota is one limit for one entity.
 type Quota struct {
-	// Entity that the quota is for.
 	Entity QuotaEntity
-	// Key as Kafka names it, for example "producer_byte_rate".
+	// Key is Kafka's name of the limit, for example "producer_byte_rate".
 	Key string
-	// Value of the quota, in the unit of its key.
+	// Value is positive and finite. Its unit depends on Key.
 	Value float64
 }
 
-// quotaID is what a quota is found by.
+// quotaID is the key of Image.quotas.
 type quotaID struct {
 	entity QuotaEntity
 	key    string
@@ -76,7 +76,7 @@ func newQuotas() *immutable.SortedMap[quotaID, float64] {
 	return immutable.NewSortedMap[quotaID, float64](quotaIDs{})
 }
 
-// QuotaEntityFromProto reads the name of a kind of client, or says what is wrong with it.
+// QuotaEntityFromProto converts and validates an entity.
 func QuotaEntityFromProto(parts []*metadatav1.QuotaEntity) (QuotaEntity, error) {
 	var e QuotaEntity
 	for _, p := range parts {
@@ -101,7 +101,7 @@ func QuotaEntityFromProto(parts []*metadatav1.QuotaEntity) (QuotaEntity, error) 
 	return e, nil
 }
 
-// Proto returns the parts, by type.
+// Proto returns the protobuf form, sorted by entity type.
 func (e QuotaEntity) Proto() []*metadatav1.QuotaEntity {
 	var parts []*metadatav1.QuotaEntity
 	for _, p := range []struct {
@@ -120,7 +120,7 @@ func (e QuotaEntity) Proto() []*metadatav1.QuotaEntity {
 	return parts
 }
 
-// String returns the parts as Kafka's tools name them.
+// String returns for example "default client-id, user alice".
 func (e QuotaEntity) String() string {
 	var words []string
 	for _, p := range e.Proto() {
@@ -144,17 +144,17 @@ func (img *Image) Quotas() iter.Seq[Quota] {
 	}
 }
 
-// Quota returns the value of one key for a kind of client.
+// Quota returns the value of a key for exactly this entity. It does not fall back to defaults.
 func (img *Image) Quota(e QuotaEntity, key string) (float64, bool) {
 	return img.quotas.Get(quotaID{e, key})
 }
 
-// Record returns the quota as the record that states it.
+// Record converts the quota to a metadata record.
 func (q Quota) Record() *metadatav1.ClientQuota {
 	return &metadatav1.ClientQuota{Entity: q.Entity.Proto(), Key: q.Key, Value: proto.Float64(q.Value)}
 }
 
-// quotaFromRecord reads a record; set is false when it takes the quota away.
+// quotaFromRecord converts and validates a record. set is false if the record removes the quota.
 func quotaFromRecord(r *metadatav1.ClientQuota) (q Quota, set bool, err error) {
 	if q.Entity, err = QuotaEntityFromProto(r.GetEntity()); err != nil {
 		return q, false, err
@@ -168,7 +168,8 @@ func quotaFromRecord(r *metadatav1.ClientQuota) (q Quota, set bool, err error) {
 	return q, r.Value != nil, nil
 }
 
-// isQuota refuses what has no order or no one spelling: not a number, infinity, negative and positive zero.
+// isQuota reports whether v is positive and finite. That also excludes NaN and -0, for which == and the digest would
+// disagree.
 func isQuota(v float64) bool { return v > 0 && !math.IsInf(v, 1) }
 
 func (q Quota) id() quotaID { return quotaID{q.Entity, q.Key} }
@@ -184,7 +185,7 @@ func (q Quota) sum() sum {
 	return c.sum()
 }
 
-// clientQuota sets a quota or takes it away.
+// clientQuota sets or removes a quota.
 func (f *fold) clientQuota(r *metadatav1.ClientQuota) error {
 	q, set, err := quotaFromRecord(r)
 	if err != nil {
@@ -218,7 +219,7 @@ func checkQuotas(img *Image) *Violation {
 	return nil
 }
 
-// quotaEntities are the entities of ids, each once, in order.
+// quotaEntities returns the distinct entities of ids, sorted.
 func quotaEntities(ids map[quotaID]struct{}) []QuotaEntity {
 	list := make([]QuotaEntity, 0, len(ids))
 	for id := range ids {

@@ -57,7 +57,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
-// mustStep verifies everything that must hold after an entry took effect, and returns the follower's next image.
+// mustStep checks the result of an applied entry and returns the follower's next image.
 func mustStep(t *rapid.T, old, now *model, before, follower *Image, e Entry, r Result) *Image {
 	if err := Check(r.Image); err != nil {
 		t.Fatalf("check: %v", err)
@@ -242,7 +242,7 @@ func (s state) add(kind string, id any, text string) {
 	s.set(kind, id, s[key]+" "+text)
 }
 
-// with folds a delta; configs and other values that a delta only names are taken from the image that it leads to.
+// with applies a delta. It reads values that the delta does not contain, such as configs, from the new image.
 func (s state) with(d *Delta, now *Image) state {
 	next := maps.Clone(s)
 	for _, c := range d.Brokers {

@@ -10,32 +10,31 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// RecoveryElection is an election from inventories that was made although not every replica had reported, and what is
-// known of what that may have cost. It is immutable once an image holds it.
+// RecoveryElection records that a leader was elected from inventories before all replicas had reported. A missing
+// replica may have had a longer log, so operators use this to see which records may be lost. It is immutable once an
+// image holds it.
 type RecoveryElection struct {
-	// Leader that was elected, with this LeaderEpoch.
+	// Leader and LeaderEpoch are the result of the election.
 	Leader, LeaderEpoch int32
-	// LastLeaderEpoch and LogEndOffset of the elected log at the election; the epoch is -1 for an empty log. What another
-	// replica had beyond them is at stake.
+	// LastLeaderEpoch and LogEndOffset describe the leader's log at the time of the election. The epoch is -1 for an
+	// empty log. Records beyond this point on other replicas will be truncated.
 	LastLeaderEpoch int32
 	LogEndOffset    int64
-	// Missing replicas had not reported. Invariant: at least one, each once, without Leader.
+	// Missing lists the replicas that had not reported. Invariant: not empty, no duplicates, does not contain Leader.
 	Missing []int32
-	// Late are the first reports that missing replicas made after the election, by broker.
+	// Late holds the first report of each missing replica that has returned since, sorted by broker.
 	Late []LateInventory
 }
 
-// LateInventory is what a missing replica turned out to have.
+// LateInventory describes the log of a replica that reported after the election.
 type LateInventory struct {
-	// Broker of the replica.
 	Broker int32
-	// LastLeaderEpoch in its log, -1 for an empty or absent one.
-	LastLeaderEpoch int32
-	// LogStartOffset and LogEndOffset of its log.
+	// LastLeaderEpoch is -1 if the log is empty or missing.
+	LastLeaderEpoch              int32
 	LogStartOffset, LogEndOffset int64
 }
 
-// Record returns the election as the record that states it.
+// Record converts the election to a metadata record.
 func (e *RecoveryElection) Record(id PartitionID) *metadatav1.RecoveryElected {
 	r := &metadatav1.RecoveryElected{
 		TopicId:         id.Topic.Bytes(),
@@ -54,7 +53,7 @@ func (e *RecoveryElection) Record(id PartitionID) *metadatav1.RecoveryElected {
 	return r
 }
 
-// recoveryFromRecord reads a record that is sound in itself.
+// recoveryFromRecord converts and validates a record.
 func recoveryFromRecord(r *metadatav1.RecoveryElected) (*RecoveryElection, error) {
 	e := &RecoveryElection{
 		Leader:          r.GetLeader(),
@@ -104,7 +103,7 @@ func (e *RecoveryElection) checkLate() error {
 	return nil
 }
 
-// checkExtends says why e cannot replace old: only late reports are added to an election.
+// checkExtends checks that e differs from old only by additional late inventories.
 func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch || e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
 		return fmt.Errorf("the election in leader epoch %d is already stated otherwise", old.LeaderEpoch)
@@ -120,7 +119,7 @@ func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	return nil
 }
 
-// checkRecoveries verifies that every election is one that a fold would have taken.
+// checkRecoveries checks that every recovery election is valid and matches its partition.
 func checkRecoveries(img *Image) *Violation {
 	for id, e := range img.RecoveryElections() {
 		if v := checkRecovery(img, id, e); v != nil {
@@ -145,15 +144,15 @@ func checkRecovery(img *Image, id PartitionID, e *RecoveryElection) *Violation {
 	return nil
 }
 
-// RecoveryElection returns the last election of a partition that was made without every inventory.
+// RecoveryElection returns the latest recovery election of a partition.
 func (img *Image) RecoveryElection(id PartitionID) (*RecoveryElection, bool) {
 	return img.recoveries.Get(id)
 }
 
-// NumRecoveryElections returns the number of partitions that had such an election.
+// NumRecoveryElections returns the number of partitions that have a recovery election.
 func (img *Image) NumRecoveryElections() int { return img.recoveries.Len() }
 
-// RecoveryElections yields these elections by topic id and partition.
+// RecoveryElections yields the recovery elections by topic id and partition.
 func (img *Image) RecoveryElections() iter.Seq2[PartitionID, *RecoveryElection] {
 	return func(yield func(PartitionID, *RecoveryElection) bool) {
 		for it := img.recoveries.Iterator(); !it.Done(); {

@@ -7,33 +7,32 @@ import (
 	"slices"
 )
 
-// RepairRule is one way to make an image sound again that breaks an invariant. A rule loses what its description says
-// and nothing else, and is never applied unasked.
+// RepairRule is a way to fix a snapshot that violates an invariant. Without repair, one bad object would make the only
+// backup useless. Every rule discards some information, so the operator must ask for it by name.
 type RepairRule string
 
 // The rules, in the order in which they are applied.
 const (
-	// RepairForgetBrokers removes registrations whose broker epoch no history leads to. The brokers register again.
+	// RepairForgetBrokers removes registrations with an invalid broker epoch. The brokers register again.
 	RepairForgetBrokers RepairRule = "forget-brokers"
-	// RepairDropTopics removes topics without partitions, and those with a partition without a replica. Brokers put what
-	// they hold of them away.
+	// RepairDropTopics removes topics that have no partitions, or a partition without replicas. Brokers move their logs
+	// to stray/.
 	RepairDropTopics RepairRule = "drop-topics"
-	// RepairReplicas drops doubled and impossible replicas of a partition, and with them its running reassignment and its
+	// RepairReplicas removes duplicate and invalid replicas. It also clears the partition's reassignment and
 	// directories.
 	RepairReplicas RepairRule = "mend-replicas"
 	// RepairEpochs sets negative leader and partition epochs to 0.
 	RepairEpochs RepairRule = "reset-epochs"
-	// RepairForgetISR gives up leader, ISR and ELR of a partition: it awaits the inventories of its replicas, as all
-	// partitions do after a restore.
+	// RepairForgetISR clears a partition's leader, ISR and ELR. The partition then awaits inventories, as after any
+	// restore.
 	RepairForgetISR RepairRule = "forget-isr"
-	// RepairDropConfigs removes configs of topics that do not exist and of resources that cannot exist, and the keys
-	// beyond the bound.
+	// RepairDropConfigs removes the configs of unknown topics and invalid resources, and keys beyond the limit.
 	RepairDropConfigs RepairRule = "drop-configs"
-	// RepairDropElections removes records of elections that do not fit their partitions.
+	// RepairDropElections removes recovery elections that do not match their partition.
 	RepairDropElections RepairRule = "drop-elections"
 )
 
-// repairTexts say what a rule does and loses, for an operator.
+// repairTexts describes the rules to operators.
 var repairTexts = []struct {
 	rule RepairRule
 	text string
@@ -47,7 +46,7 @@ var repairTexts = []struct {
 	{RepairDropElections, "drop records of elections that do not fit their partitions"},
 }
 
-// Text says what the rule does and what it loses; it is empty for an unknown rule.
+// Text describes the rule's effect. It returns "" for an unknown rule.
 func (r RepairRule) Text() string {
 	for _, t := range repairTexts {
 		if t.rule == r {
@@ -57,28 +56,28 @@ func (r RepairRule) Text() string {
 	return ""
 }
 
-// maxRepairExamples bounds the objects that a plan names for each rule.
+// maxRepairExamples limits the length of RepairStep.Violations.
 const maxRepairExamples = 20
 
 // RepairStep is a rule that a snapshot needs.
 type RepairStep struct {
 	Rule RepairRule
-	// Count of the objects that it changes.
+	// Count is the number of objects that the rule changes.
 	Count int
-	// Violations are examples of what it mends.
+	// Violations are examples of the problems that the rule fixes.
 	Violations []*Violation
 }
 
-// RepairPlan is what would make an image sound.
+// RepairPlan lists the rules that would make an image valid.
 type RepairPlan struct {
-	// Steps in the order in which they are applied; none for a sound image.
+	// Steps is in the order of application. It is empty for a valid image.
 	Steps []RepairStep
-	// Left is what no rule mends; nil when the steps suffice.
+	// Left is a violation that remains after all steps, or nil.
 	Left error
 }
 
-// ReadSnapshotUnchecked reads a stream whose frames, counts and digest are right and does not judge what it says. The
-// image must not be served: it is for a plan of its repair.
+// ReadSnapshotUnchecked is like ReadSnapshot, but does not check invariants. Use the image only for PlanRepair and
+// Repair.
 func ReadSnapshotUnchecked(r io.Reader) (*Image, error) {
 	img, err := loadSnapshot(r)
 	if err != nil {
@@ -102,8 +101,8 @@ func PlanRepair(img *Image) *RepairPlan {
 	return plan
 }
 
-// Repair returns the image with these rules applied where they are needed. It is an error when a rule is unknown, or
-// when the rules do not suffice: then nothing of them is of use.
+// Repair returns a copy of the image with the given rules applied. It returns an error if a rule is unknown or the
+// result is still invalid.
 func Repair(img *Image, rules ...RepairRule) (*Image, error) {
 	for _, r := range rules {
 		if r.Text() == "" {
@@ -121,13 +120,13 @@ func Repair(img *Image, rules ...RepairRule) (*Image, error) {
 	return repaired, nil
 }
 
-// repairer is one run of the rules that are wanted.
+// repairer applies the selected rules and counts their changes.
 type repairer struct {
 	wanted func(RepairRule) bool
 	steps  map[RepairRule]*RepairStep
 }
 
-// apply notes that a rule is needed for what v says, and reports whether it may be applied.
+// apply reports whether the rule is selected. If so, it records v as fixed by the rule.
 func (m *repairer) apply(rule RepairRule, v *Violation) bool {
 	if !m.wanted(rule) {
 		return false
@@ -170,7 +169,7 @@ func (m *repairer) brokers(img *Image) {
 	}
 }
 
-// topic takes a topic over, mended.
+// topic adds a repaired copy of t to the builder, unless a rule drops the topic.
 func (m *repairer) topic(a *imageBuilder, img *Image, t *Topic) {
 	if t.count == 0 && m.apply(RepairDropTopics, violation(0, "topic "+t.name, "has no partition")) {
 		return

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestRepairMendsWhatCanBe takes every image that breaks an invariant through a snapshot: the plan names the rules that
-// it needs, all of them together make it sound, and none of them can be left out.
+// For every broken image, the planned rules must be both sufficient and necessary.
 func TestRepairMendsWhatCanBe(t *testing.T) {
 	mended := make(map[RepairRule]int)
 	for _, c := range brokenImages() {
@@ -21,7 +20,7 @@ func TestRepairMendsWhatCanBe(t *testing.T) {
 		}
 		broken, err := throughUnchecked(&img)
 		if err != nil || Check(broken) == nil {
-			continue // a stream that says so is refused, or says it no longer
+			continue // this corruption does not survive a snapshot
 		}
 		before := Describe(broken)
 		plan := PlanRepair(broken)
@@ -57,7 +56,7 @@ func TestRepairMendsWhatCanBe(t *testing.T) {
 	t.Logf("mended: %v", mended)
 }
 
-// writable tells that the image is one that memory can hold: its topics have the partitions that they say.
+// writable reports whether the topics' chunks match their partition counts, which WriteSnapshot requires.
 func writable(img *Image) bool {
 	for topic := range img.Topics() {
 		if v := checkShape(topic); v != nil && topic.count > 0 {
@@ -83,7 +82,7 @@ func rulesOf(plan *RepairPlan) []RepairRule {
 	return rules
 }
 
-// TestRepairOfASoundImage offers nothing and changes nothing, whatever is asked for.
+// A valid image needs no rules, and no rule changes it.
 func TestRepairOfASoundImage(t *testing.T) {
 	for seed := range uint64(10) {
 		w := newWorld(t)
@@ -137,7 +136,7 @@ func TestRepairPlanSaysWhy(t *testing.T) {
 	}
 }
 
-// TestRepairLeavesTheRest says what no rule mends.
+// RepairPlan.Left reports a violation that no rule fixes.
 func TestRepairLeavesTheRest(t *testing.T) {
 	img := *soundImage(t)
 	img.quotas = img.quotas.Set(quotaID{}, 1)
@@ -190,7 +189,7 @@ func TestChangesSayWhatDiffers(t *testing.T) {
 	}
 }
 
-// TestChangesOfAnyTwoImages never says that something differs that does not, and misses nothing that a delta has.
+// Changes and Diff must agree for any two images.
 func TestChangesOfAnyTwoImages(t *testing.T) {
 	for seed := range uint64(20) {
 		a, b := newWorld(t), newWorld(t)

@@ -12,24 +12,30 @@ import (
 )
 
 const (
-	// maxStoredResponses is how many answers an image keeps: a retry comes within seconds (I20).
+	// maxStoredResponses is the number of responses that an image keeps (I20). It can be small, because clients retry
+	// within seconds.
 	maxStoredResponses = 512
-	// MaxStoredResponseBytes bounds an answer; larger ones are not kept, and a retry of such a request is decided again.
+	// MaxStoredResponseBytes is the size limit of a stored response. A larger one is not stored, so a retry of its
+	// request is treated as a new request.
 	MaxStoredResponseBytes = 8 << 10
 )
 
-// StoredResponse is what a request was answered that changed something. It is immutable once an image holds it.
+// StoredResponse is the response to a request that changed the metadata. It is immutable once an image holds it.
+//
+// Stored responses make retries safe across a failover. For example, a controller commits a CreateTopics and crashes
+// before it responds. The next controller finds the request id here and returns the original success instead of
+// TOPIC_ALREADY_EXISTS. A cache in the controller's memory would be lost at exactly that moment (ADR 0029).
 type StoredResponse struct {
-	// RequestID and Kind of the request.
+	// RequestID and Kind identify the request.
 	RequestID UUID
 	Kind      string
-	// Offset is the metadata offset at which the answer is true.
+	// Offset is the metadata offset of the RequestAnswered record.
 	Offset int64
 	// Body is the encoded response.
 	Body []byte
 }
 
-// StoredResponse returns what a request was answered, if it is one of the last that changed something.
+// StoredResponse returns the response to a request, if the image still has it.
 func (img *Image) StoredResponse(requestID UUID, kind string) (*StoredResponse, bool) {
 	for it := img.responses.Iterator(); !it.Done(); {
 		if _, a, _ := it.Next(); a.RequestID == requestID && a.Kind == kind {
@@ -39,10 +45,10 @@ func (img *Image) StoredResponse(requestID UUID, kind string) (*StoredResponse, 
 	return nil, false
 }
 
-// StoredResponses yields the answers that are kept, from the oldest on.
+// StoredResponses yields the stored responses, oldest first.
 func (img *Image) StoredResponses() iter.Seq[*StoredResponse] { return sortedValues(img.responses) }
 
-// Record returns the answer as the record that states it in a snapshot.
+// Record converts the response to a snapshot record.
 func (a *StoredResponse) Record() *metadatav1.RequestAnswered {
 	return &metadatav1.RequestAnswered{RequestId: a.RequestID.Bytes(), RequestKind: a.Kind, Answer: a.Body, MetadataOffset: a.Offset}
 }
@@ -72,7 +78,7 @@ func (a *StoredResponse) equal(b *StoredResponse) bool {
 	return a.RequestID == b.RequestID && a.Kind == b.Kind && a.Offset == b.Offset && bytes.Equal(a.Body, b.Body)
 }
 
-// requestAnswered keeps an answer, and lets the oldest one go when there are too many.
+// requestAnswered stores a response and evicts the oldest one if there are too many.
 func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 	if r.GetMetadataOffset() != 0 {
 		return violation(0, "answer", "metadata offset %d is stated in an entry", r.GetMetadataOffset())

@@ -2,7 +2,7 @@ package fsm
 
 import "testing"
 
-// TestTheLastAnswersAreKept: the oldest goes when there are too many (I20), and a request is answered once.
+// The oldest response is evicted at the limit (I20). A second response to the same request is rejected.
 func TestTheLastAnswersAreKept(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)

@@ -27,8 +27,8 @@ const (
 	scaleBytes = 1 << 30
 )
 
-// scaleSteps are taken one after the other, each by a process of its own, so that what one needs is not hidden by what
-// another has left. The first makes the file that the others read.
+// scaleSteps run in order. Each has its own process, so that its peak memory can be measured. The first step writes the
+// file that the others read.
 var scaleSteps = []struct {
 	name string
 	run  func(file string) error
@@ -51,7 +51,7 @@ var scaleSteps = []struct {
 	{"changes", scaleChanges},
 }
 
-// TestScale takes every step at the greatest size that is promised, and prints what it took.
+// TestScale runs every step at the largest supported size and logs its time and memory.
 func TestScale(t *testing.T) {
 	if *scaleStep != "" {
 		takeScaleStep(t)
@@ -86,7 +86,7 @@ func takeScaleStep(t *testing.T) {
 		}
 		took, used, high := time.Since(begin), processTime(t), residentHigh(t)
 		t.Logf("figures: %.1f s (%.1f s of processor time), %d MB resident at most", took.Seconds(), used.Seconds(), high>>20)
-		// On a machine that others use too the clock says little about the step.
+		// Also accept CPU time, because wall time is unreliable on a shared machine.
 		if step.name != "make" && (min(took, used) > scaleTime || high > scaleBytes) {
 			t.Errorf("more than %s or %d MB", scaleTime, scaleBytes>>20)
 		}
@@ -95,7 +95,7 @@ func takeScaleStep(t *testing.T) {
 	t.Fatalf("there is no step %q", name)
 }
 
-// processTime is what this process used of the processors, its collections of garbage included.
+// processTime returns the CPU time of this process, including garbage collection.
 func processTime(t testing.TB) time.Duration {
 	t.Helper()
 	var u syscall.Rusage
@@ -105,7 +105,7 @@ func processTime(t testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// residentHigh is the most memory that this process ever had resident, in bytes.
+// residentHigh returns the peak resident memory of this process, in bytes.
 func residentHigh(t *testing.T) int64 {
 	status, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -179,7 +179,7 @@ func scaleWrite(file string) error {
 	return writeFile(file+".again", img)
 }
 
-// scaleRebirth is what a restore does with a snapshot: it is read, born again, and written.
+// scaleRebirth does the work of a restore: it reads the snapshot, starts a lineage and writes the result.
 func scaleRebirth(file string) error {
 	img, err := scaleRead(file)
 	if err != nil {

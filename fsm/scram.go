@@ -13,14 +13,14 @@ import (
 const (
 	// MaxScramCredentials bounds the credentials of a cluster (I20).
 	MaxScramCredentials = 100_000
-	// maxScramBytes bounds each of salt and keys; a key has 32 or 64 bytes.
+	// maxScramBytes limits the salt and each key. Real keys have 32 or 64 bytes.
 	maxScramBytes = 1024
 )
 
-// ScramMechanism is how a password is verified. The numbers are Kafka's.
+// ScramMechanism identifies a SCRAM hash function by its value in Kafka's protocol (KIP-554).
 type ScramMechanism int32
 
-// The mechanisms that exist.
+// The supported mechanisms.
 const (
 	ScramSHA256 ScramMechanism = 1
 	ScramSHA512 ScramMechanism = 2
@@ -37,7 +37,7 @@ func (m ScramMechanism) String() string {
 	return fmt.Sprintf("SCRAM mechanism %d", int32(m))
 }
 
-// Secret is bytes that are never printed: whatever writes a value shows "(redacted)".
+// Secret is a byte string that prints as "(redacted)", so that it cannot end up in a log by accident.
 type Secret string
 
 const redacted = "(redacted)"
@@ -48,11 +48,10 @@ func (Secret) Format(s fmt.State, _ rune) { _, _ = io.WriteString(s, redacted) }
 // MarshalText keeps a secret out of JSON and YAML.
 func (Secret) MarshalText() ([]byte, error) { return []byte(redacted), nil }
 
-// ScramID is what a credential is found by.
+// ScramID identifies a credential. A user has at most one for each mechanism.
 type ScramID struct {
-	// User is the name, without a type.
-	User string
-	// Mechanism of the credential.
+	// User is the plain name, without the "User:" prefix.
+	User      string
 	Mechanism ScramMechanism
 }
 
@@ -66,18 +65,19 @@ func compareScramIDs(a, b ScramID) int {
 	return cmp.Or(strings.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 }
 
-// ScramCredential is what a user's password is verified by (RFC 5802); the password is not in it. It is comparable.
+// ScramCredential holds the data that is needed to verify a password (RFC 5802), but not the password. Credentials can
+// be compared with ==.
 type ScramCredential struct {
 	ScramID
-	// Salt and Iterations that the password was salted with.
+	// Salt and Iterations are the parameters of the password hash.
 	Salt       Secret
 	Iterations int32
-	// StoredKey verifies the client, ServerKey proves the server to it. Neither leaves an image but into a snapshot or
-	// to a follower.
+	// StoredKey authenticates the client, and ServerKey authenticates the server. They appear only in snapshots and in
+	// the metadata log.
 	StoredKey, ServerKey Secret
 }
 
-// String says whose credential it is, and nothing that is secret.
+// String describes the credential without its secrets.
 func (c ScramCredential) String() string {
 	return fmt.Sprintf("%s, %d iterations", c.ScramID, c.Iterations)
 }
@@ -91,7 +91,7 @@ func (img *Image) NumScramCredentials() int { return img.scram.Len() }
 // ScramCredential returns one credential.
 func (img *Image) ScramCredential(id ScramID) (ScramCredential, bool) { return img.scram.Get(id) }
 
-// Record returns the credential as the record that states it, with its secrets.
+// Record converts the credential to a metadata record, including its secrets.
 func (c ScramCredential) Record() *metadatav1.UserScramCredential {
 	return &metadatav1.UserScramCredential{
 		Name: c.User, Mechanism: int32(c.Mechanism), Salt: []byte(c.Salt), StoredKey: []byte(c.StoredKey), ServerKey: []byte(c.ServerKey),

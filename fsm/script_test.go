@@ -83,7 +83,7 @@ func (s *story) entryCommand(d *datadriven.TestData) string {
 	return s.take(e)
 }
 
-// rebirthCommand begins a new lineage from the image, as a restore does, and lets the follower take it in as a snapshot.
+// rebirthCommand starts a new lineage, as a restore does, and gives the new image to the follower.
 func (s *story) rebirthCommand(a fields) string {
 	born, err := StartLineage(s.img, LineageParams{
 		ClusterID: a.text("cluster", s.img.ClusterID()), UUID: uuid(a.int("uuid", 0)), Number: uint64(a.int64("number", 0)),
@@ -108,7 +108,7 @@ func (s *story) override(e *Entry, a fields) {
 	e.ControllerEpoch = a.int64("raft-epoch", e.ControllerEpoch)
 	for name, field := range map[string]**int64{"epoch": &env.ControllerEpoch, "claim": &env.ClaimOffset, "first": &env.FirstMetadataOffset} {
 		if e.Envelope.ControllerEpoch == nil && name == "epoch" {
-			continue // of a claim it is what Raft says
+			continue // a claim gets its epoch from the Raft term
 		}
 		switch {
 		case a.text(name, "") == "absent":
@@ -122,7 +122,7 @@ func (s *story) override(e *Entry, a fields) {
 	}
 }
 
-// take applies an entry here and at the follower, with everything that must hold after it.
+// take applies an entry to the image and to the follower, and checks both.
 func (s *story) take(e Entry) string {
 	before := s.img
 	r := s.apply(e)
@@ -147,7 +147,7 @@ func (s *story) mustAgree(e Entry, r Result) {
 	mustBeSound(s.tb, r.Image)
 }
 
-// mustBeSound checks an image and takes it through a snapshot.
+// mustBeSound runs Check and a snapshot round trip.
 func mustBeSound(tb reporter, img *Image) {
 	tb.Helper()
 	if err := Check(img); err != nil {

@@ -12,7 +12,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// security is the part of an image that says who may do what, and how they prove who they are.
+// security holds an image's ACLs, SCRAM credentials and delegation tokens.
 type security struct {
 	acls   *immutable.SortedMap[UUID, ACL]
 	scram  *immutable.SortedMap[ScramID, ScramCredential]
@@ -21,7 +21,7 @@ type security struct {
 
 func newSecurity() security { return newSecurityBuilder().security() }
 
-// securityBuilder builds a security from objects.
+// securityBuilder is the part of imageBuilder for security objects.
 type securityBuilder struct {
 	acls   *immutable.SortedMapBuilder[UUID, ACL]
 	scram  *immutable.SortedMapBuilder[ScramID, ScramCredential]
@@ -40,7 +40,7 @@ func (a securityBuilder) security() security {
 	return security{acls: a.acls.Map(), scram: a.scram.Map(), tokens: a.tokens.Map()}
 }
 
-// load takes in an object of a snapshot, if it is one of these.
+// load adds a snapshot object. It ignores objects of other kinds.
 func (a securityBuilder) load(o *snapshotObject) {
 	switch {
 	case o.acl != nil:
@@ -52,7 +52,7 @@ func (a securityBuilder) load(o *snapshotObject) {
 	}
 }
 
-// SecurityDelta is what changed of who may do what, and how they prove who they are.
+// SecurityDelta lists the changed ACLs, SCRAM credentials and delegation tokens.
 type SecurityDelta struct {
 	// ACLs are the ids of access control entries that were added or removed, in order.
 	ACLs []UUID
@@ -64,7 +64,7 @@ type SecurityDelta struct {
 
 func (d *SecurityDelta) empty() bool { return len(d.ACLs)+len(d.ScramCredentials)+len(d.Tokens) == 0 }
 
-// securityTouched is what an entry touched.
+// securityTouched collects the ids for a SecurityDelta.
 type securityTouched struct {
 	acls   map[UUID]struct{}
 	scram  map[ScramID]struct{}
@@ -73,7 +73,7 @@ type securityTouched struct {
 
 func (t *securityTouched) delta() SecurityDelta {
 	if t.acls == nil && t.scram == nil && t.tokens == nil {
-		return SecurityDelta{} // of most entries
+		return SecurityDelta{} // the common case
 	}
 	return SecurityDelta{
 		ACLs:             slices.SortedFunc(maps.Keys(t.acls), byUUID),
@@ -82,7 +82,7 @@ func (t *securityTouched) delta() SecurityDelta {
 	}
 }
 
-// diffSecurity compares two images.
+// diffSecurity returns the security objects that differ between two images.
 func diffSecurity(old, now *security) SecurityDelta {
 	var t securityTouched
 	merge(old.acls, now.acls, func(id UUID, a, b ACL) {
@@ -103,7 +103,7 @@ func diffSecurity(old, now *security) SecurityDelta {
 	return t.delta()
 }
 
-// security yields what differs in words; of credentials that they differ, and not in what.
+// security yields the changes to security objects. It never includes salts or keys.
 func (w *changeWalk) security() {
 	merge(w.old.acls, w.now.acls, func(id UUID, a, b ACL) {
 		w.setting("access control entry", id.String(), "entry", aclLine(a), aclLine(b))
@@ -147,7 +147,7 @@ func checkSecurity(img *Image) *Violation {
 	return nil
 }
 
-// tooManyOf refuses more objects than there may be (I20).
+// tooManyOf returns a violation of I20 if n exceeds limit.
 func tooManyOf(what string, n, limit int) *Violation {
 	if n > limit {
 		return violation(20, what, "%d of them, at most %d", n, limit)
@@ -155,7 +155,7 @@ func tooManyOf(what string, n, limit int) *Violation {
 	return nil
 }
 
-// tooMany is tooManyOf for a fold.
+// tooMany is tooManyOf with an error result. It avoids returning a nil *Violation as a non-nil error.
 func tooMany(what string, n, limit int) error {
 	if v := tooManyOf(what, n, limit); v != nil {
 		return v
@@ -163,7 +163,7 @@ func tooMany(what string, n, limit int) error {
 	return nil
 }
 
-// sum adds up the objects.
+// sum returns the sum of the hashes of all security objects.
 func (s *security) sum() sum {
 	var objects sum
 	for a := range sortedValues(s.acls) {
@@ -220,7 +220,7 @@ func tokenObjectFrom(r *metadatav1.DelegationToken) (o snapshotObject, err error
 	return o, err
 }
 
-// securityPosition is the place of a record in a snapshot, if it is one of these.
+// securityPosition returns the snapshot position of a security record, or false for any other record.
 func securityPosition(r *metadatav1.Record) (position, bool) {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_AccessControlEntry:
@@ -233,7 +233,7 @@ func securityPosition(r *metadatav1.Record) (position, bool) {
 	return position{}, false
 }
 
-// Redacted returns the record as it may be shown: without salts and keys. One that has none is returned as it is.
+// Redacted returns a copy of the record without salts and keys. If the record has no secrets, it returns r itself.
 func Redacted(r *metadatav1.Record) *metadatav1.Record {
 	if r.GetUserScramCredential() == nil {
 		return r
@@ -244,7 +244,7 @@ func Redacted(r *metadatav1.Record) *metadatav1.Record {
 	return shown
 }
 
-// RedactEnvelope takes out of an envelope what is not to be shown; it is only fit for showing then.
+// RedactEnvelope removes all secrets from e in place. The result is for display and must not be folded.
 func RedactEnvelope(e *metadatav1.Envelope) {
 	for _, b := range e.GetBatches() {
 		for i, r := range b.GetRecords() {

@@ -58,7 +58,7 @@ var securityLines = []string{
 	"token id=t1 renewers=User:bob,User:carl", "token id=t2 owner=User:bob expiry=3000",
 }
 
-// random security records, of few, so that they meet again; what cannot be removed is not.
+// securityRecord returns a random valid security record. It uses few names, so that records affect each other.
 func (h *history) securityRecord() record {
 	user, token := fmt.Sprint("u", h.IntN(2)), fmt.Sprint("t", h.IntN(2))
 	switch h.IntN(6) {
@@ -155,7 +155,7 @@ func securitySums(add func(string, sum)) {
 	}
 }
 
-// secretImage has a credential whose salt and keys are told apart from everything else.
+// secretImage returns an image with a credential, and strings that would reveal its secrets.
 func secretImage(tb reporter) (*Image, []string) {
 	w := newWorld(tb)
 	w.claim(101, 1)
@@ -163,7 +163,7 @@ func secretImage(tb reporter) (*Image, []string) {
 	return w.img, []string{"SALTXXX", "STOREDXXX", "SERVERXXX", "U0FMVFhYWA", "53414c54"} // as text, base64 and hex
 }
 
-// TestSecretsAreNotShown: salts and keys are in a snapshot, and in nothing that is for people.
+// Salts and keys appear in snapshots, but never in text output.
 func TestSecretsAreNotShown(t *testing.T) {
 	img, secrets := secretImage(t)
 	empty := newWorld(t).img
@@ -191,7 +191,7 @@ func TestSecretsAreNotShown(t *testing.T) {
 	}
 }
 
-// TestEverySecretFieldIsRedacted: what the schema marks as secret is empty in a redacted record, whatever the kind.
+// Redacted must clear every field that the schema marks as secret.
 func TestEverySecretFieldIsRedacted(t *testing.T) {
 	marked := 0
 	for i := range recordKinds.Fields().Len() {
@@ -219,7 +219,6 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 	return ok && options.GetDebugRedact()
 }
 
-// TestSecurityIsKeptByARebirth: a restore takes nobody's entries, credentials or tokens away.
 func TestSecurityIsKeptByARebirth(t *testing.T) {
 	full := fullImage(t)
 	born, err := StartLineage(full, LineageParams{ClusterID: full.ClusterID(), UUID: uuid(2)})
@@ -234,7 +233,7 @@ func TestSecurityIsKeptByARebirth(t *testing.T) {
 	}
 }
 
-// TestACLWords reads every word that is written.
+// ACLNumber must parse every name that ACL.String prints.
 func TestACLWords(t *testing.T) {
 	a := ACL{ResourceType: 2, ResourceName: "foo", PatternType: 4, Principal: "User:ann", Host: "*", Operation: 10, Permission: 2}
 	if got, want := a.String(), "deny User:ann from * to describe-configs topic prefixed foo"; got != want {
@@ -254,7 +253,6 @@ func TestACLWords(t *testing.T) {
 	}
 }
 
-// TestManySecurityObjectsAreRefused is at the bounds (I20).
 func TestManySecurityObjectsAreRefused(t *testing.T) {
 	for want, limit := range map[string]int{"acls": MaxACLs, "scram": MaxScramCredentials, "tokens": MaxTokens} {
 		if tooMany(want, limit, limit) != nil || tooMany(want, limit+1, limit) == nil {

@@ -5,19 +5,19 @@ import "slices"
 const (
 	// chunkPartitions is the number of partitions that are copied together when one of them changes.
 	chunkPartitions = 64
-	// inlineReplicas is the number of replicas that a slot holds itself.
+	// inlineReplicas is the largest replication factor that fits in a slot.
 	inlineReplicas = 4
 )
 
-// slot is a partition packed into 28 bytes without a pointer, so that a million of them cost the garbage
-// collector nothing to scan. What it cannot express lives in the side table of its chunk.
+// slot is a partition packed into 28 bytes. A Partition has seven slices and needs about 200 bytes. A slot also has no
+// pointers, so the garbage collector does not scan it. Partitions that do not fit are stored in chunk.overflow.
 //
-//	replicas        4 x int32   broker ids, the first count of them used
-//	leaderEpoch     int32
-//	partitionEpoch  int32
-//	isr             bits 0..2 the number of members, then two bits for each: its position in replicas, in ISR order
-//	shape           bits 0..2 the number of replicas, then the flags below
-//	leader          position in replicas, -1 for none
+//	replicas  broker ids; shape says how many are used
+//	isr       bits 0..2: size of the ISR; then two bits for each member: its index in replicas
+//	shape     bits 0..2: number of replicas; then the flags below
+//	leader    index in replicas, or -1
+//
+// For example, replicas [5 6 7] with ISR [7 5] and leader 7 have isr = 0b00_10_010 and leader = 2.
 type slot struct {
 	replicas       [inlineReplicas]int32
 	leaderEpoch    int32
@@ -31,7 +31,7 @@ const (
 	shapeCount      = 0b0000_0111
 	shapeRecovering = 0b0000_1000
 	shapeAwaiting   = 0b0001_0000
-	// shapeOverflow says that the side table of the chunk has the partition and the slot says nothing else.
+	// shapeOverflow means that the partition is in chunk.overflow. The rest of the slot is unused.
 	shapeOverflow = 0b1000_0000
 
 	isrCount    = 0b111
@@ -74,10 +74,10 @@ func packSlot(p *Partition) (slot, bool) {
 	return s, true
 }
 
-// partitionBuf holds the lists of any partition that fits its slot.
+// partitionBuf is large enough for the replicas and the ISR of a slot.
 type partitionBuf [2 * inlineReplicas]int32
 
-// unpack is the reverse of packSlot. The lists stand in room, which has length for both.
+// unpack is the reverse of packSlot. The result's Replicas and ISR point into buf.
 func (s *slot) unpack(buf []int32) Partition {
 	replicas, members := int(s.shape&shapeCount), int(s.isr&isrCount)
 	ids := buf[:replicas+members]
@@ -96,7 +96,7 @@ func (s *slot) unpack(buf []int32) Partition {
 	}
 }
 
-// isrPosition returns where the i-th member of the ISR stands in replicas.
+// isrPosition returns the index in replicas of the i-th ISR member.
 func (s *slot) isrPosition(i int) int {
 	return int(s.isr>>(isrCountLen+isrPosLen*i)) & (1<<isrPosLen - 1)
 }
@@ -108,24 +108,25 @@ func (s *slot) leaderID() int32 {
 	return s.replicas[s.leader]
 }
 
-// PartitionState is what a partition is but for its name and its epochs; == tells whether two stand alike.
+// PartitionState is a comparable value of a partition's replicas, ISR, leader and flags. It excludes the epochs.
 type PartitionState struct{ packed slot }
 
-// state returns false for a partition that does not fit its slot.
+// state returns false for a partition that does not fit in its slot.
 func (s *slot) state() (PartitionState, bool) {
 	packed := *s
 	packed.leaderEpoch, packed.partitionEpoch = 0, 0
 	return PartitionState{packed}, s.shape&shapeOverflow == 0
 }
 
-// chunk is a run of partitions of one topic. It is immutable once its image is published.
+// chunk holds up to chunkPartitions consecutive partitions of a topic. It is the unit of copy-on-write: changing one
+// partition copies less than 2 KiB of slots, however large the topic is. It is immutable once its image is published.
 type chunk struct {
 	slots []slot
-	// overflow is the side table by place in the chunk, nil when every partition fits its slot.
+	// overflow holds the partitions that do not fit in a slot, by index in the chunk. It is usually nil.
 	overflow map[int]*Partition
 }
 
-// clone copies the chunk for one entry to write to.
+// clone returns a copy that may be modified.
 func (c *chunk) clone() *chunk {
 	d := &chunk{slots: slices.Clone(c.slots)}
 	if c.overflow != nil {
@@ -137,7 +138,7 @@ func (c *chunk) clone() *chunk {
 	return d
 }
 
-// compact gives back what growing has reserved, in a chunk that is not published yet.
+// compact frees spare capacity. The chunk must not be published yet.
 func (c *chunk) compact() {
 	if cap(c.slots) > len(c.slots) {
 		c.slots = append(make([]slot, 0, len(c.slots)), c.slots...)
@@ -152,8 +153,8 @@ func (c *chunk) get(i int) Partition {
 	return s.unpack(make([]int32, int(s.shape&shapeCount)+int(s.isr&isrCount)))
 }
 
-// view is get without a copy: the lists stand in room or are the chunk's own. They are not to be written to, and not to
-// be looked at once the chunk or the room was written to.
+// view is like get, but does not allocate. The result's slices point into buf or into the chunk. They are read-only,
+// and valid only until either is modified.
 func (c *chunk) view(i int, buf *partitionBuf) Partition {
 	if c.slots[i].shape&shapeOverflow != 0 {
 		return *c.overflow[i]
@@ -212,7 +213,7 @@ func (c *chunk) hasISR(i int, broker int32) bool {
 	return false
 }
 
-// clone copies p with its lists, so that nobody can write to what an image holds.
+// clone returns a deep copy.
 func (p *Partition) clone() Partition {
 	q := *p
 	q.Replicas = slices.Clone(p.Replicas)
@@ -225,7 +226,7 @@ func (p *Partition) clone() Partition {
 	return q
 }
 
-// replicas returns the replicas of partition i without unpacking it; they are not to be written to.
+// replicas returns the replicas of partition i without unpacking it. The result is read-only.
 func (c *chunk) replicas(i int) []int32 {
 	s := &c.slots[i]
 	if s.shape&shapeOverflow != 0 {

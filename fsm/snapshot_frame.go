@@ -18,7 +18,7 @@ const (
 	preambleBytes   = len(snapshotMagic) + 4
 	frameHeadBytes  = 1 + 4 + 4
 
-	// chunkBytes is where the writer closes a chunk.
+	// chunkBytes is the target size of a chunk frame.
 	chunkBytes = 1 << 20
 	// maxFrameBytes bounds what a reader allocates for one frame (I20). One record can be a little larger than an
 	// entry, since a registration may have grown by later changes.
@@ -56,7 +56,7 @@ func checkPreamble(b []byte) error {
 	return nil
 }
 
-// frameHead is what stands before a payload.
+// frameHead is the header of a frame.
 type frameHead struct {
 	kind   frameKind
 	length uint32
@@ -74,7 +74,7 @@ func parseFrameHead(b []byte) (frameHead, error) {
 	return h, nil
 }
 
-// checksum covers kind and length too, so that no flipped byte of a frame goes unseen.
+// checksum returns the CRC of kind, length and payload, so it detects damage anywhere in the frame.
 func (h frameHead) checksum(payload []byte) uint32 {
 	var head [5]byte
 	head[0] = byte(h.kind)

@@ -19,7 +19,7 @@ import (
 
 var writeGolden = flag.Int("write-golden", 0, "write the golden snapshots of this build under this number; they stay for ever")
 
-// fullImage has at least two of every record that a snapshot may hold, but for producer ids, of which there is one.
+// fullImage has at least two records of every snapshot kind, except for the single ProducerIDs record.
 func fullImage(tb reporter) *Image {
 	w := newWorld(tb)
 	w.claim(101, 1)
@@ -56,7 +56,7 @@ func fullImage(tb reporter) *Image {
 		quotaRecord("producer_byte_rate", 1024, QuotaEntity{User: QuotaPart{Given: true, Name: "ann"}}),
 		quotaRecord("consumer_byte_rate", 0.5, QuotaEntity{User: QuotaPart{Given: true, Default: true}, ClientID: QuotaPart{Given: true, Name: "app"}}),
 	)
-	for id := 5; id <= 6; id++ { // held, and with directories of which some, or all, are cordoned
+	for id := 5; id <= 6; id++ { // held brokers with some or all directories cordoned
 		w.fold(parseRecord(tb, fmt.Sprintf("register id=%d epoch=%d incarnation=%d listeners=PLAINTEXT:b:9092 directories=%d,%d cordoned=%d hold=%d",
 			id, w.img.NextOffset(), id+5, 10*id, 10*id+1, 10*id, id-4)))
 	}
@@ -92,7 +92,7 @@ func countsOf(tb reporter, stream []byte) map[string]uint64 {
 	return counts
 }
 
-// snapshotKinds are the kinds that a snapshot may have a record of.
+// snapshotKinds returns the record kinds that can appear in a snapshot.
 func snapshotKinds() []string {
 	var kinds []string
 	for i := range recordKinds.Fields().Len() {
@@ -106,7 +106,7 @@ func snapshotKinds() []string {
 	return kinds
 }
 
-// golden are the images that this build writes golden files of.
+// golden returns the images for new golden files.
 func golden(tb reporter) map[string]*Image {
 	full := fullImage(tb)
 	born, err := StartLineage(full, LineageParams{ClusterID: full.ClusterID(), UUID: uuid(2)})
@@ -118,8 +118,8 @@ func golden(tb reporter) map[string]*Image {
 	return map[string]*Image{"init": newWorld(tb).img, "full": full, "reborn": born, "random": random.img}
 }
 
-// TestGoldenSnapshots reads every snapshot that a release has ever written: what it says must not change, and a cluster
-// must be able to go on from it. Files are only ever added, with -write-golden=<number>.
+// TestGoldenSnapshots checks that the snapshots of all earlier formats still load, with the same content, and accept
+// new entries. Add files with -write-golden=<number>, and never change existing ones.
 func TestGoldenSnapshots(t *testing.T) {
 	const dir = "testdata/golden"
 	if *writeGolden > 0 {
@@ -163,7 +163,7 @@ func TestGoldenSnapshots(t *testing.T) {
 
 func goldenText(img *Image) string { return fmt.Sprintf("digest %s\n%s", img.Digest(), Describe(img)) }
 
-// writeGoldenFile never replaces one.
+// writeGoldenFile creates a golden file. It never overwrites one.
 func writeGoldenFile(tb reporter, path string, img *Image) {
 	for suffix, data := range map[string][]byte{".snapshot": snapshotOf(tb, img), ".txt": []byte(goldenText(img))} {
 		f, err := os.OpenFile(path+suffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
@@ -194,7 +194,7 @@ func mustGoOn(tb reporter, img *Image) {
 	mustOnlyGrow(tb, img, born)
 }
 
-// TestFullImageHasEverything keeps the search for damage from missing a kind.
+// The corruption tests rely on fullImage to cover every record kind.
 func TestFullImageHasEverything(t *testing.T) {
 	counts := countsOf(t, snapshotOf(t, fullImage(t)))
 	for _, kind := range snapshotKinds() {
@@ -208,7 +208,7 @@ func TestFullImageHasEverything(t *testing.T) {
 	}
 }
 
-// TestNewerSnapshotIsRefused has what a later build may write: each is refused with what it needs.
+// The error must name the version that the snapshot needs.
 func TestNewerSnapshotIsRefused(t *testing.T) {
 	sound := snapshotOf(t, soundImage(t))
 	version := bytes.Clone(sound)
@@ -218,7 +218,7 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 		"it needs snapshot version >= 7 and this build reads up to 1; nothing was touched": version,
 		"it needs snapshot format >= 3 and this build reads up to 1; nothing was touched": rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.Format = 3
-			h.ProtoReflect().SetUnknown(unknown) // which a new format may have
+			h.ProtoReflect().SetUnknown(unknown) // a newer format may have unknown fields
 		})),
 		fmt.Sprintf("it needs reader level >= %d and this build reads up to %d; nothing was touched", featureLevel+1, featureLevel): rewrite(t, sound, editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.FeatureLevel = featureLevel + 1
@@ -234,7 +234,7 @@ func TestNewerSnapshotIsRefused(t *testing.T) {
 	}
 }
 
-// TestInspectSnapshot adds up to what the stream has.
+// The reported sizes and counts must add up to those of the snapshot.
 func TestInspectSnapshot(t *testing.T) {
 	img := fullImage(t)
 	stream := snapshotOf(t, img)

@@ -12,55 +12,55 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// SnapshotInfo is what a snapshot says of itself and what takes its space.
+// SnapshotInfo holds a snapshot's header and size statistics.
 type SnapshotInfo struct {
-	// Format and FeatureLevel that a reader must know.
+	// Format and FeatureLevel are the versions that a reader must support.
 	Format       uint32
 	FeatureLevel int32
 	ClusterID    string
 	Lineage      Lineage
 	Confirmed    bool
-	// NextOffset, EpochBase, ControllerEpoch and ClaimOffset as the image has them; see its methods.
+	// These fields match the Image methods of the same names.
 	NextOffset, EpochBase, ControllerEpoch, ClaimOffset int64
-	// Claim in force; meaningful when ClaimOffset is not negative.
+	// Claim is valid only if ClaimOffset is not negative.
 	Claim Claim
-	// LastBatchTimeMs is the controller's wall clock at the last batch, milliseconds since 1970 UTC.
+	// LastBatchTimeMs is the time of the last batch, in Unix milliseconds.
 	LastBatchTimeMs int64
-	// NextProducerID is the first producer id that was not given out.
+	// NextProducerID is the first producer id that has not been allocated.
 	NextProducerID int64
-	// Digest of the image; zero when the snapshot was not read to its end.
+	// Digest is zero if the snapshot could not be read to its end.
 	Digest Digest
-	// Bytes of the stream that were read.
+	// Bytes is the number of bytes read.
 	Bytes int64
-	// Kinds of records that occur, by number.
+	// Kinds has an entry for each record kind in the snapshot, sorted by number.
 	Kinds []KindUsage
-	// Top are the objects that take most of the space, the largest first.
+	// Top lists the largest objects, largest first.
 	Top []ObjectUsage
 }
 
-// KindUsage is what the records of one kind take.
+// KindUsage is the space used by the records of one kind.
 type KindUsage struct {
-	// Number of the kind in the metadata log, and its name.
+	// Number is the kind's field number in Record.
 	Number  uint32
 	Name    string
 	Records uint64
-	// Bytes of the encoded records.
+	// Bytes is the encoded size of the records.
 	Bytes uint64
 }
 
-// ObjectUsage is what one object takes: a topic with its partitions, the configs of a resource, a registration.
+// ObjectUsage is the space used by one object, such as a topic with its partitions.
 type ObjectUsage struct {
-	// Object as it is named in errors, for example "topic foo" or "config of broker 1".
+	// Object is the object's name, for example "topic foo" or "config of broker 1".
 	Object string
-	// Partitions of a topic, 0 for anything else.
+	// Partitions is 0 unless the object is a topic.
 	Partitions uint64
 	Records    uint64
 	Bytes      uint64
 }
 
-// InspectSnapshot reads a stream of WriteSnapshot to its end and verifies it like a SnapshotVerifier. It names at most
-// top objects, and holds no more than those and one frame. With an error the information is that of what was read before
-// it; it is nil when not even the header could be read.
+// InspectSnapshot verifies a snapshot like a SnapshotVerifier and returns its statistics, including the top largest
+// objects. It does not build an image, so it needs little memory. On an error it also returns what it has read so far,
+// or nil if the header is unreadable.
 func InspectSnapshot(r io.Reader, top int) (*SnapshotInfo, error) {
 	counted := &countingReader{from: r}
 	usage := newUsage(top)
@@ -94,13 +94,13 @@ func (r *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// usage adds up what records take. An object's records stand together in a snapshot, so one is open at a time.
+// usage adds up record sizes. The records of an object are adjacent in a snapshot, so it tracks one object at a time.
 type usage struct {
 	kinds map[uint32]*KindUsage
 	// top is sorted and has at most max objects.
 	top []ObjectUsage
 	max int
-	// open is the object whose records are being read; it has none before the first.
+	// open is the current object.
 	open ObjectUsage
 }
 
@@ -155,7 +155,7 @@ func (u *usage) list() []KindUsage {
 	return list
 }
 
-// kindName is the message of a kind of record.
+// kindName returns the protobuf message name of a record kind.
 func kindName(number uint32) string {
 	for i := range recordKinds.Fields().Len() {
 		if f := recordKinds.Fields().Get(i); uint32(f.Number()) == number { //nolint:gosec // a field number is not negative
@@ -165,8 +165,7 @@ func kindName(number uint32) string {
 	return strconv.FormatUint(uint64(number), 10)
 }
 
-// name of the object that a record belongs to, a partition's is that of the topic before it; kind stands in for what
-// has no name of its own.
+// name returns the object's name for ObjectUsage, or kind if objects of this kind are counted together.
 func (o *snapshotObject) name(kind string) string {
 	switch {
 	case o.controller != nil:

@@ -2,12 +2,12 @@ package fsm
 
 import "fmt"
 
-// NewerSnapshotError is returned when a snapshot was written by a build that is newer than this one. Nothing of it was
-// taken in.
+// NewerSnapshotError is returned for a snapshot that only a newer build can read. Callers must not treat such a
+// snapshot as damaged.
 type NewerSnapshotError struct {
-	// What has the number: "snapshot version", "snapshot format" or "reader level".
+	// What is "snapshot version", "snapshot format" or "reader level".
 	What string
-	// Needs is the number that the snapshot has, Knows the greatest that this build reads.
+	// Needs is the snapshot's value, and Knows is the highest value that this build supports.
 	Needs, Knows int64
 }
 

@@ -6,20 +6,20 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// snapshotObject is what one record of a snapshot states. Exactly one of its kinds is set.
+// snapshotObject is a decoded snapshot record. Only the fields of one kind are set.
 type snapshotObject struct {
-	// sum of the object as the image hashes it; zero for producer ids, which are part of the guard's state.
+	// sum is the object's hash. It is zero for producer ids, which are hashed with the guard state.
 	sum            sum
 	controller     *Controller
 	broker         *Broker
 	topic          string
-	id             PartitionID // of topic, partition and recovery
+	id             PartitionID // set for topic, partition and recovery
 	partition      *Partition
 	resource       ConfigResource
 	entry          *ConfigEntry
 	recovery       *RecoveryElection
 	feature        string
-	level          int32 // of feature
+	level          int32 // set for feature
 	quota          *Quota
 	response       *StoredResponse
 	acl            *ACL
@@ -28,8 +28,7 @@ type snapshotObject struct {
 	nextProducerID int64
 }
 
-// objectFromRecord reads a record of a snapshot. Every kind that an image consists of has its home here; the kinds
-// that only change or remove have none.
+// objectFromRecord converts a snapshot record. It rejects kinds that change or remove objects, such as PartitionChange.
 func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_ControllerRegistered:

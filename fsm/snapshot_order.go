@@ -8,15 +8,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// recordOrder refuses records that are out of the fixed order of a snapshot or doubled: there is one stream for
-// one image. It holds the position of the last record.
+// recordOrder checks that snapshot records are in strictly ascending order. That detects duplicates in constant memory.
 type recordOrder struct {
 	at position
 }
 
-// position orders the records: by rank; controllers and brokers by id; topics by name, each followed by its
-// partitions by number; configs by resource and key; recovery elections by topic id and partition; features by name; quotas by entity and key; answers by metadata offset;
-// access control entries by id; credentials by user and mechanism; tokens by id.
+// position is the sort key of a snapshot record. rank orders the kinds, and the other fields order the records of one
+// kind. docs/formats/snapshot.md lists the order.
 type position struct {
 	rank     int
 	id       int64
@@ -41,7 +39,7 @@ func (o *recordOrder) next(r *metadatav1.Record) error {
 	return nil
 }
 
-// nextPartition is next for a partition.
+// nextPartition is the fast path of next for a partition.
 func (o *recordOrder) nextPartition(id int32) error {
 	if o.at.rank != topicRank {
 		return errors.New("a partition before its topic")
@@ -56,7 +54,7 @@ func (o *recordOrder) nextPartition(id int32) error {
 // topicRank is the rank of topics and partitions.
 const topicRank = 3
 
-// position of a record; the rank 0 is before all of them.
+// position returns a record's sort key. Ranks start at 1, so the zero position sorts first.
 func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 	switch k := r.GetKind().(type) {
 	case *metadatav1.Record_ControllerRegistered:
@@ -66,7 +64,7 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 	case *metadatav1.Record_Topic:
 		return position{rank: topicRank, key: k.Topic.GetName(), id: -1}, nil
 	case *metadatav1.Record_Partition:
-		// A partition belongs to the topic before it; that its id is that topic's is the loader's to verify.
+		// A partition sorts under the preceding topic. loader.loadPartition checks that the topic ids match.
 		if o.at.rank != topicRank {
 			return position{}, errors.New("a partition before its topic")
 		}

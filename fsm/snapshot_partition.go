@@ -6,11 +6,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// Nearly every record of a large snapshot is a Partition. These are spelled and read here by hand, field by field as
-// protobuf would, because the general way costs several times as much; it stays the judge of everything else, and of
-// every spelling that this one does not expect.
+// Almost all records of a large snapshot are partitions. This file encodes and decodes them by hand, which is several
+// times faster than the protobuf library. The bytes are the same. If the decoder sees anything unexpected, it falls
+// back to the library, so it never has to decide whether a record is invalid.
 
-// Field numbers of metadata.v1.Partition, in the order in which they are spelled.
+// Field numbers of metadata.v1.Partition.
 const (
 	fieldTopicID = iota + 1
 	fieldPartitionID
@@ -28,10 +28,10 @@ const (
 	fieldDirectories
 )
 
-// partitionKind is the number of a Partition in Record.
+// partitionKind is the field number of Record.partition.
 const partitionKind = 2
 
-// fieldRecords is the number of the records in SnapshotChunk.
+// fieldRecords is the field number of SnapshotChunk.records.
 const fieldRecords protowire.Number = 1
 
 // appendPartition appends the fields of a partition's message.
@@ -91,15 +91,14 @@ func appendInt32s(b []byte, field protowire.Number, list []int32) []byte {
 	return b
 }
 
-// partitionReader reads Partition records. Its lists are used again for the next one, so what it read is copied by who
-// keeps it.
+// partitionReader decodes Partition records. It reuses its slices, so callers must copy what they keep.
 type partitionReader struct {
 	id PartitionID
 	p  Partition
 }
 
-// read reads a Record that is a Partition, spelled as appendPartition spells it. It returns false for anything else,
-// which the general way must judge.
+// read decodes a Record that holds a Partition in exactly the encoding of appendPartition. It returns false for any
+// other input, and the caller must then use proto.Unmarshal.
 func (r *partitionReader) read(record []byte) bool {
 	field, kind, n := protowire.ConsumeTag(record)
 	if n < 0 || field != partitionKind || kind != protowire.BytesType {
@@ -130,7 +129,7 @@ func (r *partitionReader) read(record []byte) bool {
 	return !r.id.Topic.IsZero()
 }
 
-// field reads the value of a field and returns its length, -1 for one that is not expected.
+// field decodes one field's value and returns its length, or -1 if it is unexpected.
 func (r *partitionReader) field(field protowire.Number, kind protowire.Type, b []byte) int {
 	if kind == protowire.VarintType {
 		if v, n := protowire.ConsumeVarint(b); n >= 0 && r.number(field, v) {
@@ -215,7 +214,7 @@ func readInt32s(to *[]int32, v []byte) bool {
 	return len(*to) > 0
 }
 
-// partitionRecord takes in the partition that was read.
+// partitionRecord is the fast path of record for a partition that r has decoded.
 func (s *snapshotStream) partitionRecord(r *partitionReader) error {
 	if err := s.order.nextPartition(r.id.Partition); err != nil {
 		return err

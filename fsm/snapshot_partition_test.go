@@ -11,7 +11,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// drawPartition makes up a partition, legal or not.
+// drawPartition generates a random partition, which may be invalid.
 func drawPartition(t *rapid.T) (PartitionID, Partition) {
 	ids := func(name string) []int32 {
 		return rapid.SliceOfN(rapid.OneOf(rapid.Int32Range(-2, 300), rapid.Int32()), 0, 5).Draw(t, name)
@@ -28,7 +28,6 @@ func drawPartition(t *rapid.T) (PartitionID, Partition) {
 	return PartitionID{Topic: uuid(rapid.IntRange(1, 9).Draw(t, "topic")), Partition: number("partition")}, p
 }
 
-// TestPartitionsAreSpelledAsProtobufDoes compares the spelling by hand with protobuf's, and reads both back.
 func TestPartitionsAreSpelledAsProtobufDoes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		id, p := drawPartition(t)
@@ -50,8 +49,8 @@ func encodedPartition(tb reporter, id PartitionID, p Partition) []byte {
 	return marshal(tb, &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: p.Record(id)}})
 }
 
-// TestDamagedPartitionsAreReadAsProtobufDoes damages records in every byte: whatever is still read must be what protobuf
-// reads, with nothing unknown left over.
+// The test corrupts every byte of a record. If the hand-written decoder accepts the result, it must agree with the
+// protobuf library.
 func TestDamagedPartitionsAreReadAsProtobufDoes(t *testing.T) {
 	read := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -80,7 +79,7 @@ func TestDamagedPartitionsAreReadAsProtobufDoes(t *testing.T) {
 	}
 }
 
-// sameAsProtobuf compares what was read by hand with what the general way makes of the same bytes.
+// sameAsProtobuf compares r with the result of proto.Unmarshal.
 func sameAsProtobuf(t *rapid.T, r *partitionReader, record []byte) {
 	m := &metadatav1.Record{}
 	if err := unmarshalKnown(record, m); err != nil {

@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// ReadSnapshot reads a stream of WriteSnapshot to its end, verifies frames, counts and digest, and every invariant of
-// what it read. It holds one frame of at most 2 MiB besides the image. The stream must end after the trailer.
+// ReadSnapshot reads a snapshot written by WriteSnapshot. It verifies checksums, record counts, the digest and all
+// invariants. Besides the image, it holds one frame of at most 2 MiB in memory. Data after the trailer is an error.
 func ReadSnapshot(r io.Reader) (*Image, error) {
 	img, err := loadSnapshot(r)
 	if err != nil {
@@ -19,7 +19,7 @@ func ReadSnapshot(r io.Reader) (*Image, error) {
 	return img, nil
 }
 
-// loadSnapshot reads a stream whose frames, counts and digest are right; what it says is not judged.
+// loadSnapshot reads a snapshot and verifies checksums, counts and digest, but not the invariants.
 func loadSnapshot(r io.Reader) (*Image, error) {
 	l := loader{newImageBuilder()}
 	s := newSnapshotStream(l.load)
@@ -29,7 +29,7 @@ func loadSnapshot(r io.Reader) (*Image, error) {
 	return l.image(s.guard, s.objects), nil
 }
 
-// readFrames splits a stream into frames up to the trailer and the end behind it.
+// readFrames passes all frames to s, and checks that the input ends after the trailer.
 func readFrames(r io.Reader, s *snapshotStream) error {
 	head := make([]byte, preambleBytes)
 	if err := readFull(r, head); err != nil {
@@ -66,7 +66,7 @@ func readFrames(r io.Reader, s *snapshotStream) error {
 	return nil
 }
 
-// readPayload reads n bytes into buf, grown as bytes arrive rather than as their head promises.
+// readPayload reads n bytes into buf. It grows buf as data arrives, so a damaged length causes no large allocation.
 func readPayload(r io.Reader, buf []byte, n int) ([]byte, error) {
 	const step = 64 << 10
 	buf = buf[:0]
@@ -93,12 +93,12 @@ func readFull(r io.Reader, buf []byte) error {
 	return err
 }
 
-// loader builds an image from the records of a snapshot: what may follow on what was judged when the facts were folded.
+// loader builds an image from the objects of a snapshot.
 type loader struct {
 	*imageBuilder
 }
 
-// load takes in one object of the stream.
+// load adds one object.
 func (l loader) load(o *snapshotObject) error {
 	switch {
 	case o.controller != nil:

@@ -12,21 +12,21 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// snapshotStream judges the frames of a snapshot in order, whoever splits them: the reader that pulls them or the
-// verifier that they are pushed through. It holds no frame longer than the call.
+// snapshotStream decodes and validates the frames of a snapshot. ReadSnapshot, InspectSnapshot and SnapshotVerifier
+// share it, so they agree on the format. It keeps no reference to a frame's bytes.
 type snapshotStream struct {
-	// load is called for every object, in the stream's order; nil when nobody wants them.
+	// load, if not nil, is called for every object in order.
 	load func(*snapshotObject) error
-	// measure is called for every record that was judged; nil when nobody wants them.
+	// measure, if not nil, is called for every valid record.
 	measure func(*metadatav1.Record, *snapshotObject)
-	// format and featureLevel of the header.
+	// format and featureLevel come from the header.
 	format       uint32
 	featureLevel int32
 
 	guard   guard
 	objects sum
 	counts  map[uint32]uint64
-	// partitions reads most of the records; object is what one of them states.
+	// partitions and object are reused for every partition record.
 	partitions partitionReader
 	object     snapshotObject
 	order      recordOrder
@@ -39,7 +39,7 @@ func newSnapshotStream(load func(*snapshotObject) error) *snapshotStream {
 	return &snapshotStream{load: load, counts: make(map[uint32]uint64)}
 }
 
-// frame judges the next frame, whose checksum was verified.
+// frame processes the next frame. The caller has verified its checksum.
 func (s *snapshotStream) frame(kind frameKind, payload []byte) error {
 	switch {
 	case s.done:

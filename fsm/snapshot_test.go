@@ -27,7 +27,7 @@ func snapshotOf(tb reporter, img *Image) []byte {
 	return b.Bytes()
 }
 
-// readers are the two that must find every fault of a stream.
+// readers are the snapshot readers that must detect every corruption.
 var readers = map[string]func([]byte) error{
 	"read": func(stream []byte) error {
 		_, err := ReadSnapshot(bytes.NewReader(stream))
@@ -85,8 +85,7 @@ func TestSnapshotDamageIsFound(t *testing.T) {
 	}
 }
 
-// TestDamageSearchFindsWeakReaders plants formats with weak checks: the search above must tell that they miss
-// something, or it would prove nothing.
+// The corruption test must fail for readers with deliberately weak checks. Otherwise it would prove nothing.
 func TestDamageSearchFindsWeakReaders(t *testing.T) {
 	sound := snapshotOf(t, soundImage(t))
 	always := func(frameHead, []byte) bool { return true }
@@ -143,7 +142,7 @@ func rechecksum(tb reporter, stream []byte, checksum func(frameHead, []byte) uin
 
 var errFrame = errors.New("frame is not accepted")
 
-// frames splits a stream with a reader's own idea of what a good frame is.
+// frames splits a stream and validates each frame with good.
 func frames(s []byte, good func(frameHead, []byte) bool) error {
 	if len(s) < preambleBytes {
 		return ErrSnapshotTruncated
@@ -166,7 +165,7 @@ func frames(s []byte, good func(frameHead, []byte) bool) error {
 	return nil
 }
 
-// rewrite changes the frames of a stream and gives them right checksums, so that only what is behind those is judged.
+// rewrite edits the frames of a stream and fixes their checksums, so that the later checks are reached.
 func rewrite(tb reporter, stream []byte, change func(kind frameKind, payload []byte) [][]byte) []byte {
 	out := bytes.Clone(stream[:preambleBytes])
 	err := frames(stream, func(h frameHead, payload []byte) bool {
@@ -250,7 +249,7 @@ func doubleFrame(of frameKind) func(frameKind, []byte) [][]byte {
 	}
 }
 
-// TestSnapshotLiesAreFound has streams whose every checksum is right and that are wrong all the same.
+// These snapshots have correct checksums but invalid content.
 func TestSnapshotLiesAreFound(t *testing.T) {
 	stream := snapshotOf(t, soundImage(t))
 	unknown := []byte{0xfa, 0x3f, 0x01, 'x'} // field 1023
@@ -369,7 +368,7 @@ func countChunks(tb reporter, stream []byte) int {
 	return chunks
 }
 
-// TestReadSnapshotAllocatesWhatArrives promises a frame of the greatest length and sends nothing.
+// The frame header announces the maximum length, but no payload follows.
 func TestReadSnapshotAllocatesWhatArrives(t *testing.T) {
 	head := append(preamble(), byte(headerFrame))
 	for _, length := range []uint32{maxFrameBytes, maxFrameBytes + 1, 1<<32 - 1} {
@@ -411,7 +410,7 @@ func TestWriteSnapshotReportsTheWriter(t *testing.T) {
 	}
 }
 
-// TestReadSnapshotReportsTheReader tells a fault of the reader from a stream that ends.
+// An I/O error must not be reported as a truncated snapshot.
 func TestReadSnapshotReportsTheReader(t *testing.T) {
 	stream := snapshotOf(t, soundImage(t))
 	r := io.MultiReader(bytes.NewReader(stream[:50]), iotest.ErrReader(errDisk))
@@ -430,7 +429,6 @@ func TestReadSnapshotReportsTheReader(t *testing.T) {
 	}
 }
 
-// TestVerifierRepeatsItsFirstError keeps a later, better byte from hiding a fault.
 func TestVerifierRepeatsItsFirstError(t *testing.T) {
 	stream := snapshotOf(t, soundImage(t))
 	damaged := bytes.Clone(stream)

@@ -4,9 +4,9 @@ import (
 	"fmt"
 )
 
-// SnapshotVerifier is an io.Writer that verifies a snapshot as its bytes pass: header, frames, checksums, order,
-// counts and the trailer's digest. It holds one frame of at most 2 MiB and no image.
-// What it cannot see without an image (I7, I8) ReadSnapshot does.
+// SnapshotVerifier is an io.Writer that verifies a snapshot while it is being copied. It checks the header, checksums,
+// record order, counts and digest. It builds no image and holds at most one frame of 2 MiB, so unlike ReadSnapshot it
+// does not check invariants such as I7 and I8.
 type SnapshotVerifier struct {
 	stream *snapshotStream
 	buf    []byte
@@ -15,12 +15,12 @@ type SnapshotVerifier struct {
 	err    error
 }
 
-// NewSnapshotVerifier returns a verifier that has seen nothing yet.
+// NewSnapshotVerifier returns a verifier for one snapshot.
 func NewSnapshotVerifier() *SnapshotVerifier {
 	return &SnapshotVerifier{stream: newSnapshotStream(nil)}
 }
 
-// Write takes the next bytes of the stream. Its first error stays.
+// Write verifies the next bytes. After an error, every call returns that error.
 func (v *SnapshotVerifier) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 && v.err == nil {
@@ -35,7 +35,7 @@ func (v *SnapshotVerifier) Write(p []byte) (int, error) {
 	return written, nil
 }
 
-// wanted is the length of the piece that is being gathered.
+// wanted returns the length of the next piece: the preamble, a frame header or a payload.
 func (v *SnapshotVerifier) wanted() int {
 	switch {
 	case !v.opened:
@@ -47,7 +47,7 @@ func (v *SnapshotVerifier) wanted() int {
 	}
 }
 
-// advance judges every piece that is complete; a payload may have no byte at all.
+// advance processes the buffered piece if it is complete. It loops because a payload can be empty.
 func (v *SnapshotVerifier) advance() error {
 	for len(v.buf) == v.wanted() {
 		piece := v.buf
@@ -78,7 +78,7 @@ func (v *SnapshotVerifier) advance() error {
 	return nil
 }
 
-// Close says whether the bytes were one whole and sound snapshot. It releases nothing and may be repeated.
+// Close returns nil if the bytes written were a complete and valid snapshot. It may be called more than once.
 func (v *SnapshotVerifier) Close() error {
 	switch {
 	case v.err != nil:

@@ -15,16 +15,17 @@ import (
 const (
 	// snapshotFormat is the format in a snapshot's header.
 	snapshotFormat = 1
-	// featureLevel is the greatest that a snapshot of this build needs.
+	// featureLevel is the highest feature level that this build reads or writes in a snapshot header.
 	featureLevel = digestLevel
-	// digestLevel is needed by whoever is to verify a digest that is not by SHA-256 alone.
+	// digestLevel is the feature level of snapshots that use digestXXH3. Older builds then report a newer format
+	// instead of a wrong digest.
 	digestLevel = 2
-	// recordOverhead is the most that a record costs in a chunk besides its own bytes: tag and length.
+	// recordOverhead is the maximum size of a record's tag and length in a chunk.
 	recordOverhead = 6
 )
 
-// WriteSnapshot writes the image as a stream in a fixed order, so that one build always writes the same bytes for
-// one image. Nodes compare digests and never these bytes.
+// WriteSnapshot writes the image in the format of docs/formats/snapshot.md. The same build always writes the same bytes
+// for the same image. Different builds may not, so compare digests and not bytes.
 func WriteSnapshot(img *Image, w io.Writer) error {
 	s := &snapshotWriter{w: w, counts: make(map[uint32]uint64)}
 	if _, err := w.Write(preamble()); err != nil {
@@ -45,10 +46,10 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	return nil
 }
 
-// snapshotWriter gathers encoded records into chunks. Its first error stays.
+// snapshotWriter collects encoded records into chunks. After an error, its methods do nothing.
 type snapshotWriter struct {
 	w io.Writer
-	// chunk is the payload of the chunk that is being filled, room what the next record is encoded into.
+	// chunk is the payload of the current frame. scratch holds the record that is being encoded.
 	chunk, scratch []byte
 	counts         map[uint32]uint64
 	buf            []byte
@@ -88,7 +89,7 @@ func (s *snapshotWriter) record(r *metadatav1.Record) {
 	}
 }
 
-// partition is record for a partition.
+// partition is the fast path of record for a partition.
 func (s *snapshotWriter) partition(id PartitionID, p *Partition) {
 	if s.err != nil {
 		return
@@ -100,7 +101,7 @@ func (s *snapshotWriter) partition(id PartitionID, p *Partition) {
 	s.encoded(partitionKind, s.scratch[size:])
 }
 
-// encoded adds a record to the chunk, after the chunk was written if the record does not fit.
+// encoded appends an encoded record. It flushes the chunk first if the record does not fit.
 func (s *snapshotWriter) encoded(kind uint32, record []byte) {
 	if len(s.chunk) > 0 && len(s.chunk)+len(record)+recordOverhead > chunkBytes {
 		s.flush()

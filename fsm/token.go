@@ -15,16 +15,15 @@ const (
 	MaxRenewers = 256
 )
 
-// Token is a delegation token. What proves its possession is not in it: it is computed from ID and a key that only
-// configurations have. It is immutable.
+// Token is a delegation token (KIP-48). It is immutable. The token's HMAC is not stored: it is computed from ID and the
+// configured secret key, so a snapshot does not reveal it.
 type Token struct {
 	ID string
-	// Owner is the principal that the token stands for, Requester who asked for it. Invariant: neither changes.
+	// Owner is the principal that the token authenticates, and Requester is the one that created it. Neither changes.
 	Owner, Requester string
-	// Renewers are principals that may renew it besides. Invariant: they do not change.
+	// Renewers are additional principals that may renew the token. They never change.
 	Renewers []string
-	// IssueTimeMs is when it was made, ExpiryTimeMs until when it is valid, MaxTimeMs until when it can be renewed; in
-	// milliseconds since 1970 UTC. Invariant: the expiry is not after the maximum, and it alone changes.
+	// The times are in Unix milliseconds. Only ExpiryTimeMs can change, and it never exceeds MaxTimeMs.
 	IssueTimeMs, ExpiryTimeMs, MaxTimeMs int64
 }
 
@@ -37,7 +36,7 @@ func (img *Image) NumTokens() int { return img.tokens.Len() }
 // Token returns one delegation token.
 func (img *Image) Token(id string) (*Token, bool) { return img.tokens.Get(id) }
 
-// Record returns the token as the record that states it.
+// Record converts the token to a metadata record.
 func (t *Token) Record() *metadatav1.DelegationToken {
 	return &metadatav1.DelegationToken{
 		TokenId: t.ID, Owner: t.Owner, Requester: t.Requester, Renewers: slices.Clone(t.Renewers),
@@ -85,7 +84,7 @@ func (t *Token) sum() sum {
 	return c.sum()
 }
 
-// delegationToken makes a token, or states until when it is valid now.
+// delegationToken creates a token or changes its expiry time.
 func (f *fold) delegationToken(r *metadatav1.DelegationToken) error {
 	t, err := tokenFromRecord(r)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// maxTopicNameBytes is Kafka's limit: a name and a partition number must fit a directory's name.
+// maxTopicNameBytes is Kafka's limit, which leaves space for a partition number in a 255-byte file name.
 const maxTopicNameBytes = 249
 
 // Topic is a topic with its partitions. It is immutable.
@@ -18,16 +18,16 @@ type Topic struct {
 	chunks []*chunk
 }
 
-// ID returns the topic's id, which never names another topic (I10).
+// ID returns the topic's id (KIP-516). Unlike the name, it is never reused for another topic (I10).
 func (t *Topic) ID() UUID { return t.id }
 
 // Name returns the topic's name.
 func (t *Topic) Name() string { return t.name }
 
-// NumPartitions returns the number of partitions; their ids are 0 to one less.
+// NumPartitions returns the number of partitions. They are numbered from 0.
 func (t *Topic) NumPartitions() int32 { return t.count }
 
-// Partition returns the state of partition i, false if there is none.
+// Partition returns a copy of partition i, or false if it does not exist.
 func (t *Topic) Partition(i int32) (Partition, bool) {
 	if i < 0 || i >= t.count {
 		return Partition{}, false
@@ -35,9 +35,9 @@ func (t *Topic) Partition(i int32) (Partition, bool) {
 	return t.get(i), true
 }
 
-// PartitionState returns how partition i stands, so that whoever looks at a hundred thousand thinks once about those that stand
-// alike. It returns false for a partition that there is not, and for the few that have more to them than replicas, an ISR
-// and a leader.
+// PartitionState returns the comparable state of partition i. Many partitions have the same replicas, ISR and leader,
+// so the controller can decide once for each distinct state. It returns false if the partition does not exist or does
+// not fit in a slot, for example during a reassignment.
 func (t *Topic) PartitionState(i int32) (PartitionState, bool) {
 	if i < 0 || i >= t.count {
 		return PartitionState{}, false
@@ -61,12 +61,12 @@ func (t *Topic) get(i int32) Partition {
 	return t.chunks[i/chunkPartitions].get(int(i % chunkPartitions))
 }
 
-// at returns the chunk of partition i and its place there.
+// at returns the chunk of partition i and its index in that chunk.
 func (t *Topic) at(i int32) (*chunk, int) {
 	return t.chunks[i/chunkPartitions], int(i % chunkPartitions)
 }
 
-// find is at for a topic and a partition that may not exist; the chunk is nil then.
+// find is like at, but returns a nil chunk if t is nil or the partition does not exist.
 func (t *Topic) find(i int32) (*chunk, int) {
 	if i >= t.numPartitions() {
 		return nil, 0
@@ -74,14 +74,14 @@ func (t *Topic) find(i int32) (*chunk, int) {
 	return t.at(i)
 }
 
-// clone copies the topic for one entry to write to; the chunks are still shared.
+// clone returns a copy that may be modified. The chunks are still shared.
 func (t *Topic) clone() *Topic {
 	c := *t
 	c.chunks = slices.Clone(t.chunks)
 	return &c
 }
 
-// CheckTopicName says why name cannot be a topic's name, nil if it can. The rules are Kafka's.
+// CheckTopicName validates a topic name by Kafka's rules.
 func CheckTopicName(name string) error {
 	if name == "" || name == "." || name == ".." {
 		return fmt.Errorf("topic name %q is not allowed", name)
@@ -106,8 +106,8 @@ func topicNameRune(r rune) bool {
 	}
 }
 
-// normalName is the name as metrics spell it, where '.' and '_' are one character. Only a name that has one of
-// them can collide with another.
+// normalName replaces '.' with '_', as Kafka's metric names do. It returns false if the name has neither character,
+// because it then cannot collide with another name.
 func normalName(name string) (string, bool) {
 	if !strings.ContainsAny(name, "._") {
 		return "", false

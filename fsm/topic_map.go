@@ -5,27 +5,27 @@ import (
 	"iter"
 )
 
-// topicMapWidth is the number of entries or children that a node holds at most: what is copied when one entry changes.
+// topicMapWidth is the maximum number of entries or children of a node. Wider nodes would make each change copy more.
 const topicMapWidth = 32
 
-// topicMap is a persistent map from topic ids, sorted by id: a B+tree whose nodes are shared by all images that have
-// them in common. A copy of it is O(1) and stays what it is.
+// topicMap is a persistent sorted map keyed by topic id. It is a copy-on-write B+tree. Copying the struct takes a
+// snapshot in constant time. The zero value is an empty map.
 //
-// It is written under an edition, which one fold has for itself: a node is copied the first time that the edition
-// touches it and written in place from then on. So an entry that changes half of the topics copies every node once and
-// not once for each topic. Invariant: nobody holds a copy of the map from within the edition while that writes on.
+// Every write names an edition, and each fold has its own. A node is copied the first time an edition changes it, and
+// modified in place after that. An entry that changes half of all topics therefore copies each node once. A copy of the
+// map is stable only after its edition has finished writing.
 //
-// The zero value is empty.
+// Two libraries were rejected (ADR 0005). The maps of benbjohnson/immutable copy a path for every single change. Copy
+// in tidwall/btree writes to the original tree, so goroutines could not copy a published image concurrently.
 type topicMap[V any] struct {
 	root *topicNode[V]
 	size int
 }
 
-// edition marks the nodes that one writer has made and may write to. It is told from others by its address.
+// edition identifies a writer by its address. It has a field because pointers to zero-size values may be equal.
 type edition struct{ _ byte }
 
-// topicNode is a leaf or an inner node, told apart by children. Invariant: all leaves are equally deep, and no node but
-// the root of an empty map is empty.
+// topicNode is a leaf if children is nil. Invariant: all leaves have the same depth, and no node is empty.
 type topicNode[V any] struct {
 	edition *edition
 	// entries of a leaf, sorted by id.
@@ -39,14 +39,14 @@ type topicEntry[V any] struct {
 	value V
 }
 
-// topicChild is a subtree. Invariant: from is not above the smallest id in it, and above every id in the one before;
-// the from of a first child is never looked at.
+// topicChild is a subtree. Invariant: from is at most the smallest id in the subtree, and greater than every id in the
+// previous one. The first child's from is unused.
 type topicChild[V any] struct {
 	from UUID
 	node *topicNode[V]
 }
 
-// before reports whether a comes before b in order of their bytes.
+// before reports whether u sorts before v in byte order.
 func (u UUID) before(v UUID) bool {
 	a, b := binary.BigEndian.Uint64(u[:8]), binary.BigEndian.Uint64(v[:8])
 	if a != b {
@@ -93,7 +93,7 @@ func (n *topicNode[V]) walk(yield func(UUID, V) bool) bool {
 	return true
 }
 
-// find returns where id stands in a leaf, or would stand.
+// find returns the index of id in a leaf, or the index at which it would be inserted.
 func (n *topicNode[V]) find(id UUID) (int, bool) {
 	low, high := 0, len(n.entries)
 	for low < high {
@@ -107,7 +107,7 @@ func (n *topicNode[V]) find(id UUID) (int, bool) {
 	return low, low < len(n.entries) && n.entries[low].id == id
 }
 
-// childOf returns the child that has id, if any has.
+// childOf returns the index of the child whose range contains id.
 func (n *topicNode[V]) childOf(id UUID) int {
 	low, high := 1, len(n.children)
 	for low < high {
@@ -121,7 +121,7 @@ func (n *topicNode[V]) childOf(id UUID) int {
 	return low - 1
 }
 
-// at returns the value of an entry to be written to by the edition, nil if there is none.
+// at returns a pointer through which edition e may modify the value of id, or nil if id is not in the map.
 func (m *topicMap[V]) at(e *edition, id UUID) *V {
 	if m.root == nil {
 		return nil
@@ -154,7 +154,7 @@ func (m *topicMap[V]) set(e *edition, id UUID, v V) {
 	}
 }
 
-// set returns the node that takes the place of n, and what was split off to its right if it became too full.
+// set returns the replacement for n and, if n overflowed, its new right sibling.
 func (n *topicNode[V]) set(e *edition, id UUID, v V) (self *topicNode[V], split topicChild[V], added bool) {
 	self = n.owned(e)
 	if self.children == nil {
@@ -190,8 +190,7 @@ func (n *topicNode[V]) owned(e *edition) *topicNode[V] {
 	return c
 }
 
-// splitEntries splits a leaf that is too full. at is where it has just grown: one that grows at its end stays full, so
-// that ids that come in order leave full leaves behind.
+// splitEntries splits a leaf that has overflowed after an insert at index at.
 func (n *topicNode[V]) splitEntries(at int) topicChild[V] {
 	if len(n.entries) <= topicMapWidth {
 		return topicChild[V]{}
@@ -211,7 +210,8 @@ func (n *topicNode[V]) splitChildren(at int) topicChild[V] {
 	return topicChild[V]{from: right[0].from, node: &topicNode[V]{edition: n.edition, children: right}}
 }
 
-// splitAt cuts a list in two, near its end if it grew there and in the middle otherwise.
+// splitAt splits a list in the middle. After an insert at the end it splits off only the last element, so that
+// inserting ids in order produces full nodes.
 func splitAt[T any](list []T, at int) (left, right []T) {
 	cut := len(list) / 2
 	if at == len(list)-1 {
@@ -221,7 +221,7 @@ func splitAt[T any](list []T, at int) (left, right []T) {
 	return append(make([]T, 0, cut), list[:cut]...), right
 }
 
-// insertAt is slices.Insert with little to spare: most nodes are never written to again.
+// insertAt is like slices.Insert, but reserves less spare capacity, because most nodes are never modified again.
 func insertAt[T any](list []T, i int, v T) []T {
 	if len(list) == cap(list) {
 		const spare = 4
@@ -233,7 +233,7 @@ func insertAt[T any](list []T, i int, v T) []T {
 	return list
 }
 
-// remove takes one entry out, if it is there.
+// remove deletes id if it is in the map.
 func (m *topicMap[V]) remove(e *edition, id UUID) {
 	if _, found := m.get(id); !found {
 		return
@@ -245,8 +245,8 @@ func (m *topicMap[V]) remove(e *edition, id UUID) {
 	}
 }
 
-// remove returns the node that takes the place of n, nil when nothing is left of it. Nodes that shrink are joined with
-// no other: topics that go are followed by topics that come.
+// remove returns the replacement for n, or nil if n became empty. Small nodes are not merged: topic ids are random, so
+// new topics fill them again.
 func (n *topicNode[V]) remove(e *edition, id UUID) *topicNode[V] {
 	if n.children == nil {
 		if len(n.entries) == 1 {
@@ -271,7 +271,7 @@ func (n *topicNode[V]) remove(e *edition, id UUID) *topicNode[V] {
 	return self
 }
 
-// removeAt clears what becomes free, so that nothing is kept alive by it.
+// removeAt deletes element i and zeroes the freed element for the garbage collector.
 func removeAt[T any](list []T, i int) []T {
 	copy(list[i:], list[i+1:])
 	var none T

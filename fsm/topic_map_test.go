@@ -59,7 +59,7 @@ func checkTopicMap(t *rapid.T, m topicMap[int], want map[UUID]int) {
 	}
 }
 
-// TestTopicMapIsAMap compares with a map of Go, and every version that was kept with what it was when it was kept.
+// TestTopicMapIsAMap compares topicMap with a Go map, and checks that old versions never change.
 func TestTopicMapIsAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type version struct {
@@ -103,7 +103,7 @@ func TestTopicMapIsAMap(t *testing.T) {
 	})
 }
 
-// TestTopicMapEndsEmpty takes everything out again, in another order than it came in.
+// TestTopicMapEndsEmpty removes all entries in a different order than they were added.
 func TestTopicMapEndsEmpty(t *testing.T) {
 	var m topicMap[int]
 	for i := range 2000 {

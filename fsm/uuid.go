@@ -18,7 +18,7 @@ func (u UUID) String() string { return uuidText.EncodeToString(u[:]) }
 // Bytes returns a copy of the 16 bytes, as the protobuf messages carry them.
 func (u UUID) Bytes() []byte { return append([]byte(nil), u[:]...) }
 
-// IsZero reports whether u is the zero uuid, which names nothing.
+// IsZero reports whether u is unset.
 func (u UUID) IsZero() bool { return u == UUID{} }
 
 // ParseUUID reads the 22 character base64url form.
@@ -30,7 +30,7 @@ func ParseUUID(text string) (UUID, error) {
 	return UUIDFromBytes(raw)
 }
 
-// UUIDFromBytes takes the 16 bytes of a protobuf message.
+// UUIDFromBytes converts a 16-byte protobuf field.
 func UUIDFromBytes(raw []byte) (UUID, error) {
 	if len(raw) != len(UUID{}) {
 		return UUID{}, fmt.Errorf("a uuid has 16 bytes, got %d", len(raw))
@@ -38,7 +38,7 @@ func UUIDFromBytes(raw []byte) (UUID, error) {
 	return UUID(raw), nil
 }
 
-// requireUUID is UUIDFromBytes for a field that must name something.
+// requireUUID is like UUIDFromBytes, but also rejects the zero UUID.
 func requireUUID(field string, raw []byte) (UUID, error) {
 	u, err := UUIDFromBytes(raw)
 	if err != nil {

@@ -2,14 +2,13 @@ package fsm
 
 import "fmt"
 
-// Violation says which invariant does not hold, of which object, and how.
+// Violation is the error for an invalid record or image.
 type Violation struct {
-	// Invariant is the number in ARCHITECTURE.md, 0 when the fault is none of the numbered ones (a record that
-	// is malformed or names something unknown).
+	// Invariant is the number in ARCHITECTURE.md. It is 0 for other problems, such as a malformed record.
 	Invariant int
-	// Object that is at fault, for example "partition foo-0".
+	// Object names the invalid object, for example "partition foo-0".
 	Object string
-	// Detail with both values.
+	// Detail describes the problem.
 	Detail string
 }
 

@@ -7,9 +7,8 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// TestAnEntryTakesEffectWholeOrNotAtAll (I2, I3): Kafka's log has transactions over several batches, which end or are aborted;
-// here the envelope is the transaction. Whichever of its batches does not fold, nothing of the others is there, on a quorum node
-// and on a broker; and there is no moment at which a snapshot could see a part of it.
+// An envelope does the job of Kafka's metadata transactions (KIP-868). If any of its batches fails, none takes effect,
+// either on a quorum node or on a broker (I2, I3).
 func TestAnEntryTakesEffectWholeOrNotAtAll(t *testing.T) {
 	const batches = 4
 	for bad := -1; bad < batches; bad++ {
@@ -48,7 +47,7 @@ func TestAnEntryTakesEffectWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-// written is an image's snapshot.
+// written returns the snapshot of an image.
 func written(t *testing.T, img *Image) []byte {
 	t.Helper()
 	var b bytes.Buffer

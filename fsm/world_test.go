@@ -9,7 +9,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// record is short for the protobuf type that the tests are full of.
+// record abbreviates a type that the tests use often.
 type record = *metadatav1.Record
 
 // uuid makes a uuid that reads well: its last bytes are n.
@@ -21,20 +21,20 @@ func uuid(n int) UUID {
 
 var testCluster = uuid(0xc1).String()
 
-// reporter is what helpers need of testing.TB and what rapid's T has too, which shrinks what fails.
+// reporter is the common subset of testing.TB and rapid.T.
 type reporter interface {
 	Helper()
 	Fatal(args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// world is an image under test with the means to grow it.
+// world holds the image under test and has helpers to change it.
 type world struct {
 	tb  reporter
 	img *Image
 	// last is the result of the last entry.
 	last Result
-	// digest is how the first claim has partitions hashed.
+	// digest is the digest version of the first claim.
 	digest DigestVersion
 }
 
@@ -56,7 +56,7 @@ func (w *world) batch(records ...record) []*metadatav1.Batch {
 	return []*metadatav1.Batch{{TimeMs: w.img.NextOffset() * 1000, RequestId: uuid(5).Bytes(), Records: records}}
 }
 
-// envelope states every field of the guard as the image has it.
+// envelope returns an envelope whose guard fields match the image.
 func (w *world) envelope(batches ...*metadatav1.Batch) *metadatav1.Envelope {
 	return &metadatav1.Envelope{
 		Format:              EnvelopeFormat,
@@ -70,7 +70,7 @@ func (w *world) envelope(batches ...*metadatav1.Batch) *metadatav1.Envelope {
 	}
 }
 
-// entry is one that passes the guard.
+// entry returns an entry that passes the guard.
 func (w *world) entry(records ...record) Entry {
 	return Entry{
 		Envelope:        w.envelope(w.batch(records...)...),
@@ -92,7 +92,7 @@ func (w *world) claimEntry(node int32, epoch int64) Entry {
 	}
 }
 
-// apply applies an entry and takes over its image, whatever the outcome.
+// apply applies an entry and keeps the resulting image.
 func (w *world) apply(e Entry) Result {
 	w.last = Apply(w.img, e)
 	w.img = w.last.Image

@@ -1,22 +1,22 @@
-// Package lifecycle is where a broker stands in its life and what its next heartbeat says: Kafka's BrokerLifecycleManager
-// without its clock, queue and network. It is pure; the session of brokerd drives it, and so does the simulator.
+// Package lifecycle is the state machine of a broker from start to shutdown (KIP-631). It is Kafka's
+// BrokerLifecycleManager without timers or I/O, so that both brokerd's session and the simulator can drive it.
 package lifecycle
 
 import "time"
 
-// State of a broker's life, named as Kafka names them.
+// State is a lifecycle state. The names are those of Kafka's BrokerState.
 type State uint8
 
 const (
-	// StateStarting: not registered yet, or the metadata has not reached the registration.
+	// StateStarting lasts until the broker's metadata contains its own registration.
 	StateStarting State = iota
-	// StateRecovery: the metadata is caught up; logs are opened; the controller still has the broker fenced.
+	// StateRecovery means that the metadata has caught up, but the broker is fenced.
 	StateRecovery
-	// StateRunning: unfenced, serving.
+	// StateRunning means that the broker is unfenced.
 	StateRunning
-	// StatePendingControlledShutdown: leaderships are being handed over.
+	// StatePendingControlledShutdown means that the controller is moving leaderships to other brokers.
 	StatePendingControlledShutdown
-	// StateShuttingDown: the controller needs nothing more of this process, or it was waited for long enough.
+	// StateShuttingDown means that the controlled shutdown has finished or timed out.
 	StateShuttingDown
 )
 
@@ -38,33 +38,31 @@ func (s State) String() string {
 	}
 }
 
-// EagerInterval is the pause between heartbeats while the controller's next answer is what everything waits for.
+// EagerInterval is the heartbeat interval while Life.Eager is true. It is short so that starts and shutdowns are fast.
 const EagerInterval = 50 * time.Millisecond
 
-// Life is where a broker stands and what it says next. It is a value without clock or I/O; each event returns
-// the next one.
+// Life is a broker's lifecycle state. Each event is a method that returns the next state.
 type Life struct {
-	// State names the stage.
 	State State
-	// Epoch is the broker epoch of the registration, -1 while there is none that counts.
+	// Epoch is the broker epoch, or -1 without a valid registration.
 	Epoch int64
-	// Ready tells that logs are open and the listeners serve.
+	// Ready is true once the logs and listeners are open.
 	Ready bool
 }
 
-// New is the life of a process that has just started.
+// New returns the initial state.
 func New() Life { return Life{State: StateStarting, Epoch: -1} }
 
-// MustRegister tells whether the next thing to do is to register.
+// MustRegister reports whether the broker has to register before it sends heartbeats.
 func (l Life) MustRegister() bool { return l.Epoch < 0 && l.State < StateShuttingDown }
 
-// Registered takes note that the controller gave us a broker epoch.
+// Registered records the broker epoch that the controller assigned.
 func (l Life) Registered(epoch int64) Life {
 	l.Epoch = epoch
 	return l
 }
 
-// CaughtUp takes note that our image holds our own registration.
+// CaughtUp records that the broker's metadata contains its own registration.
 func (l Life) CaughtUp() Life {
 	if l.State == StateStarting {
 		l.State = StateRecovery
@@ -72,14 +70,13 @@ func (l Life) CaughtUp() Life {
 	return l
 }
 
-// NowReady takes note that roles are taken and logs are open: clients can be served.
+// NowReady records that the broker can serve clients.
 func (l Life) NowReady() Life {
 	l.Ready = true
 	return l
 }
 
-// Stale takes note that the controller no longer knows our registration. The process registers again under its incarnation; what
-// its image says of it stays true until the new registration arrives there.
+// Stale records that the controller rejected the broker epoch. The broker registers again with the same incarnation id.
 func (l Life) Stale() Life {
 	l.Epoch = -1
 	if l.State == StateRunning {
@@ -88,7 +85,7 @@ func (l Life) Stale() Life {
 	return l
 }
 
-// Answered takes note of whether the controller wants us fenced or not, and lets us go or not.
+// Answered applies a heartbeat response.
 func (l Life) Answered(isFenced, shouldShutDown bool) Life {
 	switch {
 	case l.State == StatePendingControlledShutdown && shouldShutDown:
@@ -101,7 +98,7 @@ func (l Life) Answered(isFenced, shouldShutDown bool) Life {
 	return l
 }
 
-// Stop takes note that this process is asked to end. One that was never unfenced leads nothing and need not wait.
+// Stop starts a shutdown. A fenced broker leads no partitions, so it skips the controlled shutdown.
 func (l Life) Stop() Life {
 	switch l.State {
 	case StateRunning:
@@ -113,22 +110,22 @@ func (l Life) Stop() Life {
 	return l
 }
 
-// WaitedEnough takes note that the controller did not let us go in time.
+// WaitedEnough records that the controlled shutdown timed out.
 func (l Life) WaitedEnough() Life {
 	l.State = StateShuttingDown
 	return l
 }
 
-// Heartbeat is what the next heartbeat says besides who we are.
+// Heartbeat holds the flags of a heartbeat request.
 type Heartbeat struct{ WantFence, WantShutDown bool }
 
-// Says tells the next heartbeat: we want to be fenced until we are ready to serve, and to stop once we were asked to.
+// Says returns the flags of the next heartbeat. A broker asks to stay fenced until it is ready.
 func (l Life) Says() Heartbeat {
 	stopping := l.State >= StatePendingControlledShutdown
 	return Heartbeat{WantFence: !stopping && (!l.Ready || l.State == StateStarting), WantShutDown: stopping}
 }
 
-// Eager tells whether the next answer is waited for: to be unfenced, or to be let go.
+// Eager reports whether the broker is waiting for the controller to unfence it or to allow its shutdown.
 func (l Life) Eager() bool {
 	return (l.State == StateRecovery && l.Ready) || l.State == StatePendingControlledShutdown
 }

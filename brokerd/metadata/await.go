@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// progress is the applied offset and those who wait for it.
+// progress holds the applied metadata offset and lets goroutines wait for it.
 type progress struct {
 	mu sync.Mutex
 	// mu guards the following.
@@ -17,7 +17,7 @@ type progress struct {
 
 func newProgress() *progress { return &progress{applied: -1, moved: make(chan struct{})} }
 
-// set moves the applied offset; it may fall when a new lineage begins.
+// set stores the applied offset and wakes all waiters.
 func (p *progress) set(offset int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,21 +1,19 @@
-// Package metadata keeps a broker's copy of the metadata: it follows the quorum, writes what it hears to a log of
-// its own before anybody acts on it, and tells the subscribers.
+// Package metadata keeps a broker's copy of the cluster metadata. It folds the entries that the quorum sends, writes
+// them to a local log, and then notifies subscribers.
 //
-// It is not told where the quorum is: whoever assembles the broker calls Snapshot, Entry and Beat with what comes.
-// These three and the subscribers run on one goroutine, that of Run's source. Image, Applied, Await and Status may
-// be called from any goroutine.
+// The package does no networking. Config.Source delivers the stream by calling Snapshot, Entry and Beat on one
+// goroutine, which also runs the subscribers. Image, Applied and Await may be called from any goroutine.
 //
-// A process starts from its own log, and so has metadata before it has heard anybody. What is in that log was
-// committed once, but may be old; see Confirmed.
+// A broker starts from its local log, so it has metadata before it reaches the quorum. That metadata was committed, but
+// may be old; see [Follower.Confirmed].
 //
-// Three rules keep a broker from going back:
+// Three rules protect the broker from bad metadata:
 //
-//   - (lineage number, metadata offset) only grows (I6). A source that is behind is refused.
-//   - A new lineage is followed only if ours is among its ancestors; another one is ErrForeignLineage, which ends
-//     the process: only an operator can say which is right.
-//   - An entry that passes the checks and does not fold freezes the image (I3): the broker keeps its last good one
-//     and goes on serving. An entry whose digest does not fit raises an alarm, and nothing is deleted from then on
-//     (I22).
+//   - The pair (lineage number, metadata offset) never decreases (I6). A source that is behind is rejected.
+//   - A new lineage must descend from the current one. Any other causes a ForeignLineageError and the broker exits,
+//     because only an operator can decide which history is right.
+//   - If an entry cannot be folded, the broker keeps serving with its last good image (I3). After that, or after a
+//     digest mismatch, it deletes no data (I22).
 //
-// The files are described in docs/formats/broker-metadata-log.md.
+// docs/formats/broker-metadata-log.md describes the files.
 package metadata

@@ -10,14 +10,14 @@ import (
 var (
 	// ErrUnsupportedVersion is returned by Open when a file was written by a newer build.
 	ErrUnsupportedVersion = errors.New("file version is not supported by this build")
-	// ErrBehind is returned to a source whose metadata is older than ours. Another source may do.
+	// ErrBehind is returned for a snapshot that is older than the broker's metadata. The caller should try another
+	// quorum node.
 	ErrBehind = errors.New("the source's metadata is behind the broker's")
 	// ErrClosed is returned by Await after the follower stopped.
 	ErrClosed = errors.New("the metadata follower has stopped")
 )
 
-// ForeignLineageError ends the process: the quorum's lineage does not continue the broker's, so that following it
-// would go back in history.
+// ForeignLineageError means that the quorum's lineage does not descend from the broker's. It is fatal.
 type ForeignLineageError struct {
 	// Ours is the lineage of the broker's metadata log, Theirs the quorum's.
 	Ours, Theirs fsm.LineageID
@@ -30,7 +30,7 @@ func (e *ForeignLineageError) Error() string {
 	return fmt.Sprintf("the quorum's lineage %s does not continue this broker's %s (%s)", e.Theirs, e.Ours, e.Dir)
 }
 
-// ClusterError ends the process: the quorum is another cluster's.
+// ClusterError means that the quorum belongs to a different cluster. It is fatal.
 type ClusterError struct {
 	// Ours is the cluster id that the broker is pinned to, Theirs the quorum's.
 	Ours, Theirs string

@@ -19,53 +19,54 @@ import (
 )
 
 const (
-	// defaultImageBytes of log after which an image is written: replaying this much takes well under a second.
+	// defaultImageBytes is the default of Config.ImageBytes. Replaying this much log takes well under a second.
 	defaultImageBytes = 8 << 20
-	// syncInterval is how long an entry may be without fsync. A power cut within it only means that the quorum sends
-	// the entry again.
+	// syncInterval is the time between fsyncs of the log. Entries need no fsync of their own, because the quorum sends
+	// them again after a power cut (ADR 0014).
 	syncInterval = time.Second
 )
 
-// Config of a Follower.
+// Config configures a Follower.
 type Config struct {
 	// Dir is where the metadata log is kept.
 	Dir string
-	// ClusterID that the broker is pinned to; empty accepts the first one it hears.
+	// ClusterID is the expected cluster id. If it is empty, the first snapshot decides.
 	ClusterID string
 	// Source feeds the follower by calling Position, Snapshot, Entry and Beat on one goroutine until ctx ends.
 	Source func(ctx context.Context, f *Follower) error
-	// ImageBytes of log after which an image is written; 0 is 8 MiB.
+	// ImageBytes is how much the log grows before a new image is written. 0 means 8 MiB.
 	ImageBytes int64
 	Logger     hclog.Logger
 }
 
-// Subscriber is told what changed and the image after it. It runs before the applied offset moves.
+// Subscriber receives each change and the resulting image. It runs before Applied advances, so after Await returns, the
+// broker has acted on the change.
 type Subscriber func(*fsm.Delta, *fsm.Image)
 
 // Follower is a broker's copy of the metadata.
 type Follower struct {
 	cfg   Config
 	image atomic.Pointer[fsm.Image]
-	// told is the image that every subscriber has been told of.
+	// told is the latest image that all subscribers have processed.
 	told        atomic.Pointer[fsm.Image]
 	progress    *progress
 	subscribers []Subscriber
-	// heard is the newest controller epoch that a source told of, even if its claim is not folded yet.
+	// heard is the highest controller epoch in any Beat. It can be ahead of the image.
 	heard     atomic.Int64
 	confirmed atomic.Bool
-	// frozen and alarm are why the image stands still or is doubted; nil while all is well.
+	// frozen and alarm hold the results of Frozen and Alarm.
 	frozen, alarm atomic.Pointer[error]
 	fatal         context.CancelCauseFunc // set by Run
 
-	// storeMu guards store's log file against the goroutine that syncs it, which does so without holding it.
+	// storeMu guards the store's log file. It is not held during the periodic fsync.
 	storeMu sync.Mutex
 	store   *store
-	// images counts image writers: at most one runs.
+	// images and writing track the goroutine that writes an image. At most one runs.
 	images  sync.WaitGroup
 	writing atomic.Bool
 }
 
-// Open reads the metadata log. Image is nil if there is none.
+// Open loads the local metadata log. If the directory is empty, Image returns nil until the first snapshot arrives.
 func Open(cfg Config) (*Follower, error) {
 	if cfg.ImageBytes <= 0 {
 		cfg.ImageBytes = defaultImageBytes
@@ -88,28 +89,27 @@ func Open(cfg Config) (*Follower, error) {
 	return f, nil
 }
 
-// Subscribe adds a subscriber; they are told in the order in which they were added. Call it before Run.
+// Subscribe adds a subscriber. Subscribers run in the order in which they were added. It must be called before Run.
 func (f *Follower) Subscribe(s Subscriber) { f.subscribers = append(f.subscribers, s) }
 
-// Image is the metadata as applied, nil before the first. It never changes; ask once per request.
+// Image returns the latest image, or nil before the first. Call it once per request to get a consistent view.
 func (f *Follower) Image() *fsm.Image { return f.image.Load() }
 
-// AppliedImage is the image that every subscriber has been told of, nil before the first. It may be one step behind
-// Image.
+// AppliedImage returns the latest image that all subscribers have processed, or nil. It may be one entry behind Image.
 func (f *Follower) AppliedImage() *fsm.Image { return f.told.Load() }
 
-// Applied is the metadata offset up to which every subscriber has been told, -1 before the first image.
+// Applied returns the metadata offset of AppliedImage, or -1 before the first image.
 func (f *Follower) Applied() int64 {
 	applied, _, _ := f.progress.get()
 	return applied
 }
 
-// Await waits until a metadata offset is applied, until ctx ends or the follower stops (ErrClosed).
+// Await waits until Applied reaches offset or ctx is done. It returns ErrClosed if the follower stops first.
 func (f *Follower) Await(ctx context.Context, offset int64) error {
 	return f.progress.await(ctx, offset)
 }
 
-// ControllerEpoch is the newest that was heard of, folded or not; 0 if none.
+// ControllerEpoch returns the highest controller epoch seen so far, or 0.
 func (f *Follower) ControllerEpoch() int64 {
 	epoch := f.heard.Load()
 	if img := f.Image(); img != nil {
@@ -118,17 +118,17 @@ func (f *Follower) ControllerEpoch() int64 {
 	return epoch
 }
 
-// Confirmed tells whether the quorum has vouched for the image since the process started (I22). Until then it may
-// be old: it came from the local log alone.
+// Confirmed reports whether the follower has heard from an up-to-date quorum node since the process started (I22).
+// Until then, the image comes from the local log and may be old.
 func (f *Follower) Confirmed() bool { return f.confirmed.Load() }
 
-// Frozen returns why the image stands still, nil if it does not.
+// Frozen returns an error if an entry could not be folded and the image is no longer updated.
 func (f *Follower) Frozen() error { return load(&f.frozen) }
 
-// Alarm returns why the image is doubted, nil if it is not.
+// Alarm returns an error if the image's digest did not match the controller's.
 func (f *Follower) Alarm() error { return load(&f.alarm) }
 
-// Trusted tells whether data may be deleted on the strength of the image (I22).
+// Trusted reports whether the image is reliable enough to delete data because of it (I22).
 func (f *Follower) Trusted() bool {
 	return f.Confirmed() && f.Frozen() == nil && f.Alarm() == nil
 }
@@ -140,8 +140,8 @@ func load(p *atomic.Pointer[error]) error {
 	return nil
 }
 
-// Run tells the subscribers what the log holds and then follows the source until ctx ends, which is nil, or until
-// the source shows what must not be followed: a *ForeignLineageError, a *ClusterError, or a failed disk.
+// Run passes the local image to the subscribers and then follows the source. It returns nil when ctx is canceled. It
+// returns early with a *ForeignLineageError, a *ClusterError or a disk error.
 func (f *Follower) Run(ctx context.Context) error {
 	defer f.progress.close()
 	if img := f.Image(); img != nil {
@@ -171,7 +171,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	return errors.Join(err, closed)
 }
 
-// EmptyLike is an image of the same lineage with nothing in it: what a first delta is compared with.
+// EmptyLike returns an empty image with the cluster id and lineage of img. The first delta is computed against it.
 func EmptyLike(img *fsm.Image) (*fsm.Image, error) {
 	lineage := img.Lineage()
 	born := &metadatav1.LineageStarted{ClusterId: img.ClusterID(), Lineage: lineage.ID.Proto(), NextMetadataOffset: 1}
@@ -185,7 +185,7 @@ func EmptyLike(img *fsm.Image) (*fsm.Image, error) {
 	return empty, nil
 }
 
-// keepSynced flushes the log behind the appends.
+// keepSynced syncs the log every syncInterval.
 func (f *Follower) keepSynced(ctx context.Context) {
 	tick := time.NewTicker(syncInterval)
 	defer tick.Stop()
@@ -213,10 +213,10 @@ func (f *Follower) syncLog() error {
 	if err := file.Sync(); err != nil && !errors.Is(err, fs.ErrClosed) && !errors.Is(err, os.ErrClosed) {
 		return fmt.Errorf("sync metadata log: %w", err)
 	}
-	return nil // a file that was closed meanwhile was synced by whoever closed it
+	return nil // the store syncs a file before it closes it
 }
 
-// tell tells the subscribers, then those who wait for the offset.
+// tell runs the subscribers and then wakes the callers of Await.
 func (f *Follower) tell(d *fsm.Delta, img *fsm.Image) {
 	if invariants.Enabled {
 		f.assertMonotonic(img)
@@ -228,7 +228,7 @@ func (f *Follower) tell(d *fsm.Delta, img *fsm.Image) {
 	f.progress.set(img.AppliedOffset())
 }
 
-// Position is where the follower stands: its lineage, zero if it has none, and the next metadata offset it needs.
+// Position returns the follower's lineage and the next metadata offset that it needs. Both are zero without an image.
 func (f *Follower) Position() (fsm.LineageID, int64) {
 	img := f.Image()
 	if img == nil {
@@ -237,7 +237,7 @@ func (f *Follower) Position() (fsm.LineageID, int64) {
 	return img.Lineage().ID, img.NextOffset()
 }
 
-// Beat takes a source's sign of life.
+// Beat handles a heartbeat of the metadata stream.
 func (f *Follower) Beat(b *controllerv1.Beat) {
 	if img := f.Image(); img != nil && !b.GetBehind() {
 		f.confirmed.Store(true)

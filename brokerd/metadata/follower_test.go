@@ -39,7 +39,7 @@ func openFollower(t *testing.T, dir string, imageBytes int64) *Follower {
 	return f
 }
 
-// left opens dir again and returns the image that the last process left.
+// left reopens dir and returns the stored image.
 func left(t *testing.T, dir string) *fsm.Image {
 	t.Helper()
 	f := openFollower(t, dir, 0)
@@ -88,7 +88,7 @@ func TestTheNextProcessStartsFromTheLog(t *testing.T) {
 	mustSame(t, left(t, dir), h.img) // opening changes nothing
 }
 
-// TestEveryTornTailIsCut cuts the log at every byte of its last two entries: the next process has what was whole.
+// The test truncates the log at every byte of its last two entries. All complete entries must survive.
 func TestEveryTornTailIsCut(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img
@@ -122,7 +122,7 @@ func TestEveryTornTailIsCut(t *testing.T) {
 	}
 }
 
-// TestEveryFlippedBitIsFound flips each byte of the second entry: what is before it stays, and it is never folded.
+// The test corrupts each byte of the second entry. Only the first entry may be applied.
 func TestEveryFlippedBitIsFound(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img
@@ -165,7 +165,7 @@ func frameSize(t *testing.T, e *controllerv1.EntryApplied) int {
 	return len(b)
 }
 
-// TestTheLogIsBounded writes far more log than an image is worth; what stays is two images and the logs behind them.
+// After many entries, only two images and their log files remain.
 func TestTheLogIsBounded(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img
@@ -260,8 +260,7 @@ func TestAForeignLineageEndsIt(t *testing.T) {
 	mustSame(t, left(t, dir), one.img)
 }
 
-// TestAnEntryThatDoesNotFoldFreezes gives an entry that passes the checks and cannot be folded: the image stands,
-// nothing more is taken, and nothing of it is on disk (I3).
+// After an entry that cannot be folded, the image stops changing and the entry is not written to disk (I3).
 func TestAnEntryThatDoesNotFoldFreezes(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img

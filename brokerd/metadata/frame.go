@@ -31,13 +31,13 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errTorn is returned where a file ends within a frame, or a frame's checksum does not fit.
+// errTorn is returned for an incomplete frame or a wrong checksum.
 var errTorn = errors.New("torn or damaged frame")
 
-// logHeader says what a log file continues.
+// logHeader holds the position in the metadata log at which a file starts.
 type logHeader struct {
 	lineage fsm.LineageID
-	first   int64 // metadata offset of the first record that may follow
+	first   int64 // metadata offset of the file's first record
 }
 
 func (h logHeader) encode() []byte {
@@ -49,8 +49,8 @@ func (h logHeader) encode() []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// parseLogHeader reads a header. A version that this build does not know is an error of its own kind, so that the
-// file of a newer build is never cut.
+// parseLogHeader decodes a header. An unknown version is ErrUnsupportedVersion and not errTorn, so that a newer build's
+// file is never treated as damaged.
 func parseLogHeader(b []byte) (logHeader, error) {
 	if len(b) < logHeaderSize {
 		return logHeader{}, fmt.Errorf("header of %d bytes: %w", len(b), errTorn)

@@ -10,8 +10,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// FuzzFrames reads arbitrary bytes as frames. What is read must be a prefix that writes back to something that reads
-// the same, and reading must stop within the input.
+// FuzzFrames checks that frames decoded from arbitrary bytes survive a round trip.
 func FuzzFrames(f *testing.F) {
 	one, err := appendFrame(nil, &controllerv1.EntryApplied{FirstMetadataOffset: 7, ControllerEpoch: 3, Envelope: []byte("envelope")})
 	if err != nil {

@@ -14,7 +14,7 @@ const testCluster = "AAAAAAAAAAAAAAAAAAAAAQ"
 
 func uuid(n byte) fsm.UUID { return fsm.UUID{15: n} }
 
-// history writes metadata as a quorum would: each method makes an entry that took effect.
+// history generates the entries that a quorum would send.
 type history struct {
 	t   *testing.T
 	img *fsm.Image

@@ -15,8 +15,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// openStore reads what the last process left: the newest readable image and every entry after it. The image is nil
-// when there is none.
+// openStore loads the newest readable image and replays the entries after it. It returns a nil image if the directory
+// has no readable one.
 func openStore(dir string, logger hclog.Logger) (*store, *fsm.Image, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, nil, fmt.Errorf("make metadata directory: %w", err)
@@ -56,7 +56,7 @@ func (s *store) newestImage(images []name) (*fsm.Image, error) {
 	return nil, nil
 }
 
-// replay folds the entries behind img and leaves the last log file open for append.
+// replay folds the entries after img and leaves the last log file open for appending.
 func (s *store) replay(img *fsm.Image, logs []name) (*fsm.Image, error) {
 	for i, n := range logs {
 		if n.lineage != img.Lineage().ID.Number || (i+1 < len(logs) && logs[i+1].lineage == n.lineage && logs[i+1].next <= img.NextOffset()) {
@@ -77,8 +77,8 @@ func (s *store) replay(img *fsm.Image, logs []name) (*fsm.Image, error) {
 	return img, nil
 }
 
-// replayFile folds one log file and leaves it open. It returns false when the file ended early; what follows is
-// then cut off, and kept beside it unless it is only the torn end of the last write.
+// replayFile folds one log file and leaves it open. If it finds a bad frame, it truncates the file there and returns
+// false.
 func (s *store) replayFile(img *fsm.Image, path string) (*fsm.Image, bool, error) {
 	if s.file != nil {
 		if err := s.file.Close(); err != nil {
@@ -113,7 +113,7 @@ func (s *store) replayFile(img *fsm.Image, path string) (*fsm.Image, bool, error
 	return img, false, s.cut(path, foldErr)
 }
 
-// foldFrames folds every entry that img does not have yet. The error tells why it stopped before the end.
+// foldFrames folds the entries that img does not have yet. On an error it also returns the last good image.
 func foldFrames(img *fsm.Image, frames *frameReader) (*fsm.Image, error) {
 	for {
 		before := frames.read
@@ -139,8 +139,8 @@ func foldFrames(img *fsm.Image, frames *frameReader) (*fsm.Image, error) {
 	}
 }
 
-// cut ends the open log file behind its last good frame. The bytes cut off are kept once under another name,
-// unless they are the torn end of a write: in a disaster somebody may want them.
+// cut truncates the open log file after its last good frame. Unless the rest is just a torn write, it is saved in a
+// .cut file, because it may help to recover a lost quorum.
 func (s *store) cut(path string, why error) error {
 	info, err := s.file.Stat()
 	if err != nil {
@@ -181,7 +181,7 @@ func fold(img *fsm.Image, e *controllerv1.EntryApplied) (fsm.Result, error) {
 	return fsm.Follow(img, fsm.Entry{Envelope: env, ControllerEpoch: e.GetControllerEpoch(), FirstOffset: e.GetFirstMetadataOffset()}), nil
 }
 
-// reason tells why an entry had no effect.
+// reason returns the error of an entry that was not applied.
 func reason(res fsm.Result) error {
 	if res.Mismatch != nil {
 		return res.Mismatch

@@ -12,9 +12,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// ReadImage reads the metadata that the metadata log in dir has, and changes nothing: it is for people who look at a broker, which
-// may run meanwhile. All of it was committed by the quorum. The torn end of a last write is no trouble; trouble tells why
-// something before it could not be read, and the image is then as far as could be read.
+// ReadImage returns the metadata stored in dir. It is read-only, so tools can use it while the broker runs.
+//
+// If the log is damaged or has a gap, trouble describes that and img is the last image before it. A torn final write is
+// ignored.
 func ReadImage(dir string) (img *fsm.Image, trouble, err error) {
 	s := &store{dir: dir, logger: hclog.NewNullLogger()}
 	images, logs, err := s.list()

@@ -11,8 +11,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// ReadLog reads every entry of the metadata log in dir, oldest first, and changes nothing: it is for people who look at the log of
-// a broker that is stopped. A file that is damaged or torn is read up to there; the error tells of all of them at the end.
+// ReadLog calls each for every entry of the metadata log in dir, oldest first. It is read-only and meant for tools. It
+// skips the rest of a damaged file, continues with the next, and returns all such errors at the end.
 func ReadLog(dir string, each func(file string, e *controllerv1.EntryApplied) error) error {
 	s := &store{dir: dir}
 	_, logs, err := s.list()
@@ -30,7 +30,7 @@ func ReadLog(dir string, each func(file string, e *controllerv1.EntryApplied) er
 	return damage
 }
 
-// readLogFile reads one file. It tells apart why the file could not be read on, and the caller's own error.
+// readLogFile reads one file. stopped reports damage in the file. err reports an I/O error or an error from each.
 func readLogFile(path string, each func(string, *controllerv1.EntryApplied) error) (stopped, err error) {
 	file, err := os.Open(path)
 	if err != nil {

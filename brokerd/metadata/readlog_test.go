@@ -11,7 +11,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// writeLog writes a log file of two entries, with what comes after them.
+// writeLog writes a log file with two entries, followed by the given bytes.
 func writeLog(t *testing.T, dir string, first int64, after ...byte) {
 	t.Helper()
 	data := logHeader{lineage: fsm.LineageID{Number: 1}, first: first}.encode()

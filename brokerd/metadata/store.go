@@ -23,22 +23,22 @@ const (
 	tempSuffix  = ".tmp"
 )
 
-// store is the directory of images and log files. An image is a snapshot stream; a log file holds the entries
-// after it. Both are named by the lineage number and the next metadata offset they begin with. It is used by one
-// goroutine, but for writeImage.
+// store is a directory of images and log files. An image is an fsm snapshot, and a log file holds the entries after
+// one. File names consist of the lineage number and the next metadata offset. Only writeImage may run concurrently with
+// other methods.
 type store struct {
 	dir    string
 	logger hclog.Logger
 	// file is the log file that is appended to; nil before there is an image.
 	file *os.File
-	// size of file in bytes, and of all frames since the last image.
+	// size is the size of file. sinceImage is the size of all frames since the last image.
 	size, sinceImage int64
-	// unsynced tells whether file has bytes that an fsync has not covered.
+	// unsynced is true if file was written since its last fsync.
 	unsynced bool
 	buf      []byte
 }
 
-// name of a file in the store.
+// name is a parsed file name.
 type name struct {
 	lineage uint64
 	next    int64
@@ -64,7 +64,7 @@ func parseName(s string) (name, bool) {
 	return n, err1 == nil && err2 == nil
 }
 
-// removeUnfinished removes what an interrupted write left.
+// removeUnfinished removes temporary files that a crash left behind.
 func (s *store) removeUnfinished() error {
 	left, err := filepath.Glob(s.path("*" + tempSuffix))
 	for _, path := range left {
@@ -78,8 +78,7 @@ func (s *store) removeUnfinished() error {
 
 func (s *store) path(file string) string { return filepath.Join(s.dir, file) }
 
-// append writes an entry behind the last one. It survives a kill of the process at once and a power cut after the
-// next sync.
+// append writes an entry. It survives a process crash immediately, and a power cut after the next sync.
 func (s *store) append(e *controllerv1.EntryApplied) error {
 	b, err := appendFrame(s.buf[:0], e)
 	if err != nil {
@@ -106,7 +105,7 @@ func (s *store) sync() error {
 	return nil
 }
 
-// roll begins a new log file that continues img.
+// roll starts a new log file for the entries after img.
 func (s *store) roll(img *fsm.Image) error {
 	if s.file != nil {
 		if err := errors.Join(s.sync(), s.file.Close()); err != nil {
@@ -131,8 +130,8 @@ func (s *store) open(path string, size int64) error {
 	return nil
 }
 
-// writeImage makes img durable and then removes what it replaces: all but the newest two images, and the log files
-// that the older of them does not need. It touches no field that append uses, so that it may run beside it.
+// writeImage writes img durably. It then deletes all but the two newest images, and the log files that neither needs.
+// It may run concurrently with append.
 func (s *store) writeImage(img *fsm.Image) error {
 	path := s.path(name{img.Lineage().ID.Number, img.NextOffset(), imageSuffix}.String())
 	if err := writeImageFile(path, img); err != nil {
@@ -174,7 +173,7 @@ func (s *store) prune() error {
 		}
 	}
 	for i, n := range logs {
-		// A log file is needed while the one after it begins behind the oldest image.
+		// A log file is obsolete if the next one starts at or before the oldest image.
 		if i+1 < len(logs) && logs[i+1].compare(oldest) <= 0 {
 			if err := os.Remove(s.path(n.String())); err != nil {
 				return fmt.Errorf("remove old metadata log: %w", err)

@@ -9,8 +9,8 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// Entry takes one entry that took effect. It is folded, written to the log, and then told. An error asks the source
-// to begin again from Position.
+// Entry folds an entry, writes it to the local log and notifies the subscribers. After an error, the source must
+// restart its stream from Position.
 func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 	img := f.Image()
 	if img == nil {
@@ -53,15 +53,14 @@ func (f *Follower) write(e *controllerv1.EntryApplied) error {
 	return f.store.append(e)
 }
 
-// freeze keeps the last good image for good, or until a snapshot beyond the entry that did not fold (I3).
+// freeze stops updating the image until the next snapshot arrives (I3).
 func (f *Follower) freeze(err error) {
 	err = fmt.Errorf("the image is frozen at metadata offset %d: %w", f.Image().AppliedOffset(), err)
 	f.frozen.Store(&err)
 	f.cfg.Logger.Error("an entry that took effect in the quorum does not fold here; this broker goes on with its last good image", "error", err)
 }
 
-// raise doubts the image: the decider had another one before this entry. It stays raised until the process starts
-// again from what the quorum then says.
+// raise records a digest mismatch. Only a restart or a new lineage clears the alarm.
 func (f *Follower) raise(m *fsm.Mismatch, offset int64) {
 	if f.Alarm() != nil {
 		return
@@ -71,8 +70,7 @@ func (f *Follower) raise(m *fsm.Mismatch, offset int64) {
 	f.cfg.Logger.Error("the digest does not fit: nothing is deleted from now on", "error", err)
 }
 
-// Snapshot takes a whole image in place of ours. An error asks the source to begin again; one that ends the process
-// also ends Run.
+// Snapshot replaces the image. After ErrBehind the source should try again. Other errors are fatal.
 func (f *Follower) Snapshot(img *fsm.Image) error {
 	old := f.Image()
 	if err := f.acceptable(old, img); err != nil {
@@ -94,7 +92,7 @@ func (f *Follower) Snapshot(img *fsm.Image) error {
 	}
 	f.frozen.Store(nil)
 	if img.Lineage().ID != old.Lineage().ID {
-		f.alarm.Store(nil) // what was doubted is of the last lineage, and nothing of it is left
+		f.alarm.Store(nil) // the mismatch was in the previous lineage
 	}
 	f.confirmed.Store(true)
 	f.image.Store(img)
@@ -103,7 +101,7 @@ func (f *Follower) Snapshot(img *fsm.Image) error {
 	return nil
 }
 
-// replace makes img what the next process starts from.
+// replace writes img to disk and starts a new log file after it.
 func (f *Follower) replace(img *fsm.Image) error {
 	f.images.Wait()
 	if err := f.store.writeImage(img); err != nil {
@@ -115,7 +113,7 @@ func (f *Follower) replace(img *fsm.Image) error {
 	return f.store.roll(img)
 }
 
-// acceptable judges whether img may take the place of old (I6).
+// acceptable checks that img may replace old (I6).
 func (f *Follower) acceptable(old, img *fsm.Image) error {
 	if pinned := f.cfg.ClusterID; pinned != "" && img.ClusterID() != pinned {
 		return &ClusterError{Ours: pinned, Theirs: img.ClusterID()}
@@ -136,8 +134,8 @@ func (f *Follower) acceptable(old, img *fsm.Image) error {
 	}
 }
 
-// maybeWriteImage writes an image in the background when the log behind the last one has grown. A doubted image is
-// never written: it must not outlive the process.
+// maybeWriteImage writes an image in the background once the log has grown by Config.ImageBytes. It writes none after a
+// digest mismatch, so that a restart does not load the bad state.
 func (f *Follower) maybeWriteImage(img *fsm.Image) {
 	if f.store.sinceImage < f.cfg.ImageBytes || f.Alarm() != nil || !f.writing.CompareAndSwap(false, true) {
 		return

@@ -16,7 +16,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// topic makes an entry that creates a topic without a partition's leader.
+// topic returns an entry that creates a leaderless topic.
 func (h *history) topic(name string, id byte) *controllerv1.EntryApplied {
 	return h.record(
 		&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: name, TopicId: uuid(id).Bytes()}}},
@@ -29,7 +29,7 @@ func (h *history) remove(id byte) *controllerv1.EntryApplied {
 	return h.record(&metadatav1.Record{Kind: &metadatav1.Record_RemoveTopic{RemoveTopic: &metadatav1.RemoveTopic{TopicId: uuid(id).Bytes()}}})
 }
 
-// listener writes down what a subscriber is told of topics.
+// listener is a subscriber that records topic changes.
 type listener struct{ told []string }
 
 func (l *listener) hear(d *fsm.Delta, img *fsm.Image) {
@@ -54,8 +54,8 @@ func (l *listener) want(t *testing.T, told ...string) {
 	l.told = nil
 }
 
-// TestASubscriberIsToldEverythingOnce: a new process begins with all that is there; each entry is told whole, however many
-// records it has; a snapshot is told as what differs, what is gone from it included; what does not follow is never told.
+// A subscriber gets the whole image at the start, one delta for each entry, and the difference for a snapshot. It never
+// sees a rejected entry.
 func TestASubscriberIsToldEverythingOnce(t *testing.T) {
 	dir, h, l := t.TempDir(), newHistory(t, 1), &listener{}
 	at := func(words string) string { return fmt.Sprintf("%d:%s", h.img.NextOffset(), words) }
@@ -77,7 +77,7 @@ func TestASubscriberIsToldEverythingOnce(t *testing.T) {
 		&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
 			TopicId: uuid(22).Bytes(), Replicas: []int32{1}, Isr: []int32{1}, Leader: -1, Directories: [][]byte{make([]byte, 16)},
 		}}})
-	if err := errors.Join(f.Entry(again), f.Entry(again)); err != nil { // what was taken already is not told twice
+	if err := errors.Join(f.Entry(again), f.Entry(again)); err != nil { // the duplicate is ignored
 		t.Fatal(err)
 	}
 	l.want(t, at("+one -one"))
@@ -109,7 +109,7 @@ func TestASubscriberIsToldEverythingOnce(t *testing.T) {
 	l.want(t, at("+four +three +two"))
 }
 
-// TestADoubtedImageIsNeverWritten: a process that starts again does not begin with it.
+// An image with a digest mismatch must not survive a restart.
 func TestADoubtedImageIsNeverWritten(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img
@@ -122,7 +122,7 @@ func TestADoubtedImageIsNeverWritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreign := newHistory(t, 1)
-	foreign.change(7) // the decider saw something else before
+	foreign.change(7) // makes the controller's digest differ
 	before := h.img
 	e := h.change(1)
 	envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())

@@ -1,13 +1,12 @@
-// Package stray keeps the replicas that the metadata no longer gives to a broker: their topic was deleted, they were
-// moved away, or a restored metadata log has never heard of them. They are put aside with what is known of their topic,
-// taken back when the metadata asks for them again, and purged when they are old or space is low.
+// Package stray keeps replicas that are no longer assigned to a broker. This happens when a topic is deleted, a
+// partition is reassigned, or a restored snapshot does not contain the topic.
 //
-// It is not told why a replica goes, nor whether the metadata may be believed: its callers are. Every step is one
-// rename or one file that is replaced as a whole, so that a crash between any two leaves a replica in its place or put
-// away, whole in either case; docs/formats/stray.md has the names and the file.
+// Instead of deleting such a replica, the broker moves it to stray/ and saves the topic's name and configs with it. The
+// replica can be moved back, for example to undelete the topic. It is purged when it is old or the disk is nearly full.
+// Callers must purge only if the metadata is trusted (I22).
 //
-// The methods of a Store may be called from any goroutine. Two that want the same replica race for one rename, and
-// whoever loses finds it gone. The same holds between processes: the tool may purge beside a running broker.
+// Every step is atomic, so after a crash a replica is complete in one of the two directories. For the same reason a
+// Store is safe for concurrent use, even by two processes: if both rename the same replica, one of them finds it gone.
 //
-// Invariant I22: nothing is deleted on the strength of metadata that failed validation or is not confirmed.
+// docs/formats/stray.md describes the names and files.
 package stray

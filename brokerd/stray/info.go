@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// infoFile is in the replica's directory. It is written before the rename, and counts only under the name that it says.
+	// infoFile describes a stray and is stored in its directory. It is valid only if the name in it matches the
+	// directory.
 	infoFile  = "stray"
 	infoMagic = "SBSY"
 	// infoFormat is the version that is written; a file of a newer one is not read.
@@ -22,19 +23,18 @@ const (
 	infoBytesMax = 1 << 20
 )
 
-// Topic is what was known of the topic of a stray. The zero value says that nothing was.
+// Topic describes a stray's topic at the time when the replica became a stray. It is zero if the topic was unknown.
 type Topic struct {
-	// Name that the topic had.
 	Name string
-	// Partitions that the topic had.
+	// Partitions is the topic's partition count.
 	Partitions int32
-	// ReplicationFactor that the partition had.
+	// ReplicationFactor is the number of replicas of this partition.
 	ReplicationFactor int32
-	// Configs of the topic, by key.
+	// Configs is sorted by key.
 	Configs []fsm.ConfigEntry
 }
 
-// TopicOf describes a topic as an image has it; the zero Topic if it does not know it, or there is no image.
+// TopicOf describes a partition's topic. It returns the zero Topic if img is nil or does not have the topic.
 func TopicOf(img *fsm.Image, id fsm.PartitionID) Topic {
 	if img == nil {
 		return Topic{}
@@ -50,7 +50,7 @@ func TopicOf(img *fsm.Image, id fsm.PartitionID) Topic {
 	return out
 }
 
-// infoJSON is the payload of the file.
+// infoJSON is the payload of infoFile.
 type infoJSON struct {
 	TopicID           string       `json:"topic_id"`
 	Partition         int32        `json:"partition"`
@@ -69,7 +69,7 @@ type configJSON struct {
 	Value string `json:"value"`
 }
 
-// info is what the file holds.
+// info is the decoded infoFile.
 type info struct {
 	name    Name
 	lineage fsm.UUID
@@ -93,7 +93,7 @@ func (i info) encode() ([]byte, error) {
 	return disk.Seal(infoMagic, infoFormat, append(payload, '\n'))
 }
 
-// decodeInfo reads what encode wrote. What it returns encodes to the same again, but for the layout of the JSON.
+// decodeInfo is the reverse of encode.
 func decodeInfo(file []byte) (info, error) {
 	version, payload, err := disk.Unseal(infoMagic, file)
 	if err != nil {
@@ -130,7 +130,7 @@ func (j infoJSON) info() (info, error) {
 	return i, i.check()
 }
 
-// check refuses what no broker writes. Whoever brings the topic back relies on it.
+// check validates the fields, because they are used to recreate a deleted topic.
 func (i info) check() error {
 	if i.name.ID.Partition < 0 || i.topic.Partitions < 0 || i.topic.ReplicationFactor < 0 {
 		return fmt.Errorf("partition %d of %d with %d replicas", i.name.ID.Partition, i.topic.Partitions, i.topic.ReplicationFactor)

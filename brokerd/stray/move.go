@@ -11,11 +11,10 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Put moves a replica out of the partitions directory, with what is known of its topic. The replica's log must be
-// closed. It returns the name of the stray, empty if there is no such replica.
+// Put moves a replica to stray/ and returns its new name, or "" if the replica does not exist. Its log must be closed.
 //
-// What is known is written first: a crash before the rename leaves a file that nobody reads, since it names a stray
-// that is not there. If it cannot be written, on a full disk above all, the replica is put away all the same.
+// The info file is written before the rename, so a crash in between leaves only an unused file. If the write fails, for
+// example on a full disk, the replica is still moved.
 func (s *Store) Put(id fsm.PartitionID, t Taken) (string, error) {
 	name := Name{ID: id, Lineage: t.Lineage.Number, Offset: t.Offset}
 	from := s.PartitionDir(id)
@@ -47,8 +46,8 @@ func (s *Store) writeInfo(dir string, i info) error {
 	return s.do.writeFile(filepath.Join(dir, infoFile), file, 0o600)
 }
 
-// TakeBack gives a replica its place again, from its newest stray, unless there is one in its place already. It tells
-// whether it did.
+// TakeBack moves a partition's newest stray back to the partitions directory and reports whether it did. It never
+// replaces an existing replica.
 func (s *Store) TakeBack(id fsm.PartitionID) (bool, error) {
 	s.mu.Lock()
 	n := s.known[id]
@@ -66,7 +65,7 @@ func (s *Store) TakeBack(id fsm.PartitionID) (bool, error) {
 	for _, name := range slices.Backward(names) {
 		err := s.renamed(s.path(name.String()), s.PartitionDir(id))
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // somebody purged it
+			continue // purged concurrently
 		}
 		if err != nil {
 			return false, err
@@ -79,7 +78,7 @@ func (s *Store) TakeBack(id fsm.PartitionID) (bool, error) {
 	return false, nil
 }
 
-// Newest is the stray of a replica that was put away last; false if there is none.
+// Newest returns the most recent stray of a partition, or false if it has no strays.
 func (s *Store) Newest(id fsm.PartitionID) (Name, bool, error) {
 	s.mu.Lock()
 	n := s.known[id]
@@ -100,7 +99,7 @@ func (s *Store) of(id fsm.PartitionID) ([]Name, error) {
 	return slices.DeleteFunc(names, func(n Name) bool { return n.ID != id }), err
 }
 
-// forget drops what was known of a stray that is none any more. Its file says nothing now; that it goes is tidiness.
+// forget removes the info of a replica that was moved back. A failure is harmless, because the file is no longer read.
 func (s *Store) forget(n Name) {
 	s.mu.Lock()
 	delete(s.topics, n.String())

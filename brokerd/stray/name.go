@@ -9,21 +9,21 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Directories of the data directory.
+// Subdirectories of a log directory.
 const (
-	// PartitionsDir holds the replicas that the metadata gives to the broker.
+	// PartitionsDir holds the replicas that are assigned to the broker.
 	PartitionsDir = "partitions"
 	// Dir holds the strays.
 	Dir = "stray"
 )
 
-// uuidChars is the length of a topic id in a name; the id itself may contain the dash that follows it.
+// uuidChars is the length of a topic id. Names are split by position, because the id may contain dashes.
 const uuidChars = 22
 
 // PartitionName is the name of a replica's directory, "<topic id>-<partition>".
 func PartitionName(id fsm.PartitionID) string { return fmt.Sprintf("%s-%d", id.Topic, id.Partition) }
 
-// ParsePartitionName reads what PartitionName writes.
+// ParsePartitionName is the reverse of PartitionName.
 func ParsePartitionName(name string) (fsm.PartitionID, error) {
 	if len(name) < uuidChars+2 || name[uuidChars] != '-' {
 		return fsm.PartitionID{}, fmt.Errorf("%q is not <topic id>-<partition>", name)
@@ -39,14 +39,12 @@ func ParsePartitionName(name string) (fsm.PartitionID, error) {
 	return fsm.PartitionID{Topic: topic, Partition: int32(n)}, nil
 }
 
-// Name says which replica was put away, and which metadata took it from the broker.
+// Name identifies a stray. It includes the metadata position, because a partition can become a stray more than once.
 type Name struct {
-	// ID of the partition.
 	ID fsm.PartitionID
-	// Lineage is the number of the lineage whose metadata took it.
+	// Lineage and Offset are the broker's lineage number and metadata offset when the replica became a stray.
 	Lineage uint64
-	// Offset is the metadata offset that was applied when it did.
-	Offset int64
+	Offset  int64
 }
 
 // String is the name of the directory, "<topic id>-<partition>@<lineage>.<offset>".
@@ -54,7 +52,7 @@ func (n Name) String() string {
 	return fmt.Sprintf("%s@%d.%d", PartitionName(n.ID), n.Lineage, n.Offset)
 }
 
-// ParseName reads what String writes.
+// ParseName is the reverse of String.
 func ParseName(s string) (Name, error) {
 	partition, taken, ok := strings.Cut(s, "@")
 	number, offset, ok2 := strings.Cut(taken, ".")
@@ -75,7 +73,7 @@ func ParseName(s string) (Name, error) {
 	return n, nil
 }
 
-// Compare puts what was put away first, first.
+// Compare orders strays from oldest to newest.
 func (n Name) Compare(m Name) int {
 	return cmp.Or(cmp.Compare(n.Lineage, m.Lineage), cmp.Compare(n.Offset, m.Offset), cmp.Compare(n.String(), m.String()))
 }

@@ -12,22 +12,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// purgeSuffix marks a stray that is being removed: half a log must never be taken back.
+// purgeSuffix marks a stray that is being deleted, so that a partly deleted log is never moved back.
 const purgeSuffix = ".purge"
 
 // Policy says which strays are purged.
 type Policy struct {
-	// Now is the present time.
 	Now time.Time
-	// Age after which a stray goes; 0 or below: never by age.
+	// Age is how long strays are kept. 0 or less means no limit.
 	Age time.Duration
-	// FreeBytesMin is the free space below which the oldest go whatever their age; 0 or below: never for space.
+	// FreeBytesMin is the free space below which strays of any age are purged. 0 or less turns this off.
 	FreeBytesMin int64
-	// Free tells the free space of the data directory; nil asks the system.
+	// Free returns the free space of the data directory. If it is nil, statfs is used.
 	Free func() (int64, error)
 }
 
-// Purge removes strays, oldest first. It finishes what a crash left half removed.
+// Purge deletes the strays that p selects, oldest first. It also completes deletions that a crash interrupted.
 func (s *Store) Purge(p Policy) error {
 	if err := s.finishPurges(); err != nil {
 		return err
@@ -55,7 +54,7 @@ func (s *Store) Purge(p Policy) error {
 	return nil
 }
 
-// due is why a stray goes, empty if it stays.
+// due returns the reason to purge a stray, or "" to keep it.
 func (p Policy) due(st Stray) (string, error) {
 	if p.Age > 0 && p.Now.Sub(st.Counted) >= p.Age {
 		return "age", nil
@@ -73,13 +72,13 @@ func (p Policy) due(st Stray) (string, error) {
 	return "", nil
 }
 
-// free is the space that this user may still fill.
+// free returns the disk space that is available to this process.
 func (s *Store) free() (int64, error) {
 	free, _, err := Space(s.dataDir)
 	return free, err
 }
 
-// Space returns how many bytes this user may still write to the disk under a directory, and how many the disk has.
+// Space returns the available and the total bytes of the file system that contains dir.
 func Space(dir string) (free, total int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
@@ -88,8 +87,8 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // the types differ between systems
 }
 
-// Remove removes one stray for good. It takes the name away first, so that from then on nobody takes the stray back; one
-// that is gone already is no error.
+// Remove deletes a stray permanently. It renames the directory first, so the deletion appears atomic. It returns nil if
+// the stray does not exist.
 func (s *Store) Remove(n Name) error {
 	path := s.path(n.String())
 	err := s.do.rename(path, path+purgeSuffix)
@@ -126,7 +125,8 @@ func (s *Store) finishPurges() error {
 	return nil
 }
 
-// Recount lets the age of every stray count from now: the metadata that took them was not confirmed until now.
+// Recount resets the age of all strays. It is called when a restore is confirmed, so that operators have the full
+// retention time to recover them.
 func (s *Store) Recount(now time.Time) error {
 	names, err := s.names()
 	if err != nil {

@@ -18,29 +18,28 @@ import (
 	"github.com/skiffmq/skiff/fsm/disk"
 )
 
-// Stray is a replica that was put away.
+// Stray is a replica in stray/.
 type Stray struct {
 	Name
-	// Topic is what was known of its topic.
 	Topic Topic
-	// Since is the time at which the metadata took it from the broker.
+	// Since is when the replica became a stray.
 	Since time.Time
-	// Counted is the time that its age counts from: Since, or the confirmation of the lineage that took it.
+	// Counted is the start of its age for Policy.Age: Since, or the time of the last Recount.
 	Counted time.Time
 }
 
-// Taken says which metadata takes a replica from the broker, and when.
+// Taken describes the removal of a replica from the broker.
 type Taken struct {
-	// Lineage and Offset of the metadata that no longer gives it.
+	// Lineage and Offset are the position of the metadata in which the replica is no longer assigned.
 	Lineage fsm.LineageID
 	Offset  int64
-	// At is the present time.
+	// At is the current time.
 	At time.Time
-	// Topic is what is known of its topic.
+	// Topic is saved with the stray.
 	Topic Topic
 }
 
-// operations are what a Store does to the disk. Tests end them after any of them, as a kill does.
+// operations are the file system calls that modify the disk. Tests replace them to simulate crashes.
 type operations struct {
 	writeFile func(path string, data []byte, perm fs.FileMode) error
 	chtimes   func(path string, access, change time.Time) error
@@ -54,7 +53,7 @@ var onDisk = operations{
 	writeFile: disk.WriteFileAtomic, chtimes: os.Chtimes, rename: os.Rename, syncDir: disk.SyncDir, remove: os.Remove, removeAll: os.RemoveAll,
 }
 
-// Store is the stray directory of one data directory, beside its partitions directory.
+// Store manages the strays of one log directory.
 type Store struct {
 	dataDir string
 	logger  hclog.Logger
@@ -62,15 +61,15 @@ type Store struct {
 
 	// mu guards the following.
 	mu sync.Mutex
-	// known counts the strays of each partition, as this store has seen them: another process may have purged some.
+	// known caches the number of strays of each partition. It can be too high, because another process may purge.
 	known map[fsm.PartitionID]int
-	// changes counts what this store has seen change.
+	// changes is the result of Changes.
 	changes uint64
-	// topics remembers what each stray's file says, by the name of the directory.
+	// topics caches the info files by directory name.
 	topics map[string]info
 }
 
-// Open looks at what was put away. It makes both directories if they are missing.
+// Open opens the store in dataDir. It creates partitions/ and stray/ if they are missing.
 func Open(dataDir string, logger hclog.Logger) (*Store, error) {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
@@ -85,14 +84,14 @@ func Open(dataDir string, logger hclog.Logger) (*Store, error) {
 	return s, err
 }
 
-// PartitionDir is where a replica that the metadata gives to the broker has its log.
+// PartitionDir returns the directory of an assigned replica.
 func (s *Store) PartitionDir(id fsm.PartitionID) string {
 	return filepath.Join(s.dataDir, PartitionsDir, PartitionName(id))
 }
 
 func (s *Store) path(name string) string { return filepath.Join(s.dataDir, Dir, name) }
 
-// Partitions lists the replicas in the partitions directory; what has another name is not ours to touch.
+// Partitions lists the replicas in the partitions directory. It ignores entries with other names.
 func (s *Store) Partitions() ([]fsm.PartitionID, error) {
 	entries, err := os.ReadDir(filepath.Join(s.dataDir, PartitionsDir))
 	if err != nil {
@@ -107,7 +106,7 @@ func (s *Store) Partitions() ([]fsm.PartitionID, error) {
 	return ids, nil
 }
 
-// names lists the strays, oldest first, and counts them.
+// names lists the strays, oldest first, and refreshes s.known.
 func (s *Store) names() ([]Name, error) {
 	entries, err := os.ReadDir(filepath.Join(s.dataDir, Dir))
 	if err != nil {
@@ -125,13 +124,13 @@ func (s *Store) names() ([]Name, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !maps.Equal(s.known, known) {
-		s.changes++ // somebody else has been here
+		s.changes++ // changed by another process
 	}
 	s.known = known
 	return list, nil
 }
 
-// List tells of every stray, oldest first.
+// List returns all strays, oldest first.
 func (s *Store) List() ([]Stray, error) {
 	names, err := s.names()
 	if err != nil {
@@ -163,7 +162,7 @@ func (s *Store) describe(n Name) (Stray, error) {
 	return st, nil
 }
 
-// infoOf reads the file of a stray. Without it, as older versions left strays, nothing is known of the topic.
+// infoOf returns a stray's info, or false if the file is missing or invalid. Older versions did not write it.
 func (s *Store) infoOf(n Name) (info, bool) {
 	name := n.String()
 	s.mu.Lock()
@@ -191,21 +190,22 @@ func (s *Store) infoOf(n Name) (info, bool) {
 	return i, true
 }
 
-// Changes grows whenever strays come or go, by this store or by another process once this one looks.
+// Changes returns a counter that increases when strays are added or removed. Changes by another process count at the
+// next directory listing.
 func (s *Store) Changes() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changes
 }
 
-// Any tells whether there was a stray when the store last looked.
+// Any reports whether the store has strays, without reading the directory.
 func (s *Store) Any() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.known) > 0
 }
 
-// Inspect reads what the log of a stray says of itself.
+// Inspect returns the offsets and epochs of a stray's log without opening it.
 func (s *Store) Inspect(n Name) (partlog.Summary, error) {
 	return partlog.Inspect(partlog.OSFS{}, s.path(n.String()))
 }
@@ -219,7 +219,7 @@ func (s *Store) count(id fsm.PartitionID, by int) {
 	}
 }
 
-// renamed makes a rename between the two directories durable.
+// renamed renames a replica and syncs both parent directories.
 func (s *Store) renamed(from, to string) error {
 	if err := s.do.rename(from, to); err != nil {
 		return fmt.Errorf("rename replica: %w", err)

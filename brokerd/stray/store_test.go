@@ -63,7 +63,7 @@ func TestAStrayKeepsWhatWasKnownOfItsTopic(t *testing.T) {
 	if name, err := s.Put(testID, taken(77)); err != nil || name != PartitionName(testID)+"@2.77" {
 		t.Fatalf("%q, %v", name, err)
 	}
-	for range 2 { // from the disk, and as this store remembers it
+	for range 2 { // first from disk, then from the cache
 		l := list(t, open(t, dir))
 		if len(l) != 1 || !reflect.DeepEqual(l[0].Topic, testTopic) || !l[0].Since.Equal(testTime) || !l[0].Counted.Equal(testTime) {
 			t.Fatalf("%+v", l)
@@ -100,7 +100,7 @@ func TestANewerStrayIsTakenBackBeforeAnOlderOne(t *testing.T) {
 	}
 }
 
-// TestAStrayOfAnOlderVersionStillWorks has no file of its topic, or one that cannot be read, or one of another stray.
+// The info file is missing, is unreadable, or belongs to a different stray.
 func TestAStrayOfAnOlderVersionStillWorks(t *testing.T) {
 	for name, spoil := range map[string]func(path string) error{
 		"none":           os.Remove,
@@ -212,7 +212,7 @@ func firstOf(a, b func() error) error {
 	return b()
 }
 
-// whole tells where the replica is: exactly one place, with its log whole; with what is known of its topic if it is a stray.
+// whole checks that the complete replica is in exactly one directory, and that a stray has its info file.
 func whole(t *testing.T, dir string, n int) (stray bool) {
 	t.Helper()
 	s := open(t, dir)
@@ -231,8 +231,7 @@ func whole(t *testing.T, dir string, n int) (stray bool) {
 	return false
 }
 
-// TestAKillLeavesTheReplicaWholeInOnePlace kills putting away and taking back after every operation; the next process
-// repeats it and succeeds.
+// The test simulates a crash after every operation of Put and TakeBack. A retry must succeed.
 func TestAKillLeavesTheReplicaWholeInOnePlace(t *testing.T) {
 	for n := 0; ; n++ {
 		dir := t.TempDir()
@@ -303,7 +302,7 @@ func TestAKilledPurgeLeavesNoHalfLogToTakeBack(t *testing.T) {
 	}
 }
 
-// TestAFullDiskKeepsNoReplicaInItsPlace cannot write the file, and puts the replica away without it.
+// Put must succeed even if it cannot write the info file.
 func TestAFullDiskKeepsNoReplicaInItsPlace(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
@@ -314,7 +313,6 @@ func TestAFullDiskKeepsNoReplicaInItsPlace(t *testing.T) {
 	}
 }
 
-// TestAnotherProcessMayPurge beside this store, which learns of it when it looks.
 func TestAnotherProcessMayPurge(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
@@ -334,7 +332,6 @@ func TestAnotherProcessMayPurge(t *testing.T) {
 	}
 }
 
-// TestAStraysLogTellsWhereItEnds without being opened.
 func TestAStraysLogTellsWhereItEnds(t *testing.T) {
 	s := open(t, t.TempDir())
 	log, err := partlog.Open(s.PartitionDir(testID), partlog.Options{TopicID: testID.Topic, Partition: testID.Partition})
@@ -366,8 +363,7 @@ func TestNamesReadBack(t *testing.T) {
 	}
 }
 
-// FuzzInfo reads arbitrary bytes as the file of a stray, and as what is sealed in one; what is read is written and read back
-// the same.
+// FuzzInfo checks that every info file that decodes survives a round trip.
 func FuzzInfo(f *testing.F) {
 	for _, i := range []info{
 		{name: Name{ID: testID, Lineage: 2, Offset: 77}, lineage: testLineage.UUID, since: testTime, topic: testTopic},

@@ -1,8 +1,7 @@
-// Package disk writes the small files that a process must never find half written: identity, meta, a saved image.
+// Package disk writes small files atomically, for example a node's identity. Package fsm does not import it.
 //
-// It is the one package beside fsm that does I/O, and fsm never imports it. A file is replaced as a whole: written
-// under a temporary name, synced, renamed, and the directory synced, so that after a crash at any point either the
-// old or the new content is there. Nothing here is safe for two writers of one path at a time.
+// A file is written under a temporary name, synced and renamed, and then its directory is synced. After a crash, the
+// file has either its old or its new content. Concurrent writes to the same path are not safe.
 package disk
 
 import (
@@ -14,11 +13,11 @@ import (
 	"path/filepath"
 )
 
-// tempSuffix marks a file that was being written. A leftover of a crash is overwritten by the next write.
+// tempSuffix marks a file that is being written. If a crash leaves one behind, the next write overwrites it.
 const tempSuffix = ".tmp"
 
-// WriteFileAtomic replaces the file at path by data. When it returns nil the content survives a power cut; when it
-// returns an error the old content is still there, or both are if the error came from syncing the directory.
+// WriteFileAtomic replaces the file at path with data. If it returns nil, the new content survives a power cut. If it
+// returns an error, the file has its old content, unless only the final directory sync failed.
 func WriteFileAtomic(path string, data []byte, perm fs.FileMode) error {
 	temp := path + tempSuffix
 	if err := writeSynced(temp, data, perm); err != nil {
@@ -51,7 +50,7 @@ func removeTemp(path string) error {
 	return nil
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir makes the creation, renaming and removal of files in dir durable.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -66,7 +65,7 @@ func SyncDir(dir string) error {
 // ErrTooLarge is returned when a file is larger than its reader allows.
 var ErrTooLarge = errors.New("file is larger than allowed")
 
-// ReadFile reads a file of at most maxBytes; a larger one is ErrTooLarge and is not read.
+// ReadFile reads a file. It returns ErrTooLarge if the file has more than maxBytes.
 func ReadFile(path string, maxBytes int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {

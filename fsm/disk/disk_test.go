@@ -18,7 +18,6 @@ func mustRead(t *testing.T, path string) []byte {
 	return data
 }
 
-// TestWriteFileAtomicReplaces writes, replaces and leaves nothing else behind.
 func TestWriteFileAtomicReplaces(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "meta")
@@ -54,7 +53,7 @@ func TestWriteFileAtomicSurvivesALeftover(t *testing.T) {
 	}
 }
 
-// TestWriteFileAtomicKeepsTheOldOnFailure fails at each step that a test can make fail without being root or not.
+// The failures are chosen so that they also occur when the test runs as root.
 func TestWriteFileAtomicKeepsTheOldOnFailure(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "meta")

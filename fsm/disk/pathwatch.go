@@ -8,24 +8,24 @@ import (
 	"syscall"
 )
 
-// PathWatch is a file or directory that was found at a path. A process that holds files open can go on writing to them after their
-// directory was deleted or unmounted, and what it writes is lost with the process. A Place finds that out.
+// PathWatch detects that a file or directory is no longer at its path. Writes to open files still succeed after their
+// directory is deleted, so a process would otherwise acknowledge data that disappears when it exits.
 type PathWatch struct {
 	path  string
 	found fs.FileInfo
 }
 
-// ErrGone is returned by Place.Check.
+// ErrGone is returned by PathWatch.Check.
 var ErrGone = errors.New("it was deleted, moved or unmounted")
 
-// WatchPath returns the Place of the file or directory that is at path now.
+// WatchPath remembers which file or directory is at path now.
 func WatchPath(path string) (PathWatch, error) {
 	found, err := os.Stat(path)
 	return PathWatch{path: path, found: found}, err
 }
 
-// Check returns ErrGone if the path is empty or has another file now. Every other error says nothing about the file: for example
-// that the disk does not answer. The zero Place is never gone.
+// Check returns ErrGone if the path no longer exists or refers to a different file. Any other error, such as an I/O
+// error, does not mean that the file is gone. The zero PathWatch always returns nil.
 func (p PathWatch) Check() error {
 	if p.found == nil {
 		return nil

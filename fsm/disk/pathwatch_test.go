@@ -7,7 +7,6 @@ import (
 	"testing"
 )
 
-// TestPlaceFindsWhatIsGone: deleted, moved, replaced, or with something else in the place of a directory above it.
 func TestPlaceFindsWhatIsGone(t *testing.T) {
 	for name, change := range map[string]func(dir string) error{
 		"deleted": func(dir string) error { return os.RemoveAll(dir) },

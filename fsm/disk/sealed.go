@@ -7,27 +7,27 @@ import (
 	"hash/crc32"
 )
 
-// A sealed file (docs/formats/small-files.md), integers big endian:
+// A sealed file has this layout, with big-endian integers (docs/formats/small-files.md):
 //
-//	magic 4 bytes | version uint32 | length uint32 | crc32c uint32 of all before it and of the payload | payload
+//	magic 4 bytes | version uint32 | length uint32 | crc32c uint32 of all other bytes | payload
 const (
 	magicBytes = 4
 	headBytes  = magicBytes + 4 + 4 + 4
-	// sealedPerm keeps identities from other users.
+	// sealedPerm makes the file unreadable for other users.
 	sealedPerm = 0o600
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Errors of a sealed file. A file that is damaged or of another kind is never guessed at.
+// Errors from reading a sealed file.
 var (
-	// ErrDamaged is returned when length or checksum do not fit the bytes.
+	// ErrDamaged is returned when the length or the checksum is wrong.
 	ErrDamaged = errors.New("file is damaged")
-	// ErrWrongMagic is returned when the file begins with another magic.
+	// ErrWrongMagic is returned when the file does not start with the expected magic.
 	ErrWrongMagic = errors.New("file is of another kind")
 )
 
-// WriteSealed replaces the file at path by the payload, sealed under a magic of 4 bytes and a version.
+// WriteSealed atomically writes the payload with a 4-byte magic, a version and a checksum.
 func WriteSealed(path, magic string, version uint32, payload []byte) error {
 	file, err := Seal(magic, version, payload)
 	if err != nil {
@@ -39,8 +39,8 @@ func WriteSealed(path, magic string, version uint32, payload []byte) error {
 	return nil
 }
 
-// ReadSealed reads what WriteSealed wrote, at most maxBytes of payload. The caller judges the version: one that it
-// does not know it must refuse. A file that does not exist is fs.ErrNotExist.
+// ReadSealed reads a file written by WriteSealed with at most maxBytes of payload. The caller must reject versions that
+// it does not support. The error for a missing file is fs.ErrNotExist.
 func ReadSealed(path, magic string, maxBytes int64) (version uint32, payload []byte, err error) {
 	file, err := ReadFile(path, maxBytes+headBytes)
 	if err != nil {
@@ -52,7 +52,7 @@ func ReadSealed(path, magic string, maxBytes int64) (version uint32, payload []b
 	return version, payload, nil
 }
 
-// Seal wraps a payload.
+// Seal returns the payload with the header of a sealed file in front.
 func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 	if len(magic) != magicBytes {
 		return nil, fmt.Errorf("magic %q has not %d bytes", magic, magicBytes)
@@ -67,7 +67,7 @@ func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 	return append(b, payload...), nil
 }
 
-// Unseal unwraps what Seal returned; the payload shares its memory.
+// Unseal checks and removes the header that Seal added. The payload is a subslice of file.
 func Unseal(magic string, file []byte) (version uint32, payload []byte, err error) {
 	if len(file) < headBytes {
 		return 0, nil, fmt.Errorf("%w: %d bytes, the head alone has %d", ErrDamaged, len(file), headBytes)

@@ -67,7 +67,7 @@ func TestSealedDamageIsFound(t *testing.T) {
 	t.Logf("%d damaged files of %d bytes", cases, len(file))
 }
 
-// FuzzUnseal demands that what is accepted is exactly what sealing gives.
+// FuzzUnseal checks that Seal reproduces every input that Unseal accepts.
 func FuzzUnseal(f *testing.F) {
 	for _, payload := range []string{"", "x", "a payload"} {
 		file, err := Seal("TEST", 3, []byte(payload))

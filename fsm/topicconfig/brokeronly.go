@@ -11,11 +11,11 @@ import (
 // CleanerBackoffMs is how often a broker looks for logs to compact.
 const CleanerBackoffMs = "log.cleaner.backoff.ms"
 
-// ownThreads is why the sizes of Kafka's thread pools have no effect.
+// ownThreads explains why the sizes of Kafka's thread pools have no effect.
 const ownThreads = "brokers start as many goroutines as they need"
 
-// brokerOnly are configurations that brokers change while they run, and that topics do not have. Tools that tune Kafka set its thread
-// pools, which do not exist here.
+// brokerOnly lists the dynamic broker configs that have no topic-level equivalent. Thread pool sizes are accepted
+// because tuning tools set them.
 var brokerOnly = []Key{
 	threads("background.threads", "10"),
 	{
@@ -45,12 +45,12 @@ var brokerOnly = []Key{
 	},
 }
 
-// threads is the size of one of Kafka's thread pools.
+// threads returns the Key for the size of a Kafka thread pool.
 func threads(name, standard string) Key {
 	return Key{Name: name, Type: TypeInt, Default: standard, Doc: "The size of a thread pool of Kafka.", NoEffect: ownThreads, min: 1, max: math.MaxInt32}
 }
 
-// ServerNumber is the value in force for a configuration of a broker that is a number. static says which broker is meant.
+// ServerNumber returns the effective value of a numeric broker config. static[NodeID] selects the broker.
 func ServerNumber(img *fsm.Image, static Static, name string) int64 {
 	key, _ := LookupServer(name)
 	n, err := strconv.ParseInt(strings.TrimSpace(key.serverChain(img, static)[0].Value), 10, 64)

@@ -10,14 +10,13 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// NodeID is the key of Static under which a process says which broker it is: a configuration of that broker alone is in
-// force there and nowhere else.
+// NodeID is the key in Static that holds the broker id. It selects which per-broker dynamic configs apply.
 const NodeID = "node.id"
 
-// Static is the static configuration of a process, by the names that Kafka gives the keys on a broker. Nil is empty.
+// Static is the static configuration of a process, keyed by Kafka's broker config names. It may be nil.
 type Static map[string]string
 
-// On returns the static configuration of the broker node.
+// On returns a copy of s with NodeID set to node.
 func (s Static) On(node int32) Static {
 	on := maps.Clone(s)
 	if on == nil {
@@ -38,7 +37,7 @@ func (s Static) MinInSyncReplicas() int32 {
 	return 1
 }
 
-// Validate tells whether every value is one that its key takes. Keys that are no topic configuration are skipped.
+// Validate checks the values of all keys that are defaults for topic configs. It ignores other keys.
 func (s Static) Validate() error {
 	for _, k := range schema {
 		if value, ok := s[k.ServerName]; ok {
@@ -50,10 +49,10 @@ func (s Static) Validate() error {
 	return nil
 }
 
-// Source tells where a value in force comes from.
+// Source is the level at which a value is set.
 type Source int8
 
-// The sources, numbered as Kafka's DescribeConfigsResponse.ConfigSource is on the wire.
+// The values match Kafka's DescribeConfigsResponse.ConfigSource.
 const (
 	SourceTopic          Source = 1
 	SourceBroker         Source = 2
@@ -62,15 +61,15 @@ const (
 	SourceDefault        Source = 5
 )
 
-// Value is the value in force for one key of a topic.
+// Value is the value of a key at one level.
 type Value struct {
 	Key    Key
 	Value  string
 	Source Source
 }
 
-// Effective finds the value in force for the key name of a topic. A stored value that the schema no longer takes is
-// passed over. The second result is false if there is no such key.
+// Effective returns the effective value of a topic config, or false if the key is unknown. It skips stored values that
+// are not valid in this build.
 func Effective(img *fsm.Image, static Static, topic, name string) (Value, bool) {
 	key, ok := Lookup(name)
 	if !ok {
@@ -79,7 +78,7 @@ func Effective(img *fsm.Image, static Static, topic, name string) (Value, bool) 
 	return key.effective(img, static, topic), true
 }
 
-// All lists the values in force for a topic, by key.
+// All returns the effective values of all configs of a topic, sorted by key.
 func All(img *fsm.Image, static Static, topic string) []Value {
 	values := make([]Value, 0, len(schema))
 	for _, k := range schema {
@@ -92,7 +91,8 @@ func (k Key) effective(img *fsm.Image, static Static, topic string) Value {
 	return k.chain(img, static, topic)[0]
 }
 
-// Chain lists where a key of a topic has a value, from the one in force on down to the default. It is never empty.
+// Chain returns a key's values at all levels, highest precedence first. Kafka calls them synonyms. The last one is
+// always the built-in default.
 func Chain(img *fsm.Image, static Static, topic string, key Key) []Value {
 	return key.chain(img, static, topic)
 }
@@ -124,43 +124,44 @@ func (k Key) serverChain(img *fsm.Image, static Static) []Value {
 	return append(values, Value{Key: k, Value: k.Default, Source: SourceDefault})
 }
 
-// Settings are the values in force for a topic, ready for use.
+// Settings holds the parsed effective configs of a topic.
 type Settings struct {
 	// MaxMessageBytes is the largest record batch that is accepted.
 	MaxMessageBytes int32
 	// LogAppendTime is set when records get the leader's time instead of keeping the producer's.
 	LogAppendTime bool
-	// TimestampAfterMax and TimestampBeforeMax are how far a record's time may be ahead of the broker's clock and behind it; negative for
-	// no bound.
+	// TimestampAfterMax and TimestampBeforeMax limit how far a record's timestamp may be ahead of or behind the
+	// broker's clock. A negative value means no limit.
 	TimestampAfterMax, TimestampBeforeMax time.Duration
 	// MinInSyncReplicas is how many members the ISR must have for a write with acks=all.
 	MinInSyncReplicas int32
-	// RetentionBytes is how much of a partition is kept, -1 for no bound.
+	// RetentionBytes limits the size of a partition. -1 means no limit.
 	RetentionBytes int64
-	// Retention is how long records are kept, negative for ever.
+	// Retention is how long records are kept. A negative value means forever.
 	Retention time.Duration
 	// SegmentBytes is the size at which a segment is closed.
 	SegmentBytes int32
-	// SegmentAge is how long after its first record a segment is closed. That of a compacted topic is no longer than
-	// CompactionLagMax, so that its records come to be compacted in time (KIP-354).
+	// SegmentAge is the age at which a segment is closed. For a compacted topic it is at most CompactionLagMax, because
+	// the active segment is never compacted (KIP-354).
 	SegmentAge time.Duration
-	// Compact and Delete are the cleanup policies: both, one or none of them.
+	// Compact and Delete are the cleanup policies. Any combination is valid.
 	Compact, Delete bool
 	// DeleteRetention is how long the tombstones of a compacted topic stay.
 	DeleteRetention time.Duration
-	// DirtyRatioMin is the part of a log that must be new for it to be compacted.
+	// DirtyRatioMin is the uncompacted fraction of a log at which compaction starts.
 	DirtyRatioMin float64
-	// CompactionLagMin is how long a record is not compacted, CompactionLagMax when it must be; negative for never.
+	// CompactionLagMin is the minimum age of a record for compaction. CompactionLagMax is the age that forces a
+	// compaction. A negative value means infinite.
 	CompactionLagMin, CompactionLagMax time.Duration
-	// LeaderThrottled and FollowerThrottled are the replicas whose copying is bounded, by the broker that sends and by the one that
-	// receives.
+	// LeaderThrottled and FollowerThrottled list the replicas that are throttled on the sending and on the receiving
+	// side.
 	LeaderThrottled, FollowerThrottled ReplicaList
-	// UncleanLeaderElection tells whether a replica outside the ISR may become leader by itself.
+	// UncleanLeaderElection allows the controller to elect a replica outside the ISR automatically.
 	UncleanLeaderElection bool
 }
 
-// Of returns the settings in force for a topic. It is made of a handful of look-ups; a hot path keeps the result until
-// a delta names the topic's or the cluster's configuration.
+// Of returns the settings of a topic. It is too slow to call for every request: cache the result until a delta reports
+// a config change.
 func Of(img *fsm.Image, static Static, topic string) Settings {
 	number := func(name string) int64 { return getInt(img, static, topic, name) }
 	timestamps, _ := Effective(img, static, topic, MessageTimestampType)
@@ -203,14 +204,14 @@ func getDouble(img *fsm.Image, static Static, topic, name string) float64 {
 	return n
 }
 
-// UncleanLeaderElection is the value in force of unclean.leader.election.enable.
+// UncleanLeaderElection returns the effective value of unclean.leader.election.enable.
 func UncleanLeaderElection(img *fsm.Image, static Static, topic string) bool {
 	v, _ := Effective(img, static, topic, UncleanLeaderElectionEnable)
 	on, err := parseBool(v.Value)
 	return err == nil && on
 }
 
-// getInt reads a number. Effective has validated it or taken the schema's default, so it is one.
+// getInt returns the effective value of an integer config.
 func getInt(img *fsm.Image, static Static, topic, name string) int64 {
 	v, _ := Effective(img, static, topic, name)
 	n, err := strconv.ParseInt(strings.TrimSpace(v.Value), 10, 64)
@@ -220,7 +221,7 @@ func getInt(img *fsm.Image, static Static, topic, name string) int64 {
 	return n
 }
 
-// milliseconds makes a duration of ms. What does not fit one is more than 292 years, which is for ever.
+// milliseconds converts ms to a duration. It returns -1, meaning infinite, if ms is negative or more than 292 years.
 func milliseconds(ms int64) time.Duration {
 	const most = int64(1<<63-1) / int64(time.Millisecond)
 	if ms < 0 || ms > most {

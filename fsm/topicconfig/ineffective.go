@@ -2,7 +2,7 @@ package topicconfig
 
 import "math"
 
-// Why a key has no effect.
+// Values of Key.NoEffect.
 const (
 	storedAsSent  = "record batches are stored as the producer compressed them"
 	flushedByRule = "brokers flush a partition with one replica before each answer, and others in the background"
@@ -10,9 +10,8 @@ const (
 	notTiered     = "there is no tiered storage"
 )
 
-// ineffective are the topic configurations of Kafka that change nothing here: no reader sees a difference. They are validated as
-// Kafka does, stored and described, because tools copy whole lists of configurations from one cluster to another. A value that
-// would change what readers see is refused.
+// ineffective lists the Kafka topic configs that have no effect in Skiff. They are still validated, stored and
+// described, because tools such as MirrorMaker copy all configs of a topic between clusters.
 var ineffective = []Key{
 	{
 		Name: "compression.gzip.level", ServerName: "compression.gzip.level", Type: TypeInt, Default: "-1",
@@ -103,5 +102,5 @@ var ineffective = []Key{
 	},
 }
 
-// removed are topic configurations of earlier versions that Kafka 4 refuses, too.
+// removed lists the topic configs that Kafka 4 has removed.
 var removed = []string{"message.downconversion.enable", "message.format.version", "message.timestamp.difference.max.ms"}

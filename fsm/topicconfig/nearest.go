@@ -2,13 +2,13 @@ package topicconfig
 
 import "github.com/agnivade/levenshtein"
 
-// maxTypo is the longest name that is compared with the known ones (I20): what is longer was meant to be none of them.
+// maxTypo is the length of the longest name that gets a suggestion. It limits the cost of the edit distance (I20).
 const maxTypo = 64
 
-// nearest finds the known key that name was probably meant to be, or nothing if none is close.
+// nearest returns the topic config whose name is most similar to name, or "" if none is close.
 func nearest(name string) string { return nearestOf(schema, name) }
 
-// nearestOf is nearest among keys.
+// nearestOf is like nearest, but searches the given keys.
 func nearestOf(keys []Key, name string) string {
 	if len(name) > maxTypo {
 		return ""

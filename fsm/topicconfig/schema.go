@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The keys that this code names.
+// Names of the topic configs that other code refers to.
 const (
 	CleanupPolicy               = "cleanup.policy"
 	CompressionType             = "compression.type"
@@ -31,10 +31,10 @@ const (
 // maxValueLength is the longest value that Kafka stores for a key.
 const maxValueLength = 32767
 
-// Type is the type of a key's values, as Kafka numbers it in DescribeConfigs.
+// Type is the data type of a config.
 type Type int8
 
-// The types, numbered as Kafka's ConfigDef.Type is on the wire.
+// The values match the config types in Kafka's DescribeConfigs response.
 const (
 	TypeBoolean Type = 1
 	TypeString  Type = 2
@@ -44,24 +44,23 @@ const (
 	TypeList    Type = 7
 )
 
-// Key describes one key.
+// Key is the definition of a config.
 type Key struct {
-	// Name is the key on a topic.
+	// Name is the topic-level name, for example "retention.ms".
 	Name string
-	// ServerName is the key of the same meaning in a broker's configuration and in the cluster's default; empty if there is none.
+	// ServerName is the broker-level name, for example "log.retention.ms". It is empty for topic-only configs.
 	ServerName string
-	// Type of the values.
-	Type Type
-	// Default is in force when nobody has set anything.
+	Type       Type
+	// Default applies if the key is not set at any level.
 	Default string
-	// Doc is a sentence for people.
+	// Doc is the description that DescribeConfigs returns.
 	Doc string
-	// NoEffect says why the value changes nothing here; empty if it takes effect.
+	// NoEffect explains why the key has no effect in Skiff. It is empty for keys that work.
 	NoEffect string
 
-	min, max int64    // of numbers, of a double too
-	values   []string // of words, all that are accepted
-	// check validates the members of a list that are no words; nil if they are.
+	min, max int64    // valid range of a numeric type
+	values   []string // valid values of a string or list element
+	// check, if not nil, validates a list instead of values.
 	check func(string) error
 	// refused holds values that Kafka accepts and this version does not, with the reason.
 	refused map[string]string
@@ -157,10 +156,10 @@ var effective = []Key{
 	},
 }
 
-// Keys lists the schema, by name.
+// Keys returns all topic configs, sorted by name.
 func Keys() []Key { return slices.Clone(schema) }
 
-// Lookup finds a key by its name on a topic.
+// Lookup finds a key by its topic-level name.
 func Lookup(name string) (Key, bool) {
 	for _, k := range schema {
 		if k.Name == name {
@@ -170,8 +169,7 @@ func Lookup(name string) (Key, bool) {
 	return Key{}, false
 }
 
-// Validate tells whether a topic may be given value for the key name. The error says what would be accepted; for an
-// unknown key it names the nearest known one.
+// Validate checks a topic config. The error describes the valid values or, for an unknown key, suggests a similar one.
 func Validate(name, value string) error {
 	key, ok := Lookup(name)
 	if !ok {
@@ -180,12 +178,12 @@ func Validate(name, value string) error {
 	return key.Validate(value)
 }
 
-// ValidateTogether tells whether the values of a topic's keys, each of them good, go together.
+// ValidateTogether checks the constraints between the configs of one topic.
 func ValidateTogether(values map[string]string) error {
 	least, hasLeast := values[MinCompactionLagMs]
 	most, hasMost := values[MaxCompactionLagMs]
 	if !hasLeast || !hasMost {
-		return nil // the defaults bound nothing
+		return nil // the defaults never conflict with a value
 	}
 	l, err := strconv.ParseInt(strings.TrimSpace(least), 10, 64)
 	m, other := strconv.ParseInt(strings.TrimSpace(most), 10, 64)
@@ -205,7 +203,7 @@ func unknownKey(name string) error {
 	return fmt.Errorf("%.60q is not a topic configuration", name)
 }
 
-// Validate tells whether value is one that the key takes.
+// Validate checks that value is valid for the key.
 func (k Key) Validate(value string) error {
 	if len(value) > maxValueLength {
 		return fmt.Errorf("%s: the value has %d bytes, at most %d are stored", k.Name, len(value), maxValueLength)
@@ -226,7 +224,7 @@ func (k Key) Validate(value string) error {
 		}
 	case TypeDouble:
 		n, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
-		if err != nil || !(n >= float64(k.min) && n <= float64(k.max)) { // NaN is neither
+		if err != nil || !(n >= float64(k.min) && n <= float64(k.max)) { // negated to reject NaN
 			return fmt.Errorf("%s=%.60q: must be a number from %d to %d", k.Name, value, k.min, k.max)
 		}
 	case TypeString:
@@ -262,7 +260,7 @@ func (k Key) validateWord(word string) error {
 	return fmt.Errorf("%s=%.60q: must be one of %s", k.Name, word, strings.Join(k.values, ", "))
 }
 
-// parseBool reads a boolean as Kafka does: true or false in any case, and nothing else.
+// parseBool accepts only "true" and "false", ignoring case, as Kafka does.
 func parseBool(value string) (bool, error) {
 	switch strings.ToLower(strings.TrimSpace(value)) {
 	case "true":

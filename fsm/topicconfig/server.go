@@ -8,7 +8,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// serverSchema has every configuration that brokers change while they run, by the name that they give it.
+// serverSchema lists all dynamic broker configs under their broker-level names, sorted.
 var serverSchema = func() []Key {
 	var keys []Key
 	for _, k := range schema {
@@ -25,10 +25,10 @@ var serverSchema = func() []Key {
 	return keys
 }()
 
-// ServerKeys lists the configurations that brokers change while they run, by name.
+// ServerKeys returns all dynamic broker configs, sorted by name.
 func ServerKeys() []Key { return slices.Clone(serverSchema) }
 
-// LookupServer finds a key by its name in a broker's configuration; Name of the result is that name.
+// LookupServer finds a key by its broker-level name. The result has that name in Name too.
 func LookupServer(name string) (Key, bool) {
 	for _, k := range serverSchema {
 		if k.Name == name {
@@ -38,8 +38,7 @@ func LookupServer(name string) (Key, bool) {
 	return Key{}, false
 }
 
-// ValidateServer tells whether the cluster's default, or a broker, may be given value for the key name. The error says
-// what would be accepted; for an unknown key it names the nearest known one.
+// ValidateServer is like Validate for a dynamic config of a broker or of the cluster.
 func ValidateServer(name, value string) error {
 	key, ok := LookupServer(name)
 	if !ok {
@@ -60,8 +59,7 @@ func unknownServerKey(name string) error {
 	return fmt.Errorf("%.60q is not a configuration that brokers change while they run", name)
 }
 
-// Server lists the keys of brokers by name, each with where it has a value, from the one in force on down to the default.
-// static says which broker is meant.
+// Server returns the Chain of every dynamic broker config, sorted by name. static[NodeID] selects the broker.
 func Server(img *fsm.Image, static Static) [][]Value {
 	lists := make([][]Value, 0, len(serverSchema))
 	for _, k := range serverSchema {

@@ -8,7 +8,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Replication is throttled for the replicas that two keys of topics name, at the rates that two keys of brokers give (KIP-73). Kafka's
+// Replication throttling (KIP-73): two topic configs select the replicas, and two broker configs set the rates. Kafka's
 // kafka-reassign-partitions.sh --throttle sets all four.
 const (
 	LeaderThrottledReplicas   = "leader.replication.throttled.replicas"
@@ -48,7 +48,7 @@ func validateThrottled(value string) error {
 	return nil
 }
 
-// isID reports whether word is a number from 0 on, as Go writes it.
+// isID reports whether word is a non-negative int32 without a sign or leading zeros.
 func isID(word string) bool {
 	n, err := strconv.ParseInt(word, 10, 32)
 	return err == nil && n >= 0 && strconv.FormatInt(n, 10) == word

@@ -43,7 +43,7 @@ func image(t *testing.T, topic, cluster map[string]string) *fsm.Image {
 	return img
 }
 
-// TestTheNearestLevelWins: topic, then cluster, then static, then the schema; below the topic by the broker's name.
+// The precedence is topic, cluster, static, built-in default.
 func TestTheNearestLevelWins(t *testing.T) {
 	own := map[string]string{RetentionMs: "1"}
 	cluster := map[string]string{"log.retention.ms": "2"}
@@ -97,9 +97,9 @@ func TestEveryKeyIsLegalAndInForce(t *testing.T) {
 	}
 }
 
-// TestEveryTopicConfigOfKafkaIsAccepted with Kafka's default: tools copy whole lists from one cluster to another.
+// Tools copy all configs between clusters, so Kafka's default of every key must be valid.
 func TestEveryTopicConfigOfKafkaIsAccepted(t *testing.T) {
-	// What `kafka-configs.sh --describe --all` of Kafka 4.4 says of a topic.
+	// The output of `kafka-configs.sh --describe --all` for a topic in Kafka 4.4.
 	const kafka = `cleanup.policy=delete compression.gzip.level=-1 compression.lz4.level=9 compression.type=producer compression.zstd.level=3
 		delete.retention.ms=86400000 file.delete.delay.ms=60000 flush.messages=9223372036854775807 flush.ms=9223372036854775807
 		follower.replication.throttled.replicas= index.interval.bytes=4096 leader.replication.throttled.replicas= local.retention.bytes=-2
@@ -189,7 +189,6 @@ func TestValidateSaysWhatIsAccepted(t *testing.T) {
 	}
 }
 
-// TestSettingsAreTheValuesInForce, ready for use.
 func TestSettingsAreTheValuesInForce(t *testing.T) {
 	img := image(t, map[string]string{
 		RetentionMs: "60000", UncleanLeaderElectionEnable: "TRUE", MessageTimestampType: "LogAppendTime",
@@ -216,7 +215,7 @@ func TestSettingsAreTheValuesInForce(t *testing.T) {
 	}
 }
 
-// TestARetentionBeyondDurationIsForEver: Kafka's milliseconds reach further than nanoseconds do.
+// An int64 of milliseconds can overflow a time.Duration.
 func TestARetentionBeyondDurationIsForEver(t *testing.T) {
 	for ms, want := range map[int64]time.Duration{
 		-1: -1, 0: 0, 1: time.Millisecond, math.MaxInt64: -1, math.MaxInt64 / 1_000_000: math.MaxInt64 / 1_000_000 * time.Millisecond,
@@ -227,7 +226,6 @@ func TestARetentionBeyondDurationIsForEver(t *testing.T) {
 	}
 }
 
-// TestStaticValuesAreValidated by the name that they have on a broker.
 func TestStaticValuesAreValidated(t *testing.T) {
 	if err := (Static{"log.retention.ms": "5", "node.id": "x"}).Validate(); err != nil {
 		t.Errorf("refused: %v", err)
@@ -238,7 +236,7 @@ func TestStaticValuesAreValidated(t *testing.T) {
 	}
 }
 
-// FuzzValidate: what is accepted is what the look-up gives back, and never the default instead.
+// FuzzValidate checks that Effective returns every value that Validate accepts.
 func FuzzValidate(f *testing.F) {
 	for _, seed := range [][2]string{{RetentionMs, "-1"}, {UncleanLeaderElectionEnable, "tRuE"}, {CleanupPolicy, "delete,,"}, {"x", ""}} {
 		f.Add(seed[0], seed[1])
@@ -255,8 +253,7 @@ func FuzzValidate(f *testing.F) {
 	})
 }
 
-// TestABrokersOwnValueIsInForceThereOnly: topic, then the broker's own, then the cluster's default, then the process's
-// static value, then Kafka's default.
+// The precedence is topic, broker, cluster, static, built-in default.
 func TestABrokersOwnValueIsInForceThereOnly(t *testing.T) {
 	img := image(t, nil, map[string]string{"message.max.bytes": "2000"})
 	own := &metadatav1.Config{ResourceType: fsm.BrokerResource("1").Type, ResourceName: "1", Key: "message.max.bytes", Value: proto.String("1000")}
@@ -285,7 +282,7 @@ func TestABrokersOwnValueIsInForceThereOnly(t *testing.T) {
 	}
 }
 
-// TestServerKeysHaveTheirOwnNames: a topic's key on a broker is refused with the name that brokers give it.
+// A topic-level key is rejected on a broker, and the error gives the broker-level name.
 func TestServerKeysHaveTheirOwnNames(t *testing.T) {
 	for key, want := range map[string]string{
 		"retention.ms":          "brokers call it log.retention.ms",
