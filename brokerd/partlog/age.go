@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// expired reports whether the newest record of a segment is older than policy
-// allows, and whether the segment has no record at all.
+// expired reports whether the segment's newest record is older than policy.Age, and whether the segment has no records.
 func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bool, err error) {
 	if policy.Age < 0 {
 		return false, false, nil
@@ -18,7 +17,7 @@ func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bo
 	if !s.claimed.Load() {
 		return true, false, nil
 	}
-	// What is deleted does not come back: an index of an earlier version is not enough.
+	// The timestamp comes from a version 1 time index and may be too old. Deletion is final, so check the batches.
 	if err := s.recount(); err != nil {
 		return false, false, err
 	}
@@ -26,10 +25,9 @@ func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bo
 	return last < now.Add(-policy.Age).UnixMilli(), false, err
 }
 
-// lastRecord returns the time of a segment's newest record. If no record has a
-// time, or the newest is more than aheadMax ahead of now, it is the time at
-// which the segment was last written, as in Kafka (LogSegment.largestTimestamp).
-// vacant says that the segment has no record.
+// lastRecord returns the timestamp that determines a segment's age. This is normally the highest record timestamp. If
+// the records have none, it is the file's modification time, as in Kafka's LogSegment.largestTimestamp. The same
+// applies if the timestamp is more than aheadMax in the future. vacant is true if the segment has no records.
 func (s *segment) lastRecord(aheadMax time.Duration, now time.Time) (ms int64, vacant bool, err error) {
 	newest, _, err := s.newestTimestamp()
 	if err != nil {
@@ -54,8 +52,7 @@ func (s *segment) modTime() (written time.Time, err error) {
 	return written, err
 }
 
-// vacant reports whether compaction left no record in the segment. What cannot
-// be read may be one.
+// vacant reports whether compaction has removed all records of the segment. A corrupt batch counts as a record.
 func (s *segment) vacant() (bool, error) {
 	vacant := true
 	err := s.visit(0, func(_ File, h header, _ int64) (more bool, err error) {
@@ -68,7 +65,7 @@ func (s *segment) vacant() (bool, error) {
 	return vacant, err
 }
 
-// recount finds the newest timestamp again, from the headers of all batches.
+// recount recomputes the highest timestamp from the batch headers.
 func (s *segment) recount() error {
 	b, err := s.buildIndex()
 	if err != nil {

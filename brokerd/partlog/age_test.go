@@ -11,14 +11,15 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// claiming returns a batch of two records of time ts whose header claims another newest timestamp, as logs of earlier versions have it.
+// claiming returns a batch of two records at time ts with a wrong max timestamp in its header. Older versions stored
+// such batches.
 func claiming(t fatalf, ts, newest int64) []byte {
 	b := batchOf(t, 2, 40, ts, nil)
 	recordbatch.SetMaxTimestamp(b, newest)
 	return b
 }
 
-// TestARetentionOfZeroKeepsNothing: neither retention.ms=0 nor retention.bytes=0 spares the segment that is appended to.
+// With retention.ms=0 or retention.bytes=0, the active segment is deleted too.
 func TestARetentionOfZeroKeepsNothing(t *testing.T) {
 	for name, policy := range map[string]partlog.RetentionPolicy{
 		"age": {Age: 0, Bytes: -1}, "size": {Age: -1, Bytes: 0}, "both": {},
@@ -35,7 +36,7 @@ func TestARetentionOfZeroKeepsNothing(t *testing.T) {
 	}
 }
 
-// TestRetentionGoesByATimeThatCanBeTrue: what a header claims neither keeps a segment for ever nor deletes it early.
+// A wrong timestamp in a header must neither keep a segment forever nor delete it early.
 func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 	const day = 24 * time.Hour
 	written := clock
@@ -78,7 +79,7 @@ func TestRetentionGoesByATimeThatCanBeTrue(t *testing.T) {
 	}
 }
 
-// reopenEarlier closes a log and opens it as if the version before had closed it: its time indexes have what headers claim.
+// reopenEarlier closes a log, converts its time indexes to version 1, and reopens it.
 func reopenEarlier(t testing.TB, disk *partlogtest.CrashFS, l *partlog.Log) *partlog.Log {
 	t.Helper()
 	if err := l.Close(); err != nil {
@@ -118,8 +119,8 @@ func reopenEarlier(t testing.TB, disk *partlogtest.CrashFS, l *partlog.Log) *par
 	return mustOpen(t, small(disk))
 }
 
-// TestAnEarlierIndexDeletesNothing: where one client filled in the time and a later one did not, the index of an earlier version
-// knows of the first only.
+// A version 1 index misses the newer records of a client that leaves the max timestamp unset. Retention must not rely
+// on it.
 func TestAnEarlierIndexDeletesNothing(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))
@@ -138,7 +139,7 @@ func TestAnEarlierIndexDeletesNothing(t *testing.T) {
 	}
 }
 
-// TestLookUpsFindRecordsWhoseHeaderHasNoTime, also in a log that an earlier version has written.
+// This must also work with version 1 time indexes.
 func TestLookUpsFindRecordsWhoseHeaderHasNoTime(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))

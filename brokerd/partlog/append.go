@@ -7,15 +7,15 @@ import (
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
-// Append appends one record batch as leader of leaderEpoch. It stamps base
-// offset, leader epoch and, if asked, the append time into batch in place.
+// Append appends one record batch on the leader. It writes the base offset, the leader epoch and optionally the append
+// time into batch.
 //
-// A batch an idempotent producer has sent before is not written again: its
-// first offsets are answered, with Duplicate set. Errors: ErrCorruptBatch,
-// ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch,
-// ErrLeaderEpoch when the log knows a newer one, ErrStorage, ErrClosed. After
-// any of them but ErrStorage nothing was written; after ErrStorage the batch
-// may turn up when the log is opened again.
+// If the batch is a retry by an idempotent producer, Append writes nothing. It returns the original offsets and sets
+// Duplicate.
+//
+// The errors are ErrCorruptBatch, ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrLeaderEpoch,
+// ErrClosed and ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the others
+// nothing was written.
 func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	parse := parseWhole
 	if opts.ChecksumVerified {
@@ -34,7 +34,7 @@ func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (Appen
 	return info, l.settle(info, err)
 }
 
-// parseWhole parses the batch at the start of b, which must be whole.
+// parseWhole parses the first batch in b and verifies its length and checksum.
 func parseWhole(b []byte) (header, error) {
 	h, err := parseHeader(b)
 	if err != nil {
@@ -46,6 +46,8 @@ func parseWhole(b []byte) (header, error) {
 	return h, h.checkCRC(b)
 }
 
+// checkFromClient checks the rules that apply only to a new batch. A replicated batch may have gaps from compaction, so
+// followers skip them.
 func (l *Log) checkFromClient(h header, size int, opts AppendOptions) error {
 	switch {
 	case h.size != int64(size):
@@ -60,7 +62,7 @@ func (l *Log) checkFromClient(h header, size int, opts AppendOptions) error {
 	return nil
 }
 
-// appendAsLeader does Append's work. Holds writer.
+// appendAsLeader implements Append. l.writer must be held.
 func (l *Log) appendAsLeader(batch []byte, h header, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	if err := l.writable(); err != nil {
 		return AppendInfo{}, err
@@ -95,13 +97,14 @@ func (l *Log) appendAsLeader(batch []byte, h header, leaderEpoch int32, opts App
 	}, nil
 }
 
-// AppendAsFollower appends batches fetched from the leader of leaderEpoch as
-// they are. Each must continue the log (ErrNonContiguous) and be of a leader
-// epoch neither below the log's nor above leaderEpoch (ErrLeaderEpoch; a
-// leader that lost its epoch while it answered can send newer ones,
-// KAFKA-18723). Batches before the first that may not come are appended all
-// the same; info tells which. A batch cut off at the end is left for the next
-// fetch.
+// AppendAsFollower appends fetched batches without changing them. leaderEpoch is the epoch of the fetch request.
+//
+// Each batch must start at the end of the log, or the error is ErrNonContiguous. Its epoch must be between the log's
+// last epoch and leaderEpoch, or the error is ErrLeaderEpoch. The upper limit matters because a leader that is deposed
+// during a fetch can return its successor's records (KAFKA-18723).
+//
+// The batches before an invalid one are appended, and the AppendInfo describes them. An incomplete last batch is
+// ignored, since the next fetch returns it again.
 func (l *Log) AppendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, error) {
 	l.writer.lock()
 	info, err := l.appendAsFollower(batches, leaderEpoch)
@@ -112,7 +115,7 @@ func (l *Log) AppendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 	return info, errors.Join(err, l.settle(info, nil))
 }
 
-// appendAsFollower does AppendAsFollower's work. Holds writer.
+// appendAsFollower implements AppendAsFollower. l.writer must be held.
 func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, error) {
 	info := AppendInfo{BaseOffset: l.next, LastOffset: l.next - 1, MaxTimestamp: noTimestamp, LogStartOffset: l.view.Load().start}
 	if err := l.writable(); err != nil {
@@ -132,12 +135,12 @@ func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 	return info, refused
 }
 
-// checkFromLeader returns the headers of the batches that may be appended,
-// and why the next may not.
+// checkFromLeader returns the headers of the leading valid batches, and the error of the first invalid one.
 func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]header, error) {
 	var headers []header
 	next := l.next
-	// An epoch without a record, of a leader that was deposed before it appended anything, binds nobody.
+	// Ignore epochs without records. For example, this replica led epoch 5 and appended nothing. The leader of epoch 6
+	// may then send records of epoch 4.
 	last, _ := l.view.Load().epochs.truncateEnd(next).latest()
 	for newest := last.epoch; len(batches) > 0; {
 		h, err := parseHeader(batches)
@@ -163,11 +166,11 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]header, erro
 	return headers, nil
 }
 
-// run returns how many of the batches go into one segment, and their bytes.
+// run returns the number and total size of the leading batches that fit in one segment. They need only one write.
 func (l *Log) run(headers []header) (n int, size int64) {
 	active, nowMs := l.view.Load().active(), l.opts.Now().UnixMilli()
 	if active.full(headers[0], 0, nowMs) {
-		// They open a new segment: only its own bounds count.
+		// The first batch starts a new segment, so measure against an empty one.
 		active = &segment{opts: &l.opts, base: headers[0].baseOffset, openedMs: nowMs}
 	}
 	for n = 0; n < len(headers) && !active.full(headers[n], size, nowMs); n++ {
@@ -176,9 +179,8 @@ func (l *Log) run(headers []header) (n int, size int64) {
 	return n, size
 }
 
-// write puts batches that belong into one segment behind the last and makes
-// them known. When the disk refuses, what was written of them is taken back;
-// if it refuses that too the log has failed. Holds writer.
+// write appends batches that fit in one segment. If the write fails, for example on a full disk, it truncates the
+// partial data so that the log stays usable. If that fails too, the log is marked as failed. l.writer must be held.
 func (l *Log) write(batches []byte, headers []header) error {
 	active, err := l.rollFor(headers[0])
 	if err != nil {
@@ -204,8 +206,8 @@ func (l *Log) write(batches []byte, headers []header) error {
 	return nil
 }
 
-// commit makes written batches known: to the indexes, to the history of
-// epochs, to the producers, at last to readers. Holds writer.
+// commit updates the index, the epoch history and the producer state for written batches. It publishes the end offset
+// last, so a reader that sees the new end also sees everything else. l.writer must be held.
 func (l *Log) commit(active *segment, headers []header) {
 	if invariants.Enabled {
 		l.assertAppend(headers)
@@ -229,8 +231,7 @@ func (l *Log) commit(active *segment, headers []header) {
 	}
 }
 
-// rollFor returns the segment the batch goes to, a new one if the active one
-// is full. Holds writer.
+// rollFor returns the segment to write a batch to, and rolls if the active one is full. l.writer must be held.
 func (l *Log) rollFor(h header) (*segment, error) {
 	active := l.view.Load().active()
 	if !active.full(h, 0, l.opts.Now().UnixMilli()) {
@@ -239,7 +240,8 @@ func (l *Log) rollFor(h header) (*segment, error) {
 	return l.roll()
 }
 
-// roll seals the active segment and opens the next. Holds writer.
+// roll seals the active segment and starts a new one. It leaves the fsync and the index files to the next Retain, so
+// the append that causes the roll does not wait for them. l.writer must be held.
 func (l *Log) roll() (*segment, error) {
 	v := l.view.Load()
 	active := newSegment(l, l.next, true)
@@ -253,7 +255,7 @@ func (l *Log) roll() (*segment, error) {
 	return active, nil
 }
 
-// settle waits, with FlushBatch, until an append is on disk.
+// settle waits until an append is on disk if the policy is FlushBatch.
 func (l *Log) settle(info AppendInfo, err error) error {
 	if err != nil || l.opts.Flush != FlushBatch {
 		return err

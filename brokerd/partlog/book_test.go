@@ -17,11 +17,10 @@ type entry struct {
 	epoch      int32
 }
 
-// book is the dumb model of a compacted log: every record that it was given.
+// book is a simple model of a compacted log: a list of all appended records.
 type book []entry
 
-// keyed builds a batch of records {key, value}, stamped by nobody; a value "-"
-// is a tombstone.
+// keyed builds a batch from {key, value} pairs. The value "-" means a tombstone.
 func keyed(t fatalf, o recordbatch.BuildOptions, pairs ...[2]string) []byte {
 	t.Helper()
 	records := make([]recordbatch.Record, len(pairs))
@@ -55,9 +54,8 @@ func (b book) below(end int64) book {
 	return b
 }
 
-// check compares a log with its book: each key has its last record, at the
-// offset that it always had, a deleted key may be gone altogether, and nothing
-// is there that was never written.
+// check compares a log with the model. Each key must have its last record at its original offset, unless that is a
+// tombstone. The log must have no unknown records.
 func (b book) check(l *partlog.Log) error {
 	last, written := map[string]entry{}, map[int64]entry{}
 	for _, e := range b.below(l.EndOffset()) {

@@ -7,54 +7,50 @@ import (
 	"time"
 )
 
-// CleanPolicy says what Clean may remove, and with what.
+// CleanPolicy configures a compaction. As in Kafka, "clean" and "compact" mean the same.
 type CleanPolicy struct {
-	// UpTo keeps every record at or above it (the high watermark).
+	// UpTo is the high watermark. Records from there on are ignored: they may still be truncated, so they must not
+	// replace older ones.
 	UpTo int64
-	// MinLag keeps segments that have a record younger than that, and all
-	// behind them (min.compaction.lag.ms).
+	// MinLag is min.compaction.lag.ms. Compaction stops at the first segment with a younger record.
 	MinLag time.Duration
-	// AheadMax is that of RetentionPolicy.
+	// AheadMax has the same meaning as in RetentionPolicy.
 	AheadMax time.Duration
-	// TombstoneAge is how long a tombstone stays after the first cleaning that
-	// met it (delete.retention.ms); KeepTombstones keeps all of them.
+	// TombstoneAge is delete.retention.ms: how long a tombstone is kept after its first compaction. KeepTombstones
+	// keeps all tombstones regardless of age.
 	TombstoneAge   time.Duration
 	KeepTombstones bool
-	// MaxKeys bounds how many keys are held in memory. When they are more, a
-	// call cleans up to where they were full.
+	// MaxKeys limits the keys in memory. At the limit, Clean compacts the part that it has read and leaves the rest for
+	// the next call.
 	MaxKeys int
-	// Pace is told how many bytes are about to be read or were written, and may
-	// wait. Its error ends the cleaning.
+	// Pace is called with the size of each read and write, and may block to throttle them. An error stops the
+	// compaction.
 	Pace func(bytes int64) error
-	// Keys visits the records of a batch, which may be compressed: this package
-	// knows batches only. A record without a key has nil, a tombstone no value.
+	// Keys calls visit for each record of a batch, decompressing it if necessary. key is nil for a record without a
+	// key. See recordbatch.Keys.
 	Keys func(batch []byte, visit func(offset int64, key []byte, tombstone bool)) error
-	// Filter returns the batch with the records that keep picks, under the
-	// header and the codec that it had: nil if none stays, the batch itself if
-	// nothing changes. If a tombstone stays, and the batch has no delete horizon,
-	// it gets horizonMs (KIP-534).
+	// Filter returns a batch with only the records for which keep returns true, or nil if none is left. See
+	// recordbatch.Filter.
 	Filter func(batch []byte, horizonMs int64, keep func(offset int64, key []byte, tombstone bool) bool) ([]byte, error)
 }
 
-// Cleaned says what a Clean did.
+// Cleaned is the result of Clean.
 type Cleaned struct {
-	// UpTo is the offset below which each key has one record now.
+	// UpTo is the offset below which each key now has at most one record.
 	UpTo int64
-	// BytesBefore and BytesAfter are the sizes of the segments that were
-	// written anew.
+	// BytesBefore and BytesAfter are the total sizes of the rewritten segments.
 	BytesBefore, BytesAfter int64
 }
 
-// Dirtiness is what cleaning a log would have to do (Kafka's LogToClean).
+// Dirtiness measures how much a log needs compaction, like Kafka's LogToClean.
 type Dirtiness struct {
-	// CleanBytes were cleaned before, DirtyBytes not yet and may be.
+	// CleanBytes is the size of the compacted part. DirtyBytes is the size of the part that can be compacted now.
 	CleanBytes, DirtyBytes int64
-	// OldestMs is the timestamp of the first dirty batch that has one,
-	// noTimestamp if there is none.
+	// OldestMs is the first timestamp in the dirty part, or -1.
 	OldestMs int64
 }
 
-// Ratio is the dirty part of all that may be cleaned.
+// Ratio returns the value to compare with min.cleanable.dirty.ratio.
 func (d Dirtiness) Ratio() float64 {
 	if d.DirtyBytes == 0 {
 		return 0
@@ -62,15 +58,14 @@ func (d Dirtiness) Ratio() float64 {
 	return float64(d.DirtyBytes) / float64(d.CleanBytes+d.DirtyBytes)
 }
 
-// errMoved is returned within this package when the log was cut, or lost
-// segments, while it was being cleaned: what was read means nothing any more.
+// errMoved aborts a compaction because truncation or retention has changed the log. Callers of Clean never see it.
 var errMoved = errors.New("the log changed while it was cleaned")
 
-// CleanedOffset is the offset below which records may be missing because a
-// later one has their key. Whoever cuts the log below it has lost keys.
+// CleanedOffset returns the offset up to which the log is compacted. Truncating below it can lose keys completely,
+// because their older records are already gone.
 func (l *Log) CleanedOffset() int64 { return l.cleaned.Load() }
 
-// Dirtiness tells what Clean would find.
+// Dirtiness returns how much of the log Clean could compact now.
 func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 	v := l.view.Load()
 	d := Dirtiness{OldestMs: noTimestamp}
@@ -97,7 +92,7 @@ func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 	return d, nil
 }
 
-// firstTimestamp is the timestamp of the first batch that has one.
+// firstTimestamp returns the timestamp of the first batch that has one.
 func (s *segment) firstTimestamp() (int64, error) {
 	first := noTimestamp
 	err := s.visit(0, func(_ File, h header, _ int64) (bool, error) {
@@ -107,12 +102,11 @@ func (s *segment) firstTimestamp() (int64, error) {
 	return first, err
 }
 
-// sealed are the segments that are not appended to.
+// sealed returns all segments except the active one.
 func (v *view) sealed() []*segment { return v.segments[:len(v.segments)-1] }
 
-// cleanable is the offset up to which the log may be cleaned now: sealed
-// segments, below the high watermark, old enough (Kafka's
-// LogCleanerManager.cleanableOffsets).
+// cleanable returns the offset up to which the log may be compacted now. It excludes the active segment, uncommitted
+// records and records younger than MinLag, like Kafka's LogCleanerManager.cleanableOffsets.
 func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 	end := min(p.UpTo, v.active().base)
 	if p.MinLag <= 0 {
@@ -135,16 +129,20 @@ func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 	return end, nil
 }
 
-// Clean removes records from sealed segments below p.UpTo whose key a later
-// record has, as Kafka's Cleaner does: it reads the dirty part of the log for
-// the last offset of each key, then writes the segments anew without what is
-// superseded. Offsets do not change, and batches without records stand for
-// those that are gone, so that the log stays dense.
+// Clean compacts the log: it removes every record that has a later record with the same key. Like Kafka's Cleaner, it
+// first reads the dirty part to find the last offset of each key, and then rewrites the segments.
 //
-// Appends and reads go on meanwhile; they wait only while a segment takes its
-// new file. If the log is cut meanwhile, what was not finished is given up
-// without an error. Damage (ErrCorruptBatch) ends the cleaning and changes
-// nothing. An error is ErrStorage only if the log has failed.
+// Offsets do not change. Unlike in Kafka, removed batches leave no gap. An empty placeholder batch covers their
+// offsets:
+//
+//	before:  [0 a=1] [1 b=1] [2 a=2] [3 b=2]
+//	after:   [0-1 empty]     [2 a=2] [3 b=2]
+//
+// With gaps, recovery and followers could not distinguish compacted records from lost ones (ADR 0041).
+//
+// Appends and reads continue during a compaction, except for the moment when a segment file is replaced. If the log is
+// truncated concurrently, Clean stops early without an error. A corrupt batch stops it with ErrCorruptBatch. It returns
+// ErrStorage only if the log has failed.
 func (l *Log) Clean(p CleanPolicy) (Cleaned, error) {
 	l.cleaner.lock()
 	defer l.cleaner.unlock()
@@ -159,7 +157,7 @@ func (l *Log) Clean(p CleanPolicy) (Cleaned, error) {
 	return c.done, l.cleanError(err)
 }
 
-// cleanError drops what is no error, and says of which log the others are.
+// cleanError converts an internal error to the result of Clean.
 func (l *Log) cleanError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, errMoved):
@@ -170,22 +168,21 @@ func (l *Log) cleanError(err error) error {
 	return fmt.Errorf("clean %s: %w", l.dir, err)
 }
 
-// cleaning is one pass over a log.
+// cleaning is the state of one call of Clean.
 type cleaning struct {
 	l *Log
 	p CleanPolicy
-	// v and generation are the log as the pass found it, brought up to date by
-	// its own changes.
+	// v and generation are the expected state of the log. The compaction updates them after its own changes, so any
+	// difference means a concurrent change.
 	v          *view
 	generation uint64
 	window     []byte
 	batch      []byte
 
 	latest latestOffsets
-	// end is how far latest knows the keys.
+	// end is the offset up to which latest covers the log.
 	end int64
-	// remembered are the last offsets of the batches by which repeats of
-	// idempotent producers are told, sorted.
+	// remembered holds the sorted last offsets of the batches that duplicate detection needs.
 	remembered []int64
 	done       Cleaned
 }
@@ -196,7 +193,7 @@ func (c *cleaning) run() error {
 	if err != nil || end <= from {
 		return c.explain(err)
 	}
-	// What makes other records superfluous must not be lost by a power cut.
+	// Flush first. Otherwise a power cut could lose a key's new record after its old one was removed.
 	if err := c.l.flushTo(end); err != nil {
 		return c.explain(err)
 	}
@@ -222,7 +219,7 @@ func (c *cleaning) run() error {
 	return nil
 }
 
-// explain tells whether an error came of a log that changed meanwhile.
+// explain returns errMoved instead of err if the log has changed concurrently, because read errors are then expected.
 func (c *cleaning) explain(err error) error {
 	if err == nil || errors.Is(err, ErrStorage) || c.moved() == nil {
 		return err
@@ -230,8 +227,7 @@ func (c *cleaning) explain(err error) error {
 	return errMoved
 }
 
-// moved returns errMoved if segments that this pass goes by were cut or
-// deleted since.
+// moved returns errMoved if the log was truncated or has lost segments to retention during this compaction.
 func (c *cleaning) moved() error {
 	if c.l.generation.Load() != c.generation || c.l.view.Load().segments[0] != c.v.segments[0] {
 		return errMoved
@@ -239,7 +235,7 @@ func (c *cleaning) moved() error {
 	return nil
 }
 
-// learn reads the dirty part of the log for the last offset of each key.
+// learn fills c.latest from the dirty part of the log.
 func (c *cleaning) learn(from, end int64) error {
 	c.latest, c.end = latestOffsets{}, from
 	for i, s := range c.v.sealed() {
@@ -264,9 +260,8 @@ func (c *cleaning) learn(from, end int64) error {
 	return nil
 }
 
-// rememberProducers finds the batches that tell repeats of idempotent
-// producers as of the end of what is cleaned. Kafka keeps the last one of each;
-// here it is as many as are remembered, so that nothing is forgotten.
+// rememberProducers fills c.remembered. The headers of those batches must stay, so that a new replica can rebuild the
+// producer state from the log. Kafka keeps only each producer's last batch; we keep all five that can be retried.
 func (c *cleaning) rememberProducers() error {
 	ps, err := c.l.replay(c.v.segments, c.end)
 	if err != nil {
@@ -281,14 +276,13 @@ func (c *cleaning) rememberProducers() error {
 	return nil
 }
 
-// endOf is the offset behind a sealed segment.
+// endOf returns the end offset of a sealed segment.
 func (c *cleaning) endOf(s *segment) int64 {
 	return c.v.segments[slices.Index(c.v.segments, s)+1].base
 }
 
-// visit reads the whole batches of a sealed segment, from the one that holds
-// offset from on. Base offsets are not under the checksum: that they follow
-// each other is checked here. A batch is valid during its visit.
+// visit calls visitor for each batch of a sealed segment, starting with the one that contains from. It checks that
+// offsets are consecutive, because the checksum does not cover them. The batch is valid only during the call.
 func (c *cleaning) visit(s *segment, from int64, visitor func(h header, batch []byte) (more bool, err error)) error {
 	return s.withFile(func(file File) error {
 		w := s.walker(file, c.window, 0)
@@ -315,7 +309,7 @@ func (c *cleaning) visit(s *segment, from int64, visitor func(h header, batch []
 	})
 }
 
-// read reads a whole batch and compares its checksum.
+// read reads a batch into c.batch and verifies its checksum.
 func (c *cleaning) read(file File, position int64, h header) error {
 	if c.l.ending.Load() {
 		return ErrClosed

@@ -110,8 +110,7 @@ func (m *cleanMachine) PowerCut(t *rapid.T) {
 	m.open(m.disk.PowerCut())
 }
 
-// Check compares the log with the book, and asks for the end of each leader
-// epoch: a cleaning moves none.
+// Check compares the log with the model. Compaction must not move the end of any leader epoch.
 func (m *cleanMachine) Check(t *rapid.T) {
 	m.t = t
 	m.check()
@@ -151,8 +150,7 @@ func TestACleanedLogIsAMap(t *testing.T) {
 	})
 }
 
-// cleanStory is a scripted life of a compacted log. It returns the books of the
-// moments before and after the step in which it ended.
+// cleanStory runs a fixed sequence of operations until one fails. It returns the model before and after that operation.
 func cleanStory(t fatalf, disk *partlogtest.CrashFS) (before, after book, flushed int64, err error) {
 	opts, now := options(disk), clock
 	opts.SegmentBytes, opts.Now = 300, func() time.Time { return now }
@@ -241,7 +239,8 @@ func endOf(b book) int64 {
 	return b[len(b)-1].offset + 1
 }
 
-// goOnCleaning lets a log that a crash has left be opened again, cut and written; in between it is cleaned, if not cutFirst.
+// goOnCleaning reopens, truncates and appends to a recovered log. It also compacts the log first, unless cutFirst is
+// true.
 func goOnCleaning(t *testing.T, l *partlog.Log, opts partlog.Options, cutFirst bool) {
 	t.Helper()
 	again := func(change func() error) book {

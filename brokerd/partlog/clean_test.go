@@ -14,8 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// keyedLog is an open log with its book, which seals a segment after every few
-// batches.
+// keyedLog is a log with small segments, together with its model.
 type keyedLog struct {
 	t    fatalf
 	l    *partlog.Log
@@ -38,7 +37,7 @@ func (k *keyedLog) append(epoch int32, pairs ...[2]string) {
 	k.book = k.book.with(info.BaseOffset, epoch, pairs...)
 }
 
-// seal opens a new segment by an append that belongs to nobody's story.
+// seal forces a new segment by appending a filler record.
 func (k *keyedLog) seal(epoch int32) {
 	k.t.Helper()
 	k.l.SetSegmentBytes(1)
@@ -53,7 +52,7 @@ func (k *keyedLog) check() {
 	}
 }
 
-// show writes what a log holds, batch by batch.
+// show formats the batches of a log.
 func show(t fatalf, l *partlog.Log) string {
 	t.Helper()
 	var out strings.Builder
@@ -75,8 +74,7 @@ func show(t fatalf, l *partlog.Log) string {
 	return out.String()
 }
 
-// TestCleanKeepsTheLastRecordOfEachKey, at its offset, and says where others
-// were; each leader epoch begins where it did.
+// Offsets and the starts of leader epochs do not change, and placeholders cover the removed offsets.
 func TestCleanKeepsTheLastRecordOfEachKey(t *testing.T) {
 	k := newKeyedLog(t)
 	k.append(1, [2]string{"a", "1"}, [2]string{"b", "1"})
@@ -106,7 +104,6 @@ func TestCleanKeepsTheLastRecordOfEachKey(t *testing.T) {
 	}
 }
 
-// TestSmallSegmentsGrowTogether: what is left of many is one.
 func TestSmallSegmentsGrowTogether(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 40 {
@@ -120,9 +117,7 @@ func TestSmallSegmentsGrowTogether(t *testing.T) {
 	}
 }
 
-// TestAReaderInAHoleGetsWhatFollows: what is answered begins at the offset that
-// was asked for, so that a follower who had some of the removed batches can
-// append it.
+// The result starts at the requested offset, so that a follower that has some of the removed batches can append it.
 func TestAReaderInAHoleGetsWhatFollows(t *testing.T) {
 	k := newKeyedLog(t)
 	follower := mustOpen(t, options(newDisk()))
@@ -154,8 +149,7 @@ func TestAReaderInAHoleGetsWhatFollows(t *testing.T) {
 	}
 }
 
-// TestARecordIsReadPastAHole, however small the answer may be; where nothing
-// follows, the reader learns how far it got.
+// The read skips placeholders even with a tiny size limit. If no record follows, it still advances the offset.
 func TestARecordIsReadPastAHole(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 20 {
@@ -174,9 +168,7 @@ func TestARecordIsReadPastAHole(t *testing.T) {
 	}
 }
 
-// TestClientsGetNoEmptyBatches between records, although the log keeps the last
-// batches of producers and the beginnings of leader epochs: kafka-go ends with a
-// panic at two in a row. A follower gets them all.
+// kafka-go panics on two empty batches in a row, so consumers do not get them. Followers get all of them.
 func TestClientsGetNoEmptyBatches(t *testing.T) {
 	k := newKeyedLog(t)
 	k.append(1, [2]string{"a", "1"})
@@ -219,8 +211,7 @@ func TestClientsGetNoEmptyBatches(t *testing.T) {
 	}
 }
 
-// TestTombstonesStayForAWhile after the first cleaning that met them (KIP-534),
-// and for as long as a replica may not have them.
+// A tombstone stays for TombstoneAge after its first compaction (KIP-534), and as long as KeepTombstones is set.
 func TestTombstonesStayForAWhile(t *testing.T) {
 	k := newKeyedLog(t)
 	now := clock
@@ -255,8 +246,7 @@ func TestTombstonesStayForAWhile(t *testing.T) {
 	has(false)
 }
 
-// TestATombstoneBehindTheEndIsNotMet: its time begins with the cleaning that
-// knows its key.
+// The age of a tombstone counts from the first compaction that covers its offset.
 func TestATombstoneBehindTheEndIsNotMet(t *testing.T) {
 	k := newKeyedLog(t)
 	k.append(1, [2]string{"a", "1"})
@@ -271,7 +261,7 @@ func TestATombstoneBehindTheEndIsNotMet(t *testing.T) {
 	}
 }
 
-// TestLeaderEpochsAreFoundInACleanedLog when their file is gone.
+// The epoch history must be rebuilt from the batches if its file is missing.
 func TestLeaderEpochsAreFoundInACleanedLog(t *testing.T) {
 	k := newKeyedLog(t)
 	for epoch := range int32(12) {
@@ -294,7 +284,7 @@ func TestLeaderEpochsAreFoundInACleanedLog(t *testing.T) {
 	}
 }
 
-// TestWhatIsCutIsDirtyAgain, also after a restart.
+// Offsets that are written again after a truncation count as dirty, also after a restart.
 func TestWhatIsCutIsDirtyAgain(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 20 {
@@ -324,8 +314,7 @@ func TestWhatIsCutIsDirtyAgain(t *testing.T) {
 	}
 }
 
-// TestCleanStopsWhereItMust: at the high watermark, at young records, and
-// where memory is full; the next call goes on.
+// Clean stops at the high watermark, at MinLag and at MaxKeys. The next call continues there.
 func TestCleanStopsWhereItMust(t *testing.T) {
 	fill := func() *keyedLog {
 		k := newKeyedLog(t)
@@ -372,7 +361,6 @@ func TestCleanStopsWhereItMust(t *testing.T) {
 	})
 }
 
-// TestDamageStopsACleaning and changes nothing.
 func TestDamageStopsACleaning(t *testing.T) {
 	for name, at := range map[string]int64{"a value": 90, "a base offset": 7, "the second batch": 71} {
 		t.Run(name, func(t *testing.T) {
@@ -400,7 +388,7 @@ func TestDamageStopsACleaning(t *testing.T) {
 	}
 }
 
-// TestAFullDiskEndsACleaning and not the log.
+// The log must stay usable.
 func TestAFullDiskEndsACleaning(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 30 {
@@ -422,8 +410,7 @@ func TestAFullDiskEndsACleaning(t *testing.T) {
 	k.check()
 }
 
-// TestACleaningThatIsOvertakenGivesUp: the log is cut, loses segments or is
-// closed between two batches.
+// The log is truncated, loses segments or is closed during the compaction.
 func TestACleaningThatIsOvertakenGivesUp(t *testing.T) {
 	for name, overtake := range map[string]func(k *keyedLog) error{
 		"cut": func(k *keyedLog) error {
@@ -489,8 +476,7 @@ func TestACleaningThatIsOvertakenGivesUp(t *testing.T) {
 	})
 }
 
-// TestACleaningThatWasEndedLeavesNothingToDo: what it replaced is done, and the
-// next start does not do it again to what was written since.
+// Open must not repeat a completed replacement, because that would delete newer segments.
 func TestACleaningThatWasEndedLeavesNothingToDo(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 40 {
@@ -523,8 +509,7 @@ func TestACleaningThatWasEndedLeavesNothingToDo(t *testing.T) {
 	}
 }
 
-// TestRepeatsAreKnownAfterACleaning, also when only the batches tell of the
-// producer.
+// Duplicate detection must also work without a producer snapshot.
 func TestRepeatsAreKnownAfterACleaning(t *testing.T) {
 	k := newKeyedLog(t)
 	var sent [][]byte
@@ -556,7 +541,7 @@ func TestRepeatsAreKnownAfterACleaning(t *testing.T) {
 	}
 }
 
-// TestTheBookFindsWhatIsMissing: the judge of these tests is judged.
+// The model's check must fail for a log with missing records.
 func TestTheBookFindsWhatIsMissing(t *testing.T) {
 	for name, drop := range map[string]func(offset int64) bool{
 		"the last record of a key": func(offset int64) bool { return offset == 37 },
@@ -584,7 +569,7 @@ func TestTheBookFindsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestTimesAreFoundInACleanedLog: batches without records have none.
+// Lookups by time must skip empty batches.
 func TestTimesAreFoundInACleanedLog(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 20 {

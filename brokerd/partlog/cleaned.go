@@ -13,18 +13,23 @@ const (
 	cleanedName      = "cleaned"
 	cleanedMagic     = "SKCL"
 	cleanedBodyBytes = 24
-	// cleanedSuffix is that of a segment written anew, before it takes the place
-	// of others.
+	// cleanedSuffix marks a compacted segment that has not replaced the original segments yet.
 	cleanedSuffix = ".log.cleaned"
 )
 
-// cleanedMark is the file that says how far a log was cleaned, and which
-// segments are being replaced. It is written before they are, and again after.
+// cleanedMark is the content of the file "cleaned". It stores the progress of compaction, and makes the replacement of
+// several segments by one atomic:
+//
+//  1. Write and sync the new segment as BASE.log.cleaned.
+//  2. Write the mark with base and end. This is the commit point.
+//  3. Rename the new segment to BASE.log and delete the other old segments.
+//  4. Write the mark without base and end.
+//
+// After a crash before step 2, Open deletes the new segment. After a later crash, Open completes steps 3 and 4.
 type cleanedMark struct {
 	// upTo is Log.cleaned.
 	upTo int64
-	// base and end say that the segments between them are being replaced by
-	// one that begins at base; both are 0 if none are.
+	// base and end are the offset range that is being replaced. Both are 0 if no replacement is in progress.
 	base, end int64
 }
 
@@ -62,12 +67,11 @@ func decodeCleanedMark(body []byte) (cleanedMark, error) {
 	return m, nil
 }
 
-// replace lets a segment written anew take the place of a group. From the mark
-// on it is decided: a crash, and a failure, leave the rest to the next Open.
+// replace replaces a group of segments with their compacted version. It performs steps 2 to 4 of cleanedMark.
 func (l *Log) replace(c *cleaning, group []*segment, r *rewriting) error {
 	l.disk.lock()
 	defer l.disk.unlock()
-	// Whoever cuts or deletes holds disk: what is so now stays so.
+	// Truncation and retention need l.disk, so the result of this check stays valid.
 	if err := errors.Join(l.writable(), c.moved()); err != nil {
 		return err
 	}
@@ -88,9 +92,8 @@ func (l *Log) replace(c *cleaning, group []*segment, r *rewriting) error {
 	return s.saveIndex(false)
 }
 
-// swap gives the new segment its name, and readers the new segment. They read
-// again what they were reading: an old segment whose file was closed meanwhile
-// would open the new one's. Holds disk.
+// swap renames the new segment and publishes it. It changes the generation so that concurrent reads retry: a reader of
+// the old segment could reopen the file by name and get the new content. l.disk must be held.
 func (l *Log) swap(c *cleaning, group []*segment, s *segment) error {
 	l.writer.lock()
 	defer l.writer.unlock()
@@ -115,7 +118,7 @@ func (l *Log) swap(c *cleaning, group []*segment, s *segment) error {
 	return nil
 }
 
-// endReplacing removes what a replaced group has left. Holds disk.
+// endReplacing deletes the files of the replaced segments and resets the mark. l.disk must be held.
 func (l *Log) endReplacing(m cleanedMark, group []*segment) error {
 	err := group[0].close()
 	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
@@ -130,7 +133,7 @@ func (l *Log) endReplacing(m cleanedMark, group []*segment) error {
 	return cleanedMark{upTo: m.upTo}.write(l.opts.FS, l.dir)
 }
 
-// markCleaned notes how far the log was cleaned, unless it was cut since.
+// markCleaned stores the new CleanedOffset, unless the log was truncated in the meantime.
 func (l *Log) markCleaned(upTo int64, generation uint64) error {
 	l.disk.lock()
 	defer l.disk.unlock()
@@ -147,8 +150,8 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 	return nil
 }
 
-// unclean notes that what comes at or behind end was not cleaned: the log is
-// about to be cut there. Holds disk.
+// unclean lowers CleanedOffset to end before a truncation, so that records appended later count as dirty. l.disk must
+// be held.
 func (l *Log) unclean(end int64) error {
 	if l.cleaned.Load() <= end {
 		return nil
@@ -160,9 +163,8 @@ func (l *Log) unclean(end int64) error {
 	return nil
 }
 
-// resumeCleaning finishes what a crash left of a cleaning, before anything
-// else looks at the segments: a replacement that was decided is done, one that
-// was not is forgotten. It returns the names that are there then.
+// resumeCleaning completes or discards a replacement that a crash interrupted; see cleanedMark. It must run before the
+// segments are loaded. It returns the remaining file names.
 func (l *Log) resumeCleaning(names []string) ([]string, error) {
 	fsys, m := l.opts.FS, cleanedMark{}
 	if slices.Contains(names, cleanedName) {
@@ -172,7 +174,7 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 			return nil, err
 		}
 		if err != nil {
-			// Without it the log counts as not cleaned, which costs one more pass.
+			// Without the mark the whole log counts as dirty, which costs one extra compaction.
 			l.recovered.repaired(cleanedName)
 		}
 	}
@@ -199,8 +201,8 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 	return kept, cleanedMark{upTo: m.upTo}.write(fsys, l.dir)
 }
 
-// replaced tells whether a file goes when the segments of the mark are
-// replaced: those behind the first, and the indexes of the first.
+// replaced reports whether the replacement deletes the named file. It deletes all files in its range except the first
+// segment's log file, which it overwrites.
 func (m cleanedMark) replaced(name string) bool {
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix} {
 		for _, base := range offsetsOf([]string{name}, suffix) {

@@ -6,9 +6,8 @@ import (
 	"path/filepath"
 )
 
-// Close makes the log durable and marks it clean, so that the next Open need
-// check nothing. Later calls return ErrClosed; reads in progress finish. A log
-// that has failed is closed without the mark, and the failure returned.
+// Close flushes the log and marks it clean, so that the next Open can skip recovery. Reads in progress finish, and
+// later operations return ErrClosed. If the log has failed, Close does not mark it clean and returns the failure.
 func (l *Log) Close() error {
 	defer l.endCleaning()()
 	l.disk.lock()
@@ -20,8 +19,7 @@ func (l *Log) Close() error {
 	return errors.Join(err, l.shut())
 }
 
-// Abandon closes the log as a killed process leaves it: nothing more is
-// written, and the next Open checks what is there. It is for a disk that fails.
+// Abandon closes the log without writing anything, as if the process had crashed. Use it when the disk has failed.
 func (l *Log) Abandon() error {
 	if err := l.shut(); err != nil {
 		return fmt.Errorf("abandon %s: %w", l.dir, err)
@@ -42,18 +40,15 @@ func (l *Log) Delete() error {
 	return nil
 }
 
-// endCleaning waits until nobody cleans the log any more and lets nobody
-// begin, until release.
+// endCleaning stops a running compaction and blocks new ones until release is called.
 func (l *Log) endCleaning() (release func()) {
 	l.ending.Store(true)
 	l.cleaner.lock()
 	return l.cleaner.unlock
 }
 
-// settleAll brings everything to disk, partition.meta's clean mark last.
-// Holds disk.
+// settleAll flushes the records, saves all other files, and writes the clean mark last. l.disk must be held.
 func (l *Log) settleAll() error {
-	// From here on nobody appends.
 	l.writer.lock()
 	err := l.writable()
 	l.writer.unlock()
@@ -66,7 +61,7 @@ func (l *Log) settleAll() error {
 	l.writer.lock()
 	defer l.writer.unlock()
 	if l.flushed.Load() < l.next {
-		// An append came between: bring it to disk as well, keeping others out.
+		// An append arrived during the flush. Sync again, this time with appends blocked.
 		v := l.view.Load()
 		if err := l.syncSegments(v.segments, sizesOf(v.segments)); err != nil {
 			return l.fail("flush", err)
@@ -77,13 +72,12 @@ func (l *Log) settleAll() error {
 	if err := l.saveAll(); err != nil {
 		return fmt.Errorf("close %s: %w", l.dir, err)
 	}
-	// Appends are refused before the gate opens: what the mark says stays so.
+	// Set closed before releasing l.writer, so that no append follows the clean mark.
 	l.closed.Store(true)
 	return nil
 }
 
-// saveAll writes every file that the next Open would like to find. Holds both
-// gates.
+// saveAll writes the indexes, the producer snapshot, the epochs and the clean mark. l.disk and l.writer must be held.
 func (l *Log) saveAll() error {
 	v := l.view.Load()
 	for _, s := range v.segments {
@@ -97,7 +91,7 @@ func (l *Log) saveAll() error {
 	return l.writeMeta(l.describe(true), v.epochs)
 }
 
-// shut lets go of every file.
+// shut marks the log as closed and closes all files.
 func (l *Log) shut() error {
 	l.writer.lock()
 	defer l.writer.unlock()

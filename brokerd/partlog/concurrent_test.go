@@ -16,9 +16,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// TestReadersBesideEverything runs readers beside appends, truncations,
-// retention and flushes. Whatever a reader gets is whole batches in order, of
-// sound checksums.
+// Readers run concurrently with appends, truncations, retention and flushes. They must always get complete batches, in
+// order and with valid checksums.
 func TestReadersBesideEverything(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) { readersBeside(t, newDisk(), dir, 3000) })
 	t.Run("on disk", func(t *testing.T) { readersBeside(t, nil, t.TempDir()+"/p", 200) })
@@ -93,9 +92,8 @@ func readUntil(t *testing.T, l *partlog.Log, rnd *rand.Rand, done *atomic.Bool) 
 	}
 }
 
-// TestAppendsThatWaitShareAnFsync holds the first fsync until all writers
-// have written: with FlushBatch one more is then enough for all of them, and
-// none returns before it.
+// The test blocks the first fsync until all writers have written. One more fsync must then cover them all, and no
+// append may return before it.
 func TestAppendsThatWaitShareAnFsync(t *testing.T) {
 	const writers = 16
 	var syncs atomic.Int64
@@ -133,7 +131,7 @@ func TestAppendsThatWaitShareAnFsync(t *testing.T) {
 	}
 }
 
-// slowDisk calls before ahead of each fsync of a segment.
+// slowDisk calls its hook before each fsync of a segment.
 type slowDisk struct {
 	*partlogtest.CrashFS
 	before func()
@@ -157,7 +155,6 @@ func (f slowFile) Sync() error {
 	return f.File.Sync()
 }
 
-// TestReadersDoNotWaitForAnFsync stops the disk in the middle of one.
 func TestReadersDoNotWaitForAnFsync(t *testing.T) {
 	entered, release := make(chan struct{}, 100), make(chan struct{})
 	slow := &slowDisk{CrashFS: newDisk(), before: func() { entered <- struct{}{}; <-release }}
@@ -169,7 +166,7 @@ func TestReadersDoNotWaitForAnFsync(t *testing.T) {
 	if got := readAll(t, l); len(got) != 3 {
 		t.Fatal(describe(got))
 	}
-	// Nor do appends that ask for no flush.
+	// Appends without a flush do not wait either.
 	fill(t, l, 1, 0)
 	close(release)
 	if err := <-flushed; err != nil {
@@ -177,8 +174,7 @@ func TestReadersDoNotWaitForAnFsync(t *testing.T) {
 	}
 }
 
-// TestReadersAndWritersGoOnDuringACleaning: a reader gets the batch that holds
-// its offset, whichever file that is in by then.
+// A reader must get the right batch even while its segment is replaced.
 func TestReadersAndWritersGoOnDuringACleaning(t *testing.T) {
 	k := newKeyedLog(t)
 	for i := range 60 {

@@ -13,9 +13,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// history is what a log must hold after a crash: the batches of one of two
-// moments, before and after the step the crash fell into, up to any batch at
-// or above what was flushed.
+// history describes the valid states after a crash. The log must be a prefix of its content before or after the
+// interrupted step, and must include everything that was flushed.
 type history struct {
 	before, after    [][]byte
 	start, nextStart int64
@@ -24,7 +23,7 @@ type history struct {
 	done             int
 }
 
-// story is a scripted life of a log; each step is cut at each of its writes.
+// story runs a fixed sequence of operations on a log.
 type story struct {
 	t    testing.TB
 	opts partlog.Options
@@ -107,7 +106,7 @@ func (s *story) moveStart(offset int64) error {
 // retain deletes whole segments below the start offset.
 func (s *story) retain(bytes int64) error {
 	if bytes >= 0 {
-		// How far it goes is judged by what it leaves.
+		// Accept any start offset until Retain has returned.
 		s.h.nextStart = s.h.end
 	}
 	_, err := s.l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: bytes, UpTo: s.h.end}, clock)
@@ -142,8 +141,7 @@ func (s *story) reopen() error {
 	return nil
 }
 
-// steps is the story: every kind of change, segments that roll, truncations
-// within and across segments, the same offsets written twice.
+// steps covers every kind of change, including rolls, truncations across segments, and rewritten offsets.
 func (s *story) steps() []func() error {
 	return []func() error{
 		func() error { return s.append(2, 1) }, func() error { return s.append(3, 1) },
@@ -174,7 +172,7 @@ func (s *story) steps() []func() error {
 	}
 }
 
-// tell runs the story on fsys until it ends or the power does.
+// tell runs the steps on fsys until they are done or one fails.
 func tell(t testing.TB, fsys *partlogtest.CrashFS, flush partlog.FlushPolicy) (*story, error) {
 	opts := options(fsys)
 	opts.SegmentBytes, opts.IndexIntervalBytes, opts.Flush = 500, 100, flush
@@ -192,8 +190,7 @@ func tell(t testing.TB, fsys *partlogtest.CrashFS, flush partlog.FlushPolicy) (*
 	return s, nil
 }
 
-// check opens the log on a disk after the crash and compares it with the
-// history; then goes on with it.
+// check reopens the log after a crash, compares it with the history, and appends to it.
 func (h history) check(t testing.TB, fsys *partlogtest.CrashFS, opts partlog.Options, power bool) {
 	opts.FS, opts.Files = fsys, partlog.NewFileBudget(8)
 	l, err := partlog.Open(dir, opts)
@@ -218,8 +215,7 @@ func (h history) check(t testing.TB, fsys *partlogtest.CrashFS, opts partlog.Opt
 	goOn(t, l, opts, got)
 }
 
-// checkProducer sends the last batch again: the log knows it, and no other
-// history of its producer.
+// checkProducer checks that a retry of the last batch is detected as a duplicate.
 func checkProducer(t testing.TB, l *partlog.Log, batches [][]byte) {
 	if len(batches) == 0 {
 		return
@@ -236,8 +232,8 @@ func checkProducer(t testing.TB, l *partlog.Log, batches [][]byte) {
 	}
 }
 
-// secondPowerCut appends to a recovered log and cuts the power again: what was
-// flushed is there, behind exactly what was recovered.
+// secondPowerCut appends to a recovered log, flushes it and cuts the power again. Both the recovered and the new
+// batches must survive.
 func secondPowerCut(t testing.TB, l *partlog.Log, opts *partlog.Options, got [][]byte) *partlog.Log {
 	end := l.EndOffset()
 	batch := batchOf(t, 1, 20, clock.UnixMilli(), nil)
@@ -253,7 +249,7 @@ func secondPowerCut(t testing.TB, l *partlog.Log, opts *partlog.Options, got [][
 	return l
 }
 
-// allows says whether got is what the moment's batches may have become.
+// allows reports whether a crash can turn the batches in moment into got.
 func (h history) allows(got [][]byte, l *partlog.Log, moment [][]byte, floor int64) bool {
 	start := l.StartOffset()
 	if start < h.start && start != h.nextStart || start > max(h.start, h.nextStart) || l.EndOffset() < floor && l.EndOffset() < h.nextStart {
@@ -286,8 +282,8 @@ func goOn(t testing.TB, l *partlog.Log, opts partlog.Options, before [][]byte) {
 	}
 }
 
-// TestCrashAtEveryWrite cuts the power (I17) before each change of the disk
-// that the story makes, and looks at four disks that may be found then.
+// TestCrashAtEveryWrite crashes before each disk operation of the steps, and checks four possible disk states each time
+// (I17).
 func TestCrashAtEveryWrite(t *testing.T) {
 	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
 		t.Run(name, func(t *testing.T) {

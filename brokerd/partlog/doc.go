@@ -1,26 +1,30 @@
-// Package partlog stores one partition's record batches on disk.
+// Package partlog stores the record batches of one partition on disk, like Kafka's UnifiedLog.
 //
-// It keeps Kafka's record batches (v2) byte for byte as they are sent and
-// fetched, in segments, beside the small files that make them quick to find
-// and safe to reopen: sparse offset and time indexes, the history of leader
-// epochs, the state of idempotent producers. docs/formats/partition-log.md
-// describes every file.
+// Batches are stored in Kafka's wire format (v2), so produce and fetch need no conversion. A log is a directory of
+// segment files and a few smaller files: offset and time indexes, the leader epoch history, and snapshots of the
+// idempotent producers. The segments are the source of truth, and damaged smaller files are rebuilt from them.
+// docs/formats/partition-log.md describes every file.
 //
-// # What it is not told
+// The package has no notion of roles, the ISR or the high watermark. Package replica handles those, and passes in a
+// leader epoch for appends and an upper bound for reads.
 //
-// Nothing about replication: no roles, no ISR, no high watermark. Whoever
-// holds a Log (package replica) decides who may append and what may be read,
-// and passes that in as a leader epoch and an upper bound.
+// # Durability
 //
-// # Who calls it
+// An appended batch survives a process crash. It survives a power cut only after a flush (I17). As in Kafka, appends do
+// not fsync by default, because replication already protects the data (ADR 0008).
 //
-// Any goroutine. Writers (append, truncate, retain, close) take turns at one
-// gate; readers take none: they work on an immutable list of segments and
-// positional reads, so a reader never waits for a writer's disk.
+// A log has these offsets:
 //
-// # Invariants
+//	start          recovery point     flushed         end
+//	  |------------------|---------------|-------------|
+//	   trusted at Open    on disk         page cache
 //
-// I16: start offset <= end offset; offsets only grow and are dense.
-// I17: what was written survives a kill, what was flushed survives a power
-// cut; nothing below the point of a requested truncation changes.
+// After a crash, Open verifies everything from the recovery point on and truncates at the first invalid batch.
+//
+// Batches cover the offsets from start to end without gaps, even after compaction (I16).
+//
+// # Concurrency
+//
+// A Log is safe for concurrent use. Readers normally take no lock: they use an immutable list of segments and
+// positional reads, so a slow fsync does not delay them. See [Log] for the writers' locks.
 package partlog

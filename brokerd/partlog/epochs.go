@@ -5,24 +5,25 @@ import (
 	"sort"
 )
 
-// epochEntry says that the records from startOffset on were appended in
-// leader epoch epoch, up to the next entry's start.
+// epochEntry records the first offset of a leader epoch. The epoch ends where the next entry starts.
 type epochEntry struct {
 	epoch       int32
 	startOffset int64
 }
 
-// NoEpoch and NoOffset are the answers of EndOffsetForEpoch when the log
-// cannot tell (Kafka's UNDEFINED_EPOCH and UNDEFINED_EPOCH_OFFSET).
+// EndOffsetForEpoch returns NoEpoch and NoOffset for an unknown epoch. They are Kafka's UNDEFINED_EPOCH and
+// UNDEFINED_EPOCH_OFFSET.
 const (
 	NoEpoch  int32 = -1
 	NoOffset int64 = -1
 )
 
-// epochHistory is the list of leader epochs of a log, oldest first.
+// epochHistory lists the leader epochs of a log, oldest first, like Kafka's LeaderEpochFileCache.
 //
-// Invariant: both epoch and startOffset rise from entry to entry.
-// A published history is never changed; each method returns a new one.
+// Followers use it to find where their log diverges from a new leader's (KIP-101). Truncating to the high watermark
+// would be simpler, but a follower learns the high watermark late and could drop committed records.
+//
+// Invariant: epoch and startOffset are both strictly increasing. A history is immutable, and methods return a new one.
 type epochHistory []epochEntry
 
 func (h epochHistory) latest() (epochEntry, bool) {
@@ -32,11 +33,10 @@ func (h epochHistory) latest() (epochEntry, bool) {
 	return h[len(h)-1], true
 }
 
-// assign adds an entry, first dropping later ones that contradict it: those
-// of a deposed leader that never counted. It reports whether anything changed.
+// assign adds an entry and removes existing entries that conflict with it. It reports whether the history changed.
 func (h epochHistory) assign(entry epochEntry) (epochHistory, bool) {
 	keep := len(h)
-	// Newer epochs that begin no earlier have no record: their leaders were deposed before they appended anything.
+	// Drop higher epochs that start at or after the new entry. Their leaders were deposed before appending anything.
 	for keep > 0 && h[keep-1].startOffset >= entry.startOffset && h[keep-1].epoch > entry.epoch {
 		keep--
 	}
@@ -58,8 +58,7 @@ func (h epochHistory) truncateEnd(end int64) epochHistory {
 	return h[:keep:keep]
 }
 
-// truncateStart drops what lies wholly below start; the entry that start
-// falls into then begins there.
+// truncateStart drops the epochs that end at or before start. The epoch that contains start then begins at start.
 func (h epochHistory) truncateStart(start int64) epochHistory {
 	first := sort.Search(len(h), func(i int) bool { return h[i].startOffset > start }) - 1
 	if first < 0 || (first == 0 && h[0].startOffset == start) {
@@ -70,9 +69,14 @@ func (h epochHistory) truncateStart(start int64) epochHistory {
 	return kept
 }
 
-// endOffsetFor answers up to where this log and one that was last written in
-// the given epoch can agree (Kafka's LeaderEpochFileCache.endOffsetFor): the
-// largest known epoch not above the one asked for, and where it ends.
+// endOffsetFor returns the highest epoch in the history that is at most the given one, and its end offset. It follows
+// Kafka's LeaderEpochFileCache.endOffsetFor (KIP-279).
+//
+// For example, if epoch 2 starts at offset 0, epoch 5 starts at 40 and the log ends at 70:
+//
+//	epoch 2, 3 or 4  ->  (2, 40)
+//	epoch 5          ->  (5, 70)
+//	epoch 6          ->  (NoEpoch, NoOffset)
 func (h epochHistory) endOffsetFor(epoch int32, logEnd int64) (int32, int64) {
 	last, ok := h.latest()
 	if epoch < 0 || !ok || epoch > last.epoch {

@@ -3,8 +3,7 @@ package partlog
 import "errors"
 
 var (
-	// ErrCorruptBatch is returned when bytes are not what a record batch of
-	// version 2 may be: length, magic, checksum or counts.
+	// ErrCorruptBatch is returned for a batch with an invalid length, magic, checksum or record count.
 	ErrCorruptBatch = errors.New("partlog: corrupt record batch")
 	// ErrBatchTooLarge is returned when a record batch exceeds
 	// Options.MaxBatchBytes or could never fit in a segment.
@@ -12,26 +11,22 @@ var (
 	// ErrOutOfOrderSequence is returned when an idempotent producer's batch
 	// neither continues its last one nor repeats one of its last five.
 	ErrOutOfOrderSequence = errors.New("partlog: out of order sequence number")
-	// ErrInvalidProducerEpoch is returned when a batch carries a producer
-	// epoch older than one the log has seen of that producer id.
+	// ErrInvalidProducerEpoch is returned when the log has already seen a higher epoch of the batch's producer.
 	ErrInvalidProducerEpoch = errors.New("partlog: invalid producer epoch")
-	// ErrOffsetOutOfRange is returned when an offset lies outside what the
-	// log holds.
+	// ErrOffsetOutOfRange is returned for an offset before the start or after the end of the log.
 	ErrOffsetOutOfRange = errors.New("partlog: offset out of range")
 	// ErrNonContiguous is returned when a follower's batch does not start at
 	// the log's end offset.
 	ErrNonContiguous = errors.New("partlog: offsets do not continue the log")
-	// ErrLeaderEpoch is returned when a leader epoch is older than one the
-	// log holds, or a batch's is newer than the epoch it was fetched in.
+	// ErrLeaderEpoch is returned for a leader epoch that is lower than the log's, or higher than that of the fetch
+	// request.
 	ErrLeaderEpoch = errors.New("partlog: leader epoch out of order")
-	// ErrStorage is returned when the disk refused. If what was begun could
-	// be taken back the log goes on; if not, or if an fsync failed, every
-	// later change returns ErrStorage until the log is opened again.
+	// ErrStorage is returned for an I/O error. The log stays usable if the operation could be undone. Otherwise, and
+	// after any failed fsync, all writes return ErrStorage until the log is reopened.
 	ErrStorage = errors.New("partlog: storage failed")
 	// ErrClosed is returned by every call on a closed or deleted log.
 	ErrClosed = errors.New("partlog: log is closed")
-	// ErrIdentity is returned by Open when the directory belongs to another
-	// partition than the one asked for.
+	// ErrIdentity is returned by Open when the directory belongs to a different partition.
 	ErrIdentity = errors.New("partlog: directory belongs to another partition")
 	// ErrUnsupportedVersion is returned by Open when a file was written by a
 	// newer version of this package.

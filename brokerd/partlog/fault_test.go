@@ -21,8 +21,7 @@ func failing(kind, suffix string) func(partlogtest.Op) error {
 	}
 }
 
-// TestFailedWriteIsTakenBack: half a batch on a full disk is removed, and the
-// log goes on when there is room again.
+// A partial write on a full disk is removed. The log works again once there is space.
 func TestFailedWriteIsTakenBack(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, options(disk))
@@ -48,8 +47,7 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 	}
 }
 
-// TestLogFailsWhenAWriteCannotBeTakenBack: it then refuses every change until
-// it is opened again, and can still be read.
+// The log then rejects all writes until it is reopened, but can still be read.
 func TestLogFailsWhenAWriteCannotBeTakenBack(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, options(disk))
@@ -117,8 +115,7 @@ func TestFailedFsyncFailsTheLog(t *testing.T) {
 	}
 }
 
-// TestFaultAtEveryChange lets each change of the story fail once, without a
-// crash: what was acknowledged stays, and the log opens again.
+// Each disk operation fails once, without a crash. Acknowledged batches must survive, and the log must reopen.
 func TestFaultAtEveryChange(t *testing.T) {
 	whole := partlogtest.New()
 	if _, err := tell(t, whole, partlog.FlushNone); err != nil {

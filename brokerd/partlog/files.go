@@ -11,23 +11,22 @@ import (
 // index at once.
 const minOpenFiles = 8
 
-// FileBudget bounds the files kept open by all logs that share it. A file in
-// use is never closed, so the bound is exceeded by at most the calls in
-// progress.
+// FileBudget limits the number of open files of all logs that share it. Kafka keeps every segment open and needs a very
+// high file limit. Here files are opened on demand and idle ones are closed. A file in use is never closed, so calls in
+// progress can exceed the limit.
 type FileBudget struct {
 	limit int
 
-	// mu guards the following; a handle's lock may be tried, not waited for,
-	// while it is held.
+	// mu guards the following fields. While it is held, a handle's lock may only be acquired with TryLock.
 	mu sync.Mutex
-	// open holds every handle whose file is open; clock goes round it and
-	// closes the first that was not used since it last came by.
+	// open lists the handles with an open file. clock is the hand of the CLOCK eviction algorithm, which approximates
+	// LRU without locking mu on every read.
 	open  []*handle
 	clock int
 }
 
-// NewFileBudget returns a budget of limit open files; 0 means half of what
-// the process may open.
+// NewFileBudget returns a budget of limit open files. 0 means half of ProcessFileLimit, which leaves the rest for
+// sockets.
 func NewFileBudget(limit int) *FileBudget {
 	if limit <= 0 {
 		limit = ProcessFileLimit() / 2
@@ -35,7 +34,7 @@ func NewFileBudget(limit int) *FileBudget {
 	return &FileBudget{limit: max(limit, minOpenFiles)}
 }
 
-// sharedFiles is the budget of logs that were not given one.
+// sharedFiles is the default of Options.Files.
 var sharedFiles = sync.OnceValue(func() *FileBudget { return NewFileBudget(0) })
 
 // Open returns how many files are open now.
@@ -45,14 +44,13 @@ func (b *FileBudget) Open() int {
 	return len(b.open)
 }
 
-// admit counts a handle whose file was just opened and closes others until
-// the budget holds.
+// admit adds a handle whose file was just opened, and closes idle files until the limit is met.
 func (b *FileBudget) admit(h *handle) {
 	b.mu.Lock()
 	h.slot = len(b.open)
 	b.open = append(b.open, h)
 	var evicted []evictedFile
-	// Two rounds: the first clears the marks of use, the second finds.
+	// Two rounds are enough: the first clears the used flags, and the second evicts.
 	for tries := 2 * len(b.open); len(b.open) > b.limit && tries > 0; tries-- {
 		b.clock = (b.clock + 1) % len(b.open)
 		victim := b.open[b.clock]
@@ -84,7 +82,7 @@ func (e evictedFile) close() {
 	}
 }
 
-// forget stops counting a handle; the file is no longer open.
+// forget removes a handle whose file is being closed.
 func (b *FileBudget) forget(h *handle) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -101,26 +99,24 @@ func (b *FileBudget) remove(h *handle) {
 	h.slot = -1
 }
 
-// handle is a file that is opened when it is needed and may be closed when
-// nobody uses it.
+// handle is a file that is opened on demand and may be closed while it is idle.
 type handle struct {
 	fs     FS
 	budget *FileBudget
 	name   string
 
-	// slot is the handle's place in budget.open, -1 if none; budget.mu guards it.
+	// slot is the index in budget.open, or -1. budget.mu guards it.
 	slot int
 
 	// mu guards the following; no I/O happens under it.
 	mu sync.Mutex
-	// create makes the next opening make the file.
+	// create is true if the file must be created when it is first opened.
 	create  bool
 	file    File
 	refs    int
 	used    bool
 	dropped bool
-	// err is what closing an evicted file said: writes may be lost, and the
-	// next user must hear of it.
+	// err is the error from closing an evicted file. Writes may have been lost, so acquire returns it from then on.
 	err error
 }
 
@@ -144,7 +140,7 @@ func (h *handle) acquire() (File, error) {
 	return h.install(opened)
 }
 
-// takeLocked takes a reference to a file that is open.
+// takeLocked returns the file and adds a reference. It returns nil if the file is not open.
 func (h *handle) takeLocked() (File, error) {
 	if h.dropped {
 		return nil, fmt.Errorf("%s: %w", h.name, fs.ErrClosed)
@@ -159,7 +155,7 @@ func (h *handle) takeLocked() (File, error) {
 	return h.file, nil
 }
 
-// install makes opened the handle's file, unless another was faster.
+// install stores a newly opened file. If another goroutine was faster, it closes opened and returns the other file.
 func (h *handle) install(opened File) (File, error) {
 	h.mu.Lock()
 	file, err := h.takeLocked()
@@ -184,12 +180,12 @@ func (h *handle) release() {
 	h.mu.Unlock()
 	if last != nil {
 		h.budget.forget(h)
-		// The file was deleted or its log closed after a flush: nothing can be lost.
+		// The file was deleted or has been flushed, so a close error cannot lose data.
 		_ = last.Close()
 	}
 }
 
-// evict takes the file out if nobody uses it or has lately.
+// evict detaches and returns the file. It returns nil if the file is in use or was used since the last call.
 func (h *handle) evict() File {
 	if !h.mu.TryLock() {
 		return nil
@@ -204,7 +200,7 @@ func (h *handle) evict() File {
 	return file
 }
 
-// drop ends the handle: who holds the file may finish, nobody gets it anew.
+// drop closes the handle permanently. If the file is in use, the last release closes it.
 func (h *handle) drop() error {
 	h.mu.Lock()
 	h.dropped = true

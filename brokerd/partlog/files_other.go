@@ -2,5 +2,5 @@
 
 package partlog
 
-// ProcessFileLimit is a guess where the system has no such limit to ask for.
+// ProcessFileLimit returns a conservative guess, because this system has no RLIMIT_NOFILE.
 func ProcessFileLimit() int { return 4096 }

@@ -41,7 +41,7 @@ func TestBudgetClosesWhatIsNotUsed(t *testing.T) {
 		if err := errors.Join(h.drop()); err != nil {
 			t.Fatal(err)
 		}
-		// In use, it stays open; then it is gone for good.
+		// The file stays open until it is released.
 		if _, err := file.Size(); err != nil {
 			t.Fatal(err)
 		}

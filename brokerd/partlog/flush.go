@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// checkpointBytes is how much of the active segment may be written before
-// Retain makes it durable: it bounds what recovery has to check.
+// checkpointBytes is the amount of unsynced data in the active segment at which Retain flushes it. This limits the work
+// of recovery.
 const checkpointBytes = 64 << 20
 
-// Flush makes durable everything appended before the call. Calls that wait
-// for each other share one fsync. A failed fsync fails the log (ErrStorage):
-// what the kernel then still holds in memory says nothing about the disk.
+// Flush makes all earlier appends durable. Concurrent calls share one fsync.
+//
+// A failed fsync fails the log with ErrStorage and is never retried. Linux may drop the dirty pages after the error, so
+// a second fsync could succeed although the data is lost.
 func (l *Log) Flush() error {
 	l.writer.lock()
 	next, err := l.next, l.writable()
@@ -23,7 +24,8 @@ func (l *Log) Flush() error {
 	return l.flushTo(next)
 }
 
-// flushTo returns once everything below target is on disk.
+// flushTo returns once all offsets below target are on disk. It checks again after acquiring l.disk, because the
+// previous holder's fsync often covers target already (group commit).
 func (l *Log) flushTo(target int64) error {
 	if l.flushed.Load() >= target {
 		return nil
@@ -42,7 +44,8 @@ func (l *Log) flushTo(target int64) error {
 	return nil
 }
 
-// flush makes durable all that is written. Holds disk.
+// flush makes all written batches durable. Appends continue during the fsync, so it records the sizes first and counts
+// only those bytes as flushed. l.disk must be held.
 func (l *Log) flush() error {
 	l.writer.lock()
 	err := l.writable()
@@ -72,8 +75,8 @@ func sizesOf(segments []*segment) []int64 {
 	return sizes
 }
 
-// syncSegments makes the segments durable up to the given sizes, and their
-// names. Holds disk.
+// syncSegments syncs the segments that are not yet durable up to the given sizes. If a segment is new, it also syncs
+// the directory, because a power cut could otherwise lose the whole file. l.disk must be held.
 func (l *Log) syncSegments(segments []*segment, sizes []int64) error {
 	fresh := !l.foundSynced
 	for i, s := range segments {
@@ -92,7 +95,7 @@ func (l *Log) syncSegments(segments []*segment, sizes []int64) error {
 	return l.syncNames(segments)
 }
 
-// syncNames makes durable that the segments' files, and the directory, exist.
+// syncNames syncs the log's directory and, the first time, its parent.
 func (l *Log) syncNames(segments []*segment) error {
 	if err := l.opts.FS.SyncDir(l.dir); err != nil {
 		return err
@@ -110,7 +113,7 @@ func (l *Log) syncNames(segments []*segment) error {
 	return nil
 }
 
-// saveMeta writes partition.meta. Holds disk.
+// saveMeta writes partition.meta. l.disk must be held.
 func (l *Log) saveMeta(clean bool) error {
 	l.writer.lock()
 	m, epochs := l.describe(clean), l.view.Load().epochs
@@ -118,7 +121,7 @@ func (l *Log) saveMeta(clean bool) error {
 	return l.writeMeta(m, epochs)
 }
 
-// describe is what partition.meta says of the log now. Holds writer.
+// describe returns the current state in the form of partition.meta. l.writer must be held.
 func (l *Log) describe(clean bool) meta {
 	v := l.view.Load()
 	return meta{
@@ -128,8 +131,8 @@ func (l *Log) describe(clean bool) meta {
 	}
 }
 
-// writeMeta writes partition.meta, and first the epochs that it vouches for.
-// Holds disk.
+// writeMeta writes leader-epochs if it has changed, and then partition.meta. The order matters, because recovery trusts
+// the epochs below the recovery point. l.disk must be held.
 func (l *Log) writeMeta(m meta, epochs epochHistory) error {
 	if l.epochsUnsaved || !slices.Equal(epochs, l.epochsSaved) {
 		if err := writeEpochs(l.opts.FS, l.dir, epochs); err != nil {

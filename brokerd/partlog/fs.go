@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// FS is the disk as this package sees it: few operations, each of which a
-// crash may interrupt. partlogtest has a twin of it that loses power.
+// FS is the file system interface of this package. Tests use partlogtest.CrashFS to simulate a power cut at any
+// operation.
 type FS interface {
-	// MkdirAll makes dir and its parents; it is no error if they exist.
+	// MkdirAll is like os.MkdirAll.
 	MkdirAll(dir string) error
 	// ReadDir returns the names of the files in dir, in any order.
 	ReadDir(dir string) ([]string, error)
-	// Open opens a file for reading and writing; create makes it if absent.
-	// The error of an absent file is fs.ErrNotExist.
+	// Open opens a file for reading and writing. A missing file is created if create is true, and is fs.ErrNotExist
+	// otherwise.
 	Open(name string, create bool) (File, error)
 	// Rename replaces newName; durable only after SyncDir.
 	Rename(oldName, newName string) error
 	// Remove unlinks a file; durable only after SyncDir.
 	Remove(name string) error
-	// RemoveAll unlinks a directory and all in it.
+	// RemoveAll removes a directory and its contents.
 	RemoveAll(dir string) error
 	// SyncDir makes the names in dir durable.
 	SyncDir(dir string) error
 }
 
-// File is an open file. It has no position: all reads and writes say where.
+// File is an open file. All reads and writes are positional, so goroutines can share it.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -37,11 +37,11 @@ type File interface {
 	Truncate(size int64) error
 	// Sync makes data and size durable.
 	Sync() error
-	// Size returns the present size in bytes.
+	// Size returns the size in bytes.
 	Size() (int64, error)
 	// ModTime returns when the file was last written.
 	ModTime() (time.Time, error)
-	// SetModTime makes the file say that it was last written at t.
+	// SetModTime sets the modification time.
 	SetModTime(t time.Time) error
 }
 

@@ -55,10 +55,8 @@ func get(t fatalf, fsys partlog.FS, name string) []byte {
 
 const firstSegment = "00000000000000000000.log"
 
-// FuzzRecover opens a directory whose segment and small files hold arbitrary
-// bytes. What the log then holds is a prefix of the segment, each batch of it
-// whole and in order; opening it again finds the same, and it can be appended
-// to.
+// FuzzRecover opens a directory with arbitrary file contents. The recovered log must be a valid prefix of the segment,
+// must be the same after reopening, and must accept appends.
 func FuzzRecover(f *testing.F) {
 	var good []byte
 	for i := range 4 {
@@ -96,7 +94,7 @@ func FuzzRecover(f *testing.F) {
 		opts.TopicID = [16]byte{}
 		l, err := partlog.Open(dir, opts)
 		if err != nil {
-			return // of another version or partition: refused, nothing touched
+			return // Open rejected the version or the partition
 		}
 		if l.Recovered().Unclean {
 			checkRecovered(t, l, segment)
@@ -105,7 +103,7 @@ func FuzzRecover(f *testing.F) {
 	})
 }
 
-// sealBatches makes the checksums of whatever parses as a batch right.
+// sealBatches fixes the checksums of all batches that can be parsed.
 func sealBatches(segment []byte) []byte {
 	segment = bytes.Clone(segment)
 	for batch := range recordbatch.Split(segment) {
@@ -149,7 +147,7 @@ func checkRecovered(t *testing.T, l *partlog.Log, segment []byte) {
 	}
 }
 
-// again opens the log a second time, appends, and asks it everything once.
+// again reopens the log, appends to it, and calls every query method.
 func again(t *testing.T, l *partlog.Log, opts partlog.Options) {
 	before, _ := tryReadAll(l)
 	if err := l.Close(); err != nil {

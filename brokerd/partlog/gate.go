@@ -1,8 +1,7 @@
 package partlog
 
-// gate is a mutex made of a channel. Its holders may wait for the disk, and a
-// goroutine that waits for them must count as waiting: a test that runs on
-// virtual time (testing/synctest) cannot see that of a sync.Mutex.
+// gate is a mutex built from a channel. It is held across disk I/O, and tests simulate slow disks with
+// testing/synctest. There, virtual time does not advance while a goroutine waits for a sync.Mutex.
 type gate chan struct{}
 
 func newGate() gate { return make(gate, 1) }

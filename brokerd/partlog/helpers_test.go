@@ -16,15 +16,15 @@ import (
 
 const dir = "/data/topic-0"
 
-// everything is more than any log of these tests holds.
+// everything is a size limit larger than any log in these tests.
 const everything = 1 << 30
 
 var topicID = [16]byte{1, 2, 3}
 
-// clock starts late enough for timestamps before it.
+// clock is the fixed current time of the tests.
 var clock = time.UnixMilli(1_700_000_000_000)
 
-// fatalf is what the helpers need of a test.
+// fatalf is the common subset of testing.TB and rapid.T.
 type fatalf interface {
 	Helper()
 	Fatalf(format string, args ...any)
@@ -47,8 +47,7 @@ func mustOpen(t fatalf, opts partlog.Options) *partlog.Log {
 	return l
 }
 
-// batchOf builds a batch of n records whose values are valueBytes long, the
-// first of time ts.
+// batchOf builds a batch of n records with values of valueBytes bytes and timestamps starting at ts.
 func batchOf(t fatalf, n, valueBytes int, ts int64, producer *recordbatch.Producer) []byte {
 	t.Helper()
 	records := make([]recordbatch.Record, n)

@@ -12,38 +12,36 @@ const (
 	timeIndexSuffix = ".timeindex"
 	indexMagic      = "SKOI"
 	timeIndexMagic  = "SKTI"
-	// timeIndexVersion 2 has true times. Version 1 has those that the headers of
-	// the batches claimed, and some clients did not fill them in.
+	// timeIndexVersion is the current format of the time index. Version 1 copied timestamps from batch headers, which
+	// some clients leave unset.
 	timeIndexVersion = 2
-	// indexHeadBytes is what both files open with: base offset, bytes of the
-	// log file, newest timestamp, offset of the first batch that has it.
+	// indexHeadBytes is the encoded size of indexHead.
 	indexHeadBytes      = 32
 	indexEntryBytes     = 8
 	timeIndexEntryBytes = 12
 )
 
-// indexEntry says where a batch of a segment begins. There is one about every
-// Options.IndexIntervalBytes; the segment's first batch needs none.
+// indexEntry holds the file position of a batch. The index is sparse, with one entry per Options.IndexIntervalBytes. A
+// lookup finds the nearest earlier entry and scans from there. The first batch has no entry.
 type indexEntry struct {
-	// relative is the batch's base offset less the segment's.
+	// relative is the batch's base offset minus the segment's.
 	relative uint32
-	// position is where it stands in the file.
+	// position is the batch's byte position in the file.
 	position uint32
-	// newestBefore is the newest timestamp of all batches before it in the
-	// segment, so that a look-up by time knows what it may skip.
+	// newestBefore is the highest timestamp of the earlier batches in the segment. Record timestamps can be out of
+	// order, but this running maximum is sorted and allows a binary search.
 	newestBefore int64
 }
 
-// index is the sparse index of a segment in memory. One that was published is
-// never changed; a longer one may share its entries.
+// index is the in-memory index of a segment. It is immutable once published. An append publishes a longer index, which
+// may share the same array.
 type index struct {
 	entries []indexEntry
-	// claimed says that the times are those of a time index of version 1.
+	// claimed is true if the timestamps come from a version 1 time index.
 	claimed bool
 }
 
-// floorOffset returns the position of the last entry not above offset
-// relative, 0 (the segment's first batch) if there is none.
+// floorOffset returns the position of the last entry at or before the relative offset, or 0 if no such entry exists.
 func floorOffset(n int, at func(i int) (relative, position uint32), relative int64) int64 {
 	above := sort.Search(n, func(i int) bool { r, _ := at(i); return int64(r) > relative })
 	if above == 0 {
@@ -59,8 +57,7 @@ func (x *index) seekOffset(relative int64) int64 {
 	}, relative)
 }
 
-// seekTime returns the position of the last entry before which all is older
-// than ts.
+// seekTime returns the last indexed position that has only timestamps below ts before it.
 func (x *index) seekTime(ts int64) int64 {
 	above := sort.Search(len(x.entries), func(i int) bool { return x.entries[i].newestBefore >= ts })
 	if above == 0 {
@@ -69,8 +66,7 @@ func (x *index) seekTime(ts int64) int64 {
 	return int64(x.entries[above-1].position)
 }
 
-// indexHead is what an index file says of its segment, besides the entries.
-// An index whose base or size are not the segment's is of another time.
+// indexHead is the header of both index files. If base or logBytes do not match the segment, the index is stale.
 type indexHead struct {
 	base, logBytes       int64
 	newest, newestOffset int64
@@ -107,7 +103,7 @@ func (x *index) encodeTimes(head indexHead) []byte {
 	return out
 }
 
-// decodeIndex reads both files' bodies back.
+// decodeIndex decodes the bodies of the offset index and the time index, and checks that they match.
 func decodeIndex(offsets, times []byte) (*index, indexHead, error) {
 	if len(offsets) < indexHeadBytes || len(times) < indexHeadBytes || decodeIndexHead(offsets) != decodeIndexHead(times) {
 		return nil, indexHead{}, fmt.Errorf("%w: the two indexes do not belong together", errDamaged)
@@ -160,8 +156,7 @@ func readIndexFiles(fsys FS, dir string, base int64) (*index, indexHead, error) 
 	return x, head, err
 }
 
-// writeIndexFiles writes both files. They are not made durable: one that a
-// crash tears is told by its checksum and built again.
+// writeIndexFiles writes both files without an fsync. If a crash damages one, its checksum fails and it is rebuilt.
 func writeIndexFiles(fsys FS, dir string, head indexHead, x *index) error {
 	offsets := segmentFile(dir, head.base, indexSuffix)
 	if err := writeSmallFile(fsys, offsets, indexMagic, x.encodeOffsets(head), false); err != nil {
@@ -170,7 +165,7 @@ func writeIndexFiles(fsys FS, dir string, head indexHead, x *index) error {
 	return writeSmallFile(fsys, segmentFile(dir, head.base, timeIndexSuffix), timeIndexMagic, x.encodeTimes(head), false)
 }
 
-// indexBuilder makes an index as batches come, in order.
+// indexBuilder builds an index from batches in log order.
 type indexBuilder struct {
 	base, interval int64
 	entries        []indexEntry
@@ -193,7 +188,7 @@ func (b *indexBuilder) add(h header, position int64) {
 	}
 }
 
-// seekOffset is index.seekOffset by reads of the file.
+// seekOffset is like index.seekOffset, but searches the file. Old segments therefore need no memory for their index.
 func (f *indexFiles) seekOffset(relative int64) (position int64, err error) {
 	file, err := f.offsets.acquire()
 	if err != nil {
@@ -210,8 +205,7 @@ func (f *indexFiles) seekOffset(relative int64) (position int64, err error) {
 	return position, err
 }
 
-// seekTime returns the relative offset of the last entry before which all is
-// older than ts, 0 if there is none.
+// seekTime is like index.seekTime, but searches the file and returns a relative offset.
 func (f *indexFiles) seekTime(ts int64) (relative int64, err error) {
 	file, err := f.times.acquire()
 	if err != nil {

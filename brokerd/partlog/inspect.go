@@ -5,29 +5,25 @@ import (
 	"fmt"
 )
 
-// Summary is what a log's files say of it without its being opened.
+// Summary describes a log that is not open.
 type Summary struct {
-	// TopicID and Partition say whose log it is.
+	// TopicID and Partition identify the partition.
 	TopicID   [16]byte
 	Partition int32
-	// StartOffset is the first offset that may be read; EndOffset is the offset
-	// behind the last record, or a lower bound of it if Clean is not set.
+	// StartOffset and EndOffset are the log's offset range. If Clean is false, EndOffset is only a lower bound.
 	StartOffset, EndOffset int64
-	// LastEpoch is the leader epoch of the last record, NoEpoch if unknown or
-	// if there has never been one.
+	// LastEpoch is the leader epoch of the last record, or NoEpoch.
 	LastEpoch int32
-	// GreatestEpoch is the greatest leader epoch that the log knows of, also of a
-	// leader that appended nothing; NoEpoch if unknown.
+	// GreatestEpoch is the highest epoch in the history, even if it has no records, or NoEpoch.
 	GreatestEpoch int32
-	// Clean says that the log was closed as Close leaves it.
+	// Clean is true if the log was closed cleanly.
 	Clean bool
 	// SizeBytes is the size of all segments.
 	SizeBytes int64
 }
 
-// Inspect reads the small files of the log in dir and changes nothing. The log
-// must not be open. Where the files say nothing of use, only the size is told.
-// The error of an absent directory is fs.ErrNotExist.
+// Inspect summarizes the log in dir without reading its records or changing any file. The log must not be open. If
+// partition.meta is missing or damaged, only SizeBytes is set. The error for a missing directory is fs.ErrNotExist.
 func Inspect(fsys FS, dir string) (Summary, error) {
 	if fsys == nil {
 		fsys = OSFS{}
@@ -84,17 +80,14 @@ func fileSize(fsys FS, name string) (int64, error) {
 	return size, errors.Join(err, f.Close())
 }
 
-// LastRecordEpoch is the leader epoch of the last record. Of a log whose
-// records were all deleted it is the newest epoch that the log knows: they were
-// no older. NoEpoch says that there has never been a record.
+// LastRecordEpoch returns the leader epoch of the last record, or NoEpoch if the log never had one. If retention has
+// deleted all records, it returns the highest epoch in the history.
 func (l *Log) LastRecordEpoch() int32 {
 	v := l.view.Load()
 	return v.epochs.lastRecord(v.start, l.end.Load())
 }
 
-// lastRecord tells the epoch of the last record of a log from start to end. An
-// epoch that begins at the end has no record: its leader was deposed, or has
-// not appended yet.
+// lastRecord implements LastRecordEpoch. It skips an epoch that starts at end, because that epoch has no records.
 func (h epochHistory) lastRecord(start, end int64) int32 {
 	for i := len(h) - 1; i >= 0; i-- {
 		if h[i].startOffset < end || start == end && end > 0 {

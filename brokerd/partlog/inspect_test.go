@@ -41,7 +41,7 @@ func TestInspectTellsWhatOpenWouldFind(t *testing.T) {
 			t.Fatalf("%+v, %v; want %+v", s, err, want)
 		}
 	}
-	// A segment that grew gives the clean mark the lie: where the log ends is not known.
+	// A segment that has grown invalidates the clean mark, so the end offset is unknown.
 	segments, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {
 		t.Fatal(err)

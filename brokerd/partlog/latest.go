@@ -2,15 +2,14 @@ package partlog
 
 import "crypto/sha256"
 
-// keyHash stands for a key, so that keys of any length take the same room
-// (Kafka's SkimpyOffsetMap). It is of a kind that nobody can find two keys for:
-// the one would delete the other.
+// keyHash replaces a record key, so that every key needs the same memory, as in Kafka's SkimpyOffsetMap. A collision
+// would let one key delete another, so it is a truncated SHA-256 and not a fast hash.
 type keyHash [16]byte
 
-// latestOffsets has the last offset of each key in a part of a log.
+// latestOffsets maps each key to its highest offset in the dirty part of a log.
 type latestOffsets map[keyHash]int64
 
-// LatestOffsetBytes is about what a key takes in memory while a log is cleaned.
+// LatestOffsetBytes is the approximate memory per key during a compaction.
 const LatestOffsetBytes = 64
 
 func hashOf(key []byte) keyHash {
@@ -18,15 +17,15 @@ func hashOf(key []byte) keyHash {
 	return keyHash(sum[:])
 }
 
-// note takes a record, in the order of the log.
+// note records the offset of a key. It must be called in log order.
 func (m latestOffsets) note(offset int64, key []byte, _ bool) {
 	if key != nil {
 		m[hashOf(key)] = offset
 	}
 }
 
-// superseded tells whether a later record has the key of the one at offset, or
-// that one has none (Kafka's Cleaner.shouldRetainRecord).
+// superseded reports whether compaction may remove a record: it has no key, or a later record has the same key. See
+// Kafka's Cleaner.shouldRetainRecord.
 func (m latestOffsets) superseded(offset int64, key []byte) bool {
 	return key == nil || m[hashOf(key)] > offset
 }

@@ -9,65 +9,65 @@ import (
 
 const logSuffix = ".log"
 
-// Log is one partition's log. Open makes one.
+// Log is the log of one partition. Create it with Open.
 //
-// Two gates order its changes. writer is held to append and to change what
-// readers see; disk by slow work on files: flush, truncate, retain, close. Who
-// needs both takes disk first. An append holds only writer, and with
-// FlushBatch waits for disk after it has let writer go, so appends that wait
-// together are flushed together. Readers hold neither.
+// Three locks order its changes. They are acquired in this order:
+//
+//   - cleaner is held for a whole compaction.
+//   - disk is held for slow file operations: flush, truncation, retention and close.
+//   - writer is held to append and to publish a new view.
+//
+// With a single lock, every append would wait for any running fsync. Here an append needs only writer. With FlushBatch
+// it waits for disk after releasing writer, so concurrent appends share an fsync.
+//
+// Readers take no lock unless they overlap with a truncation; see Log.stable.
 type Log struct {
 	dir       string
 	opts      Options
 	recovered Recovered
 
 	disk, writer gate
-	// cleaner is held by Clean from beginning to end, before the others; ending
-	// tells it that the log is about to be closed.
+	// ending asks the holder of cleaner to stop, because the log is being closed.
 	cleaner gate
 	ending  atomic.Bool
 
-	// view, end, flushed and generation are what readers go by.
+	// Readers use view, end, flushed and generation without a lock.
 	view atomic.Pointer[view]
-	// end is the offset behind the last batch that may be read: all that were
-	// written or, with FlushBatch, all that are on disk.
+	// end is EndOffset.
 	end atomic.Int64
-	// flushed is an offset below which all is on disk. It moves under disk.
+	// flushed is FlushedOffset. It changes only under disk.
 	flushed atomic.Int64
-	// generation is odd while written batches are being taken back; a reader
-	// that saw it change reads again.
+	// generation is a sequence lock. It is odd while a truncation or compaction changes existing data. A reader retries
+	// if it changed during the read.
 	generation atomic.Uint64
 
-	// cleaned is CleanedOffset. It moves under disk.
+	// cleaned is CleanedOffset. It changes only under disk.
 	cleaned atomic.Int64
 
-	// failure, once set, is what every later change returns.
+	// failure, once set, is returned by all writes.
 	failure atomic.Pointer[error]
 	closed  atomic.Bool
-	// untouched says that nothing changed since the files were left clean.
+	// untouched is true if nothing has changed since the last clean close. Close then has nothing to write.
 	untouched atomic.Bool
 
-	// next is the offset of the next batch. Under writer, as the following.
+	// next is the offset of the next batch. writer guards next, producers and snapshot.
 	next      int64
 	producers *producers
-	// snapshot is the state of the producers at the last roll, truncation or
-	// recovery, to be saved when the sealed segments are.
+	// snapshot is the producer state at the last roll, truncation or recovery. Retain writes it to disk.
 	snapshot *pendingSnapshot
-	// savedPoint is the recovery point in partition.meta. Under disk, as the
-	// following.
+	// savedPoint is the recovery point in partition.meta. disk guards it and the following fields.
 	savedPoint int64
-	// epochsSaved is the history that leader-epochs holds; epochsUnsaved says
-	// that it holds nothing of use.
+	// epochsSaved is the content of leader-epochs. epochsUnsaved is true if that file is damaged.
 	epochsSaved   epochHistory
 	epochsUnsaved bool
-	// foundSynced says that the names Open found, the directory's own among
-	// them, are on disk: a killed process may not have got that far.
+	// foundSynced is true once the directory and its parent have been synced. The previous process may have crashed
+	// before it synced them.
 	foundSynced bool
 }
 
-// view is what the log consists of at one moment. It is never changed.
+// view is an immutable snapshot of the log's structure.
 type view struct {
-	// segments by base offset, at least one; the last is appended to.
+	// segments is sorted by base offset and never empty. The last one is the active segment.
 	segments []*segment
 	start    int64
 	epochs   epochHistory
@@ -75,29 +75,29 @@ type view struct {
 
 func (v *view) active() *segment { return v.segments[len(v.segments)-1] }
 
+// pendingSnapshot is an encoded producer snapshot that is not on disk yet.
 type pendingSnapshot struct {
 	offset int64
 	body   []byte
 }
 
-// Recovered tells what Open had to repair.
+// Recovered returns what Open had to repair.
 func (l *Log) Recovered() Recovered { return l.recovered }
 
-// Dir is the log's directory.
+// Dir returns the log's directory.
 func (l *Log) Dir() string { return l.dir }
 
-// StartOffset is the first offset that may be read.
+// StartOffset returns the log start offset, the first offset that can be read.
 func (l *Log) StartOffset() int64 { return l.view.Load().start }
 
-// EndOffset is the offset behind the last record that may be read. It is the
-// offset the next record gets, but with FlushBatch moves only once the
-// records below it are on disk.
+// EndOffset returns the log end offset, one past the last readable record. With FlushBatch, records become readable
+// only once they are on disk.
 func (l *Log) EndOffset() int64 { return l.end.Load() }
 
-// FlushedOffset is an offset below which everything is on disk.
+// FlushedOffset returns the offset below which all records are known to be on disk.
 func (l *Log) FlushedOffset() int64 { return l.flushed.Load() }
 
-// SizeBytes is the size of all batches on disk.
+// SizeBytes returns the total size of the segments.
 func (l *Log) SizeBytes() int64 {
 	var sum int64
 	for _, s := range l.view.Load().segments {
@@ -106,18 +106,17 @@ func (l *Log) SizeBytes() int64 {
 	return sum
 }
 
-// Segments is how many segments the log has.
+// Segments returns the number of segments.
 func (l *Log) Segments() int { return len(l.view.Load().segments) }
 
-// SetSegmentBytes changes Options.SegmentBytes (segment.bytes) for the appends
-// to come.
+// SetSegmentBytes changes Options.SegmentBytes for future appends.
 func (l *Log) SetSegmentBytes(bytes int64) {
 	l.writer.lock()
 	defer l.writer.unlock()
 	l.opts.SegmentBytes = min(max(bytes, 1), math.MaxInt32)
 }
 
-// SetSegmentAge changes Options.SegmentAge (segment.ms) for the appends to come.
+// SetSegmentAge changes Options.SegmentAge for future appends.
 func (l *Log) SetSegmentAge(age time.Duration) {
 	l.writer.lock()
 	defer l.writer.unlock()
@@ -125,25 +124,21 @@ func (l *Log) SetSegmentAge(age time.Duration) {
 	setDefault(&l.opts.SegmentAge, defaultSegmentAge)
 }
 
-// LatestEpoch is the newest leader epoch the log knows, false if none.
+// LatestEpoch returns the highest leader epoch in the history, or false if the history is empty.
 func (l *Log) LatestEpoch() (int32, bool) {
 	last, ok := l.view.Load().epochs.latest()
 	return last.epoch, ok
 }
 
-// EndOffsetForEpoch returns the largest leader epoch of the log not above
-// epoch and the offset where it ends (Kafka's
-// LeaderEpochFileCache.endOffsetFor). NoEpoch and NoOffset say that the log
-// knows nothing of it: epoch is negative or newer than all, or there are none.
+// EndOffsetForEpoch returns the log's highest leader epoch that is at most epoch, and its end offset. It returns
+// NoEpoch and NoOffset if epoch is negative or higher than all epochs of the log.
 func (l *Log) EndOffsetForEpoch(epoch int32) (int32, int64) {
 	end := l.end.Load()
 	return l.view.Load().epochs.endOffsetFor(epoch, end)
 }
 
-// AssignEpoch notes that the records from startOffset on are of leader epoch
-// epoch: what a replica does when it becomes leader. Later entries that
-// contradict it are dropped. The note reaches the disk no later than the
-// records it is about.
+// AssignEpoch records that a leader epoch starts at startOffset, and drops conflicting entries. A replica calls it when
+// it becomes leader. It does no I/O: batches carry their epoch, so recovery can rebuild the entry.
 func (l *Log) AssignEpoch(epoch int32, startOffset int64) error {
 	if epoch < 0 || startOffset < 0 {
 		return fmt.Errorf("%w: epoch %d from offset %d", ErrLeaderEpoch, epoch, startOffset)
@@ -157,7 +152,7 @@ func (l *Log) AssignEpoch(epoch int32, startOffset int64) error {
 	return nil
 }
 
-// assignEpoch publishes a history that knows entry. Holds writer.
+// assignEpoch publishes a history that includes entry. l.writer must be held.
 func (l *Log) assignEpoch(entry epochEntry) {
 	v := l.view.Load()
 	epochs, changed := v.epochs.assign(entry)
@@ -168,7 +163,7 @@ func (l *Log) assignEpoch(entry epochEntry) {
 	l.view.Store(&view{segments: v.segments, start: v.start, epochs: epochs})
 }
 
-// writable says why nothing may be changed any more, if so.
+// writable returns an error if the log is closed or has failed.
 func (l *Log) writable() error {
 	if l.closed.Load() {
 		return ErrClosed
@@ -179,8 +174,8 @@ func (l *Log) writable() error {
 	return nil
 }
 
-// fail makes err the answer to every later change: the files may no longer be
-// what the log believes.
+// fail marks the log as failed and returns the error. It is used when the files may no longer match the state in
+// memory.
 func (l *Log) fail(action string, err error) error {
 	failed := fmt.Errorf("%w: %s %s: %w", ErrStorage, action, l.dir, err)
 	l.failure.CompareAndSwap(nil, &failed)

@@ -95,7 +95,7 @@ func TestAppendRefuses(t *testing.T) {
 	}
 }
 
-// TestOnlyTheNewestLeaderEpochAppends: I14, as far as the log can tell.
+// This is the log's part of I14.
 func TestOnlyTheNewestLeaderEpochAppends(t *testing.T) {
 	l := newLog(t)
 	fill(t, l, 1, 5)
@@ -111,8 +111,7 @@ func TestOnlyTheNewestLeaderEpochAppends(t *testing.T) {
 	wantError(t, l.AssignEpoch(-1, 0), partlog.ErrLeaderEpoch)
 }
 
-// TestALeaderDeposedBeforeItAppendedFollowsAgain: its own epoch has no record, and the next leader may have records of
-// the epoch before at the same offsets.
+// The deposed leader's epoch has no records, and the next leader may send records of the previous epoch.
 func TestALeaderDeposedBeforeItAppendedFollowsAgain(t *testing.T) {
 	l := newLog(t)
 	mustAppend(t, l, batchOf(t, 2, 10, 0, nil), 6)
@@ -366,8 +365,7 @@ func TestSegmentsRollByAge(t *testing.T) {
 	}
 }
 
-// TestSegmentsRollBeforeOffsetsOverflow gives a segment more than 2^31
-// offsets, which its index could not tell apart.
+// The relative offsets of an index cannot cover more than 2^31 offsets.
 func TestSegmentsRollBeforeOffsetsOverflow(t *testing.T) {
 	l := mustOpen(t, options(newDisk()))
 	for range 3 {
@@ -490,8 +488,7 @@ func TestStoppedProducersAreForgotten(t *testing.T) {
 	}
 }
 
-// TestProducersOutliveTheirBatches: a producer whose batches were deleted is
-// known after a kill, and after one before that.
+// The producer state must survive retention and crashes, in either order.
 func TestProducersOutliveTheirBatches(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))

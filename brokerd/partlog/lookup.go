@@ -6,14 +6,14 @@ import (
 	"math"
 )
 
-// found is a record found by its time.
+// found is the result of a lookup by timestamp.
 type found struct {
 	offset, timestamp int64
 	epoch             int32
 	ok                bool
 }
 
-// nothingFound is the answer of a look-up without a hit.
+// nothingFound is the result if no record matches.
 var nothingFound = found{offset: NoOffset, timestamp: noTimestamp, epoch: NoEpoch}
 
 func (f found) result(err error) (int64, int64, int32, bool, error) {
@@ -23,10 +23,8 @@ func (f found) result(err error) (int64, int64, int32, bool, error) {
 	return f.offset, f.timestamp, f.epoch, f.ok, err
 }
 
-// OffsetForTimestamp finds the first record whose timestamp is ts or later,
-// between start and end offset: its offset, its timestamp and the leader epoch
-// of its batch. Without Options.Timestamps it answers with the first offset of
-// the batch and the batch's newest timestamp.
+// OffsetForTimestamp finds the first record with a timestamp of ts or later, for ListOffsets (KIP-79). If
+// Options.Timestamps is nil, it returns the first offset and the highest timestamp of the matching batch.
 func (l *Log) OffsetForTimestamp(ts int64) (offset, timestamp int64, epoch int32, ok bool, err error) {
 	hit := nothingFound
 	err = l.stable(func(v *view, end int64) (err error) {
@@ -36,8 +34,8 @@ func (l *Log) OffsetForTimestamp(ts int64) (offset, timestamp int64, epoch int32
 	return hit.result(err)
 }
 
-// MaxTimestampOffset finds the first record that has the newest timestamp,
-// between start and end offset. Records without timestamps are not found.
+// MaxTimestampOffset finds the first record with the highest timestamp (KIP-734). It ignores records without a
+// timestamp.
 func (l *Log) MaxTimestampOffset() (offset, timestamp int64, epoch int32, ok bool, err error) {
 	hit := nothingFound
 	err = l.stable(func(v *view, end int64) error {
@@ -104,7 +102,7 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 			newest = timestamp
 			continue
 		}
-		// The batch that has it is not to be seen: look at each that is.
+		// The segment's highest timestamp is outside the readable range, so scan the batches inside it.
 		err = s.visit(0, func(_ File, h header, _ int64) (bool, error) {
 			if h.lastOffset() >= v.start && h.nextOffset() <= end {
 				newest = max(newest, h.maxTimestamp)
@@ -118,7 +116,7 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 	return newest, nil
 }
 
-// from returns the segments from the one that contains offset on.
+// from returns the segment that contains offset and all later ones.
 func (v *view) from(offset int64) []*segment {
 	first := v.containing(offset)
 	for i, s := range v.segments {
@@ -129,7 +127,7 @@ func (v *view) from(offset int64) []*segment {
 	return nil
 }
 
-// visit walks over the headers from position on until visitor has enough.
+// visit calls visitor for each batch header from position on, until visitor returns false.
 func (s *segment) visit(position int64, visitor func(file File, h header, position int64) (more bool, err error)) error {
 	return s.withFile(func(file File) error {
 		window := seekWindows.Get().(*[]byte)
@@ -151,8 +149,7 @@ func (s *segment) visit(position int64, visitor func(file File, h header, positi
 	})
 }
 
-// firstInBatch finds the first record of a batch at or above offset from
-// whose timestamp is ts or later.
+// firstInBatch finds the first record in a batch with offset >= from and timestamp >= ts.
 func (l *Log) firstInBatch(file File, h header, position, from, ts int64) (found, error) {
 	hit := found{offset: from, timestamp: h.maxTimestamp, epoch: h.leaderEpoch, ok: true}
 	if l.opts.Timestamps == nil || h.size > math.MaxInt32 {

@@ -12,20 +12,18 @@ const (
 	metaBodyBytes = 62
 )
 
-// meta is the file that says whose log the directory is and what of it needs
-// no checking.
+// meta is the content of partition.meta. It combines what Kafka keeps in partition.metadata, two checkpoint files and
+// the clean shutdown file. The directory is therefore self-contained and can be moved with one rename.
 type meta struct {
 	topicID   [16]byte
 	partition int32
 	// start is the first offset that may be read.
 	start int64
-	// recoveryPoint is an offset below which all is on disk and was checked:
-	// recovery begins there.
+	// recoveryPoint is the offset from which recovery verifies checksums. Everything below it was flushed.
 	recoveryPoint int64
-	// clean says that the log was closed when it ended at end, in the segment
-	// activeBase of activeSize bytes. It stays on disk while the log is
-	// appended to: a segment that grew or a new one gives it the lie, and one
-	// that did neither is as it was.
+	// clean is true if the log was closed with the given end offset, active segment and size. Open does not reset it,
+	// which saves an fsync for each partition. Any append changes the size or adds a segment, and that invalidates the
+	// mark.
 	clean                       bool
 	end, activeBase, activeSize int64
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// model is the dumb log: a list of batches.
+// model is a naive log: a list of batches.
 type model struct {
 	batches    [][]byte
 	start, end int64
 	// epochs is the leader epoch of each offset from first on.
 	first  int64
 	epochs []int32
-	// sent are the batches of the present producer, oldest first; a new
-	// producer begins when it is no longer certain what the log knows of it.
+	// sent lists the current producer's batches, oldest first. The model switches to a new producer when the log may
+	// have lost the old one's state.
 	producer int64
 	sent     []sentBatch
 }
@@ -274,7 +274,7 @@ type readAsked struct {
 	minOne       bool
 }
 
-// checkRead compares an answer with the batches it should consist of.
+// checkRead compares the result of a read with the model.
 func checkRead(t *rapid.T, m *model, info partlog.ReadInfo, asked readAsked) {
 	var want []byte
 	complete := true
@@ -329,14 +329,14 @@ func (mc *machine) LookUpTime(t *rapid.T) {
 		t.Fatalf("time %d: epoch %d of offset %d", ts, epoch, offset)
 	}
 	offset, timestamp, _, ok, err = mc.log.MaxTimestampOffset()
-	// A newest record in the half of a batch below the start is not looked for further.
+	// If the start offset splits a batch, the highest timestamp may be in the deleted part and is then not found.
 	halved := len(m.visible()) > 0 && firstOf(m.visible()[0]) < m.start
 	if err != nil || !halved && (offset != newestOffset || timestamp != newestTime || ok != (newestOffset >= 0)) {
 		t.Fatalf("newest: got %d at %d (%v, %v), want %d at %d", timestamp, offset, ok, err, newestTime, newestOffset)
 	}
 }
 
-// Check compares everything that can be asked.
+// Check compares all queries with the model.
 func (mc *machine) Check(t *rapid.T) {
 	m := &mc.model
 	if mc.log.StartOffset() != m.start || mc.log.EndOffset() != m.end {

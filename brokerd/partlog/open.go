@@ -9,13 +9,10 @@ import (
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
-// Open opens the log in dir, or makes a new one there. A log that was closed
-// is trusted; of any other everything behind its recovery point is checked,
-// and it is cut at the first byte that is not as it was written. Recovered
-// tells.
+// Open opens the log in dir, or creates it. If the log was not closed cleanly, Open verifies the batches after the
+// recovery point and truncates at the first invalid one. Log.Recovered reports the result.
 //
-// Errors: ErrIdentity when the directory is another partition's,
-// ErrUnsupportedVersion when a newer version wrote it, else the disk's.
+// It returns ErrIdentity if dir belongs to a different partition, and ErrUnsupportedVersion if a newer build wrote it.
 func Open(dir string, opts Options) (*Log, error) {
 	l := &Log{dir: dir, opts: opts.withDefaults(), disk: newGate(), writer: newGate(), cleaner: newGate()}
 	l.recovered = Recovered{CutAt: NoOffset, LostTo: NoOffset}
@@ -32,8 +29,7 @@ func Open(dir string, opts Options) (*Log, error) {
 	return l, nil
 }
 
-// enter makes the directory if need be and returns what is in it, without
-// what a crash left half written.
+// enter creates the directory if necessary, deletes temporary files, and returns the names of the other files.
 func (l *Log) enter() ([]string, error) {
 	fsys := l.opts.FS
 	names, err := fsys.ReadDir(l.dir)
@@ -59,7 +55,7 @@ func (l *Log) enter() ([]string, error) {
 // contents is what Open found in the directory.
 type contents struct {
 	meta meta
-	// known says that partition.meta could be read.
+	// known is true if partition.meta could be read.
 	known    bool
 	segments []*segment
 }
@@ -83,7 +79,7 @@ func (l *Log) load(names []string) error {
 		err = l.unclean(l.next)
 	}
 	if err == nil && l.opts.Flush == FlushBatch {
-		// What a killed process wrote may be read only once it is on disk.
+		// After a process crash, the last batches may be only in the page cache.
 		err = l.flushTo(l.next)
 	}
 	if err != nil {
@@ -113,7 +109,7 @@ func (l *Log) removeLitter(names []string) error {
 	return nil
 }
 
-// survey reads partition.meta and looks at the size of each segment.
+// survey reads partition.meta and the size of each segment.
 func (l *Log) survey(names []string) (contents, error) {
 	var c contents
 	var err error
@@ -147,7 +143,7 @@ func (l *Log) survey(names []string) (contents, error) {
 	return c, nil
 }
 
-// identify compares whose log it is with whose it should be.
+// identify checks that the directory belongs to the partition in Options.
 func (l *Log) identify(c *contents) error {
 	if !c.known {
 		return nil
@@ -161,7 +157,7 @@ func (l *Log) identify(c *contents) error {
 	return nil
 }
 
-// cleanlyClosed says whether the directory is as Close left it.
+// cleanlyClosed reports whether the clean mark is set and still matches the segments.
 func (c contents) cleanlyClosed() bool {
 	last := c.segments[len(c.segments)-1]
 	if !c.known || !c.meta.clean || last.base != c.meta.activeBase || last.size.Load() != c.meta.activeSize {
@@ -175,11 +171,11 @@ func (c contents) cleanlyClosed() bool {
 	return c.segments[0].base <= c.meta.start
 }
 
-// openClean takes the files' word for everything.
+// openClean opens a cleanly closed log without verifying its batches.
 func (l *Log) openClean(c contents) error {
 	epochs, err := readEpochs(l.opts.FS, l.dir)
 	if errors.Is(err, errDamaged) || isNotExist(err) && c.meta.end > c.segments[0].base {
-		// Only the batches know the epochs now.
+		// Rebuild the epoch history from the batches.
 		return l.recover(c)
 	}
 	if err != nil && !isNotExist(err) {
@@ -199,7 +195,7 @@ func (l *Log) openClean(c contents) error {
 	return nil
 }
 
-// install makes the log consist of v, ending at end.
+// install loads the active index and the producer state, and publishes v with the given end offset.
 func (l *Log) install(v *view, end int64) error {
 	if err := v.active().loadIndex(); err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Defaults of Options, those of Kafka where Kafka has the setting.
+// Defaults of Options. They match Kafka's where Kafka has the setting.
 const (
 	defaultSegmentBytes       = 1 << 30
 	defaultSegmentAge         = 7 * 24 * time.Hour
@@ -27,20 +27,18 @@ const (
 	FlushBatch
 )
 
-// Options of a log. The zero value of each field means its default.
+// Options configures a log. A zero field selects the default.
 type Options struct {
-	// FS is the disk; nil is the operating system's.
+	// FS is the file system. The default is OSFS.
 	FS FS
-	// TopicID and Partition are written into a new directory and compared
-	// with those of an existing one (ErrIdentity).
+	// TopicID and Partition are stored in a new log. For an existing log they must match, or Open returns ErrIdentity.
 	TopicID   [16]byte
 	Partition int32
 	// SegmentBytes is the size at which a segment is sealed (segment.bytes).
 	SegmentBytes int64
-	// SegmentAge is the age of its first batch at which a segment is sealed
-	// (segment.ms).
+	// SegmentAge is the time after its first append at which a segment is sealed (segment.ms).
 	SegmentAge time.Duration
-	// IndexIntervalBytes is how many bytes of log one index entry stands for.
+	// IndexIntervalBytes is the distance between index entries.
 	IndexIntervalBytes int
 	// MaxBatchBytes bounds one record batch, written or read.
 	MaxBatchBytes int
@@ -50,14 +48,12 @@ type Options struct {
 	// remembered; MaxProducers bounds how many are.
 	ProducerExpiration time.Duration
 	MaxProducers       int
-	// Timestamps visits offset and timestamp of each record of a batch in
-	// order until visit returns false. It may decompress. Nil makes look-ups
-	// by time answer with whole batches.
+	// Timestamps calls visit for each record of a batch until visit returns false; see recordbatch.Timestamps. If it is
+	// nil, lookups by time are only accurate to a batch.
 	Timestamps func(batch []byte, visit func(offset, timestampMs int64) bool) error
 	// Now is the clock; nil is time.Now.
 	Now func() time.Time
-	// Files bounds open files over all logs that share it; nil is a private
-	// budget.
+	// Files limits the open files of all logs that share it. The default is one budget for the process.
 	Files *FileBudget
 }
 
@@ -87,7 +83,7 @@ func setDefault[T int | int64 | time.Duration](field *T, value T) {
 	}
 }
 
-// Origin says who made a batch; it decides which checks apply.
+// Origin is the source of a batch, like Kafka's AppendOrigin. It determines which checks apply.
 type Origin int
 
 const (
@@ -98,51 +94,47 @@ const (
 	OriginCoordinator
 )
 
-// AppendOptions of one leader append.
+// AppendOptions configures one Append.
 type AppendOptions struct {
-	// LogAppendTimeMs, when above 0, is stamped on the batch as its
-	// timestamp (message.timestamp.type=LogAppendTime); otherwise (-1) the
-	// producer's timestamps stay.
+	// LogAppendTimeMs, if positive, replaces the producer's timestamps (message.timestamp.type=LogAppendTime).
 	LogAppendTimeMs int64
 	Origin          Origin
 	// ChecksumVerified skips the CRC check, because the caller has done it before taking its own locks.
 	ChecksumVerified bool
 }
 
-// AppendInfo says what became of an append.
+// AppendInfo is the result of an append.
 type AppendInfo struct {
-	// BaseOffset and LastOffset are the first and last offset appended, or,
-	// with Duplicate, those the batch got when it first came.
+	// BaseOffset and LastOffset are the first and last appended offset. For a duplicate they are the original offsets.
 	BaseOffset, LastOffset int64
 	// MaxTimestamp is the newest timestamp appended, in milliseconds.
 	MaxTimestamp int64
 	// LogStartOffset is the log's start offset at that moment.
 	LogStartOffset int64
-	// Duplicate says that nothing was written: the batch was there already.
+	// Duplicate is true if the log already had the batch and nothing was written.
 	Duplicate bool
 }
 
-// ReadInfo is what Read found.
+// ReadInfo is the result of a read.
 type ReadInfo struct {
 	// Records are whole record batches as stored; empty when there is
 	// nothing to read yet. The caller owns them.
 	Records []byte
-	// FirstOffset is the base offset of the first batch (it may lie below
-	// the offset asked for); NextOffset is where the next Read goes on.
+	// FirstOffset is the base offset of the first batch, which may be below the requested offset. NextOffset is the
+	// offset for the next read.
 	FirstOffset, NextOffset int64
 }
 
 // RetentionPolicy says what Retain may delete.
 type RetentionPolicy struct {
-	// Bytes is the size above which the oldest segments go; negative: no limit.
+	// Bytes is retention.bytes. A negative value means no limit.
 	Bytes int64
-	// Age is how old a segment's newest record may be; negative: no limit.
+	// Age is retention.ms, which applies to a segment's newest record. A negative value means no limit.
 	Age time.Duration
-	// AheadMax is how far ahead of the clock a record's time is believed. Beyond
-	// it the time at which the segment was last written counts, because a record
-	// that says microseconds would keep its segment for 50,000 years. Negative:
-	// every time is believed.
+	// AheadMax is how far in the future a timestamp may be. Beyond that, the segment's modification time is used
+	// instead. Otherwise one record with a timestamp in microseconds would keep its segment for 50,000 years. A
+	// negative value means no limit.
 	AheadMax time.Duration
-	// UpTo keeps every record at or above it (the high watermark).
+	// UpTo is the high watermark. Records at or above it are never deleted.
 	UpTo int64
 }

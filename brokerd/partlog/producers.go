@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// rememberedBatches is how many batches of a producer can be told to be
-// repeats: as many as a client may have in flight (Kafka's
-// ProducerStateEntry.NUM_BATCHES_TO_RETAIN).
+// rememberedBatches is the number of batches per producer that duplicate detection covers. An idempotent client has at
+// most five requests in flight (Kafka's ProducerStateEntry.NUM_BATCHES_TO_RETAIN).
 const rememberedBatches = 5
 
 // sentBatch is one batch an idempotent producer has appended.
@@ -21,11 +20,11 @@ type sentBatch struct {
 	maxTimestamp                int64
 }
 
-// producer is what the log knows of one producer id.
+// producer is the state of one producer id.
 type producer struct {
 	epoch int16
-	// lastSeenMs is when it last appended: its newest timestamp or the
-	// broker's clock, whichever is later.
+	// lastSeenMs is the later of the producer's highest timestamp and the broker's time at its last append. The
+	// timestamp alone would expire a producer that writes old data.
 	lastSeenMs int64
 	// batches holds the last count batches of this epoch, oldest first.
 	batches [rememberedBatches]sentBatch
@@ -43,12 +42,14 @@ func (p *producer) remember(b sentBatch) {
 	p.count++
 }
 
-// producers is the state of the idempotent producers of a log, as of one
-// offset.
+// producers is the state of a log's idempotent producers (KIP-98), like Kafka's ProducerStateManager.
+//
+// It is derived from the batch headers, so every replica builds the same state and a new leader also detects retries.
+// Snapshots speed up the rebuild, and keep the state of batches that retention has deleted.
 type producers struct {
 	byID map[int64]*producer
-	// most bounds byID. When it is full those silent longest are forgotten,
-	// which only means that their next sequence number is taken as it comes.
+	// most limits the size of byID (I20). At the limit, the longest idle producers are evicted. The next batch of an
+	// evicted producer is accepted with any sequence number.
 	most int
 }
 
@@ -56,8 +57,9 @@ func newProducers(most int) *producers {
 	return &producers{byID: make(map[int64]*producer), most: most}
 }
 
-// check judges a batch before it is appended (Kafka's ProducerAppendInfo). A
-// repeat of a remembered batch returns what was appended then.
+// check validates a batch's producer epoch and sequence number, like Kafka's ProducerAppendInfo. If the batch is a
+// duplicate, it returns the original. An unknown producer may start at any sequence number, because its state may have
+// expired (KIP-360).
 func (ps *producers) check(h header, origin Origin) (*sentBatch, error) {
 	p, known := ps.byID[h.producerID]
 	if h.producerID < 0 || !known {
@@ -80,6 +82,7 @@ func (ps *producers) check(h header, origin Origin) (*sentBatch, error) {
 	return nil, p.checkSequence(h)
 }
 
+// checkSequence checks that the batch directly follows the producer's last one. A new producer epoch starts at 0.
 func (p *producer) checkSequence(h header) error {
 	want := int32(0)
 	if h.producerEpoch == p.epoch && p.count > 0 {
@@ -92,8 +95,7 @@ func (p *producer) checkSequence(h header) error {
 	return nil
 }
 
-// update takes note of a batch that was appended, at nowMs or, in a replay,
-// at an unknown time (0).
+// update records a batch that was appended or replayed at nowMs.
 func (ps *producers) update(h header, nowMs int64) {
 	if h.producerID < 0 || h.producerEpoch < 0 {
 		return
@@ -113,8 +115,7 @@ func (ps *producers) update(h header, nowMs int64) {
 	}
 }
 
-// makeRoom forgets an eighth of the producers when there is no room for one
-// more, so that a stream of new ids pays for the search once in many.
+// makeRoom evicts the most idle eighth of the producers if the map is full. Evicting many at once amortizes the sort.
 func (ps *producers) makeRoom() {
 	if len(ps.byID) < ps.most {
 		return
@@ -132,7 +133,7 @@ func (ps *producers) makeRoom() {
 	}
 }
 
-// expire forgets producers that were silent for longer than age.
+// expire removes producers that have been idle for longer than age.
 func (ps *producers) expire(now time.Time, age time.Duration) {
 	oldest := now.Add(-age).UnixMilli()
 	for id, p := range ps.byID {

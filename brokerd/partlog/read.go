@@ -8,25 +8,23 @@ import (
 	"slices"
 )
 
-// readRetries is how often a read is tried beside truncations; the last try
-// keeps them out.
+// readRetries is the number of lock-free attempts of a read. After that it takes l.writer, so it cannot starve.
 const readRetries = 4
 
-// Read returns whole batches from the one that contains offset, as many as
-// fit maxBytes and end below upTo; with minOneBatch the first is returned even
-// if it is larger than maxBytes. It reads from one segment at a time, so less
-// than maxBytes is no sign that there is no more. At the end offset it returns
-// nothing; outside start and end offset ErrOffsetOutOfRange. It waits for no
-// writer.
+// Read returns complete batches, starting with the one that contains offset. It stops at maxBytes, at upTo or at the
+// end of a segment, so a short result does not mean that the log has ended.
+//
+// If minOneBatch is true, the first batch is returned even if it exceeds maxBytes. A consumer would otherwise be stuck
+// at a large batch (KIP-74).
+//
+// At the end offset Read returns no records. Outside the log it returns ErrOffsetOutOfRange.
 func (l *Log) Read(offset int64, maxBytes int, upTo int64, minOneBatch bool) (ReadInfo, error) {
 	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch})
 }
 
-// ReadRecords is Read for clients. It leaves out the batches without records
-// that compaction leaves behind: in Kafka most of those offsets are in no batch,
-// and some clients fail at two empty batches in a row (kafka-go). If there are
-// no records up to upTo, it returns one empty batch, because a client must learn
-// that it may go on behind it.
+// ReadRecords is Read for consumers. It omits the empty batches that compaction leaves, because some clients (kafka-go)
+// fail on two in a row. If only empty batches are left before upTo, it returns one of them so that the consumer can
+// advance.
 func (l *Log) ReadRecords(offset int64, maxBytes int, upTo int64, minOneBatch bool) (ReadInfo, error) {
 	return l.ReadWith(ReadRequest{Offset: offset, MaxBytes: maxBytes, UpTo: upTo, MinOneBatch: minOneBatch, SkipEmpty: true})
 }
@@ -69,10 +67,10 @@ func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 	}
 }
 
-// dropEmpty removes the batches without records, and reports whether another is
-// left. If there is none, the last empty one stays.
+// dropEmpty removes the batches without records and reports whether any other is left. If not, it keeps the last empty
+// batch.
 func (i *ReadInfo) dropEmpty() (found bool, err error) {
-	var kept, last int // bytes that stay; where the last batch begins
+	var kept, last int // bytes kept so far; position of the last batch
 	for at := 0; at < len(i.Records); {
 		h, err := parseHeader(i.Records[at:])
 		if err != nil {
@@ -120,8 +118,10 @@ func (r *logRead) buffer(least, most int) []byte {
 	return r.buf[:min(len(r.buf), most)]
 }
 
-// stable runs read until no truncation and no retention took away beneath it
-// what it read. The end offset it passes is one that the view reaches.
+// stable calls read without a lock, and retries if a truncation, compaction or deletion overlapped with it. Those are
+// rare, so this is cheaper than a read lock, which would also make them wait for slow reads.
+//
+// It loads the end offset before the view, so the view contains all offsets below end.
 func (l *Log) stable(read func(v *view, end int64) error) error {
 	for range readRetries {
 		before, end := l.generation.Load(), l.end.Load()
@@ -132,7 +132,7 @@ func (l *Log) stable(read func(v *view, end int64) error) error {
 				return l.readError(err)
 			}
 		}
-		// Whoever truncates holds the gate: wait for it.
+		// A truncation holds l.writer. Wait until it has finished.
 		l.writer.lock()
 		l.writer.unlock()
 	}
@@ -141,7 +141,7 @@ func (l *Log) stable(read func(v *view, end int64) error) error {
 	return l.readError(read(l.view.Load(), l.end.Load()))
 }
 
-// readError says of a failed read that the log was closed, if it was.
+// readError replaces err with ErrClosed if the log was closed during the read.
 func (l *Log) readError(err error) error {
 	if err != nil && l.closed.Load() {
 		return ErrClosed
@@ -180,7 +180,8 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 		info.FirstOffset = first.baseOffset
 		err = info.readBatches(&w, buf, upTo)
 		if int64(len(info.Records)) >= first.size && first.vacant() && first.baseOffset < r.Offset {
-			// It stands for batches that a follower may have some of: the rest continues its log.
+			// A follower's log may end inside the range of this placeholder. Shorten the placeholder so that it starts
+			// at the follower's end offset.
 			info.FirstOffset = r.Offset
 			stretch(info.Records[:first.size], r.Offset, first.lastOffset())
 		}
@@ -189,7 +190,7 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	return info, err
 }
 
-// containing returns the segment in which offset lies.
+// containing returns the segment that contains offset.
 func (v *view) containing(offset int64) *segment {
 	low, high := 0, len(v.segments)
 	for high-low > 1 {
@@ -202,8 +203,7 @@ func (v *view) containing(offset int64) *segment {
 	return v.segments[low]
 }
 
-// find returns the batch that contains offset and where it stands, io.EOF if
-// the segment ends before.
+// find returns the header and position of the batch that contains offset, or io.EOF if the segment ends before it.
 func (s *segment) find(file File, offset int64) (header, int64, error) {
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)

@@ -6,21 +6,24 @@ import (
 	"io"
 )
 
-// recovery is one walk over a log that was not closed.
+// recovery is the state of recovering a log that was not closed cleanly.
 type recovery struct {
 	log *Log
 	contents
-	// point is where checksums begin to be compared.
+	// point is the offset from which checksums are verified.
 	point int64
-	// epochs and end are what the walk has established so far.
+	// epochs and end describe the valid batches so far.
 	epochs epochHistory
 	end    int64
-	// checked is the index of the first segment that is walked.
+	// checked is the index of the first segment to scan.
 	checked int
 }
 
-// recover checks what is not known to be sound and cuts the log where it
-// ends. A crash in the middle is harmless: it begins again.
+// recover verifies the log from its recovery point and truncates it at the first invalid batch, like Kafka's LogLoader.
+// Valid batches after an invalid one are dropped too, because a log must not have gaps. The replica fetches them from
+// its leader again.
+//
+// If the process crashes during recovery, the next Open repeats it.
 func (l *Log) recover(c contents) error {
 	l.recovered.Unclean = len(c.segments) > 0 || c.known
 	r := &recovery{log: l, contents: c, point: c.meta.recoveryPoint}
@@ -43,10 +46,9 @@ func (l *Log) recover(c contents) error {
 	return r.finish()
 }
 
-// begin chooses the first segment to walk: the one with the recovery point, or
-// an earlier one that is empty and should not be. Without a partition.meta or
-// leader-epochs to trust it is the one with the start offset: what lies below
-// is of no use, and may be what is left of a deletion.
+// begin chooses the first segment to scan. This is normally the one with the recovery point, or an earlier one that is
+// unexpectedly empty. If partition.meta or leader-epochs is unusable, the scan begins at the log start offset. Segments
+// below the start are never scanned, because they may be partly deleted.
 func (r *recovery) begin() error {
 	l := r.log
 	epochs, err := readEpochs(l.opts.FS, l.dir)
@@ -78,9 +80,8 @@ func (r *recovery) begin() error {
 	return nil
 }
 
-// walk goes over the segments until one does not continue the log. It returns
-// which, from which position on it is bad, and why; a nil reason says that all
-// are sound.
+// walk scans the segments. If it finds invalid data, it returns the segment's index, the position and the reason. err
+// is an I/O error, which must not cause a truncation because the data may be intact.
 func (r *recovery) walk() (bad int, position int64, reason, err error) {
 	for i := r.checked; i < len(r.segments); i++ {
 		s := r.segments[i]
@@ -99,8 +100,8 @@ func (r *recovery) walk() (bad int, position int64, reason, err error) {
 	return 0, 0, nil, nil
 }
 
-// walkSegment goes over the batches of a segment, builds its index, and
-// returns where it stopped: at the end or, with ErrCorruptBatch, before it.
+// walkSegment verifies a segment and builds its index. It returns the position after the last valid batch, and
+// ErrCorruptBatch if that is not the end of the file.
 func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	err = s.withFile(func(file File) error {
@@ -127,9 +128,8 @@ func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 	return position, err
 }
 
-// check compares a batch with what must come next. Base offset and leader
-// epoch are outside the checksum, so only the order of the log vouches for
-// them.
+// check verifies the next batch. The checksum does not cover the base offset and the leader epoch, so it compares those
+// with the previous batch.
 func (r *recovery) check(w *walker, h header) error {
 	last, ok := r.epochs.latest()
 	switch {
@@ -143,7 +143,7 @@ func (r *recovery) check(w *walker, h header) error {
 	return w.checkCRC(h)
 }
 
-// cut removes what lies at and behind position of segment bad.
+// cut truncates segment number bad at position and deletes all later segments.
 func (r *recovery) cut(bad int, position int64, reason error) error {
 	report := &r.log.recovered
 	s := r.segments[bad]
@@ -151,7 +151,7 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 	report.CutBytes = s.size.Load() - position
 	gone := r.segments[bad+1:]
 	if s.base != r.end && position == 0 {
-		// The segment does not continue the log at all.
+		// There is a gap or an overlap before this segment, so delete it completely.
 		report.CutBytes, gone = 0, r.segments[bad:]
 	} else {
 		s.size.Store(position)
@@ -169,9 +169,9 @@ func (r *recovery) cut(bad int, position int64, reason error) error {
 	return r.shorten()
 }
 
-// dropSnapshots removes snapshots of producers from behind the end, durably:
-// the log may grow past their offsets again, with other batches. They can be
-// there though nothing was cut, when a whole tail is missing.
+// dropSnapshots durably deletes producer snapshots beyond the end of the log. Otherwise they would look valid once the
+// log has grown past them with different batches. They can exist without a truncation, if a power cut lost whole
+// batches.
 func (r *recovery) dropSnapshots() error {
 	l := r.log
 	offsets, err := l.snapshotOffsets()
@@ -184,8 +184,7 @@ func (r *recovery) dropSnapshots() error {
 	return l.opts.FS.SyncDir(l.dir)
 }
 
-// shorten makes the cut durable: the names that are gone, then the size of the
-// last segment that stays.
+// shorten makes the truncation durable. It syncs the deletions first, so that a crash cannot leave a gap.
 func (r *recovery) shorten() error {
 	l := r.log
 	if err := l.opts.FS.SyncDir(l.dir); err != nil {
@@ -200,8 +199,8 @@ func (r *recovery) shorten() error {
 	})
 }
 
-// lostTo returns the last offset of any batch that can still be made out at
-// or behind position of segment bad: what a cut there loses.
+// lostTo returns the last offset of an intact batch in the data that cut removes, or NoOffset. This distinguishes a
+// torn final write, which is normal after a crash, from damage that loses records.
 func (r *recovery) lostTo(bad int, position int64) int64 {
 	lost := NoOffset
 	for _, s := range r.segments[bad:] {
@@ -212,22 +211,21 @@ func (r *recovery) lostTo(bad int, position int64) int64 {
 				if err != nil {
 					return err
 				}
-				// A batch that stands where it should but fails its checksum
-				// is no torn tail either if another follows it.
+				// Continue after a bad checksum, because intact batches may follow.
 				if w.checkCRC(h) == nil && h.lastOffset() >= r.end {
 					lost = max(lost, h.lastOffset())
 				}
 				w.skip(h)
 			}
 		})
-		// The walk ends where nothing can be made out; that is no news here.
+		// The scan always ends with an error: io.EOF or unreadable data.
 		_ = err
 		position = 0
 	}
 	return lost
 }
 
-// finish opens the log with what was found sound.
+// finish opens the log with the valid segments.
 func (r *recovery) finish() error {
 	l := r.log
 	start := r.meta.start
@@ -260,8 +258,7 @@ func (r *recovery) finish() error {
 	return r.settle()
 }
 
-// finishEmpty opens a log without batches, for a new one or one of which
-// nothing is left.
+// finishEmpty opens an empty log, either because it is new or because no valid batch is left.
 func (r *recovery) finishEmpty(start int64) error {
 	l := r.log
 	for i := len(r.segments) - 1; i >= 0; i-- {
@@ -283,7 +280,7 @@ func (r *recovery) finishEmpty(start int64) error {
 	return r.settle()
 }
 
-// settle writes partition.meta where it says something that is no longer so.
+// settle rewrites partition.meta if recovery has made it outdated.
 func (r *recovery) settle() error {
 	l := r.log
 	v := l.view.Load()
@@ -297,8 +294,8 @@ func (r *recovery) settle() error {
 	return l.writeMeta(l.describe(false), v.epochs)
 }
 
-// lostTail notes that the log ends at end although it had been on disk up to
-// the recovery point: whatever is missing in between was no torn write.
+// lostTail reports a loss if the log ends before its recovery point. Those records were flushed, so a crash does not
+// explain why they are missing.
 func (r *Recovered) lostTail(end, recoveryPoint int64) {
 	if end >= recoveryPoint {
 		return
@@ -309,7 +306,7 @@ func (r *Recovered) lostTail(end, recoveryPoint int64) {
 	r.LostTo = max(r.LostTo, recoveryPoint-1)
 }
 
-// lostHead notes that the log begins later than its start offset.
+// lostHead reports that the segments between the log start offset and first are missing.
 func (r *Recovered) lostHead(start, first int64) {
 	r.Reason = fmt.Sprintf("the first segment begins at %d, the log at %d", first, start)
 	r.CutAt, r.LostTo = start, first-1

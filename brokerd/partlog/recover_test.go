@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// written returns a disk with a log of n batches of two records, in segments
-// of three, that was killed; and the batches.
+// written returns the disk and the batches of a crashed log with n batches. Each batch has two records, and each
+// segment three batches.
 func written(t testing.TB, n int) (*partlogtest.CrashFS, [][]byte) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))
@@ -81,8 +81,7 @@ func TestRecoveryCutsWhatIsNotAsWritten(t *testing.T) {
 	}
 }
 
-// TestRecoveryBeginsAtTheRecoveryPoint: what was flushed and vouched for is
-// not read again, which a flipped bit in it proves.
+// A flipped bit below the recovery point goes unnoticed, which proves that recovery skips that part.
 func TestRecoveryBeginsAtTheRecoveryPoint(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))
@@ -177,7 +176,7 @@ func TestMissingSegmentsAreNamed(t *testing.T) {
 				}
 			}
 			if name == "the middle" {
-				// Only a log that is walked notices.
+				// Force a full recovery, because only that detects the gap.
 				if err := disk.Remove(dir + "/partition.meta"); err != nil {
 					t.Fatal(err)
 				}
@@ -203,8 +202,7 @@ func TestNewerVersionsAreRefused(t *testing.T) {
 	}
 }
 
-// TestIndexNewerThanTheLogIsNotUsed: a power cut can keep an index and lose
-// the end of the segment it was made of.
+// A power cut can keep an index but lose the end of its segment.
 func TestIndexNewerThanTheLogIsNotUsed(t *testing.T) {
 	disk, batches := written(t, 9)
 	l := mustOpen(t, small(disk))
@@ -216,15 +214,14 @@ func TestIndexNewerThanTheLogIsNotUsed(t *testing.T) {
 	if got := readAll(t, l); !equalBatches(got, batches[:7]) {
 		t.Fatal(describe(got))
 	}
-	// It had been flushed, so this is no torn tail.
+	// The records were flushed, so they are reported as lost.
 	if r := l.Recovered(); r.CutAt != 14 || r.LostTo != 17 {
 		t.Fatalf("%+v", r)
 	}
 	goOn(t, l, small(disk), batches[:7:7])
 }
 
-// TestDamageBelowTheStartIsNobodysLoss: segments that were given up are not
-// checked, and do not keep the log from opening.
+// Segments below the start offset are not verified and do not prevent Open.
 func TestDamageBelowTheStartIsNobodysLoss(t *testing.T) {
 	for name, change := range map[string]func([]byte) []byte{
 		"noise":   func(b []byte) []byte { return bytes.Repeat([]byte("noise"), 20) },
@@ -254,8 +251,7 @@ func TestDamageBelowTheStartIsNobodysLoss(t *testing.T) {
 	}
 }
 
-// TestStaleCleanMarkIsTakenAway: a log that was cut and grew again to the very
-// size it was once closed at is not the one that was closed.
+// The log is truncated and then grows back to exactly the size in its old clean mark. It must not count as clean.
 func TestStaleCleanMarkIsTakenAway(t *testing.T) {
 	disk, batches := written(t, 9)
 	l := mustOpen(t, small(disk))

@@ -6,25 +6,21 @@ import (
 	"strings"
 )
 
-// Recovered says what Open found and repaired.
+// Recovered describes what Open found and repaired.
 type Recovered struct {
-	// Unclean says that the log had not been closed.
+	// Unclean is true if the log was not closed cleanly.
 	Unclean bool
-	// CheckedFrom is the offset from which batches were read and their
-	// checksums compared; CheckedBytes is how much that was.
+	// CheckedFrom is the offset from which checksums were verified. CheckedBytes is the amount of data scanned.
 	CheckedFrom, CheckedBytes int64
-	// CutAt is the offset at which the log was cut and now ends, NoOffset if
-	// it was whole. CutBytes were removed, CutSegments whole segments among
-	// them, for Reason.
+	// CutAt is the offset at which the log was truncated, or NoOffset. CutBytes and CutSegments count the removed bytes
+	// and whole segments. Reason describes the damage.
 	CutAt, CutBytes int64
 	CutSegments     int
 	Reason          string
-	// LostTo is the last offset that could be made out in what was cut, or
-	// NoOffset. With it records from CutAt to LostTo are lost; without it
-	// only the tail was torn, as a crash in the middle of a write leaves it.
+	// LostTo is the last offset known to be lost. It is NoOffset if only an incomplete final write was removed, which
+	// is normal after a crash.
 	LostTo int64
-	// Repaired names the small files that were missing or damaged and made
-	// again from the batches.
+	// Repaired lists the files that were missing or damaged and have been rebuilt.
 	Repaired []string
 }
 
@@ -34,7 +30,7 @@ func (r *Recovered) repaired(name string) {
 	}
 }
 
-// String says it in a line fit for an operator.
+// String returns a one-line summary for the broker's log.
 func (r Recovered) String() string {
 	if !r.Unclean {
 		return "closed cleanly"

@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// replay returns the state of the producers at end: the newest snapshot that
-// can be read, and the headers of the batches behind it.
+// replay rebuilds the producer state at offset end from the newest usable snapshot and the batch headers after it.
 func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 	ps, from, err := l.newestSnapshot(segments[0].base, end)
 	if err != nil {
@@ -22,8 +21,8 @@ func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 			continue
 		}
 		if reached != NoOffset && reached != s.base {
-			// Batches are missing, which only happens below the start offset.
-			// Whoever sent them must not be held to the sequence before.
+			// There is a gap, which is possible only below the start offset. Discard the state so far: its sequence
+			// numbers are outdated and would reject valid batches.
 			ps = newProducers(l.opts.MaxProducers)
 		}
 		if reached, err = s.replayInto(ps, from, end, nowMs); err != nil {
@@ -34,9 +33,8 @@ func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 	return ps, nil
 }
 
-// newestSnapshot returns the newest readable snapshot not above end, and its
-// offset. One from below the first segment is of no use: batches between the
-// two are gone.
+// newestSnapshot returns the newest readable snapshot between first and end, and its offset. An older snapshot is
+// useless, because the batches after it have been deleted.
 func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 	offsets, err := l.snapshotOffsets()
 	if err != nil {
@@ -57,9 +55,8 @@ func (l *Log) newestSnapshot(first, end int64) (*producers, int64, error) {
 	return newProducers(l.opts.MaxProducers), first, nil
 }
 
-// replayInto takes note of the segment's batches between from and end. It
-// returns the offset it reached, which is short of the segment's end if a batch
-// is damaged there.
+// replayInto applies the segment's batches between from and end to ps. It returns the offset that it reached, and stops
+// early at a corrupt batch.
 func (s *segment) replayInto(ps *producers, from, end, nowMs int64) (reached int64, err error) {
 	reached = s.base
 	err = s.withFile(func(file File) error {
@@ -82,7 +79,7 @@ func (s *segment) replayInto(ps *producers, from, end, nowMs int64) (reached int
 	return reached, err
 }
 
-// snapshotOffsets returns the offsets of the snapshots on disk, rising.
+// snapshotOffsets returns the sorted offsets of the producer snapshots on disk.
 func (l *Log) snapshotOffsets() ([]int64, error) {
 	names, err := l.opts.FS.ReadDir(l.dir)
 	if err != nil {
@@ -91,7 +88,7 @@ func (l *Log) snapshotOffsets() ([]int64, error) {
 	return offsetsOf(names, snapshotSuffix), nil
 }
 
-// offsetsOf returns the offsets that name files of one kind, rising.
+// offsetsOf returns the sorted offsets in the file names that have the given suffix.
 func offsetsOf(names []string, suffix string) []int64 {
 	var offsets []int64
 	for _, name := range names {
@@ -110,7 +107,7 @@ func offsetsOf(names []string, suffix string) []int64 {
 // offsetDigits is how many digits an offset has in a file's name.
 const offsetDigits = 20
 
-// removeSnapshots removes those whose offset which picks.
+// removeSnapshots deletes the producer snapshots for which the function returns true.
 func (l *Log) removeSnapshots(which func(offset int64) bool) error {
 	offsets, err := l.snapshotOffsets()
 	if err != nil {

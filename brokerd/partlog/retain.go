@@ -9,16 +9,16 @@ import (
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
-// SetStartOffset makes offset the first that may be read, durably. At or
-// below the present start it does nothing; above the end it returns
-// ErrOffsetOutOfRange. What lies below is deleted by Retain, by whole segments.
+// SetStartOffset durably advances the log start offset, as DeleteRecords requires (KIP-107). It does nothing if offset
+// is not above the current start, and returns ErrOffsetOutOfRange if it is above the end. Retain later deletes the
+// segments below the start.
 func (l *Log) SetStartOffset(offset int64) error {
 	l.disk.lock()
 	defer l.disk.unlock()
 	return l.moveStart(offset)
 }
 
-// moveStart does SetStartOffset's work. Holds disk.
+// moveStart implements SetStartOffset. l.disk must be held.
 func (l *Log) moveStart(offset int64) error {
 	l.writer.lock()
 	err := l.writable()
@@ -39,13 +39,10 @@ func (l *Log) moveStart(offset int64) error {
 	return nil
 }
 
-// Retain deletes whole segments from the old end of the log that policy no
-// longer keeps, and returns how many. The start offset is moved first; readers
-// in the middle of a segment finish.
+// Retain deletes the oldest segments that exceed the policy's limits, and returns their number.
 //
-// It is also the log's housekeeping, to be called every minute or so whatever
-// the policy: it makes sealed segments durable, saves their indexes and the
-// producers, and moves the point from which the next Open has to check.
+// It also writes a checkpoint: it flushes sealed segments, saves indexes and producer state, and advances the recovery
+// point. It must therefore be called periodically even if nothing is to be deleted.
 func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err error) {
 	l.disk.lock()
 	defer l.disk.unlock()
@@ -71,10 +68,8 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	return l.deleteOldest(n)
 }
 
-// expired returns how many segments, from the oldest on, may go. It is all of
-// them if the active one has expired as well: then it must be sealed first.
-// Compaction can leave a segment without records, which goes with the next one
-// that has some.
+// expired returns how many of the oldest segments can be deleted. If that includes the active segment, the caller must
+// roll first. A segment without records has no age, so it is deleted together with the next expired one.
 func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, error) {
 	gone := 0
 	excess := int64(-1)
@@ -121,7 +116,8 @@ func (l *Log) rollExpired(v *view, end int64) (int, error) {
 	return len(v.segments), err
 }
 
-// deleteOldest deletes the n oldest segments. Holds disk.
+// deleteOldest deletes the n oldest segments. It saves the new start offset first, so that after a crash the missing
+// files are not mistaken for data loss. l.disk must be held.
 func (l *Log) deleteOldest(n int) (int, error) {
 	v := l.view.Load()
 	n = min(n, len(v.segments)-1)
@@ -144,7 +140,7 @@ func (l *Log) deleteOldest(n int) (int, error) {
 	return n, nil
 }
 
-// settleSealed is the housekeeping of Retain. Holds disk.
+// settleSealed writes the checkpoint that Retain describes. l.disk must be held.
 func (l *Log) settleSealed(now time.Time) error {
 	l.writer.lock()
 	err := l.writable()
@@ -171,8 +167,7 @@ func (l *Log) settleSealed(now time.Time) error {
 	return nil
 }
 
-// unsynced says whether a sealed segment, or much of the active one, is not
-// known to be on disk.
+// unsynced reports whether a sealed segment has unsynced data, or the active one has at least checkpointBytes.
 func (v *view) unsynced() bool {
 	for _, s := range v.segments[:len(v.segments)-1] {
 		if s.synced < s.size.Load() {
@@ -182,7 +177,7 @@ func (v *view) unsynced() bool {
 	return v.active().size.Load()-v.active().synced >= checkpointBytes
 }
 
-// saveSealed writes what the next Open would have to find out again.
+// saveSealed writes the indexes of sealed segments and the pending producer snapshot.
 func (l *Log) saveSealed(v *view, pending *pendingSnapshot) error {
 	for _, s := range v.segments[:len(v.segments)-1] {
 		if err := s.saveIndex(false); err != nil {
@@ -203,9 +198,8 @@ func (l *Log) saveSealed(v *view, pending *pendingSnapshot) error {
 	return nil
 }
 
-// saveSnapshot writes a snapshot and removes those it makes superfluous. It is
-// durable, since the batches it was made of may be deleted next; one that
-// knows nobody need not be.
+// saveSnapshot writes a producer snapshot and deletes old ones. It syncs the file unless the snapshot is empty, because
+// retention may next delete the batches from which it could be rebuilt.
 func (l *Log) saveSnapshot(p *pendingSnapshot) error {
 	durable := len(p.body) > snapshotHeadBytes
 	if err := writeSmallFile(l.opts.FS, snapshotName(l.dir, p.offset), snapshotMagic, p.body, durable); err != nil {

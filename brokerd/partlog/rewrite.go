@@ -10,29 +10,27 @@ import (
 )
 
 const (
-	// rewriteBytes is how much of a cleaned segment is written at once.
+	// rewriteBytes is the size of the write buffer for a compacted segment.
 	rewriteBytes = 1 << 20
-	// rewriteSyncBytes is how much of it is written between two syncs, so that
-	// nobody else's sync waits for all of it.
+	// rewriteSyncBytes is the amount written between fsyncs. One large fsync at the end could stall the fsyncs of other
+	// logs on the same disk.
 	rewriteSyncBytes = 16 << 20
 )
 
-// rewriting is the writing of one segment in the place of several.
+// rewriting is the state of compacting one or more segments into a new one.
 type rewriting struct {
 	*cleaning
 	file File
-	// out is what is not written yet; it goes to position.
+	// out is buffered output, which will be written at position.
 	out      []byte
 	position int64
 	unsynced int64
 	index    indexBuilder
-	// gone is the batch that stands for removed ones in a row; nil if the last
-	// one was kept.
+	// gone is the placeholder for the current run of removed batches. It is nil if the last batch was kept.
 	gone []byte
 }
 
-// rewrite writes segments anew, as many as go into one, beside them, and lets
-// it take their place. It returns how many they were.
+// rewrite compacts as many of the given segments as fit into one, replaces them, and returns their number.
 func (c *cleaning) rewrite(segments []*segment) (n int, err error) {
 	base, fsys := segments[0].base, c.l.opts.FS
 	name := segmentFile(c.l.dir, base, cleanedSuffix)
@@ -54,9 +52,8 @@ func (c *cleaning) rewrite(segments []*segment) (n int, err error) {
 	return n, nil
 }
 
-// fill writes what stays of the segments, durably, until the next might be
-// too much for one. Kafka's Cleaner.groupSegmentsBySize judges by what they
-// were, and leaves a trail of small ones.
+// fill writes and syncs the compacted content of segments until the next one might not fit. It counts the size after
+// compaction. Kafka's Cleaner.groupSegmentsBySize counts the size before, which leaves many small segments.
 func (r *rewriting) fill(segments []*segment) (n int, err error) {
 	if err := r.file.Truncate(0); err != nil {
 		return 0, err
@@ -88,11 +85,12 @@ func (r *rewriting) fill(segments []*segment) (n int, err error) {
 		return n, err
 	}
 	r.done.BytesAfter += r.position
-	// Records without a time go by when their segment was written. A compaction does not make them younger.
+	// Keep the modification time, because retention uses it for records without a timestamp.
 	return n, errors.Join(r.file.Sync(), r.file.SetModTime(written))
 }
 
-// judge keeps a batch, what stays of it, or a sign that it was there.
+// judge compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
+// detection needs it, and otherwise adds the offsets to a placeholder.
 func (r *rewriting) judge(h header, batch []byte) error {
 	if h.nextOffset() > r.end || h.control() {
 		return r.keep(batch)
@@ -117,9 +115,8 @@ func (r *rewriting) judge(h header, batch []byte) error {
 	return r.drop(h, batch)
 }
 
-// drop removes a batch. Those in a row leave one without records, which
-// belongs to nobody; but one for each leader epoch, so that the batches still
-// tell where each began.
+// drop adds a removed batch to the current placeholder. Each leader epoch gets its own placeholder, so that the epoch
+// history can still be rebuilt from the batches.
 func (r *rewriting) drop(h header, batch []byte) error {
 	if r.gone != nil {
 		before, err := parseHeader(r.gone)
@@ -138,7 +135,7 @@ func (r *rewriting) drop(h header, batch []byte) error {
 	return nil
 }
 
-// endGone writes the batch that stands for the removed ones.
+// endGone writes the current placeholder, if any.
 func (r *rewriting) endGone() error {
 	if r.gone == nil {
 		return nil

@@ -7,20 +7,19 @@ import (
 	"path/filepath"
 )
 
-// Scanned is what Scan finds: a whole record batch or, with Err, bytes that
-// are none; the rest of that segment is then not looked at.
+// Scanned is a record batch that Scan has read. If Err is set, the data is invalid and the rest of the segment is
+// skipped.
 type Scanned struct {
-	// Segment is the file's name, Position where in it.
+	// Segment is the file name, and Position is the byte position in that file.
 	Segment  string
 	Position int64
-	// Batch is valid during the visit.
+	// Batch is valid only during the call of visit.
 	Batch []byte
 	Err   error
 }
 
-// Scan visits the batches of the log in dir, in order, until visit returns
-// false. It changes nothing and takes no notice of a log that is open there,
-// so the last batch may be one that is being written. For tools.
+// Scan calls visit for each batch of the log in dir until visit returns false. It is read-only and meant for tools. If
+// a broker has the log open, the last batch may be incomplete.
 func Scan(fsys FS, dir string, visit func(Scanned) bool) error {
 	if fsys == nil {
 		fsys = OSFS{}

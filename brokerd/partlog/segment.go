@@ -6,51 +6,49 @@ import (
 	"sync/atomic"
 )
 
-// noTimestamp is the newest timestamp of no batches, and of batches that
-// carry none.
+// noTimestamp is the highest timestamp of an empty segment or of a batch without timestamps.
 const noTimestamp int64 = -1
 
-// segment is one log file and its indexes. All but the last of a log are
-// sealed: nothing is appended to them.
+// segment is one log file and its indexes. A log is split into segments so that retention can delete old data by
+// deleting files. Only the last segment is appended to; the others are sealed.
 type segment struct {
 	opts  *Options
 	dir   string
 	base  int64
 	log   *handle
-	fresh bool // the file was made since the directory was last synced; Log.disk
+	fresh bool // created since the last directory sync; guarded by Log.disk
 
-	// size is how many bytes of whole batches stand in the file; readers look
-	// no further. Moved by the holder of Log.writer.
+	// size is the length of the complete batches in the file. Readers stop there, so they never see a partial write. It
+	// changes only under Log.writer.
 	size atomic.Int64
-	// index is the index in memory; nil says that the index files have it.
+	// index is the in-memory index. If it is nil, the index files are used.
 	index atomic.Pointer[index]
-	// newest is the newest timestamp, newestOffset the base offset of the
-	// first batch that has it. Known once index is set or onFile is.
+	// newest is the highest timestamp, and newestOffset is the base offset of the first batch with it. They are valid
+	// once index or onFile is set.
 	newest, newestOffset atomic.Int64
-	// claimed says that newest is what an index of an earlier version claims.
+	// claimed is true if newest comes from a version 1 time index and may be too low.
 	claimed atomic.Bool
 
-	// builder is how the index goes on. Log.writer
+	// builder extends the index on append. Log.writer guards it.
 	builder indexBuilder
-	// openedMs is when the first batch came, or the segment was made, by the
-	// broker's clock. Log.writer
+	// openedMs is the broker's time at the first append, or when the segment was opened. Log.writer guards it.
 	openedMs int64
-	// synced is how many bytes were on disk at the last fsync. Log.disk
+	// synced is the size at the last fsync. Log.disk guards it.
 	synced int64
 
-	// loading is held by who reads or rebuilds the index.
+	// loading is held while the index is loaded or rebuilt.
 	loading gate
-	// onFile describes the verified index files; nil as long as they are not.
+	// onFile is nil until the index files have been verified.
 	onFile atomic.Pointer[indexFiles]
 }
 
-// indexFiles are the index files of a sealed segment, found sound.
+// indexFiles are the verified index files of a sealed segment.
 type indexFiles struct {
 	offsets, times *handle
 	entries        int
 }
 
-// newSegment describes the segment at base; create lets its file be made.
+// newSegment returns the segment at base without opening it. If create is true, the first use creates the file.
 func newSegment(l *Log, base int64, create bool) *segment {
 	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create, loading: newGate()}
 	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
@@ -61,7 +59,7 @@ func newSegment(l *Log, base int64, create bool) *segment {
 	return s
 }
 
-// adopt takes what a walk over the segment has built as its index.
+// adopt publishes the index that b has built.
 func (s *segment) adopt(b indexBuilder) {
 	s.builder = b
 	s.newest.Store(b.newest)
@@ -69,7 +67,7 @@ func (s *segment) adopt(b indexBuilder) {
 	s.index.Store(&index{entries: b.entries})
 }
 
-// note takes a batch that was written at position into the index.
+// note adds a written batch to the index.
 func (s *segment) note(h header, position int64) {
 	entries := len(s.builder.entries)
 	s.builder.add(h, position)
@@ -80,8 +78,9 @@ func (s *segment) note(h header, position int64) {
 	}
 }
 
-// full says whether a batch of header h, behind pending bytes that are about
-// to be written, must go to a new segment.
+// full reports whether the batch h needs a new segment after pending more bytes are written. The limits are size, age
+// and the 32-bit relative offsets of the index, as in Kafka's LogSegment.shouldRoll. An empty segment accepts any
+// batch.
 func (s *segment) full(h header, pending, nowMs int64) bool {
 	size := s.size.Load() + pending
 	switch {
@@ -95,7 +94,7 @@ func (s *segment) full(h header, pending, nowMs int64) bool {
 	return nowMs-s.openedMs >= s.opts.SegmentAge.Milliseconds()
 }
 
-// walker returns a walker over the batches from position on, through window.
+// walker returns a walker that starts at position and uses window as its buffer.
 func (s *segment) walker(file File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
@@ -110,13 +109,12 @@ func (s *segment) withFile(use func(File) error) error {
 	return use(file)
 }
 
-// close lets go of all files; who reads them may finish.
+// close closes the segment's files. Reads in progress can finish.
 func (s *segment) close() error {
 	return errors.Join(s.log.drop(), s.leaveFiles())
 }
 
-// remove closes the segment and unlinks its files, the log first: an index
-// without a log is litter, a log without an index is not.
+// remove closes the segment and deletes its files. If a crash leaves only the indexes, Open deletes them.
 func (s *segment) remove() error {
 	err := s.close()
 	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix} {

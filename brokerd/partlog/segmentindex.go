@@ -6,8 +6,7 @@ import (
 	"io"
 )
 
-// seekOffset returns a position from which a walk finds the batch that holds
-// offset.
+// seekOffset returns a position at or shortly before the batch that contains offset.
 func (s *segment) seekOffset(offset int64) (int64, error) {
 	x, files, err := s.indexes()
 	switch {
@@ -44,8 +43,8 @@ func (s *segment) newestTimestamp() (timestamp, offset int64, err error) {
 	return s.newest.Load(), s.newestOffset.Load(), nil
 }
 
-// indexes returns the index: in memory, or else its files, found sound. If
-// neither is to be had it is built anew from the log.
+// indexes returns either the in-memory index or the verified index files. It rebuilds a missing or damaged index from
+// the segment. Doing this on first use keeps Open fast for logs with many segments.
 func (s *segment) indexes() (*index, *indexFiles, error) {
 	if x, files := s.index.Load(), s.onFile.Load(); x != nil || files != nil {
 		return x, files, nil
@@ -92,8 +91,8 @@ func (s *segment) useFiles(entries int) {
 	})
 }
 
-// buildIndex walks the segment. Where no batch stands any more it stops: what
-// lies before can be found, reading what lies behind reports it.
+// buildIndex scans the segment and indexes it up to the first corrupt batch. Earlier batches stay readable, and a read
+// of later ones returns an error.
 func (s *segment) buildIndex() (indexBuilder, error) {
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	err := s.withFile(func(file File) error {
@@ -113,8 +112,7 @@ func (s *segment) buildIndex() (indexBuilder, error) {
 	return b, err
 }
 
-// loadIndex brings the index into memory and leaves the files, for a segment
-// that is about to be cut or appended to.
+// loadIndex loads the index into memory and closes the index files, so that the segment can be modified.
 func (s *segment) loadIndex() error {
 	if s.index.Load() != nil {
 		return nil
@@ -137,8 +135,7 @@ func (s *segment) loadIndex() error {
 	return s.leaveFiles()
 }
 
-// saveIndex writes the index of a sealed segment to its files and gives the
-// memory back. Log.disk is held; keep leaves it in memory as well.
+// saveIndex writes the index files. It frees the in-memory index unless keep is true. Log.disk must be held.
 func (s *segment) saveIndex(keep bool) error {
 	x := s.index.Load()
 	if x == nil {

@@ -9,12 +9,11 @@ import (
 	"path/filepath"
 )
 
-// Every file of ours but the segments is one envelope:
+// All files except the segments have this layout (sizes in bytes):
 //
-//	magic 4 | version 4 | body bytes 4 | CRC-32C 4 | body
+//	magic 4 | version 4 | body length 4 | CRC-32C 4 | body
 //
-// The checksum covers all the rest. Files are replaced, never changed: written
-// beside as .tmp and renamed.
+// The checksum covers all other bytes. A file is never modified in place: it is written as NAME.tmp and renamed.
 const (
 	envelopeBytes = 16
 	// smallFileBytesMax bounds a file that is read whole.
@@ -22,12 +21,10 @@ const (
 	tmpSuffix         = ".tmp"
 )
 
-// errDamaged is what reading a small file returns when it is there and cannot
-// be: empty, torn, of another kind. Each such file can be rebuilt.
+// errDamaged is returned for a small file that exists but is invalid. Callers rebuild the file.
 var errDamaged = errors.New("damaged")
 
-// envelopeVersion is the version in which files of a kind are written. Earlier
-// ones are read as well.
+// envelopeVersion returns the current format version for a magic. Older versions can still be read.
 func envelopeVersion(magic string) uint32 {
 	if magic == timeIndexMagic {
 		return timeIndexVersion
@@ -68,8 +65,8 @@ func openEnvelope(magic string, file []byte) ([]byte, error) {
 	return file[envelopeBytes:], nil
 }
 
-// readSmallFile reads an envelope's body. The errors that callers tell apart
-// are fs.ErrNotExist, errDamaged and ErrUnsupportedVersion.
+// readSmallFile verifies a file and returns its body. Callers check for fs.ErrNotExist, errDamaged and
+// ErrUnsupportedVersion.
 func readSmallFile(fsys FS, name, magic string) ([]byte, error) {
 	raw, err := readWhole(fsys, name)
 	if err != nil {
@@ -102,9 +99,8 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 	return raw, nil
 }
 
-// writeSmallFile replaces a file by an envelope around body. Durable, it is on
-// disk under its name when the call returns; otherwise a crash may leave it
-// old, empty or torn, which its checksum tells.
+// writeSmallFile replaces a file. If durable is false it skips the fsyncs. A power cut can then leave the old file, or
+// a damaged one that fails its checksum.
 func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) error {
 	if err := writeTmp(fsys, name+tmpSuffix, sealEnvelope(magic, body), durable); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -144,7 +140,7 @@ func writeTmp(fsys FS, name string, raw []byte, durable bool) (err error) {
 	return nil
 }
 
-// removeFile removes a file that need not be there.
+// removeFile removes a file if it exists.
 func removeFile(fsys FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !isNotExist(err) {
 		return fmt.Errorf("remove %s: %w", name, err)

@@ -14,8 +14,8 @@ const (
 	snapshotHeadBytes = 12
 	producerHeadBytes = 19
 	sentBatchBytes    = 28
-	// keptSnapshots is how many snapshots of producers a log keeps: the newest
-	// spares a restart the replay, older ones a truncation.
+	// keptSnapshots is the number of producer snapshots per log. A restart uses the newest. The older ones avoid a full
+	// replay after a truncation.
 	keptSnapshots = 3
 )
 
@@ -23,7 +23,7 @@ func snapshotName(dir string, offset int64) string {
 	return filepath.Join(dir, fmt.Sprintf("%020d%s", offset, snapshotSuffix))
 }
 
-// encode writes the producers as of offset, by rising id.
+// encode returns the body of a snapshot at offset, with the producers sorted by id.
 func (ps *producers) encode(offset int64) []byte {
 	be := binary.BigEndian
 	out := be.AppendUint64(nil, uint64(offset))
@@ -45,9 +45,7 @@ func (ps *producers) encode(offset int64) []byte {
 	return out
 }
 
-// keepProducers lets the next housekeeping save the producers as they are at
-// offset: before it deletes the batches from which they could be found again.
-// Holds Log.writer.
+// keepProducers captures the producer state at offset for the next checkpoint. l.writer must be held.
 func (l *Log) keepProducers(offset int64) {
 	l.snapshot = &pendingSnapshot{offset, l.producers.encode(offset)}
 }

@@ -7,12 +7,11 @@ import (
 	"slices"
 )
 
-// TruncateTo drops the batches from the one that contains offset on, so that
-// the log ends at the largest batch boundary not above offset. At or above the
-// end nothing happens; below the first segment everything goes, and the log
-// starts and ends at offset. It returns once that is on disk: what was taken
-// back cannot come back after a crash, where it would stand between batches
-// that were appended since.
+// TruncateTo removes the batch that contains offset and all later ones. It does nothing if offset is at or above the
+// end. If offset is below the first segment, the log becomes empty and starts at offset.
+//
+// The truncation is durable when TruncateTo returns. Otherwise a power cut could bring removed batches back and mix
+// them with batches that were appended later.
 func (l *Log) TruncateTo(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: truncate to %d", ErrOffsetOutOfRange, offset)
@@ -36,9 +35,8 @@ func (l *Log) TruncateTo(offset int64) error {
 	return l.takeBack(func() error { return l.cut(v, slices.Clip(kept), end, position) })
 }
 
-// TruncateFullyAndStartAt drops everything; the log then starts and ends at
-// offset. A follower does so when its leader has nothing left of what the
-// follower would need next.
+// TruncateFullyAndStartAt empties the log and restarts it at offset. A follower does this when its log ends before the
+// leader's log start offset.
 func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: start at %d", ErrOffsetOutOfRange, offset)
@@ -51,7 +49,7 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	return l.takeBack(func() error { return l.startOver(v, offset) })
 }
 
-// exclusive takes both gates and returns what opens them.
+// exclusive acquires l.disk and l.writer, and returns a function that releases them.
 func (l *Log) exclusive() (release func()) {
 	l.disk.lock()
 	l.writer.lock()
@@ -61,8 +59,8 @@ func (l *Log) exclusive() (release func()) {
 	}
 }
 
-// takeBack runs change with readers told that written batches go. A change
-// that fails half way fails the log. Holds both gates.
+// takeBack runs a truncation and makes concurrent readers retry. Any error fails the log, because the files may be
+// partly changed. l.disk and l.writer must be held.
 func (l *Log) takeBack(change func() error) error {
 	l.generation.Add(1)
 	defer l.generation.Add(1)
@@ -86,8 +84,8 @@ func (s *segment) boundary(offset int64) (end, position int64, err error) {
 	return end, position, err
 }
 
-// cut makes the log end at end, which is at position of the last segment that
-// is kept. Holds both gates.
+// cut truncates the log to offset end, which is at position in the last kept segment. It also rebuilds the producer
+// state, so that the retry of a removed batch is not treated as a duplicate. l.disk and l.writer must be held.
 func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	if err := l.unclean(end); err != nil {
 		return err
@@ -115,7 +113,7 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	return nil
 }
 
-// publish makes readers see a shorter log. Holds both gates.
+// publish makes the truncated log visible to readers. l.disk and l.writer must be held.
 func (l *Log) publish(v *view, end int64) {
 	l.untouched.Store(false)
 	l.next = end
@@ -124,9 +122,9 @@ func (l *Log) publish(v *view, end int64) {
 	l.view.Store(v)
 }
 
-// persistCut makes durable all of a cut at end but the shortening of the last
-// segment that stays. First partition.meta no longer vouches for what goes;
-// then whole segments go, the last first, so that a crash leaves no gap.
+// persistCut performs the disk changes of a truncation, except for shortening the last kept segment. It first lowers
+// the recovery point, so that a crash does not look like data loss. It then deletes segments from newest to oldest, so
+// that a crash leaves no gap.
 func (l *Log) persistCut(dropped []*segment, end int64) error {
 	if l.snapshot != nil && l.snapshot.offset > end {
 		l.snapshot = nil
@@ -145,9 +143,8 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 	return l.syncNames(l.view.Load().segments)
 }
 
-// cutTo shortens the segment's file and index to position, durably. A reader
-// that is about to load the index waits, so that it cannot bring the old one
-// back.
+// cutTo durably truncates the segment and its index at position. It holds s.loading, so that a concurrent reader cannot
+// load the old index.
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()
@@ -166,7 +163,7 @@ func (s *segment) cutTo(position int64) error {
 		return err
 	}
 	s.synced = position
-	// The newest timestamp may have been in what went: walk what stays.
+	// Rebuild the index, because the batch with the highest timestamp may have been removed.
 	b, err := s.buildIndex()
 	if err == nil {
 		s.adopt(b)
@@ -174,8 +171,7 @@ func (s *segment) cutTo(position int64) error {
 	return err
 }
 
-// startOver drops everything and opens an empty segment at offset. Holds both
-// gates.
+// startOver deletes all segments and creates an empty one at offset. l.disk and l.writer must be held.
 func (l *Log) startOver(v *view, offset int64) error {
 	if err := l.unclean(offset); err != nil {
 		return err

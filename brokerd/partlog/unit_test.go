@@ -210,7 +210,7 @@ func TestMetaReadsBack(t *testing.T) {
 	}
 }
 
-// TestTheLastEpochIsOfARecord: an epoch whose leader appended nothing does not count, and what retention has taken still does.
+// An epoch without records does not count. An epoch whose records were deleted by retention does.
 func TestTheLastEpochIsOfARecord(t *testing.T) {
 	h := epochHistory{{2, 0}, {5, 100}, {7, 200}}
 	for _, c := range []struct {
@@ -226,7 +226,7 @@ func TestTheLastEpochIsOfARecord(t *testing.T) {
 	}
 }
 
-// FuzzCleanedMark: what is taken reads back, and names no segment to remove but those between base and end.
+// FuzzCleanedMark checks that a decoded mark survives a round trip and deletes only segments between base and end.
 func FuzzCleanedMark(f *testing.F) {
 	f.Add(cleanedMark{upTo: 7}.encode(), int64(0))
 	f.Add(cleanedMark{upTo: 7, base: 3, end: 9}.encode(), int64(5))

@@ -9,20 +9,19 @@ import (
 )
 
 const (
-	// seekWindowBytes suits a look-up: an index interval and a header or two.
+	// seekWindowBytes is the buffer size for a lookup. It covers one index interval, so one read is usually enough.
 	seekWindowBytes = 8 << 10
-	// scanWindowBytes suits a walk over a whole segment.
+	// scanWindowBytes is the buffer size for scanning a whole segment.
 	scanWindowBytes = 256 << 10
 )
 
-// walker goes over the batches of a segment one by one. It reads through a
-// window of fixed size, so that no length in the file decides what is
-// allocated, and it reads nothing of a body it need not check.
+// walker iterates over the batches of a segment. It uses a buffer of fixed size, so a corrupt length cannot cause a
+// large allocation. It skips batch bodies unless checkCRC is called.
 type walker struct {
 	file io.ReaderAt
 	// position is where the next batch begins, limit where the segment ends.
 	position, limit int64
-	// window holds the held bytes of the file from at on.
+	// window[:held] is the file's content at position at.
 	window []byte
 	at     int64
 	held   int
@@ -30,8 +29,8 @@ type walker struct {
 
 var seekWindows = sync.Pool{New: func() any { b := make([]byte, seekWindowBytes); return &b }}
 
-// header reads the header of the next batch without moving past it. It
-// returns io.EOF at the end and ErrCorruptBatch where no whole batch stands.
+// header returns the header of the next batch without advancing. It returns io.EOF at the end of the segment, and
+// ErrCorruptBatch for an invalid or incomplete batch.
 func (w *walker) header() (header, error) {
 	left := w.limit - w.position
 	if left == 0 {
@@ -54,10 +53,10 @@ func (w *walker) header() (header, error) {
 	return h, nil
 }
 
-// skip moves past the batch of header h.
+// skip advances past the batch with header h.
 func (w *walker) skip(h header) { w.position += h.size }
 
-// checkCRC reads the whole next batch, whose header is h.
+// checkCRC verifies the checksum of the next batch, which has header h.
 func (w *walker) checkCRC(h header) error {
 	var sum uint32
 	end := w.position + h.size
@@ -76,7 +75,7 @@ func (w *walker) checkCRC(h header) error {
 	return nil
 }
 
-// bytes returns n bytes of the file, at most a window of them.
+// bytes returns n bytes at position. n must not exceed the window size.
 func (w *walker) bytes(position int64, n int) ([]byte, error) {
 	if position < w.at || position+int64(n) > w.at+int64(w.held) {
 		w.at, w.held = position, 0
@@ -90,7 +89,7 @@ func (w *walker) bytes(position int64, n int) ([]byte, error) {
 	return w.window[from : from+n], nil
 }
 
-// readFull reads all of b; a file that is shorter is an error.
+// readFull fills b, or returns an error if the file is too short.
 func readFull(file io.ReaderAt, b []byte, position int64) error {
 	n, err := file.ReadAt(b, position)
 	if n == len(b) {

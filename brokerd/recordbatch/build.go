@@ -7,8 +7,7 @@ import (
 	"math"
 )
 
-// BuildOptions of a batch. The zero value makes an uncompressed batch of no
-// producer at offset 0.
+// BuildOptions configures Build. The zero value gives an uncompressed, non-idempotent batch at offset 0.
 type BuildOptions struct {
 	Codec Codec
 	// Xerial frames snappy as Java's clients do.
@@ -17,20 +16,19 @@ type BuildOptions struct {
 	LeaderEpoch int32
 	// Producer, when given, makes the batch idempotent.
 	Producer *Producer
-	// Attributes are set besides the codec's bits.
+	// Attributes holds additional attribute bits.
 	Attributes int16
 }
 
-// Producer is what an idempotent batch says of its maker.
+// Producer holds the producer fields of an idempotent batch.
 type Producer struct {
 	ID           int64
 	Epoch        int16
 	BaseSequence int32
 }
 
-// Build makes one batch of records, whose offsets it counts up from
-// BaseOffset whatever they say. Brokers keep what clients built; this is for
-// tests, tools and the records a broker writes itself.
+// Build encodes records as one batch. It ignores Record.Offset and numbers them from BaseOffset. Produced batches are
+// stored as they arrive, so Build is only for tests, tools and the broker's own records.
 func Build(records []Record, o BuildOptions) ([]byte, error) {
 	if len(records) == 0 || len(records) > math.MaxInt32 {
 		return nil, fmt.Errorf("%w: a batch of %d records", ErrInvalidRecord, len(records))
@@ -56,7 +54,7 @@ func Build(records []Record, o BuildOptions) ([]byte, error) {
 	return h.wrap(plain, o.Xerial)
 }
 
-// append encodes the header; its CRC is written as it stands.
+// append encodes the header. It does not compute the CRC.
 func (h Header) append(out []byte) []byte {
 	be := binary.BigEndian
 	out = be.AppendUint64(out, uint64(h.BaseOffset))
@@ -74,16 +72,14 @@ func (h Header) append(out []byte) []byte {
 	return be.AppendUint32(out, uint32(h.RecordCount))
 }
 
-// Seal computes the checksum of one whole batch again, after a field that it
-// covers was changed. A batch shorter than a header is left alone.
+// Seal recomputes the checksum of a batch. It does nothing if batch is shorter than a header.
 func Seal(batch []byte) {
 	if len(batch) >= HeaderBytes {
 		binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], castagnoli))
 	}
 }
 
-// SetMaxTimestamp corrects the newest timestamp in a batch's header, which
-// some clients leave wrong, and its checksum.
+// SetMaxTimestamp sets the max timestamp in a batch's header and updates the checksum.
 func SetMaxTimestamp(batch []byte, timestampMs int64) {
 	if len(batch) >= HeaderBytes {
 		EditHeader(batch, func() { binary.BigEndian.PutUint64(batch[35:], uint64(timestampMs)) })

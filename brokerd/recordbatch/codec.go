@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Codec is a batch's compression, as Kafka numbers them.
+// Codec is a compression type. The values are those of the batch attributes.
 type Codec int8
 
 // The codecs.
@@ -29,7 +29,7 @@ func (c Codec) String() string {
 
 func (c Codec) known() bool { return c >= CodecNone && c <= CodecZstd }
 
-// ParseCodec returns the codec of one of Kafka's names.
+// ParseCodec parses a codec name such as "gzip".
 func ParseCodec(name string) (Codec, error) {
 	for i, known := range codecNames {
 		if name == known {

@@ -13,7 +13,7 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// compress is the other direction of decompress, for Build.
+// compress is the reverse of decompress.
 func compress(codec Codec, plain []byte, xerial bool) ([]byte, error) {
 	switch codec {
 	case CodecNone:

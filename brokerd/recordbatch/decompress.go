@@ -15,19 +15,16 @@ import (
 )
 
 const (
-	// firstBufferBytes is what is allocated before any byte has proved that
-	// there is more to come.
+	// firstBufferBytes is the initial output buffer size. The buffer grows only as data is decompressed.
 	firstBufferBytes = 64 << 10
-	// plainBytesMax bounds what any caller may ask for.
+	// plainBytesMax caps the maxBytes argument.
 	plainBytesMax = 1 << 30
-	// snappyExpansionMax is more than any snappy block can grow: its densest
-	// element makes 64 bytes of 3.
+	// snappyExpansionMax is an upper bound on snappy's compression ratio. Its densest element turns 3 bytes into 64.
 	snappyExpansionMax = 64
 )
 
-// decompress returns the records of a batch in plain form, at most maxBytes of
-// them. Memory grows with the bytes that really come out, or with a length
-// that the input claims and could hold; never beyond maxBytes by much.
+// decompress returns the uncompressed records of a batch, or ErrExpansion if they exceed maxBytes. It trusts a length
+// in the input only if the input is large enough to expand to it, so a tiny request cannot cause a huge allocation.
 func decompress(codec Codec, body []byte, maxBytes int) ([]byte, error) {
 	maxBytes = min(max(maxBytes, 0), plainBytesMax)
 	var plain []byte
@@ -94,23 +91,20 @@ func unlz4(body []byte, maxBytes int) ([]byte, error) {
 	return readCapped(r, maxBytes)
 }
 
-// zstdBlockBytes is the most that one block of zstd decompresses to;
-// zstdBlockBytesMin the least that it takes.
+// zstdBlockBytes is the maximum output of one zstd block, and zstdBlockBytesMin is its minimum encoded size.
 const (
 	zstdBlockBytes    = 128 << 10
 	zstdBlockBytesMin = 4
 )
 
-// zstdDecoder limits DecodeAll to the capacity it is given. It is safe for
-// concurrent use and in that mode allocates no window, which a frame may claim
-// to be of any size.
+// zstdDecoder is shared and used only through DecodeAll, which is limited to the capacity of its output buffer.
+// Streaming would allocate a window of whatever size the frame declares.
 var zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
 	return zstd.NewReader(nil, zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderLowmem(true))
 })
 
-// unzstd tries with more and more room, as long as what came out shows that
-// room is what was missing. Room for a block above maxBytes tells too much
-// from damaged.
+// unzstd retries with a larger buffer as long as the output fills it. The buffer may exceed maxBytes by one block,
+// which distinguishes oversized input from corrupt input.
 func unzstd(body []byte, maxBytes int) ([]byte, error) {
 	decoder, err := zstdDecoder()
 	if err != nil {
@@ -142,8 +136,8 @@ func unzstd(body []byte, maxBytes int) ([]byte, error) {
 	}
 }
 
-// xerialMagic opens the framing that Java's and most other clients put around
-// snappy blocks: magic, two int32 versions, then blocks of int32 length.
+// xerialMagic starts the snappy framing that most clients use: the magic, two int32 versions, and then blocks with an
+// int32 length prefix.
 var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 const xerialHeaderBytes = 16

@@ -1,6 +1,5 @@
-// Package recordbatch reads Kafka's record batches (v2): it parses and
-// validates their headers, walks their records under a cap on what may be
-// decompressed, and builds batches for tests and tools.
+// Package recordbatch parses, validates and builds Kafka record batches (format v2, KIP-98).
 //
-// It trusts no byte of its input: every length is bounded before it is used.
+// The input comes from clients and is untrusted. Every length is checked before it is used, and decompression has a
+// size limit.
 package recordbatch

@@ -6,8 +6,7 @@ import (
 	"math"
 )
 
-// Keys adapts Iterate to what a partition log asks for when it is compacted:
-// offset and key of each record, and whether it is a tombstone.
+// Keys returns a function for partlog.CleanPolicy.Keys that decompresses at most maxBytes.
 func Keys(maxBytes int) func(batch []byte, visit func(offset int64, key []byte, tombstone bool)) error {
 	return func(batch []byte, visit func(offset int64, key []byte, tombstone bool)) error {
 		return Iterate(batch, maxBytes, func(r Record) bool {
@@ -17,22 +16,19 @@ func Keys(maxBytes int) func(batch []byte, visit func(offset int64, key []byte, 
 	}
 }
 
-// Filters adapts Filter to the same.
+// Filters returns a function for partlog.CleanPolicy.Filter that decompresses at most maxBytes.
 func Filters(maxBytes int) func(batch []byte, horizonMs int64, keep func(offset int64, key []byte, tombstone bool) bool) ([]byte, error) {
 	return func(batch []byte, horizonMs int64, keep func(offset int64, key []byte, tombstone bool) bool) ([]byte, error) {
 		return Filter(batch, maxBytes, horizonMs, func(r Record) bool { return keep(r.Offset, r.Key, r.Value == nil) })
 	}
 }
 
-// Filter returns the batch with the records that keep picks, as Kafka's
-// MemoryRecords.filterTo writes it: offsets, producer and codec stay, the
-// newest timestamp is that of the records that do. It returns nil if no record
-// stays, and the batch itself if nothing changes. At most maxBytes are
-// decompressed (ErrExpansion).
+// Filter returns a batch with only the records for which keep returns true, like Kafka's MemoryRecords.filterTo. It
+// keeps offsets, producer fields and codec, and updates the max timestamp. It returns nil if no record is left, and b
+// itself if nothing changes. It decompresses at most maxBytes.
 //
-// If a tombstone stays and the batch has no delete horizon, it gets horizonMs:
-// the time from which on a cleaning may remove its tombstones. It takes the
-// place of the base timestamp, and the records count from there (KIP-534).
+// If a tombstone is left and the batch has no delete horizon yet, Filter sets it to horizonMs. After that time,
+// compaction may remove the tombstone (KIP-534).
 func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]byte, error) {
 	h, err := Parse(b)
 	if err != nil {
@@ -76,7 +72,7 @@ func Filter(b []byte, maxBytes int, horizonMs int64, keep func(Record) bool) ([]
 	return h.wrap(refill(was, h, plain, stays), bytes.HasPrefix(b[HeaderBytes:], xerialMagic))
 }
 
-// refill encodes the records of a batch that stay, for their new header.
+// refill encodes the kept records with timestamps relative to the new header.
 func refill(was, now Header, plain []byte, stays []bool) []byte {
 	s := scanner{rest: plain}
 	out := make([]byte, 0, len(plain))
@@ -92,7 +88,7 @@ func refill(was, now Header, plain []byte, stays []bool) []byte {
 	return out
 }
 
-// wrap compresses records as the header says and puts it before them.
+// wrap compresses the records and returns a complete batch with this header.
 func (h Header) wrap(plain []byte, xerial bool) ([]byte, error) {
 	body, err := compress(h.Codec(), plain, xerial)
 	if err != nil {

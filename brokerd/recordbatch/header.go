@@ -10,8 +10,7 @@ import (
 const HeaderBytes = 61
 
 const (
-	// prefixBytes is what a batch's length does not count: base offset and
-	// the length itself.
+	// prefixBytes is the size of the base offset and the length field. Header.Length excludes them.
 	prefixBytes = 12
 	magicV2     = 2
 )
@@ -27,8 +26,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Header is the fixed part of a batch, as Kafka's DefaultRecordBatch lays it
-// out. Times are milliseconds since 1970; -1 in a producer field is "none".
+// Header is the fixed part of a batch; see Kafka's DefaultRecordBatch. Timestamps are in Unix milliseconds. The
+// producer fields are -1 unless the batch is idempotent.
 type Header struct {
 	BaseOffset int64
 	// Length is the size of the batch in bytes without the first 12.
@@ -55,15 +54,14 @@ func (h Header) LastOffset() int64 { return h.BaseOffset + int64(h.LastOffsetDel
 // Codec is how the records are compressed.
 func (h Header) Codec() Codec { return Codec(h.Attributes & AttrCodecMask) }
 
-// IsControl says whether the batch holds a transaction marker.
+// IsControl reports whether the batch holds a transaction marker.
 func (h Header) IsControl() bool { return h.Attributes&AttrControl != 0 }
 
-// IsTransactional says whether the batch belongs to a transaction.
+// IsTransactional reports whether the batch belongs to a transaction.
 func (h Header) IsTransactional() bool { return h.Attributes&AttrTransactional != 0 }
 
-// Parse reads the header of the batch at the start of b. It checks that a
-// header is there, of this format, and that its length is possible; b may hold
-// less or more than the batch.
+// Parse decodes the header at the start of b. It checks only the magic and the minimum length, so b does not have to
+// contain the whole batch.
 func Parse(b []byte) (Header, error) {
 	if len(b) < prefixBytes+5 {
 		return Header{}, fmt.Errorf("%w: %d bytes hold no header", ErrCorrupt, len(b))

@@ -5,10 +5,8 @@ import (
 	"iter"
 )
 
-// Iterate visits the records of one batch in order until visit returns false.
-// b may be longer than the batch. At most maxBytes are decompressed
-// (ErrExpansion). The slices of a record point into b or a buffer of the call
-// and its Headers are overwritten by the next: copy what is to be kept.
+// Iterate calls visit for each record of the first batch in b, until visit returns false. It returns ErrExpansion if
+// the batch decompresses to more than maxBytes. A record's slices are valid only during the call of visit.
 func Iterate(b []byte, maxBytes int, visit func(Record) bool) error {
 	h, err := Parse(b)
 	if err != nil {
@@ -48,8 +46,8 @@ func iteratePlain(h Header, plain []byte, visit func(Record) bool) error {
 	return nil
 }
 
-// resolve makes a record's offset and time absolute. Under LogAppendTime all
-// records carry the batch's.
+// resolve converts a record's deltas to an absolute offset and timestamp. With LogAppendTime, all records have the
+// batch's timestamp.
 func (h Header) resolve(raw rawRecord) Record {
 	timestamp := h.BaseTimestamp + raw.timestampDelta
 	if h.Attributes&AttrLogAppendTime != 0 {
@@ -64,18 +62,15 @@ func (h Header) resolve(raw rawRecord) Record {
 	}
 }
 
-// Timestamps adapts Iterate to what a partition log asks for when it looks
-// up a time: offset and timestamp of each record.
+// Timestamps returns a function for partlog.Options.Timestamps that decompresses at most maxBytes.
 func Timestamps(maxBytes int) func(batch []byte, visit func(offset, timestampMs int64) bool) error {
 	return func(batch []byte, visit func(offset, timestampMs int64) bool) error {
 		return Iterate(batch, maxBytes, func(r Record) bool { return visit(r.Offset, r.TimestampMs) })
 	}
 }
 
-// Split yields the whole batches that stand one after the other in b, as a
-// fetch answers them. A batch cut off at the end is Kafka's way of saying that
-// there is more, and ends the sequence; anything else that does not parse is
-// yielded as an error, once.
+// Split yields the complete batches in b. It ignores an incomplete last batch, which is normal in a fetch response.
+// After an invalid header it yields the error and stops.
 func Split(b []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for len(b) >= HeaderBytes {

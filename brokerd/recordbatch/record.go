@@ -19,7 +19,7 @@ type Record struct {
 	Headers             []RecordHeader
 }
 
-// rawRecord is a record as the batch holds it, relative to the batch.
+// rawRecord is a record with offset and timestamp relative to its batch.
 type rawRecord struct {
 	timestampDelta int64
 	offsetDelta    int32
@@ -30,8 +30,7 @@ type rawRecord struct {
 // minHeaderBytes is the smallest encoding of a record header: two lengths.
 const minHeaderBytes = 2
 
-// scanner takes a record apart. The first fault sticks; after it everything
-// reads as zero, and err says what was wrong.
+// scanner decodes records. After the first error, err is set and all methods return zero values.
 type scanner struct {
 	rest []byte
 	err  error
@@ -75,7 +74,7 @@ func (s *scanner) varint() int32 {
 	return int32(v)
 }
 
-// bytes reads a length and as many bytes; -1 is null where null may be.
+// bytes reads a length-prefixed byte string. If nullable is true, the length -1 means nil.
 func (s *scanner) bytes(nullable bool) []byte {
 	n := s.varint()
 	switch {
@@ -90,8 +89,7 @@ func (s *scanner) bytes(nullable bool) []byte {
 	return b
 }
 
-// record reads one record; its slices point into the scanned bytes, headers
-// is used again for those of the next.
+// record reads one record. Its slices point into the input, and its headers are appended to the given slice.
 func (s *scanner) record(headers []RecordHeader) rawRecord {
 	body := scanner{rest: s.bytes(false), err: s.err}
 	body.byte() // attributes: none are defined

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// capBytes is more than any honest batch of these tests decompresses to.
+// capBytes is a decompression limit that all normal batches in these tests stay below.
 const capBytes = 4 << 20
 
 func someRecords(n, valueBytes int) []Record {
@@ -241,7 +241,7 @@ func TestStreamsOfUnknownLength(t *testing.T) {
 	}
 }
 
-// TestFramesOneAfterTheOther: the first frame's length is not the whole.
+// The length in the first frame does not cover the following frames.
 func TestFramesOneAfterTheOther(t *testing.T) {
 	for codec := CodecGzip; codec <= CodecZstd; codec++ {
 		if codec == CodecSnappy {
@@ -423,8 +423,8 @@ func FuzzParseBatch(f *testing.F) {
 	})
 }
 
-// FuzzIterate reads arbitrary bodies under each codec: never more than the
-// cap comes out, offsets rise, and what was read builds and reads the same.
+// FuzzIterate decodes arbitrary bodies with each codec. The output must respect the limit, have increasing offsets and
+// survive a round trip.
 func FuzzIterate(f *testing.F) {
 	for codec := CodecNone; codec <= CodecZstd; codec++ {
 		f.Add(uint8(codec), int32(3), mustBuild(f, someRecords(3, 20), BuildOptions{Codec: codec})[HeaderBytes:])
@@ -488,7 +488,6 @@ func BenchmarkIterate(b *testing.B) {
 	}
 }
 
-// TestFilterKeepsWhatItIsTold under the header that the batch had.
 func TestFilterKeepsWhatItIsTold(t *testing.T) {
 	everyCodec(t, func(t *testing.T, o BuildOptions) {
 		all := someRecords(20, 300)

@@ -7,17 +7,15 @@ import (
 	"math"
 )
 
-// NoTimestamp is the time of a record that has none.
+// NoTimestamp marks a record without a timestamp.
 const NoTimestamp int64 = -1
 
-// Rules are what a topic asks of the records in a batch (Kafka's
-// LogValidator).
+// Rules are a topic's requirements for produced records; see Kafka's LogValidator.
 type Rules struct {
 	// KeysRequired refuses records without a key, which compaction would
 	// remove.
 	KeysRequired bool
-	// LogAppendTime says that the records get the broker's time, so that the
-	// client's times do not matter.
+	// LogAppendTime disables the timestamp checks, because the broker overwrites the timestamps.
 	LogAppendTime bool
 	// NowMs is the present time. A record may be at most MaxAfterMs ahead of
 	// it (message.timestamp.after.max.ms) and MaxBeforeMs behind
@@ -39,24 +37,20 @@ func (r Rules) span() (earliest, latest int64) {
 	return r.NowMs - r.MaxBeforeMs, latest
 }
 
-// allows reports whether the rules allow records with times from oldest to
-// newest.
+// allows reports whether the timestamps from oldest to newest are within the limits.
 func (r Rules) allows(oldest, newest int64) bool {
 	earliest, latest := r.span()
 	return (oldest >= earliest || oldest == NoTimestamp) && newest <= latest
 }
 
-// CheckRecords checks the records of a batch that Validate accepted, and
-// returns the newest timestamp of a record, NoTimestamp if none has one. Where
-// the header says something else the caller corrects it with SetMaxTimestamp:
-// retention and look-ups by time go by the header, and some clients do not fill
-// it in (sarama before 1.44).
+// CheckRecords checks the records of a batch that Validate has accepted. It returns their highest timestamp, or
+// NoTimestamp. If individual records are rejected, the error is a *RecordsError.
 //
-// It is on the path of every produced batch, so it reads no more than it has
-// to: of uncompressed records length and time. A compressed batch is
-// decompressed only if each record needs a key, or if the times in its header
-// cannot be true or are not allowed. The error is a *RecordsError where single
-// records are at fault.
+// If the header has a different max timestamp, the caller must fix it with SetMaxTimestamp. Retention and lookups by
+// time use the header, and some clients leave it unset (sarama before 1.44).
+//
+// CheckRecords runs for every produced batch, so it normally reads only the length and timestamp of each record. It
+// decompresses a batch only if keys are required or the header's timestamps are implausible or out of range.
 func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
 	if h.Size() != int64(len(b)) || len(b) < HeaderBytes {
 		return 0, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
@@ -79,8 +73,7 @@ func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
 	return h.checkEach(plain, rules)
 }
 
-// timesAreCredible reports whether the times in the header can be those of
-// records that the rules allow. The base timestamp is the first record's time.
+// timesAreCredible reports whether the header's timestamps are consistent and within the limits.
 func (h Header) timesAreCredible(rules Rules) bool {
 	return h.MaxTimestamp >= max(h.BaseTimestamp, 0) && rules.allows(h.BaseTimestamp, h.MaxTimestamp)
 }
@@ -89,8 +82,7 @@ func (h Header) timesAreCredible(rules Rules) bool {
 // a count, of one byte each.
 const minRecordBytes = 6
 
-// timesOf returns the oldest and the newest timestamp of a batch's records,
-// without those that have none. It reads nothing of a record behind its time.
+// timesOf returns the lowest and highest record timestamp, ignoring NoTimestamp. It skips keys and values.
 func (h Header) timesOf(plain []byte) (oldest, newest int64, err error) {
 	oldest, newest = math.MaxInt64, NoTimestamp
 	for i := range h.RecordCount {
@@ -100,7 +92,7 @@ func (h Header) timesOf(plain []byte) (oldest, newest int64, err error) {
 		}
 		record := plain[n : n+int(size)]
 		plain = plain[n+int(size):]
-		delta, n := varint(record[1:]) // behind the attributes
+		delta, n := varint(record[1:]) // skip the attributes
 		if n <= 0 {
 			return 0, 0, fmt.Errorf("%w: record %d of %d has no timestamp", ErrInvalidRecord, i, h.RecordCount)
 		}
@@ -114,7 +106,7 @@ func (h Header) timesOf(plain []byte) (oldest, newest int64, err error) {
 	return oldest, newest, nil
 }
 
-// varint is binary.Varint, and is inlined for the single byte that most are.
+// varint is binary.Varint with a fast path for one byte.
 func varint(b []byte) (int64, int) {
 	if len(b) > 0 && b[0] < 0x80 {
 		return int64(b[0]>>1) ^ -int64(b[0]&1), 1
@@ -122,7 +114,7 @@ func varint(b []byte) (int64, int) {
 	return binary.Varint(b)
 }
 
-// checkEach looks at each record and names those that the rules do not allow.
+// checkEach decodes every record and collects those that break the rules.
 func (h Header) checkEach(plain []byte, rules Rules) (newest int64, err error) {
 	newest = NoTimestamp
 	next := h.BaseOffset
@@ -152,26 +144,25 @@ func (h Header) checkEach(plain []byte, rules Rules) (newest int64, err error) {
 // batch of 1 MB can have 100,000 of them.
 const refusedNamedMax = 1000
 
-// RecordsError is returned for a batch of which single records are not
-// acceptable. It is an ErrInvalidTimestamp if one of them has a wrong time,
-// else an ErrInvalidRecord.
+// RecordsError lists the records that caused a batch to be rejected (KIP-467). It wraps ErrInvalidTimestamp if any of
+// them has a bad timestamp, and ErrInvalidRecord otherwise.
 type RecordsError struct {
-	// Records are the refused ones in their order, the first 1,000 of Count.
+	// Records holds the first 1,000 rejected records. Count is the total.
 	Records []RefusedRecord
 	Count   int
-	// wrongTime says that a record was refused for its time.
+	// wrongTime is true if a record was rejected for its timestamp.
 	wrongTime bool
 }
 
-// RefusedRecord is a record that was refused.
+// RefusedRecord identifies a rejected record.
 type RefusedRecord struct {
 	// Index of the record in its batch, from 0.
 	Index int32
-	// Reason is a sentence for people.
+	// Reason is the message for the client.
 	Reason string
 }
 
-// check takes note of a record that the rules do not allow.
+// check adds the record to e if it breaks the rules.
 func (e *RecordsError) check(index int32, r Record, rules Rules) {
 	reason := ""
 	switch {
@@ -196,7 +187,7 @@ func (e *RecordsError) Error() string {
 	return fmt.Sprintf("%v: %d records were refused; record %d: %s", e.Unwrap(), e.Count, first.Index, first.Reason)
 }
 
-// Unwrap returns ErrInvalidTimestamp or ErrInvalidRecord, as Kafka answers.
+// Unwrap returns ErrInvalidTimestamp or ErrInvalidRecord.
 func (e *RecordsError) Unwrap() error {
 	if e.wrongTime {
 		return ErrInvalidTimestamp
@@ -204,7 +195,7 @@ func (e *RecordsError) Unwrap() error {
 	return ErrInvalidRecord
 }
 
-// Refused returns the records that an error names, nil if it names none.
+// Refused returns the records of a *RecordsError, or nil for any other error.
 func Refused(err error) []RefusedRecord {
 	var e *RecordsError
 	if errors.As(err, &e) {

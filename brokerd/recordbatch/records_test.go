@@ -28,14 +28,14 @@ func timed(times ...int64) []Record {
 	return records
 }
 
-// setTimes writes the two times of a header, as clients do that do not know them.
+// setTimes overwrites the two timestamps of a header.
 func setTimes(b []byte, base, newest int64) []byte {
 	binary.BigEndian.PutUint64(b[27:], uint64(base))
 	binary.BigEndian.PutUint64(b[35:], uint64(newest))
 	return sealed(b)
 }
 
-// TestTheNewestTimeIsThatOfTheRecords: whatever the header says, as sarama's did, with each codec.
+// Older versions of sarama leave the header's max timestamp unset.
 func TestTheNewestTimeIsThatOfTheRecords(t *testing.T) {
 	everyCodec(t, func(t *testing.T, o BuildOptions) {
 		for _, said := range []int64{-1, -7, 0, now - 1, math.MinInt64} {
@@ -59,7 +59,7 @@ func TestTheNewestTimeIsThatOfTheRecords(t *testing.T) {
 	})
 }
 
-// TestTimesOutOfRangeAreRefused names each record, whatever the header says of them.
+// The error lists each rejected record.
 func TestTimesOutOfRangeAreRefused(t *testing.T) {
 	everyCodec(t, func(t *testing.T, o BuildOptions) {
 		for _, row := range []struct {
@@ -94,7 +94,7 @@ func TestTimesOutOfRangeAreRefused(t *testing.T) {
 	})
 }
 
-// TestAHeaderThatHidesATimeIsSeenThrough: what is not compressed is read, so that a good header over bad times is no way in.
+// Uncompressed records are always checked, even if the header's timestamps are valid.
 func TestAHeaderThatHidesATimeIsSeenThrough(t *testing.T) {
 	b := setTimes(mustBuild(t, timed(now, now*1000), BuildOptions{}), now, now)
 	h, err := Validate(b, Limits{})
@@ -120,7 +120,7 @@ func TestRefusedRecordsAreBounded(t *testing.T) {
 	}
 }
 
-// BenchmarkCheckRecords is what each produced batch pays for the times of its records.
+// BenchmarkCheckRecords measures the cost of the timestamp check for a produced batch.
 func BenchmarkCheckRecords(b *testing.B) {
 	for name, batch := range map[string][]byte{
 		"16 KiB of 1000":         mustBuild(b, someRecords(16, 1000), BuildOptions{}),

@@ -6,14 +6,14 @@ import (
 	"math"
 )
 
-// Limits of Validate.
+// Limits configures Validate.
 type Limits struct {
 	// MaxBytes bounds the batch (max.message.bytes); 0 is no limit.
 	MaxBytes int
 }
 
-// Validate checks that b is exactly one batch a client may produce, by its
-// header and checksum. CheckRecords looks at the records.
+// Validate checks the header and checksum of a produced batch. b must contain exactly one batch. Use CheckRecords for
+// the records.
 func Validate(b []byte, limits Limits) (Header, error) {
 	h, err := Parse(b)
 	if err != nil {

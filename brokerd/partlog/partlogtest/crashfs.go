@@ -18,7 +18,7 @@ import (
 // ErrPowerCut is what every operation returns once the power is off.
 var ErrPowerCut = errors.New("partlogtest: power cut")
 
-// Op is one operation that changes something, as Hook sees it.
+// Op describes a modifying operation for Hook.
 type Op struct {
 	// Kind is one of create, write, truncate, sync, rename, remove, syncdir,
 	// mkdir.
@@ -26,10 +26,9 @@ type Op struct {
 	Name string
 }
 
-// CrashFS is a disk with a write cache. Bytes written to a file reach the disk
-// at File.Sync, names at SyncDir; until then a power cut may lose them, in the
-// order they were made, the last of them in part. A name on disk never points
-// to a file whose creation was lost.
+// CrashFS is an in-memory file system with a write cache. File data becomes durable at File.Sync, and directory entries
+// at SyncDir. A power cut keeps a prefix of the unsynced changes of each file and directory, and may tear the last
+// write that it keeps.
 type CrashFS struct {
 	mu    sync.Mutex
 	dirs  map[string]*directory
@@ -41,18 +40,17 @@ type CrashFS struct {
 	opens int
 }
 
-// directory is the names of one directory as programs see them, and as they
-// are on disk.
+// directory holds the current and the durable entries of a directory.
 type directory struct {
 	names   map[string]*inode
 	durable map[string]*inode
 	// pending are changes of names since the last SyncDir, oldest first.
 	pending []func(names map[string]*inode)
-	// made says that the directory's own name is on disk.
+	// made is true if the directory's own entry is durable.
 	made bool
 }
 
-// inode is a file's bytes as programs see them, and as they are on disk.
+// inode holds the current and the durable content of a file.
 type inode struct {
 	data    []byte
 	durable []byte
@@ -75,7 +73,7 @@ func New() *CrashFS {
 	return &CrashFS{dirs: map[string]*directory{}, limit: -1, clock: time.Now}
 }
 
-// SetClock makes files say that they were written at the time that clock returns.
+// SetClock sets the clock for modification times.
 func (c *CrashFS) SetClock(clock func() time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,31 +88,30 @@ func (c *CrashFS) CutAfter(n int) {
 	c.limit = c.ops + n
 }
 
-// Hook makes every change first ask hook, whose error it returns instead of
-// changing anything. A write that fails so leaves half its bytes behind.
+// Hook installs a function that runs before every change. If it returns an error, the change fails with that error. A
+// failed write still writes half of its bytes.
 func (c *CrashFS) Hook(hook func(Op) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hook = hook
 }
 
-// Ops is how many changes were made.
+// Ops returns the number of changes so far.
 func (c *CrashFS) Ops() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.ops
 }
 
-// OpenFiles is how many files are open.
+// OpenFiles returns the number of open files.
 func (c *CrashFS) OpenFiles() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.opens
 }
 
-// Kill returns the disk as the next process finds it when this one is killed:
-// all that was written is there, and what was not synced is still only in the
-// cache. The old disk is off.
+// Kill simulates a process crash and returns the file system for the next process. Unsynced data is still there, and is
+// still unsynced. c is unusable afterwards.
 func (c *CrashFS) Kill() *CrashFS {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,7 +142,7 @@ func (c *CrashFS) after(keep func(n int) int, tear *rand.Rand) *CrashFS {
 	next := New()
 	next.clock = c.clock
 	moved := map[*inode]*inode{}
-	// In a fixed order, so that the same dice tear the same writes.
+	// Sort, so that the same seed gives the same result.
 	for _, path := range slices.Sorted(maps.Keys(c.dirs)) {
 		d := c.dirs[path]
 		kept := keep(len(d.pending) + 1)
@@ -182,8 +179,7 @@ func (n *inode) after(keep func(int) int, tear *rand.Rand) *inode {
 	return &inode{data: data, durable: append([]byte(nil), data...), modified: n.modified}
 }
 
-// torn returns what a disk may make of a write it did not finish: less of it,
-// or zeroes where a block did not arrive.
+// torn simulates an interrupted write: the data is shortened or partly replaced with zeros.
 func torn(data []byte, rnd *rand.Rand) []byte {
 	data = append([]byte(nil), data...)
 	const block = 512
@@ -222,7 +218,7 @@ func clone(names map[string]*inode) map[string]*inode {
 	return out
 }
 
-// begin counts a change and says whether it may happen. c.mu is held.
+// begin counts a change and returns an error if it must fail. c.mu must be held.
 func (c *CrashFS) begin(kind, name string) error {
 	if c.off || c.limit >= 0 && c.ops >= c.limit {
 		c.off = true
@@ -237,7 +233,7 @@ func (c *CrashFS) begin(kind, name string) error {
 	return nil
 }
 
-// look says whether reading is possible. c.mu is held.
+// look returns ErrPowerCut if the power is off. c.mu must be held.
 func (c *CrashFS) look() error {
 	if c.off {
 		return ErrPowerCut

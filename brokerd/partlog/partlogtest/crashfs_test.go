@@ -9,7 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
 )
 
-// write puts text into a file, and syncs what it is told to.
+// write writes a file and optionally syncs it and its directory.
 func write(t *testing.T, disk *partlogtest.CrashFS, name, text string, syncFile, syncDir bool) {
 	t.Helper()
 	f, err := disk.Open("/d/"+name, true)
@@ -27,7 +27,7 @@ func write(t *testing.T, disk *partlogtest.CrashFS, name, text string, syncFile,
 	}
 }
 
-// read returns a file's text, "-" if there is none.
+// read returns a file's content, or "-" if it does not exist.
 func read(t *testing.T, disk *partlogtest.CrashFS, name string) string {
 	t.Helper()
 	f, err := disk.Open("/d/"+name, false)

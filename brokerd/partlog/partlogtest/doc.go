@@ -1,3 +1,2 @@
-// Package partlogtest has a file system in memory that can be killed or lose
-// power at any operation, for tests of what is said to survive that.
+// Package partlogtest provides an in-memory file system that simulates process crashes and power cuts.
 package partlogtest
