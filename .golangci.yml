@@ -55,6 +55,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/partlog
+            - github.com/skiffmq/skiff/brokerd/recordbatch
             - github.com/skiffmq/skiff/fsm/invariants
         groups:
           list-mode: strict

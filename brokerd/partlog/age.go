@@ -3,6 +3,8 @@ package partlog
 import (
 	"errors"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // expired reports whether the segment's newest record is older than policy.Age, and whether the segment has no records.
@@ -55,8 +57,8 @@ func (s *segment) modTime() (written time.Time, err error) {
 // vacant reports whether compaction has removed all records of the segment. A corrupt batch counts as a record.
 func (s *segment) vacant() (bool, error) {
 	vacant := true
-	err := s.visit(0, func(_ File, h header, _ int64) (more bool, err error) {
-		vacant = h.recordCount == 0
+	err := s.visit(0, func(_ File, h recordbatch.Header, _ int64) (more bool, err error) {
+		vacant = h.RecordCount == 0
 		return vacant, nil
 	})
 	if errors.Is(err, ErrCorruptBatch) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
@@ -35,35 +36,35 @@ func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (Appen
 }
 
 // parseWhole parses the first batch in b and verifies its length and checksum.
-func parseWhole(b []byte) (header, error) {
+func parseWhole(b []byte) (recordbatch.Header, error) {
 	h, err := parseHeader(b)
 	if err != nil {
 		return h, err
 	}
-	if h.size > int64(len(b)) {
-		return h, fmt.Errorf("%w: %d bytes of %d", ErrCorruptBatch, len(b), h.size)
+	if h.Size() > int64(len(b)) {
+		return h, fmt.Errorf("%w: %d bytes of %d", ErrCorruptBatch, len(b), h.Size())
 	}
-	return h, h.checkCRC(b)
+	return h, checkCRC(h, b)
 }
 
 // checkFromClient checks the rules that apply only to a new batch. A replicated batch may have gaps from compaction, so
 // followers skip them.
-func (l *Log) checkFromClient(h header, size int, opts AppendOptions) error {
+func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions) error {
 	switch {
-	case h.size != int64(size):
-		return fmt.Errorf("%w: length says %d of %d bytes", ErrCorruptBatch, h.size, size)
+	case h.Size() != int64(size):
+		return fmt.Errorf("%w: length says %d of %d bytes", ErrCorruptBatch, h.Size(), size)
 	case size > l.opts.MaxBatchBytes:
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrBatchTooLarge, size, l.opts.MaxBatchBytes)
-	case h.recordCount == 0 || h.recordCount-1 != h.lastOffsetDelta:
-		return fmt.Errorf("%w: %d records, last offset delta %d", ErrCorruptBatch, h.recordCount, h.lastOffsetDelta)
-	case h.control() && opts.Origin != OriginCoordinator:
+	case h.RecordCount == 0 || h.RecordCount-1 != h.LastOffsetDelta:
+		return fmt.Errorf("%w: %d records, last offset delta %d", ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
+	case h.IsControl() && opts.Origin != OriginCoordinator:
 		return fmt.Errorf("%w: control batch from a client", ErrCorruptBatch)
 	}
 	return nil
 }
 
 // appendAsLeader implements Append. l.writer must be held.
-func (l *Log) appendAsLeader(batch []byte, h header, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
+func (l *Log) appendAsLeader(batch []byte, h recordbatch.Header, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	if err := l.writable(); err != nil {
 		return AppendInfo{}, err
 	}
@@ -81,19 +82,19 @@ func (l *Log) appendAsLeader(batch []byte, h header, leaderEpoch int32, opts App
 			MaxTimestamp: repeat.maxTimestamp, LogStartOffset: v.start, Duplicate: true,
 		}, nil
 	}
-	stamp(batch, l.next, leaderEpoch)
+	recordbatch.SetPosition(batch, l.next, leaderEpoch)
 	if opts.LogAppendTimeMs > 0 {
-		stampAppendTime(batch, opts.LogAppendTimeMs)
+		recordbatch.SetLogAppendTime(batch, opts.LogAppendTimeMs)
 	}
 	if h, err = parseHeader(batch); err != nil {
 		return AppendInfo{}, err
 	}
-	if err := l.write(batch, []header{h}); err != nil {
+	if err := l.write(batch, []recordbatch.Header{h}); err != nil {
 		return AppendInfo{}, err
 	}
 	return AppendInfo{
-		BaseOffset: h.baseOffset, LastOffset: h.lastOffset(),
-		MaxTimestamp: h.maxTimestamp, LogStartOffset: v.start,
+		BaseOffset: h.BaseOffset, LastOffset: h.LastOffset(),
+		MaxTimestamp: h.MaxTimestamp, LogStartOffset: v.start,
 	}, nil
 }
 
@@ -128,7 +129,7 @@ func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 			return info, err
 		}
 		for _, h := range headers[:n] {
-			info.LastOffset, info.MaxTimestamp = h.lastOffset(), max(info.MaxTimestamp, h.maxTimestamp)
+			info.LastOffset, info.MaxTimestamp = h.LastOffset(), max(info.MaxTimestamp, h.MaxTimestamp)
 		}
 		headers, batches = headers[n:], batches[size:]
 	}
@@ -136,15 +137,15 @@ func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 }
 
 // checkFromLeader returns the headers of the leading valid batches, and the error of the first invalid one.
-func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]header, error) {
-	var headers []header
+func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.Header, error) {
+	var headers []recordbatch.Header
 	next := l.next
 	// Ignore epochs without records. For example, this replica led epoch 5 and appended nothing. The leader of epoch 6
 	// may then send records of epoch 4.
 	last, _ := l.view.Load().epochs.truncateEnd(next).latest()
 	for newest := last.epoch; len(batches) > 0; {
 		h, err := parseHeader(batches)
-		if len(headers) > 0 && (len(batches) < batchHeaderBytes || err == nil && h.size > int64(len(batches))) {
+		if len(headers) > 0 && (len(batches) < recordbatch.HeaderBytes || err == nil && h.Size() > int64(len(batches))) {
 			return headers, nil
 		}
 		if err == nil {
@@ -153,35 +154,35 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]header, erro
 		switch {
 		case err != nil:
 			return headers, err
-		case h.baseOffset != next:
-			return headers, fmt.Errorf("%w: batch at %d, log ends at %d", ErrNonContiguous, h.baseOffset, next)
-		case h.leaderEpoch < newest || h.leaderEpoch > leaderEpoch:
+		case h.BaseOffset != next:
+			return headers, fmt.Errorf("%w: batch at %d, log ends at %d", ErrNonContiguous, h.BaseOffset, next)
+		case h.LeaderEpoch < newest || h.LeaderEpoch > leaderEpoch:
 			return headers, fmt.Errorf("%w: batch at %d of epoch %d, the log has %d, fetched in %d",
-				ErrLeaderEpoch, h.baseOffset, h.leaderEpoch, newest, leaderEpoch)
+				ErrLeaderEpoch, h.BaseOffset, h.LeaderEpoch, newest, leaderEpoch)
 		}
 		headers = append(headers, h)
-		next, newest = h.nextOffset(), h.leaderEpoch
-		batches = batches[h.size:]
+		next, newest = h.NextOffset(), h.LeaderEpoch
+		batches = batches[h.Size():]
 	}
 	return headers, nil
 }
 
 // run returns the number and total size of the leading batches that fit in one segment. They need only one write.
-func (l *Log) run(headers []header) (n int, size int64) {
+func (l *Log) run(headers []recordbatch.Header) (n int, size int64) {
 	active, nowMs := l.view.Load().active(), l.opts.Now().UnixMilli()
 	if active.full(headers[0], 0, nowMs) {
 		// The first batch starts a new segment, so measure against an empty one.
-		active = &segment{opts: &l.opts, base: headers[0].baseOffset, openedMs: nowMs}
+		active = &segment{opts: &l.opts, base: headers[0].BaseOffset, openedMs: nowMs}
 	}
 	for n = 0; n < len(headers) && !active.full(headers[n], size, nowMs); n++ {
-		size += headers[n].size
+		size += headers[n].Size()
 	}
 	return n, size
 }
 
 // write appends batches that fit in one segment. If the write fails, for example on a full disk, it truncates the
 // partial data so that the log stays usable. If that fails too, the log is marked as failed. l.writer must be held.
-func (l *Log) write(batches []byte, headers []header) error {
+func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 	active, err := l.rollFor(headers[0])
 	if err != nil {
 		return err
@@ -208,7 +209,7 @@ func (l *Log) write(batches []byte, headers []header) error {
 
 // commit updates the index, the epoch history and the producer state for written batches. It publishes the end offset
 // last, so a reader that sees the new end also sees everything else. l.writer must be held.
-func (l *Log) commit(active *segment, headers []header) {
+func (l *Log) commit(active *segment, headers []recordbatch.Header) {
 	if invariants.Enabled {
 		l.assertAppend(headers)
 	}
@@ -218,13 +219,13 @@ func (l *Log) commit(active *segment, headers []header) {
 		active.openedMs = nowMs
 	}
 	for _, h := range headers {
-		l.assignEpoch(epochEntry{h.leaderEpoch, h.baseOffset})
+		l.assignEpoch(epochEntry{h.LeaderEpoch, h.BaseOffset})
 		l.producers.update(h, nowMs)
 		active.note(h, position)
-		position += h.size
+		position += h.Size()
 	}
 	l.untouched.Store(false)
-	l.next = headers[len(headers)-1].nextOffset()
+	l.next = headers[len(headers)-1].NextOffset()
 	active.size.Store(position)
 	if l.opts.Flush == FlushNone {
 		l.end.Store(l.next)
@@ -232,7 +233,7 @@ func (l *Log) commit(active *segment, headers []header) {
 }
 
 // rollFor returns the segment to write a batch to, and rolls if the active one is full. l.writer must be held.
-func (l *Log) rollFor(h header) (*segment, error) {
+func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 	active := l.view.Load().active()
 	if !active.full(h, 0, l.opts.Now().UnixMilli()) {
 		return active, nil

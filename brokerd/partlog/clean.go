@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // CleanPolicy configures a compaction. As in Kafka, "clean" and "compact" mean the same.
@@ -95,8 +97,8 @@ func (l *Log) Dirtiness(p CleanPolicy) (Dirtiness, error) {
 // firstTimestamp returns the timestamp of the first batch that has one.
 func (s *segment) firstTimestamp() (int64, error) {
 	first := noTimestamp
-	err := s.visit(0, func(_ File, h header, _ int64) (bool, error) {
-		first = h.maxTimestamp
+	err := s.visit(0, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+		first = h.MaxTimestamp
 		return first == noTimestamp, nil
 	})
 	return first, err
@@ -242,13 +244,13 @@ func (c *cleaning) learn(from, end int64) error {
 		if c.v.segments[i+1].base <= from || s.base >= end {
 			continue
 		}
-		err := c.visit(s, from, func(h header, batch []byte) (bool, error) {
-			if h.nextOffset() > end || len(c.latest) >= c.p.MaxKeys {
+		err := c.visit(s, from, func(h recordbatch.Header, batch []byte) (bool, error) {
+			if h.NextOffset() > end || len(c.latest) >= c.p.MaxKeys {
 				end = c.end
 				return false, nil
 			}
-			c.end = h.nextOffset()
-			if h.control() || h.recordCount == 0 {
+			c.end = h.NextOffset()
+			if h.IsControl() || h.RecordCount == 0 {
 				return true, nil
 			}
 			return true, c.p.Keys(batch, c.latest.note)
@@ -283,7 +285,7 @@ func (c *cleaning) endOf(s *segment) int64 {
 
 // visit calls visitor for each batch of a sealed segment, starting with the one that contains from. It checks that
 // offsets are consecutive, because the checksum does not cover them. The batch is valid only during the call.
-func (c *cleaning) visit(s *segment, from int64, visitor func(h header, batch []byte) (more bool, err error)) error {
+func (c *cleaning) visit(s *segment, from int64, visitor func(h recordbatch.Header, batch []byte) (more bool, err error)) error {
 	return s.withFile(func(file File) error {
 		w := s.walker(file, c.window, 0)
 		for next := s.base; next < c.endOf(s); {
@@ -291,10 +293,10 @@ func (c *cleaning) visit(s *segment, from int64, visitor func(h header, batch []
 			if err != nil {
 				return fmt.Errorf("%w: at offset %d: %w", ErrCorruptBatch, next, err)
 			}
-			if h.baseOffset != next {
-				return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.baseOffset, next)
+			if h.BaseOffset != next {
+				return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, next)
 			}
-			next = h.nextOffset()
+			next = h.NextOffset()
 			if next > from {
 				if err := c.read(file, w.position, h); err != nil {
 					return err
@@ -310,19 +312,19 @@ func (c *cleaning) visit(s *segment, from int64, visitor func(h header, batch []
 }
 
 // read reads a batch into c.batch and verifies its checksum.
-func (c *cleaning) read(file File, position int64, h header) error {
+func (c *cleaning) read(file File, position int64, h recordbatch.Header) error {
 	if c.l.ending.Load() {
 		return ErrClosed
 	}
-	if err := c.p.Pace(h.size); err != nil {
+	if err := c.p.Pace(h.Size()); err != nil {
 		return err
 	}
-	if h.size > int64(c.l.opts.MaxBatchBytes) {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrBatchTooLarge, h.size, c.l.opts.MaxBatchBytes)
+	if h.Size() > int64(c.l.opts.MaxBatchBytes) {
+		return fmt.Errorf("%w: %d bytes, at most %d", ErrBatchTooLarge, h.Size(), c.l.opts.MaxBatchBytes)
 	}
-	c.batch = slices.Grow(c.batch[:0], int(h.size))[:h.size]
+	c.batch = slices.Grow(c.batch[:0], int(h.Size()))[:h.Size()]
 	if err := readFull(file, c.batch, position); err != nil {
 		return err
 	}
-	return h.checkCRC(c.batch)
+	return checkCRC(h, c.batch)
 }

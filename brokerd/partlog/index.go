@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"path/filepath"
 	"sort"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 const (
@@ -178,13 +180,13 @@ func newIndexBuilder(base int64, interval int) indexBuilder {
 	return indexBuilder{base: base, interval: int64(interval), newest: noTimestamp, newestOffset: NoOffset}
 }
 
-func (b *indexBuilder) add(h header, position int64) {
+func (b *indexBuilder) add(h recordbatch.Header, position int64) {
 	if position-b.indexedAt >= b.interval {
-		b.entries = append(b.entries, indexEntry{uint32(h.baseOffset - b.base), uint32(position), b.newest})
+		b.entries = append(b.entries, indexEntry{uint32(h.BaseOffset - b.base), uint32(position), b.newest})
 		b.indexedAt = position
 	}
-	if h.maxTimestamp > b.newest {
-		b.newest, b.newestOffset = h.maxTimestamp, h.baseOffset
+	if h.MaxTimestamp > b.newest {
+		b.newest, b.newestOffset = h.MaxTimestamp, h.BaseOffset
 	}
 }
 

@@ -1,20 +1,23 @@
 package partlog
 
-import "github.com/skiffmq/skiff/fsm/invariants"
+import (
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/fsm/invariants"
+)
 
 // assertAppend checks that the batches continue the log. l.writer must be held.
-func (l *Log) assertAppend(headers []header) {
+func (l *Log) assertAppend(headers []recordbatch.Header) {
 	next := l.next
 	last, _ := l.view.Load().epochs.truncateEnd(next).latest()
 	epoch := last.epoch
 	for _, h := range headers {
-		if h.baseOffset != next {
-			invariants.Failf(16, "%s: batch at offset %d, want %d", l.dir, h.baseOffset, next)
+		if h.BaseOffset != next {
+			invariants.Failf(16, "%s: batch at offset %d, want %d", l.dir, h.BaseOffset, next)
 		}
-		if h.leaderEpoch < epoch {
-			invariants.Failf(14, "%s: batch of leader epoch %d after epoch %d", l.dir, h.leaderEpoch, epoch)
+		if h.LeaderEpoch < epoch {
+			invariants.Failf(14, "%s: batch of leader epoch %d after epoch %d", l.dir, h.LeaderEpoch, epoch)
 		}
-		next, epoch = h.nextOffset(), h.leaderEpoch
+		next, epoch = h.NextOffset(), h.LeaderEpoch
 	}
 }
 

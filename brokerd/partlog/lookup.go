@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"math"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // found is the result of a lookup by timestamp.
@@ -67,14 +69,14 @@ func (l *Log) firstAtOrAfter(v *view, end, ts int64) (found, error) {
 			return nothingFound, err
 		}
 		hit := nothingFound
-		err = s.visit(position, func(file File, h header, position int64) (more bool, err error) {
-			if h.nextOffset() > end {
+		err = s.visit(position, func(file File, h recordbatch.Header, position int64) (more bool, err error) {
+			if h.NextOffset() > end {
 				return false, nil
 			}
-			if h.maxTimestamp < ts || h.lastOffset() < v.start {
+			if h.MaxTimestamp < ts || h.LastOffset() < v.start {
 				return true, nil
 			}
-			hit, err = l.firstInBatch(file, h, position, max(v.start, h.baseOffset), ts)
+			hit, err = l.firstInBatch(file, h, position, max(v.start, h.BaseOffset), ts)
 			return !hit.ok, err
 		})
 		if err != nil || hit.ok {
@@ -103,11 +105,11 @@ func (l *Log) newest(v *view, end int64) (int64, error) {
 			continue
 		}
 		// The segment's highest timestamp is outside the readable range, so scan the batches inside it.
-		err = s.visit(0, func(_ File, h header, _ int64) (bool, error) {
-			if h.lastOffset() >= v.start && h.nextOffset() <= end {
-				newest = max(newest, h.maxTimestamp)
+		err = s.visit(0, func(_ File, h recordbatch.Header, _ int64) (bool, error) {
+			if h.LastOffset() >= v.start && h.NextOffset() <= end {
+				newest = max(newest, h.MaxTimestamp)
 			}
-			return h.nextOffset() <= end, nil
+			return h.NextOffset() <= end, nil
 		})
 		if err != nil {
 			return noTimestamp, err
@@ -128,7 +130,7 @@ func (v *view) from(offset int64) []*segment {
 }
 
 // visit calls visitor for each batch header from position on, until visitor returns false.
-func (s *segment) visit(position int64, visitor func(file File, h header, position int64) (more bool, err error)) error {
+func (s *segment) visit(position int64, visitor func(file File, h recordbatch.Header, position int64) (more bool, err error)) error {
 	return s.withFile(func(file File) error {
 		window := seekWindows.Get().(*[]byte)
 		defer seekWindows.Put(window)
@@ -150,12 +152,12 @@ func (s *segment) visit(position int64, visitor func(file File, h header, positi
 }
 
 // firstInBatch finds the first record in a batch with offset >= from and timestamp >= ts.
-func (l *Log) firstInBatch(file File, h header, position, from, ts int64) (found, error) {
-	hit := found{offset: from, timestamp: h.maxTimestamp, epoch: h.leaderEpoch, ok: true}
-	if l.opts.Timestamps == nil || h.size > math.MaxInt32 {
+func (l *Log) firstInBatch(file File, h recordbatch.Header, position, from, ts int64) (found, error) {
+	hit := found{offset: from, timestamp: h.MaxTimestamp, epoch: h.LeaderEpoch, ok: true}
+	if l.opts.Timestamps == nil || h.Size() > math.MaxInt32 {
 		return hit, nil
 	}
-	batch := make([]byte, h.size)
+	batch := make([]byte, h.Size())
 	if err := readFull(file, batch, position); err != nil {
 		return nothingFound, err
 	}
@@ -164,7 +166,7 @@ func (l *Log) firstInBatch(file File, h header, position, from, ts int64) (found
 		if offset < from || timestampMs < ts {
 			return true
 		}
-		hit = found{offset, timestampMs, h.leaderEpoch, true}
+		hit = found{offset, timestampMs, h.LeaderEpoch, true}
 		return false
 	})
 	return hit, err

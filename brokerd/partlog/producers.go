@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // rememberedBatches is the number of batches per producer that duplicate detection covers. An idempotent client has at
@@ -60,58 +62,58 @@ func newProducers(most int) *producers {
 // check validates a batch's producer epoch and sequence number, like Kafka's ProducerAppendInfo. If the batch is a
 // duplicate, it returns the original. An unknown producer may start at any sequence number, because its state may have
 // expired (KIP-360).
-func (ps *producers) check(h header, origin Origin) (*sentBatch, error) {
-	p, known := ps.byID[h.producerID]
-	if h.producerID < 0 || !known {
+func (ps *producers) check(h recordbatch.Header, origin Origin) (*sentBatch, error) {
+	p, known := ps.byID[h.ProducerID]
+	if h.ProducerID < 0 || !known {
 		return nil, nil
 	}
-	if origin == OriginClient && h.idempotent() && h.producerEpoch == p.epoch {
+	if origin == OriginClient && h.IsIdempotent() && h.ProducerEpoch == p.epoch {
 		for _, b := range p.sent() {
-			if b.firstSequence == h.baseSequence && b.lastSequence == h.lastSequence() {
+			if b.firstSequence == h.BaseSequence && b.lastSequence == lastSequence(h) {
 				return &b, nil
 			}
 		}
 	}
-	if h.producerEpoch < p.epoch {
+	if h.ProducerEpoch < p.epoch {
 		return nil, fmt.Errorf("%w: producer %d sent epoch %d, the log has %d",
-			ErrInvalidProducerEpoch, h.producerID, h.producerEpoch, p.epoch)
+			ErrInvalidProducerEpoch, h.ProducerID, h.ProducerEpoch, p.epoch)
 	}
-	if origin != OriginClient || !h.idempotent() {
+	if origin != OriginClient || !h.IsIdempotent() {
 		return nil, nil
 	}
 	return nil, p.checkSequence(h)
 }
 
 // checkSequence checks that the batch directly follows the producer's last one. A new producer epoch starts at 0.
-func (p *producer) checkSequence(h header) error {
+func (p *producer) checkSequence(h recordbatch.Header) error {
 	want := int32(0)
-	if h.producerEpoch == p.epoch && p.count > 0 {
+	if h.ProducerEpoch == p.epoch && p.count > 0 {
 		want = addSequence(p.batches[p.count-1].lastSequence, 1)
 	}
-	if h.baseSequence != want {
+	if h.BaseSequence != want {
 		return fmt.Errorf("%w: producer %d in epoch %d sent sequence %d, expected %d",
-			ErrOutOfOrderSequence, h.producerID, h.producerEpoch, h.baseSequence, want)
+			ErrOutOfOrderSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence, want)
 	}
 	return nil
 }
 
 // update records a batch that was appended or replayed at nowMs.
-func (ps *producers) update(h header, nowMs int64) {
-	if h.producerID < 0 || h.producerEpoch < 0 {
+func (ps *producers) update(h recordbatch.Header, nowMs int64) {
+	if h.ProducerID < 0 || h.ProducerEpoch < 0 {
 		return
 	}
-	p := ps.byID[h.producerID]
+	p := ps.byID[h.ProducerID]
 	if p == nil {
 		ps.makeRoom()
-		p = &producer{epoch: h.producerEpoch}
-		ps.byID[h.producerID] = p
+		p = &producer{epoch: h.ProducerEpoch}
+		ps.byID[h.ProducerID] = p
 	}
-	if h.producerEpoch != p.epoch {
-		p.epoch, p.count = h.producerEpoch, 0
+	if h.ProducerEpoch != p.epoch {
+		p.epoch, p.count = h.ProducerEpoch, 0
 	}
-	p.lastSeenMs = max(p.lastSeenMs, h.maxTimestamp, nowMs)
-	if h.idempotent() {
-		p.remember(sentBatch{h.baseSequence, h.lastSequence(), h.lastOffset(), h.lastOffsetDelta, h.maxTimestamp})
+	p.lastSeenMs = max(p.lastSeenMs, h.MaxTimestamp, nowMs)
+	if h.IsIdempotent() {
+		p.remember(sentBatch{h.BaseSequence, lastSequence(h), h.LastOffset(), h.LastOffsetDelta, h.MaxTimestamp})
 	}
 }
 

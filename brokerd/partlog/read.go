@@ -6,6 +6,8 @@ import (
 	"io"
 	"math"
 	"slices"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // readRetries is the number of lock-free attempts of a read. After that it takes l.writer, so it cannot starve.
@@ -76,12 +78,12 @@ func (i *ReadInfo) dropEmpty() (found bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		last, at = at, at+int(h.size)
-		if h.recordCount == 0 {
+		last, at = at, at+int(h.Size())
+		if h.RecordCount == 0 {
 			continue
 		}
 		if !found {
-			i.FirstOffset, found = h.baseOffset, true
+			i.FirstOffset, found = h.BaseOffset, true
 		}
 		if kept < last {
 			copy(i.Records[kept:], i.Records[last:at])
@@ -94,7 +96,7 @@ func (i *ReadInfo) dropEmpty() (found bool, err error) {
 	}
 	i.Records = i.Records[last:]
 	h, err := parseHeader(i.Records)
-	i.FirstOffset = h.baseOffset
+	i.FirstOffset = h.BaseOffset
 	return false, err
 }
 
@@ -169,21 +171,22 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 		if errors.Is(err, io.EOF) {
 			return fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, r.Offset, s.base)
 		}
-		if err != nil || first.lastOffset() >= upTo || first.size > int64(r.MaxBytes) && !r.MinOneBatch {
+		if err != nil || first.LastOffset() >= upTo || first.Size() > int64(r.MaxBytes) && !r.MinOneBatch {
 			return err
 		}
-		most := min(max(int64(r.MaxBytes), first.size), w.limit-w.position, math.MaxInt32)
-		buf := r.buffer(int(first.size), int(most))
+		most := min(max(int64(r.MaxBytes), first.Size()), w.limit-w.position, math.MaxInt32)
+		buf := r.buffer(int(first.Size()), int(most))
 		if buf == nil {
 			return nil
 		}
-		info.FirstOffset = first.baseOffset
+		info.FirstOffset = first.BaseOffset
 		err = info.readBatches(&w, buf, upTo)
-		if int64(len(info.Records)) >= first.size && first.vacant() && first.baseOffset < r.Offset {
+		if int64(len(info.Records)) >= first.Size() && isPlaceholder(first) && first.BaseOffset < r.Offset {
 			// A follower's log may end inside the range of this placeholder. Shorten the placeholder so that it starts
 			// at the follower's end offset.
 			info.FirstOffset = r.Offset
-			stretch(info.Records[:first.size], r.Offset, first.lastOffset())
+			first.BaseOffset, first.LastOffsetDelta = r.Offset, int32(first.LastOffset()-r.Offset)
+			copy(info.Records, first.EmptyBatch())
 		}
 		return err
 	})
@@ -204,7 +207,7 @@ func (v *view) containing(offset int64) *segment {
 }
 
 // find returns the header and position of the batch that contains offset, or io.EOF if the segment ends before it.
-func (s *segment) find(file File, offset int64) (header, int64, error) {
+func (s *segment) find(file File, offset int64) (recordbatch.Header, int64, error) {
 	window := seekWindows.Get().(*[]byte)
 	defer seekWindows.Put(window)
 	h, w, err := s.walkTo(file, *window, offset)
@@ -212,15 +215,15 @@ func (s *segment) find(file File, offset int64) (header, int64, error) {
 }
 
 // walkTo is like find, but returns a walker that is positioned at the batch.
-func (s *segment) walkTo(file File, window []byte, offset int64) (header, walker, error) {
+func (s *segment) walkTo(file File, window []byte, offset int64) (recordbatch.Header, walker, error) {
 	position, err := s.seekOffset(offset)
 	if err != nil {
-		return header{}, walker{}, err
+		return recordbatch.Header{}, walker{}, err
 	}
 	w := s.walker(file, window, position)
 	for {
 		h, err := w.header()
-		if err != nil || h.lastOffset() >= offset {
+		if err != nil || h.LastOffset() >= offset {
 			return h, w, err
 		}
 		w.skip(h)
@@ -236,16 +239,16 @@ func (i *ReadInfo) readBatches(w *walker, buf []byte, upTo int64) error {
 		}
 	}
 	var whole int64
-	for n := int64(len(buf)); whole+batchHeaderBytes <= n; {
+	for n := int64(len(buf)); whole+recordbatch.HeaderBytes <= n; {
 		h, err := parseHeader(buf[whole:])
 		if err != nil {
 			return fmt.Errorf("at %d: %w", w.position+whole, err)
 		}
-		if whole+h.size > n || h.lastOffset() >= upTo {
+		if whole+h.Size() > n || h.LastOffset() >= upTo {
 			break
 		}
-		whole += h.size
-		i.NextOffset = h.nextOffset()
+		whole += h.Size()
+		i.NextOffset = h.NextOffset()
 	}
 	i.Records = buf[:whole:whole]
 	return nil

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // recovery is the state of recovering a log that was not closed cleanly.
@@ -120,8 +122,8 @@ func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 			}
 			b.add(h, w.position)
 			w.skip(h)
-			r.end = h.nextOffset()
-			r.epochs, _ = r.epochs.assign(epochEntry{h.leaderEpoch, h.baseOffset})
+			r.end = h.NextOffset()
+			r.epochs, _ = r.epochs.assign(epochEntry{h.LeaderEpoch, h.BaseOffset})
 		}
 	})
 	s.adopt(b)
@@ -130,14 +132,14 @@ func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 
 // check verifies the next batch. The checksum does not cover the base offset and the leader epoch, so it compares those
 // with the previous batch.
-func (r *recovery) check(w *walker, h header) error {
+func (r *recovery) check(w *walker, h recordbatch.Header) error {
 	last, ok := r.epochs.latest()
 	switch {
-	case h.baseOffset != r.end:
-		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.baseOffset, r.end)
-	case h.leaderEpoch < 0 || ok && h.leaderEpoch < last.epoch:
-		return fmt.Errorf("%w: batch at offset %d of leader epoch %d after %d", ErrCorruptBatch, h.baseOffset, h.leaderEpoch, last.epoch)
-	case h.nextOffset() <= r.point:
+	case h.BaseOffset != r.end:
+		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, r.end)
+	case h.LeaderEpoch < 0 || ok && h.LeaderEpoch < last.epoch:
+		return fmt.Errorf("%w: batch at offset %d of leader epoch %d after %d", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
+	case h.NextOffset() <= r.point:
 		return nil
 	}
 	return w.checkCRC(h)
@@ -212,8 +214,8 @@ func (r *recovery) lostTo(bad int, position int64) int64 {
 					return err
 				}
 				// Continue after a bad checksum, because intact batches may follow.
-				if w.checkCRC(h) == nil && h.lastOffset() >= r.end {
-					lost = max(lost, h.lastOffset())
+				if w.checkCRC(h) == nil && h.LastOffset() >= r.end {
+					lost = max(lost, h.LastOffset())
 				}
 				w.skip(h)
 			}

@@ -63,17 +63,17 @@ func (s *segment) replayInto(ps *producers, from, end, nowMs int64) (reached int
 		w := s.walker(file, make([]byte, scanWindowBytes), 0)
 		for {
 			h, err := w.header()
-			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) || err == nil && h.lastOffset() >= end {
+			if errors.Is(err, io.EOF) || errors.Is(err, ErrCorruptBatch) || err == nil && h.LastOffset() >= end {
 				return nil
 			}
 			if err != nil {
 				return err
 			}
-			if h.baseOffset >= from {
+			if h.BaseOffset >= from {
 				ps.update(h, nowMs)
 			}
 			w.skip(h)
-			reached = h.nextOffset()
+			reached = h.NextOffset()
 		}
 	})
 	return reached, err

@@ -1,12 +1,13 @@
 package partlog
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 const (
@@ -27,7 +28,7 @@ type rewriting struct {
 	unsynced int64
 	index    indexBuilder
 	// gone is the placeholder for the current run of removed batches. It is nil if the last batch was kept.
-	gone []byte
+	gone *recordbatch.Header
 }
 
 // rewrite compacts as many of the given segments as fit into one, replaces them, and returns their number.
@@ -76,7 +77,7 @@ func (r *rewriting) fill(segments []*segment) (n int, err error) {
 			written = at
 		}
 		r.done.BytesBefore += s.size.Load()
-		err = r.visit(s, s.base, func(h header, batch []byte) (bool, error) { return true, r.judge(h, batch) })
+		err = r.visit(s, s.base, func(h recordbatch.Header, batch []byte) (bool, error) { return true, r.judge(h, batch) })
 		if err != nil {
 			return n, err
 		}
@@ -91,47 +92,42 @@ func (r *rewriting) fill(segments []*segment) (n int, err error) {
 
 // judge compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
 // detection needs it, and otherwise adds the offsets to a placeholder.
-func (r *rewriting) judge(h header, batch []byte) error {
-	if h.nextOffset() > r.end || h.control() {
+func (r *rewriting) judge(h recordbatch.Header, batch []byte) error {
+	if h.NextOffset() > r.end || h.IsControl() {
 		return r.keep(batch)
 	}
-	if h.recordCount > 0 {
+	if h.RecordCount > 0 {
 		now := r.l.opts.Now()
-		horizon := deleteHorizon(batch)
+		horizon := deleteHorizon(h)
 		kept, err := r.p.Filter(batch, now.Add(r.p.TombstoneAge).UnixMilli(), func(offset int64, key []byte, tombstone bool) bool {
 			expired := tombstone && !r.p.KeepTombstones && horizon != noTimestamp && horizon <= now.UnixMilli()
 			return !expired && !r.latest.superseded(offset, key)
 		})
 		if err != nil {
-			return fmt.Errorf("%w: records from offset %d: %w", ErrCorruptBatch, h.baseOffset, err)
+			return fmt.Errorf("%w: records from offset %d: %w", ErrCorruptBatch, h.BaseOffset, err)
 		}
 		if kept != nil {
 			return r.keep(kept)
 		}
 	}
-	if _, found := slices.BinarySearch(r.remembered, h.lastOffset()); found && h.idempotent() {
-		return r.keep(emptied(batch))
+	if _, found := slices.BinarySearch(r.remembered, h.LastOffset()); found && h.IsIdempotent() {
+		return r.keep(h.EmptyBatch())
 	}
-	return r.drop(h, batch)
+	return r.drop(h)
 }
 
 // drop adds a removed batch to the current placeholder. Each leader epoch gets its own placeholder, so that the epoch
 // history can still be rebuilt from the batches.
-func (r *rewriting) drop(h header, batch []byte) error {
-	if r.gone != nil {
-		before, err := parseHeader(r.gone)
-		if err != nil {
-			return err
-		}
-		if before.leaderEpoch == h.leaderEpoch {
-			stretch(r.gone, before.baseOffset, h.lastOffset())
-			return nil
-		}
-		if err := r.endGone(); err != nil {
-			return err
-		}
+func (r *rewriting) drop(h recordbatch.Header) error {
+	if r.gone != nil && r.gone.LeaderEpoch == h.LeaderEpoch {
+		r.gone.LastOffsetDelta = int32(h.LastOffset() - r.gone.BaseOffset)
+		return nil
 	}
-	r.gone = disowned(emptied(batch))
+	if err := r.endGone(); err != nil {
+		return err
+	}
+	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1
+	r.gone = &h
 	return nil
 }
 
@@ -140,7 +136,7 @@ func (r *rewriting) endGone() error {
 	if r.gone == nil {
 		return nil
 	}
-	batch := r.gone
+	batch := r.gone.EmptyBatch()
 	r.gone = nil
 	return r.append(batch)
 }
@@ -158,7 +154,7 @@ func (r *rewriting) append(batch []byte) error {
 		return err
 	}
 	position := r.position + int64(len(r.out))
-	if position+h.size > math.MaxInt32 {
+	if position+h.Size() > math.MaxInt32 {
 		return fmt.Errorf("%w: compressed anew, the segment is larger than a segment may be", ErrBatchTooLarge)
 	}
 	r.index.add(h, position)
@@ -189,44 +185,11 @@ func (r *rewriting) write() error {
 	return r.file.Sync()
 }
 
-// deleteHorizon is when the tombstones of a batch may go, noTimestamp if no
-// cleaning has met it yet. It stands in the place of the base timestamp (KIP-534).
-func deleteHorizon(batch []byte) int64 {
-	be := binary.BigEndian
-	if be.Uint16(batch[atAttributes:])&attrDeleteHorizon == 0 {
+// deleteHorizon returns the time after which a batch's tombstones may be removed, or noTimestamp before its first
+// compaction. It is stored in the base timestamp field (KIP-534).
+func deleteHorizon(h recordbatch.Header) int64 {
+	if h.Attributes&recordbatch.AttrDeleteHorizon == 0 {
 		return noTimestamp
 	}
-	return int64(be.Uint64(batch[atBaseTimestamp:]))
-}
-
-// emptied returns the batch without records: its offsets, its leader epoch
-// and what it says of its producer stay (Kafka's
-// DefaultRecordBatch.writeEmptyHeader).
-func emptied(batch []byte) []byte {
-	be := binary.BigEndian
-	out := slices.Clone(batch[:batchHeaderBytes])
-	be.PutUint32(out[atBatchLength:], batchHeaderBytes-batchPrefixBytes)
-	be.PutUint16(out[atAttributes:], be.Uint16(out[atAttributes:])&(attrTransactional|attrControl))
-	be.PutUint64(out[atBaseTimestamp:], math.MaxUint64)
-	be.PutUint64(out[atMaxTimestamp:], math.MaxUint64)
-	be.PutUint32(out[atRecordCount:], 0)
-	seal(out)
-	return out
-}
-
-// disowned makes an emptied batch say nothing of a producer.
-func disowned(batch []byte) []byte {
-	be := binary.BigEndian
-	be.PutUint64(batch[atProducerID:], math.MaxUint64)
-	be.PutUint16(batch[atProducerEpoch:], math.MaxUint16)
-	be.PutUint32(batch[atBaseSequence:], math.MaxUint32)
-	seal(batch)
-	return batch
-}
-
-// stretch makes a batch without records stand for the offsets from first to last.
-func stretch(batch []byte, first, last int64) {
-	binary.BigEndian.PutUint64(batch[atBaseOffset:], uint64(first))
-	binary.BigEndian.PutUint32(batch[atLastOffsetDelta:], uint32(last-first))
-	seal(batch)
+	return h.BaseTimestamp
 }

@@ -57,13 +57,13 @@ func scanSegment(fsys FS, name string, visit func(Scanned) bool) (more bool, err
 		if errors.Is(err, io.EOF) {
 			return true, nil
 		}
-		if err == nil && h.size > defaultMaxBatchBytes {
-			err = fmt.Errorf("%w: %d bytes, at most %d are looked at", ErrBatchTooLarge, h.size, defaultMaxBatchBytes)
+		if err == nil && h.Size() > defaultMaxBatchBytes {
+			err = fmt.Errorf("%w: %d bytes, at most %d are looked at", ErrBatchTooLarge, h.Size(), defaultMaxBatchBytes)
 		}
 		if err == nil {
-			found.Batch = make([]byte, h.size)
+			found.Batch = make([]byte, h.Size())
 			if err = readFull(file, found.Batch, w.position); err == nil {
-				err = h.checkCRC(found.Batch)
+				err = checkCRC(h, found.Batch)
 			}
 		}
 		if err != nil {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math"
 	"sync/atomic"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // noTimestamp is the highest timestamp of an empty segment or of a batch without timestamps.
@@ -68,7 +70,7 @@ func (s *segment) adopt(b indexBuilder) {
 }
 
 // note adds a written batch to the index.
-func (s *segment) note(h header, position int64) {
+func (s *segment) note(h recordbatch.Header, position int64) {
 	entries := len(s.builder.entries)
 	s.builder.add(h, position)
 	s.newest.Store(s.builder.newest)
@@ -81,14 +83,14 @@ func (s *segment) note(h header, position int64) {
 // full reports whether the batch h needs a new segment after pending more bytes are written. The limits are size, age
 // and the 32-bit relative offsets of the index, as in Kafka's LogSegment.shouldRoll. An empty segment accepts any
 // batch.
-func (s *segment) full(h header, pending, nowMs int64) bool {
+func (s *segment) full(h recordbatch.Header, pending, nowMs int64) bool {
 	size := s.size.Load() + pending
 	switch {
 	case size == 0:
 		return false
-	case size+h.size > s.opts.SegmentBytes:
+	case size+h.Size() > s.opts.SegmentBytes:
 		return true
-	case h.lastOffset()-s.base > math.MaxInt32:
+	case h.LastOffset()-s.base > math.MaxInt32:
 		return true
 	}
 	return nowMs-s.openedMs >= s.opts.SegmentAge.Milliseconds()

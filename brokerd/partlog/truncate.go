@@ -78,7 +78,7 @@ func (s *segment) boundary(offset int64) (end, position int64, err error) {
 		if errors.Is(err, io.EOF) {
 			err = fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, offset, s.base)
 		}
-		end, position = h.baseOffset, at
+		end, position = h.BaseOffset, at
 		return err
 	})
 	return end, position, err

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 // TestEndOffsetForEpochIsKafkas goes through the cases of Kafka's
@@ -85,9 +87,9 @@ func TestSequencesWrapAtTheLargestInt32(t *testing.T) {
 		}
 	}
 	ps := newProducers(10)
-	last := header{producerID: 1, baseSequence: math.MaxInt32 - 2, lastOffsetDelta: 2, recordCount: 3}
+	last := recordbatch.Header{ProducerID: 1, BaseSequence: math.MaxInt32 - 2, LastOffsetDelta: 2, RecordCount: 3}
 	ps.update(last, 0)
-	next := header{producerID: 1, baseSequence: 0, lastOffsetDelta: 4, recordCount: 5, baseOffset: 3}
+	next := recordbatch.Header{ProducerID: 1, BaseSequence: 0, LastOffsetDelta: 4, RecordCount: 5, BaseOffset: 3}
 	if repeat, err := ps.check(next, OriginClient); err != nil || repeat != nil {
 		t.Fatalf("the sequence after the largest is 0: %v", err)
 	}
@@ -97,21 +99,21 @@ func TestSequencesWrapAtTheLargestInt32(t *testing.T) {
 // commits move the producer epoch and nothing else.
 func TestCoordinatorsSendNoSequences(t *testing.T) {
 	ps := newProducers(10)
-	ps.update(header{producerID: 1, producerEpoch: 2, baseSequence: 7}, 0)
-	commit := header{producerID: 1, producerEpoch: 2, baseSequence: -1, attributes: attrTransactional}
+	ps.update(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 7}, 0)
+	commit := recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrTransactional}
 	if _, err := ps.check(commit, OriginCoordinator); err != nil {
 		t.Fatal(err)
 	}
 	ps.update(commit, 0)
-	if _, err := ps.check(header{producerID: 1, producerEpoch: 2, baseSequence: 8}, OriginClient); err != nil {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 8}, OriginClient); err != nil {
 		t.Fatal(err)
 	}
-	marker := header{producerID: 1, producerEpoch: 3, baseSequence: -1, attributes: attrTransactional | attrControl}
+	marker := recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: -1, Attributes: recordbatch.AttrTransactional | recordbatch.AttrControl}
 	ps.update(marker, 0)
-	if _, err := ps.check(header{producerID: 1, producerEpoch: 3, baseSequence: 8}, OriginClient); !errors.Is(err, ErrOutOfOrderSequence) {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 3, BaseSequence: 8}, OriginClient); !errors.Is(err, ErrOutOfOrderSequence) {
 		t.Fatal(err)
 	}
-	if _, err := ps.check(header{producerID: 1, producerEpoch: 2, baseSequence: -1, attributes: attrControl}, OriginCoordinator); !errors.Is(err, ErrInvalidProducerEpoch) {
+	if _, err := ps.check(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: -1, Attributes: recordbatch.AttrControl}, OriginCoordinator); !errors.Is(err, ErrInvalidProducerEpoch) {
 		t.Fatal(err)
 	}
 }
@@ -120,7 +122,7 @@ func TestSnapshotsReadBack(t *testing.T) {
 	ps := newProducers(100)
 	for id := range int64(20) {
 		for i := range int32(id % 8) {
-			ps.update(header{producerID: id, producerEpoch: int16(id), baseSequence: 3 * i, lastOffsetDelta: 2, baseOffset: id * int64(i), maxTimestamp: 50 + id}, 7)
+			ps.update(recordbatch.Header{ProducerID: id, ProducerEpoch: int16(id), BaseSequence: 3 * i, LastOffsetDelta: 2, BaseOffset: id * int64(i), MaxTimestamp: 50 + id}, 7)
 		}
 	}
 	raw := ps.encode(77)
@@ -171,7 +173,7 @@ func TestEnvelopeNoticesEveryFlippedBit(t *testing.T) {
 func TestIndexFindsTheLastEntryBelow(t *testing.T) {
 	b := newIndexBuilder(1000, 100)
 	for i := range int64(50) {
-		b.add(header{baseOffset: 1000 + 2*i, maxTimestamp: 10 * (i % 7)}, 40*i)
+		b.add(recordbatch.Header{BaseOffset: 1000 + 2*i, MaxTimestamp: 10 * (i % 7)}, 40*i)
 	}
 	x := &index{entries: b.entries}
 	if len(x.entries) != 16 || b.newest != 60 || b.newestOffset != 1012 {

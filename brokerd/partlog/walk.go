@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
 const (
@@ -31,36 +33,36 @@ var seekWindows = sync.Pool{New: func() any { b := make([]byte, seekWindowBytes)
 
 // header returns the header of the next batch without advancing. It returns io.EOF at the end of the segment, and
 // ErrCorruptBatch for an invalid or incomplete batch.
-func (w *walker) header() (header, error) {
+func (w *walker) header() (recordbatch.Header, error) {
 	left := w.limit - w.position
 	if left == 0 {
-		return header{}, io.EOF
+		return recordbatch.Header{}, io.EOF
 	}
-	if left < batchHeaderBytes {
-		return header{}, fmt.Errorf("%w: %d bytes hold no header", ErrCorruptBatch, left)
+	if left < recordbatch.HeaderBytes {
+		return recordbatch.Header{}, fmt.Errorf("%w: %d bytes hold no header", ErrCorruptBatch, left)
 	}
-	b, err := w.bytes(w.position, batchHeaderBytes)
+	b, err := w.bytes(w.position, recordbatch.HeaderBytes)
 	if err != nil {
-		return header{}, err
+		return recordbatch.Header{}, err
 	}
 	h, err := parseHeader(b)
 	if err != nil {
-		return header{}, err
+		return recordbatch.Header{}, err
 	}
-	if h.size > left {
-		return header{}, fmt.Errorf("%w: %d bytes, %d are left", ErrCorruptBatch, h.size, left)
+	if h.Size() > left {
+		return recordbatch.Header{}, fmt.Errorf("%w: %d bytes, %d are left", ErrCorruptBatch, h.Size(), left)
 	}
 	return h, nil
 }
 
 // skip advances past the batch with header h.
-func (w *walker) skip(h header) { w.position += h.size }
+func (w *walker) skip(h recordbatch.Header) { w.position += h.Size() }
 
 // checkCRC verifies the checksum of the next batch, which has header h.
-func (w *walker) checkCRC(h header) error {
+func (w *walker) checkCRC(h recordbatch.Header) error {
 	var sum uint32
-	end := w.position + h.size
-	for position := w.position + atAttributes; position < end; {
+	end := w.position + h.Size()
+	for position := w.position + recordbatch.ChecksumStart; position < end; {
 		n := int(min(end-position, int64(len(w.window))))
 		b, err := w.bytes(position, n)
 		if err != nil {
@@ -69,8 +71,8 @@ func (w *walker) checkCRC(h header) error {
 		sum = crc32.Update(sum, castagnoli, b)
 		position += int64(n)
 	}
-	if sum != h.crc {
-		return fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorruptBatch, sum, h.crc)
+	if sum != h.CRC {
+		return fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorruptBatch, sum, h.CRC)
 	}
 	return nil
 }

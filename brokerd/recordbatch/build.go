@@ -75,7 +75,7 @@ func (h Header) append(out []byte) []byte {
 // Seal recomputes the checksum of a batch. It does nothing if batch is shorter than a header.
 func Seal(batch []byte) {
 	if len(batch) >= HeaderBytes {
-		binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], castagnoli))
+		binary.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[ChecksumStart:], castagnoli))
 	}
 }
 
@@ -84,4 +84,30 @@ func SetMaxTimestamp(batch []byte, timestampMs int64) {
 	if len(batch) >= HeaderBytes {
 		EditHeader(batch, func() { binary.BigEndian.PutUint64(batch[35:], uint64(timestampMs)) })
 	}
+}
+
+// SetPosition sets the base offset and the leader epoch of a batch. The checksum does not cover them.
+func SetPosition(batch []byte, baseOffset int64, leaderEpoch int32) {
+	h := decode(batch)
+	h.BaseOffset, h.LeaderEpoch = baseOffset, leaderEpoch
+	h.append(batch[:0])
+}
+
+// SetLogAppendTime gives all records of a batch the broker's timestamp, and updates the checksum.
+func SetLogAppendTime(batch []byte, timestampMs int64) {
+	h := decode(batch)
+	h.Attributes |= AttrLogAppendTime
+	h.MaxTimestamp = timestampMs
+	EditHeader(batch, func() { h.append(batch[:0]) })
+}
+
+// EmptyBatch returns a batch without records that has the offsets, leader epoch and producer fields of h. See Kafka's
+// DefaultRecordBatch.writeEmptyHeader.
+func (h Header) EmptyBatch() []byte {
+	h.Length, h.RecordCount = HeaderBytes-prefixBytes, 0
+	h.Attributes &= AttrTransactional | AttrControl
+	h.BaseTimestamp, h.MaxTimestamp = NoTimestamp, NoTimestamp
+	batch := h.append(make([]byte, 0, HeaderBytes))
+	Seal(batch)
+	return batch
 }

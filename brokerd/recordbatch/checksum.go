@@ -11,7 +11,7 @@ import (
 // A CRC is linear. If the checksum of the header changes by d, then the checksum of the header followed by n more bytes
 // changes by d * x^(8n), modulo the CRC's polynomial.
 func EditHeader(batch []byte, edit func()) {
-	checksum, covered := batch[17:21], batch[21:HeaderBytes]
+	checksum, covered := batch[17:21], batch[ChecksumStart:HeaderBytes]
 	delta := crc32.Checksum(covered, castagnoli)
 	edit()
 	delta ^= crc32.Checksum(covered, castagnoli)

@@ -9,6 +9,10 @@ import (
 // HeaderBytes is the size of a batch without its records.
 const HeaderBytes = 61
 
+// ChecksumStart is the position of the first byte that a batch's checksum covers. The base offset and the leader epoch
+// come before it, so the leader can set them without computing the checksum again.
+const ChecksumStart = 21
+
 const (
 	// prefixBytes is the size of the base offset and the length field. Header.Length excludes them.
 	prefixBytes = 12
@@ -50,6 +54,14 @@ func (h Header) Size() int64 { return int64(h.Length) + prefixBytes }
 
 // LastOffset is the offset of the batch's last record.
 func (h Header) LastOffset() int64 { return h.BaseOffset + int64(h.LastOffsetDelta) }
+
+// NextOffset returns the offset after the batch's last record.
+func (h Header) NextOffset() int64 { return h.LastOffset() + 1 }
+
+// IsIdempotent reports whether the batch has sequence numbers. Batches that a coordinator writes for a producer do not.
+func (h Header) IsIdempotent() bool {
+	return h.ProducerID >= 0 && h.ProducerEpoch >= 0 && h.BaseSequence >= 0 && !h.IsControl()
+}
 
 // Codec is how the records are compressed.
 func (h Header) Codec() Codec { return Codec(h.Attributes & AttrCodecMask) }

@@ -25,7 +25,7 @@ func Validate(b []byte, limits Limits) (Header, error) {
 	if limits.MaxBytes > 0 && len(b) > limits.MaxBytes {
 		return h, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(b), limits.MaxBytes)
 	}
-	if got := crc32.Checksum(b[21:], castagnoli); got != h.CRC {
+	if got := crc32.Checksum(b[ChecksumStart:], castagnoli); got != h.CRC {
 		return h, fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorrupt, got, h.CRC)
 	}
 	return h, h.checkFields()
