@@ -513,6 +513,19 @@ func TestProducersOutliveTheirBatches(t *testing.T) {
 	}
 }
 
+func TestARetryIsDetectedAfterTheWholeLogExpiredAndACrash(t *testing.T) {
+	disk := newDisk()
+	l := mustOpen(t, options(disk))
+	batch := batchOf(t, 1, 10, clock.UnixMilli(), &recordbatch.Producer{ID: 3})
+	mustAppend(t, l, batch, 0)
+	if n, err := l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: 0, UpTo: 1}, clock); n != 1 || err != nil {
+		t.Fatalf("Retain = %d, %v; want 1 deleted segment", n, err)
+	}
+	if info := mustAppend(t, mustOpen(t, options(disk.PowerCut())), batch, 0); !info.Duplicate {
+		t.Errorf("the retry was appended again at offset %d", info.BaseOffset)
+	}
+}
+
 func TestScanChangesNothing(t *testing.T) {
 	disk := newDisk()
 	l := mustOpen(t, small(disk))

@@ -62,6 +62,10 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	if n == 0 {
 		return 0, nil
 	}
+	// The log may have rolled since the checkpoint above. Save the producer state before its batches are deleted.
+	if err := l.settleSealed(now); err != nil {
+		return 0, err
+	}
 	if invariants.Enabled {
 		l.assertDeletable(n, policy)
 	}
@@ -101,8 +105,8 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, erro
 	return gone, nil
 }
 
-// rollExpired seals the active segment, unless it was appended to since it was
-// judged, and returns how many segments may go.
+// rollExpired seals an expired active segment and returns how many segments can be deleted. v and end are the state
+// in which it was found expired. Appends were not blocked since then, so it keeps the segment if the log has changed.
 func (l *Log) rollExpired(v *view, end int64) (int, error) {
 	l.writer.lock()
 	defer l.writer.unlock()
