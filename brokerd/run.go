@@ -64,7 +64,7 @@ func (b *Broker) start(ctx context.Context) *running {
 // expires.
 func (b *Broker) controlledShutdown(r *running) error {
 	if !b.cfg.ControlledShutdown {
-		b.session.update(lifecycle.Life.WaitedEnough)
+		b.session.update(lifecycle.Life.ShutdownTimedOut)
 		return nil
 	}
 	b.session.update(lifecycle.Life.Stop)
@@ -76,7 +76,7 @@ func (b *Broker) controlledShutdown(r *running) error {
 		return err
 	case <-timeout.C:
 		b.logger.Warn("controlled shutdown timed out; stopping anyway", "duration", b.cfg.ControlledShutdownTimeout)
-		b.session.update(lifecycle.Life.WaitedEnough)
+		b.session.update(lifecycle.Life.ShutdownTimedOut)
 	}
 	return nil
 }

@@ -352,7 +352,7 @@ func (d *heartbeatStream) send() error {
 		d.waitingSince = now
 	}
 	d.sequence++
-	says := l.Says()
+	says := l.NextHeartbeat()
 	offline, cordoned := d.s.outages()
 	err := d.stream.Send(&controllerv1.SessionRequest{
 		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(),

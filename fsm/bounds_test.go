@@ -195,7 +195,7 @@ func TestConfigsAtTheirBounds(t *testing.T) {
 	mustBeSound(t, w.img)
 }
 
-func TestAncestorsTravel(t *testing.T) {
+func TestAncestorsSurviveASnapshot(t *testing.T) {
 	img, err := Genesis(&metadatav1.LineageStarted{
 		ClusterId: testCluster, Lineage: LineageID{Number: 2, UUID: uuid(2)}.Proto(), NextMetadataOffset: 2 << 44, EpochBase: 3 << 20,
 		Ancestors: []*metadatav1.LineageAncestor{{Uuid: uuid(1).Bytes(), ForkOffset: 77}},

@@ -34,10 +34,6 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
 	good := func() *metadatav1.Envelope { return w.entry(registerRecord(1, 2, 1)).Envelope }
-	entry := marshal(t, good())
-	if _, err := DecodeEnvelope(entry); err != nil {
-		t.Fatal(err)
-	}
 	for _, c := range []struct {
 		name, want string
 		edit       func(*metadatav1.Envelope)
@@ -91,6 +87,15 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 		if _, err := EncodeEnvelope(env); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: encode: %v", c.name, err)
 		}
+	}
+}
+
+func TestDecodeEnvelopeRefusesGarbage(t *testing.T) {
+	w := newWorld(t)
+	w.claim(101, 1)
+	entry := marshal(t, w.entry(registerRecord(1, 2, 1)).Envelope)
+	if _, err := DecodeEnvelope(entry); err != nil {
+		t.Fatal(err)
 	}
 	for _, garbage := range [][]byte{nil, {0}, []byte("garbage"), entry[:len(entry)-1], bytes.Repeat([]byte{0xff}, 100)} {
 		if _, err := DecodeEnvelope(garbage); err == nil {

@@ -70,7 +70,7 @@ func mustKeep(tb reporter, old, born *Image) {
 }
 
 // The test restores random images, applies more entries, and restores again.
-func TestRebirthOfAnyImage(t *testing.T) {
+func TestStartLineageOfAnyImage(t *testing.T) {
 	var confirmed, recoveries int
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
@@ -134,7 +134,7 @@ func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 	}
 }
 
-func TestRebirthCountsOnWitnesses(t *testing.T) {
+func TestStartLineageCountsOnWitnesses(t *testing.T) {
 	img := soundImage(t)
 	born, err := StartLineage(img, LineageParams{ClusterID: uuid(9).String(), UUID: uuid(8), Number: 7, KnownNextOffset: 7<<44 + 5, KnownEpoch: 8 << 20})
 	if err != nil {
@@ -166,7 +166,7 @@ func TestRebirthCountsOnWitnesses(t *testing.T) {
 }
 
 // Parameters that could lead to a reused value are rejected.
-func TestRebirthRefuses(t *testing.T) {
+func TestStartLineageRefuses(t *testing.T) {
 	sound := soundImage(t)
 	for what, c := range map[string]struct {
 		spoil func(*Image)

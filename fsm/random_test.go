@@ -272,48 +272,53 @@ func (s state) with(d *Delta, now *Image) state {
 			next.set("partition", PartitionID{t.ID, p.Partition}, text)
 		}
 	}
+	next.copyNamed(d, now)
+	return next
+}
+
+// copyNamed copies the objects that d only names from the new image.
+func (s state) copyNamed(d *Delta, now *Image) {
 	for _, r := range d.Configs {
 		text := ""
 		if entries := now.Configs(r); len(entries) > 0 {
 			text = fmt.Sprint(entries)
 		}
-		next.set("config", r, text)
+		s.set("config", r, text)
 	}
 	for _, id := range d.Recoveries {
 		text := ""
 		if e, ok := now.RecoveryElection(id); ok {
 			text = e.String()
 		}
-		next.set("recovery", id, text)
+		s.set("recovery", id, text)
 	}
 	for _, name := range d.Features {
-		next.set("feature", name, "")
+		s.set("feature", name, "")
 		if level := now.FeatureLevel(name); level > 0 {
-			next.set("feature", name, fmt.Sprint(level))
+			s.set("feature", name, fmt.Sprint(level))
 		}
 	}
 	for _, entity := range d.Quotas {
-		next.set("quotas", entity, "")
+		s.set("quotas", entity, "")
 		for q := range now.Quotas() {
 			if q.Entity == entity {
-				next.add("quotas", entity, fmt.Sprint(q.Key, "=", q.Value))
+				s.add("quotas", entity, fmt.Sprint(q.Key, "=", q.Value))
 			}
 		}
 	}
-	next.withSecurity(&d.Security, now)
+	s.withSecurity(&d.Security, now)
 	if d.Answered {
-		next.set("answers", "", answersText(now))
+		s.set("answers", "", answersText(now))
 	}
 	if d.Confirmed {
-		next.set("confirmed", "", fmt.Sprint(now.Confirmed()))
+		s.set("confirmed", "", fmt.Sprint(now.Confirmed()))
 	}
 	if d.ProducerIDs {
-		next.set("producer", "ids", fmt.Sprint(now.NextProducerID()))
+		s.set("producer", "ids", fmt.Sprint(now.NextProducerID()))
 	}
 	if d.Claimed {
-		next.set("claim", "", fmt.Sprint(now.ClaimOffset(), now.claim))
+		s.set("claim", "", fmt.Sprint(now.ClaimOffset(), now.claim))
 	}
-	return next
 }
 
 func (s state) String() string {

@@ -10,7 +10,7 @@ import (
 )
 
 // For every broken image, the planned rules must be both sufficient and necessary.
-func TestRepairMendsWhatCanBe(t *testing.T) {
+func TestRepairFixesBrokenImages(t *testing.T) {
 	mended := make(map[RepairRule]int)
 	for _, c := range brokenImages() {
 		img := *soundImage(t)

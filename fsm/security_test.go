@@ -219,7 +219,7 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 	return ok && options.GetDebugRedact()
 }
 
-func TestSecurityIsKeptByARebirth(t *testing.T) {
+func TestARestoreKeepsSecurityObjects(t *testing.T) {
 	full := fullImage(t)
 	born, err := StartLineage(full, LineageParams{ClusterID: full.ClusterID(), UUID: uuid(2)})
 	if err != nil {

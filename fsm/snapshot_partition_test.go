@@ -28,7 +28,7 @@ func drawPartition(t *rapid.T) (PartitionID, Partition) {
 	return PartitionID{Topic: uuid(rapid.IntRange(1, 9).Draw(t, "topic")), Partition: number("partition")}, p
 }
 
-func TestPartitionsAreSpelledAsProtobufDoes(t *testing.T) {
+func TestPartitionEncodingMatchesProtobuf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		id, p := drawPartition(t)
 		want := encodedPartition(t, id, p)

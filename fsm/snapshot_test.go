@@ -250,7 +250,7 @@ func doubleFrame(of frameKind) func(frameKind, []byte) [][]byte {
 }
 
 // These snapshots have correct checksums but invalid content.
-func TestSnapshotLiesAreFound(t *testing.T) {
+func TestInvalidSnapshotContentIsRejected(t *testing.T) {
 	stream := snapshotOf(t, soundImage(t))
 	unknown := []byte{0xfa, 0x3f, 0x01, 'x'} // field 1023
 	lies := map[string]func(frameKind, []byte) [][]byte{
@@ -303,6 +303,10 @@ func TestSnapshotLiesAreFound(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestASnapshotMustEndAtItsTrailer(t *testing.T) {
+	stream := snapshotOf(t, soundImage(t))
 	for name, read := range readers {
 		if err := read(rewrite(t, stream, func(_ frameKind, p []byte) [][]byte { return [][]byte{p} })); err != nil {
 			t.Errorf("%s: an unchanged stream is refused: %v", name, err)

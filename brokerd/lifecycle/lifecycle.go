@@ -110,8 +110,8 @@ func (l Life) Stop() Life {
 	return l
 }
 
-// WaitedEnough records that the controlled shutdown timed out.
-func (l Life) WaitedEnough() Life {
+// ShutdownTimedOut records that the controlled shutdown timed out.
+func (l Life) ShutdownTimedOut() Life {
 	l.State = StateShuttingDown
 	return l
 }
@@ -119,8 +119,8 @@ func (l Life) WaitedEnough() Life {
 // Heartbeat holds the flags of a heartbeat request.
 type Heartbeat struct{ WantFence, WantShutDown bool }
 
-// Says returns the flags of the next heartbeat. A broker asks to stay fenced until it is ready.
-func (l Life) Says() Heartbeat {
+// NextHeartbeat returns the flags of the next heartbeat. A broker asks to stay fenced until it is ready.
+func (l Life) NextHeartbeat() Heartbeat {
 	stopping := l.State >= StatePendingControlledShutdown
 	return Heartbeat{WantFence: !stopping && (!l.Ready || l.State == StateStarting), WantShutDown: stopping}
 }

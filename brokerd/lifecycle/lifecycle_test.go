@@ -8,14 +8,14 @@ func TestBrokerWantsToBeFencedUntilItIsReady(t *testing.T) {
 		t.Fatal("a new process must register")
 	}
 	l = l.Registered(7)
-	if l.MustRegister() || !l.Says().WantFence {
-		t.Fatalf("registered: %+v says %+v", l, l.Says())
+	if l.MustRegister() || !l.NextHeartbeat().WantFence {
+		t.Fatalf("registered: %+v says %+v", l, l.NextHeartbeat())
 	}
-	if l = l.CaughtUp(); l.State != StateRecovery || !l.Says().WantFence || l.Eager() {
-		t.Fatalf("caught up: %+v says %+v", l, l.Says())
+	if l = l.CaughtUp(); l.State != StateRecovery || !l.NextHeartbeat().WantFence || l.Eager() {
+		t.Fatalf("caught up: %+v says %+v", l, l.NextHeartbeat())
 	}
-	if l = l.NowReady(); l.Says().WantFence || !l.Eager() {
-		t.Fatalf("ready: %+v says %+v", l, l.Says())
+	if l = l.NowReady(); l.NextHeartbeat().WantFence || !l.Eager() {
+		t.Fatalf("ready: %+v says %+v", l, l.NextHeartbeat())
 	}
 	if l = l.Answered(true, false); l.State != StateRecovery {
 		t.Fatalf("still fenced: %v", l.State)
@@ -27,7 +27,7 @@ func TestBrokerWantsToBeFencedUntilItIsReady(t *testing.T) {
 
 func TestReadyBeforeCaughtUpStaysFenced(t *testing.T) {
 	l := New().Registered(7).NowReady()
-	if !l.Says().WantFence {
+	if !l.NextHeartbeat().WantFence {
 		t.Fatal("asks to be unfenced before its image holds its registration")
 	}
 	if l = l.Answered(false, false); l.State != StateStarting {
@@ -40,31 +40,31 @@ func TestStaleBrokerEpochRegistersAgain(t *testing.T) {
 	if !l.MustRegister() || l.State != StateRecovery {
 		t.Fatalf("%+v", l)
 	}
-	if l = l.Registered(9); l.MustRegister() || l.Says().WantFence {
-		t.Fatalf("%+v says %+v", l, l.Says())
+	if l = l.Registered(9); l.MustRegister() || l.NextHeartbeat().WantFence {
+		t.Fatalf("%+v says %+v", l, l.NextHeartbeat())
 	}
 }
 
 func TestControlledShutdownWaitsForTheController(t *testing.T) {
 	l := New().Registered(7).CaughtUp().NowReady().Answered(false, false).Stop()
-	if l.State != StatePendingControlledShutdown || !l.Says().WantShutDown || l.Says().WantFence || !l.Eager() {
-		t.Fatalf("%+v says %+v", l, l.Says())
+	if l.State != StatePendingControlledShutdown || !l.NextHeartbeat().WantShutDown || l.NextHeartbeat().WantFence || !l.Eager() {
+		t.Fatalf("%+v says %+v", l, l.NextHeartbeat())
 	}
 	if l = l.Answered(false, false); l.State != StatePendingControlledShutdown {
 		t.Fatalf("let itself go: %v", l.State)
 	}
-	if l = l.Answered(true, true); l.State != StateShuttingDown || !l.Says().WantShutDown {
-		t.Fatalf("%+v says %+v", l, l.Says())
+	if l = l.Answered(true, true); l.State != StateShuttingDown || !l.NextHeartbeat().WantShutDown {
+		t.Fatalf("%+v says %+v", l, l.NextHeartbeat())
 	}
 }
 
-func TestStopOfAFencedBrokerWaitsForNobody(t *testing.T) {
+func TestAFencedBrokerStopsImmediately(t *testing.T) {
 	for _, l := range []Life{New(), New().Registered(7), New().Registered(7).CaughtUp().NowReady()} {
 		if s := l.Stop(); s.State != StateShuttingDown || s.MustRegister() {
 			t.Fatalf("%+v", s)
 		}
 	}
-	if s := New().Registered(7).CaughtUp().NowReady().Answered(false, false).Stop().WaitedEnough(); s.State != StateShuttingDown {
+	if s := New().Registered(7).CaughtUp().NowReady().Answered(false, false).Stop().ShutdownTimedOut(); s.State != StateShuttingDown {
 		t.Fatalf("%+v", s)
 	}
 }

@@ -47,12 +47,12 @@ type Subscriber func(*fsm.Delta, *fsm.Image)
 type Follower struct {
 	cfg   Config
 	image atomic.Pointer[fsm.Image]
-	// told is the latest image that all subscribers have processed.
-	told        atomic.Pointer[fsm.Image]
-	progress    *progress
-	subscribers []Subscriber
-	// heard is the highest controller epoch in any Beat. It can be ahead of the image.
-	heard     atomic.Int64
+	// appliedImage is the latest image that all subscribers have processed.
+	appliedImage atomic.Pointer[fsm.Image]
+	progress     *progress
+	subscribers  []Subscriber
+	// beatEpoch is the highest controller epoch in any Beat. It can be ahead of the image.
+	beatEpoch atomic.Int64
 	confirmed atomic.Bool
 	// frozen and alarm hold the results of Frozen and Alarm.
 	frozen, alarm atomic.Pointer[error]
@@ -96,7 +96,7 @@ func (f *Follower) Subscribe(s Subscriber) { f.subscribers = append(f.subscriber
 func (f *Follower) Image() *fsm.Image { return f.image.Load() }
 
 // AppliedImage returns the latest image that all subscribers have processed, or nil. It may be one entry behind Image.
-func (f *Follower) AppliedImage() *fsm.Image { return f.told.Load() }
+func (f *Follower) AppliedImage() *fsm.Image { return f.appliedImage.Load() }
 
 // Applied returns the metadata offset of AppliedImage, or -1 before the first image.
 func (f *Follower) Applied() int64 {
@@ -111,7 +111,7 @@ func (f *Follower) Await(ctx context.Context, offset int64) error {
 
 // ControllerEpoch returns the highest controller epoch seen so far, or 0.
 func (f *Follower) ControllerEpoch() int64 {
-	epoch := f.heard.Load()
+	epoch := f.beatEpoch.Load()
 	if img := f.Image(); img != nil {
 		epoch = max(epoch, img.ControllerEpoch())
 	}
@@ -149,7 +149,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		f.tell(fsm.Diff(empty, img), img)
+		f.notify(fsm.Diff(empty, img), img)
 	}
 	ctx, f.fatal = context.WithCancelCause(ctx)
 	defer f.fatal(nil)
@@ -216,15 +216,15 @@ func (f *Follower) syncLog() error {
 	return nil // the store syncs a file before it closes it
 }
 
-// tell runs the subscribers and then wakes the callers of Await.
-func (f *Follower) tell(d *fsm.Delta, img *fsm.Image) {
+// notify runs the subscribers and then wakes the callers of Await.
+func (f *Follower) notify(d *fsm.Delta, img *fsm.Image) {
 	if invariants.Enabled {
 		f.assertMonotonic(img)
 	}
 	for _, s := range f.subscribers {
 		s(d, img)
 	}
-	f.told.Store(img)
+	f.appliedImage.Store(img)
 	f.progress.set(img.AppliedOffset())
 }
 
@@ -242,7 +242,7 @@ func (f *Follower) Beat(b *controllerv1.Beat) {
 	if img := f.Image(); img != nil && !b.GetBehind() {
 		f.confirmed.Store(true)
 	}
-	if epoch := b.GetControllerEpoch(); epoch > f.heard.Load() {
-		f.heard.Store(epoch)
+	if epoch := b.GetControllerEpoch(); epoch > f.beatEpoch.Load() {
+		f.beatEpoch.Store(epoch)
 	}
 }

@@ -284,24 +284,24 @@ func TestAnEntryThatDoesNotFoldFreezes(t *testing.T) {
 	mustSame(t, left(t, dir), afterGood)
 }
 
-func TestSubscribersAreToldInOrderBeforeTheOffsetMoves(t *testing.T) {
+func TestSubscribersRunInOrderBeforeTheOffsetMoves(t *testing.T) {
 	h := newHistory(t, 1)
 	f := openFollower(t, t.TempDir(), 0)
-	var told []string
+	var notified []string
 	for _, name := range []string{"replicas", "groups"} {
 		f.Subscribe(func(_ *fsm.Delta, img *fsm.Image) {
 			if f.Applied() >= img.AppliedOffset() {
-				t.Errorf("%s is told of %d after it was applied", name, img.AppliedOffset())
+				t.Errorf("%s is notified of %d after it was applied", name, img.AppliedOffset())
 			}
-			told = append(told, name)
+			notified = append(notified, name)
 		})
 	}
 	f.fatal = func(error) {}
 	if err := f.Snapshot(h.img); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(told, []string{"replicas", "groups"}) {
-		t.Fatalf("told %v", told)
+	if !slices.Equal(notified, []string{"replicas", "groups"}) {
+		t.Fatalf("notified %v", notified)
 	}
 	if !f.Confirmed() {
 		t.Fatal("a snapshot from the quorum confirms the image")

@@ -19,7 +19,7 @@ func TestAssertionsFire(t *testing.T) {
 		return img
 	}
 	f := &Follower{}
-	f.told.Store(imageAt(5))
+	f.appliedImage.Store(imageAt(5))
 	f.assertMonotonic(imageAt(5))
 	invariants.Expect(t, 6, func() { f.assertMonotonic(imageAt(4)) })
 

@@ -32,7 +32,7 @@ func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (Appen
 	l.writer.lock()
 	info, err := l.appendAsLeader(batch, h, leaderEpoch, opts)
 	l.writer.unlock()
-	return info, l.settle(info, err)
+	return info, l.awaitFlush(info, err)
 }
 
 // parseWhole parses the first batch in b and verifies its length and checksum.
@@ -113,7 +113,7 @@ func (l *Log) AppendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 	if info.LastOffset < info.BaseOffset {
 		return info, err
 	}
-	return info, errors.Join(err, l.settle(info, nil))
+	return info, errors.Join(err, l.awaitFlush(info, nil))
 }
 
 // appendAsFollower implements AppendAsFollower. l.writer must be held.
@@ -124,7 +124,7 @@ func (l *Log) appendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, e
 	}
 	headers, refused := l.checkFromLeader(batches, leaderEpoch)
 	for len(headers) > 0 {
-		n, size := l.run(headers)
+		n, size := l.fitInSegment(headers)
 		if err := l.write(batches[:size], headers[:n]); err != nil {
 			return info, err
 		}
@@ -167,8 +167,8 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.
 	return headers, nil
 }
 
-// run returns the number and total size of the leading batches that fit in one segment. They need only one write.
-func (l *Log) run(headers []recordbatch.Header) (n int, size int64) {
+// fitInSegment returns the number and total size of the leading batches that fit in one segment. They need only one write.
+func (l *Log) fitInSegment(headers []recordbatch.Header) (n int, size int64) {
 	active, nowMs := l.view.Load().active(), l.opts.Now().UnixMilli()
 	if active.full(headers[0], 0, nowMs) {
 		// The first batch starts a new segment, so measure against an empty one.
@@ -221,7 +221,7 @@ func (l *Log) commit(active *segment, headers []recordbatch.Header) {
 	for _, h := range headers {
 		l.assignEpoch(epochEntry{h.LeaderEpoch, h.BaseOffset})
 		l.producers.update(h, nowMs)
-		active.note(h, position)
+		active.addToIndex(h, position)
 		position += h.Size()
 	}
 	l.untouched.Store(false)
@@ -250,14 +250,14 @@ func (l *Log) roll() (*segment, error) {
 		return nil, fmt.Errorf("%w: new segment in %s: %w", ErrStorage, l.dir, errors.Join(err, active.close()))
 	}
 	l.untouched.Store(false)
-	l.keepProducers(l.next)
+	l.snapshotProducers(l.next)
 	segments := append(v.segments[:len(v.segments):len(v.segments)], active)
 	l.view.Store(&view{segments: segments, start: v.start, epochs: v.epochs})
 	return active, nil
 }
 
-// settle waits until an append is on disk if the policy is FlushBatch.
-func (l *Log) settle(info AppendInfo, err error) error {
+// awaitFlush waits until an append is on disk if the policy is FlushBatch.
+func (l *Log) awaitFlush(info AppendInfo, err error) error {
 	if err != nil || l.opts.Flush != FlushBatch {
 		return err
 	}

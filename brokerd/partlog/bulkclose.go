@@ -112,7 +112,7 @@ func (l *closingLog) stageFiles() (err error) {
 	if err != nil {
 		return err
 	}
-	m := l.describe(true)
+	m := l.currentMeta(true)
 	m.recoveryPoint = l.next
 	return writeTmp(l.opts.FS, filepath.Join(l.dir, metaName+tmpSuffix), sealEnvelope(metaMagic, m.encode()), false)
 }

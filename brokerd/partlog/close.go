@@ -15,13 +15,13 @@ func (l *Log) Close() error {
 	if l.closed.Load() {
 		return nil
 	}
-	err := l.settleAll()
-	return errors.Join(err, l.shut())
+	err := l.flushAndMarkClean()
+	return errors.Join(err, l.closeFiles())
 }
 
 // Abandon closes the log without writing anything, as if the process had crashed. Use it when the disk has failed.
 func (l *Log) Abandon() error {
-	if err := l.shut(); err != nil {
+	if err := l.closeFiles(); err != nil {
 		return fmt.Errorf("abandon %s: %w", l.dir, err)
 	}
 	return nil
@@ -32,7 +32,7 @@ func (l *Log) Delete() error {
 	defer l.endCleaning()()
 	l.disk.lock()
 	defer l.disk.unlock()
-	err := l.shut()
+	err := l.closeFiles()
 	fsys := l.opts.FS
 	if err := errors.Join(err, fsys.RemoveAll(l.dir), fsys.SyncDir(filepath.Dir(l.dir))); err != nil {
 		return fmt.Errorf("delete %s: %w", l.dir, err)
@@ -47,8 +47,8 @@ func (l *Log) endCleaning() (release func()) {
 	return l.cleaner.unlock
 }
 
-// settleAll flushes the records, saves all other files, and writes the clean mark last. l.disk must be held.
-func (l *Log) settleAll() error {
+// flushAndMarkClean flushes the records, saves all other files, and writes the clean mark last. l.disk must be held.
+func (l *Log) flushAndMarkClean() error {
 	l.writer.lock()
 	err := l.writable()
 	l.writer.unlock()
@@ -88,11 +88,11 @@ func (l *Log) saveAll() error {
 	if err := l.saveSnapshot(&pendingSnapshot{l.next, l.producers.encode(l.next)}); err != nil {
 		return err
 	}
-	return l.writeMeta(l.describe(true), v.epochs)
+	return l.writeMeta(l.currentMeta(true), v.epochs)
 }
 
-// shut marks the log as closed and closes all files.
-func (l *Log) shut() error {
+// closeFiles marks the log as closed and closes all files.
+func (l *Log) closeFiles() error {
 	l.writer.lock()
 	defer l.writer.unlock()
 	l.closed.Store(true)

@@ -116,13 +116,13 @@ func (l *Log) syncNames(segments []*segment) error {
 // saveMeta writes partition.meta. l.disk must be held.
 func (l *Log) saveMeta(clean bool) error {
 	l.writer.lock()
-	m, epochs := l.describe(clean), l.view.Load().epochs
+	m, epochs := l.currentMeta(clean), l.view.Load().epochs
 	l.writer.unlock()
 	return l.writeMeta(m, epochs)
 }
 
-// describe returns the current state in the form of partition.meta. l.writer must be held.
-func (l *Log) describe(clean bool) meta {
+// currentMeta returns the current state in the form of partition.meta. l.writer must be held.
+func (l *Log) currentMeta(clean bool) meta {
 	v := l.view.Load()
 	return meta{
 		topicID: l.opts.TopicID, partition: l.opts.Partition,

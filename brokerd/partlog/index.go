@@ -39,8 +39,8 @@ type indexEntry struct {
 // may share the same array.
 type index struct {
 	entries []indexEntry
-	// claimed is true if the timestamps come from a version 1 time index.
-	claimed bool
+	// legacyTimes is true if the timestamps come from a version 1 time index.
+	legacyTimes bool
 }
 
 // floorOffset returns the position of the last entry at or before the relative offset, or 0 if no such entry exists.
@@ -153,7 +153,7 @@ func readIndexFiles(fsys FS, dir string, base int64) (*index, indexHead, error) 
 	}
 	x, head, err := decodeIndex(offsets, times)
 	if err == nil {
-		x.claimed = binary.BigEndian.Uint32(file[4:]) < timeIndexVersion
+		x.legacyTimes = binary.BigEndian.Uint32(file[4:]) < timeIndexVersion
 	}
 	return x, head, err
 }

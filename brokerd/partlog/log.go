@@ -20,7 +20,7 @@ const logSuffix = ".log"
 // With a single lock, every append would wait for any running fsync. Here an append needs only writer. With FlushBatch
 // it waits for disk after releasing writer, so concurrent appends share an fsync.
 //
-// Readers take no lock unless they overlap with a truncation; see Log.stable.
+// Readers take no lock unless they overlap with a truncation; see Log.readConsistent.
 type Log struct {
 	dir       string
 	opts      Options

@@ -16,7 +16,7 @@ import (
 func Open(dir string, opts Options) (*Log, error) {
 	l := &Log{dir: dir, opts: opts.withDefaults(), disk: newGate(), writer: newGate(), cleaner: newGate()}
 	l.recovered = Recovered{CutAt: NoOffset, LostTo: NoOffset}
-	names, err := l.enter()
+	names, err := l.prepareDir()
 	if err == nil {
 		names, err = l.resumeCleaning(names)
 	}
@@ -29,8 +29,8 @@ func Open(dir string, opts Options) (*Log, error) {
 	return l, nil
 }
 
-// enter creates the directory if necessary, deletes temporary files, and returns the names of the other files.
-func (l *Log) enter() ([]string, error) {
+// prepareDir creates the directory if necessary, deletes temporary files, and returns the names of the other files.
+func (l *Log) prepareDir() ([]string, error) {
 	fsys := l.opts.FS
 	names, err := fsys.ReadDir(l.dir)
 	if isNotExist(err) {
@@ -61,7 +61,7 @@ type contents struct {
 }
 
 func (l *Log) load(names []string) error {
-	c, err := l.survey(names)
+	c, err := l.readContents(names)
 	switch {
 	case err != nil:
 	case len(c.segments) > 0 && c.cleanlyClosed():
@@ -73,10 +73,10 @@ func (l *Log) load(names []string) error {
 		l.assertLossReported(c.meta.recoveryPoint)
 	}
 	if err == nil {
-		err = l.removeLitter(names)
+		err = l.removeOrphanIndexes(names)
 	}
 	if err == nil {
-		err = l.unclean(l.next)
+		err = l.lowerCleanedOffset(l.next)
 	}
 	if err == nil && l.opts.Flush == FlushBatch {
 		// After a process crash, the last batches may be only in the page cache.
@@ -90,8 +90,8 @@ func (l *Log) load(names []string) error {
 	return err
 }
 
-// removeLitter removes indexes that have no segment.
-func (l *Log) removeLitter(names []string) error {
+// removeOrphanIndexes removes indexes that have no segment.
+func (l *Log) removeOrphanIndexes(names []string) error {
 	bases := make(map[int64]bool)
 	for _, s := range l.view.Load().segments {
 		bases[s.base] = true
@@ -109,8 +109,8 @@ func (l *Log) removeLitter(names []string) error {
 	return nil
 }
 
-// survey reads partition.meta and the size of each segment.
-func (l *Log) survey(names []string) (contents, error) {
+// readContents reads partition.meta and the size of each segment.
+func (l *Log) readContents(names []string) (contents, error) {
 	var c contents
 	var err error
 	c.meta, err = readMeta(l.opts.FS, l.dir)
@@ -122,7 +122,7 @@ func (l *Log) survey(names []string) (contents, error) {
 	case !isNotExist(err):
 		return c, err
 	}
-	if err := l.identify(&c); err != nil {
+	if err := l.checkIdentity(&c); err != nil {
 		return c, err
 	}
 	for _, base := range offsetsOf(names, logSuffix) {
@@ -143,8 +143,8 @@ func (l *Log) survey(names []string) (contents, error) {
 	return c, nil
 }
 
-// identify checks that the directory belongs to the partition in Options.
-func (l *Log) identify(c *contents) error {
+// checkIdentity checks that the directory belongs to the partition in Options.
+func (l *Log) checkIdentity(c *contents) error {
 	if !c.known {
 		return nil
 	}
@@ -205,7 +205,7 @@ func (l *Log) install(v *view, end int64) error {
 		return err
 	}
 	if l.recovered.Unclean {
-		l.keepProducers(end)
+		l.snapshotProducers(end)
 	}
 	l.next = end
 	l.end.Store(end)

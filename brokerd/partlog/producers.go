@@ -50,13 +50,13 @@ func (p *producer) remember(b sentBatch) {
 // Snapshots speed up the rebuild, and keep the state of batches that retention has deleted.
 type producers struct {
 	byID map[int64]*producer
-	// most limits the size of byID (I20). At the limit, the longest idle producers are evicted. The next batch of an
+	// limit caps the size of byID (I20). At the limit, the longest idle producers are evicted. The next batch of an
 	// evicted producer is accepted with any sequence number.
-	most int
+	limit int
 }
 
 func newProducers(most int) *producers {
-	return &producers{byID: make(map[int64]*producer), most: most}
+	return &producers{byID: make(map[int64]*producer), limit: most}
 }
 
 // check validates a batch's producer epoch and sequence number, like Kafka's ProducerAppendInfo. If the batch is a
@@ -104,7 +104,7 @@ func (ps *producers) update(h recordbatch.Header, nowMs int64) {
 	}
 	p := ps.byID[h.ProducerID]
 	if p == nil {
-		ps.makeRoom()
+		ps.evictIfFull()
 		p = &producer{epoch: h.ProducerEpoch}
 		ps.byID[h.ProducerID] = p
 	}
@@ -117,9 +117,9 @@ func (ps *producers) update(h recordbatch.Header, nowMs int64) {
 	}
 }
 
-// makeRoom evicts the most idle eighth of the producers if the map is full. Evicting many at once amortizes the sort.
-func (ps *producers) makeRoom() {
-	if len(ps.byID) < ps.most {
+// evictIfFull evicts the most idle eighth of the producers if the map is full. Evicting many at once amortizes the sort.
+func (ps *producers) evictIfFull() {
+	if len(ps.byID) < ps.limit {
 		return
 	}
 	type idle struct{ seenMs, id int64 }

@@ -50,7 +50,7 @@ func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 	var skipped ReadInfo
 	for {
 		var info ReadInfo
-		err := l.stable(func(v *view, end int64) (err error) {
+		err := l.readConsistent(func(v *view, end int64) (err error) {
 			info, err = l.readFrom(v, end, &r)
 			return err
 		})
@@ -120,11 +120,11 @@ func (r *logRead) buffer(least, most int) []byte {
 	return r.buf[:min(len(r.buf), most)]
 }
 
-// stable calls read without a lock, and retries if a truncation, compaction or deletion overlapped with it. Those are
+// readConsistent calls read without a lock, and retries if a truncation, compaction or deletion overlapped with it. Those are
 // rare, so this is cheaper than a read lock, which would also make them wait for slow reads.
 //
 // It loads the end offset before the view, so the view contains all offsets below end.
-func (l *Log) stable(read func(v *view, end int64) error) error {
+func (l *Log) readConsistent(read func(v *view, end int64) error) error {
 	for range readRetries {
 		before, end := l.generation.Load(), l.end.Load()
 		v := l.view.Load()

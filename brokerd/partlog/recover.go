@@ -126,7 +126,7 @@ func (r *recovery) walkSegment(s *segment) (position int64, err error) {
 			r.epochs, _ = r.epochs.assign(epochEntry{h.LeaderEpoch, h.BaseOffset})
 		}
 	})
-	s.adopt(b)
+	s.setIndex(b)
 	return position, err
 }
 
@@ -257,7 +257,7 @@ func (r *recovery) finish() error {
 			s.synced = s.size.Load()
 		}
 	}
-	return r.settle()
+	return r.updateMeta()
 }
 
 // finishEmpty opens an empty log, either because it is new or because no valid batch is left.
@@ -279,21 +279,21 @@ func (r *recovery) finishEmpty(start int64) error {
 		return err
 	}
 	l.flushed.Store(start)
-	return r.settle()
+	return r.updateMeta()
 }
 
-// settle rewrites partition.meta if recovery has made it outdated.
-func (r *recovery) settle() error {
+// updateMeta rewrites partition.meta if recovery has made it outdated.
+func (r *recovery) updateMeta() error {
 	l := r.log
 	v := l.view.Load()
 	if !r.known && !l.recovered.Unclean {
 		// A new log: nothing needs to be durable before its first flush.
-		return writeMeta(l.opts.FS, l.dir, l.describe(false), false)
+		return writeMeta(l.opts.FS, l.dir, l.currentMeta(false), false)
 	}
 	if r.known && !r.meta.clean && r.meta.recoveryPoint <= l.next && r.meta.start == v.start {
 		return nil
 	}
-	return l.writeMeta(l.describe(false), v.epochs)
+	return l.writeMeta(l.currentMeta(false), v.epochs)
 }
 
 // lostTail reports a loss if the log ends before its recovery point. Those records were flushed, so a crash does not

@@ -222,7 +222,7 @@ func TestIndexNewerThanTheLogIsNotUsed(t *testing.T) {
 }
 
 // Segments below the start offset are not verified and do not prevent Open.
-func TestDamageBelowTheStartIsNobodysLoss(t *testing.T) {
+func TestDamageBelowTheStartIsIgnored(t *testing.T) {
 	for name, change := range map[string]func([]byte) []byte{
 		"noise":   func(b []byte) []byte { return bytes.Repeat([]byte("noise"), 20) },
 		"emptied": func([]byte) []byte { return nil },

@@ -46,7 +46,7 @@ func (l *Log) moveStart(offset int64) error {
 func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err error) {
 	l.disk.lock()
 	defer l.disk.unlock()
-	if err := l.settleSealed(now); err != nil {
+	if err := l.checkpoint(now); err != nil {
 		return 0, err
 	}
 	v, end := l.view.Load(), l.end.Load()
@@ -63,7 +63,7 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 		return 0, nil
 	}
 	// The log may have rolled since the checkpoint above. Save the producer state before its batches are deleted.
-	if err := l.settleSealed(now); err != nil {
+	if err := l.checkpoint(now); err != nil {
 		return 0, err
 	}
 	if invariants.Enabled {
@@ -144,8 +144,8 @@ func (l *Log) deleteOldest(n int) (int, error) {
 	return n, nil
 }
 
-// settleSealed writes the checkpoint that Retain describes. l.disk must be held.
-func (l *Log) settleSealed(now time.Time) error {
+// checkpoint writes the checkpoint that Retain describes. l.disk must be held.
+func (l *Log) checkpoint(now time.Time) error {
 	l.writer.lock()
 	err := l.writable()
 	l.producers.expire(now, l.opts.ProducerExpiration)

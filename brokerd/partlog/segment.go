@@ -28,8 +28,8 @@ type segment struct {
 	// newest is the highest timestamp, and newestOffset is the base offset of the first batch with it. They are valid
 	// once index or onFile is set.
 	newest, newestOffset atomic.Int64
-	// claimed is true if newest comes from a version 1 time index and may be too low.
-	claimed atomic.Bool
+	// legacyTimes is true if newest comes from a version 1 time index and may be too low.
+	legacyTimes atomic.Bool
 
 	// builder extends the index on append. Log.writer guards it.
 	builder indexBuilder
@@ -56,21 +56,21 @@ func newSegment(l *Log, base int64, create bool) *segment {
 	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
 	s.openedMs = l.opts.Now().UnixMilli()
 	if create {
-		s.adopt(newIndexBuilder(base, l.opts.IndexIntervalBytes))
+		s.setIndex(newIndexBuilder(base, l.opts.IndexIntervalBytes))
 	}
 	return s
 }
 
-// adopt publishes the index that b has built.
-func (s *segment) adopt(b indexBuilder) {
+// setIndex publishes the index that b has built.
+func (s *segment) setIndex(b indexBuilder) {
 	s.builder = b
 	s.newest.Store(b.newest)
 	s.newestOffset.Store(b.newestOffset)
 	s.index.Store(&index{entries: b.entries})
 }
 
-// note adds a written batch to the index.
-func (s *segment) note(h recordbatch.Header, position int64) {
+// addToIndex adds a written batch to the index.
+func (s *segment) addToIndex(h recordbatch.Header, position int64) {
 	entries := len(s.builder.entries)
 	s.builder.add(h, position)
 	s.newest.Store(s.builder.newest)
@@ -113,7 +113,7 @@ func (s *segment) withFile(use func(File) error) error {
 
 // close closes the segment's files. Reads in progress can finish.
 func (s *segment) close() error {
-	return errors.Join(s.log.drop(), s.leaveFiles())
+	return errors.Join(s.log.drop(), s.closeIndexFiles())
 }
 
 // remove closes the segment and deletes its files. If a crash leaves only the indexes, Open deletes them.

@@ -58,7 +58,7 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 	if err == nil {
 		s.newest.Store(head.newest)
 		s.newestOffset.Store(head.newestOffset)
-		s.claimed.Store(x.claimed)
+		s.legacyTimes.Store(x.legacyTimes)
 		s.useFiles(len(x.entries))
 		return nil, s.onFile.Load(), nil
 	}
@@ -66,7 +66,7 @@ func (s *segment) indexes() (*index, *indexFiles, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	s.adopt(b)
+	s.setIndex(b)
 	return s.index.Load(), nil, nil
 }
 
@@ -77,7 +77,7 @@ func (s *segment) readIndexFiles() (*index, indexHead, error) {
 	case err != nil:
 	case head.base != s.base || head.logBytes != s.size.Load():
 		err = errDamaged
-	case x.claimed && head.newest <= 0:
+	case x.legacyTimes && head.newest <= 0:
 		err = fmt.Errorf("%w: it has no times", errDamaged)
 	}
 	return x, head, err
@@ -123,16 +123,16 @@ func (s *segment) loadIndex() error {
 		if err != nil {
 			return err
 		}
-		s.adopt(b)
-		return s.leaveFiles()
+		s.setIndex(b)
+		return s.closeIndexFiles()
 	}
 	b := newIndexBuilder(s.base, s.opts.IndexIntervalBytes)
 	b.entries, b.newest, b.newestOffset = x.entries, head.newest, head.newestOffset
 	if n := len(x.entries); n > 0 {
 		b.indexedAt = int64(x.entries[n-1].position)
 	}
-	s.adopt(b)
-	return s.leaveFiles()
+	s.setIndex(b)
+	return s.closeIndexFiles()
 }
 
 // saveIndex writes the index files. It frees the in-memory index unless keep is true. Log.disk must be held.
@@ -153,8 +153,8 @@ func (s *segment) saveIndex(keep bool) error {
 	return nil
 }
 
-// leaveFiles closes the index files.
-func (s *segment) leaveFiles() error {
+// closeIndexFiles closes the index files.
+func (s *segment) closeIndexFiles() error {
 	files := s.onFile.Swap(nil)
 	if files == nil {
 		return nil

@@ -25,14 +25,14 @@ func (l *Log) TruncateTo(offset int64) error {
 		return nil
 	}
 	if offset < v.segments[0].base {
-		return l.takeBack(func() error { return l.startOver(v, offset) })
+		return l.runTruncation(func() error { return l.startOver(v, offset) })
 	}
 	kept := v.segments[:1+slices.Index(v.segments, v.containing(offset))]
 	end, position, err := kept[len(kept)-1].boundary(offset)
 	if err != nil {
 		return fmt.Errorf("truncate %s to %d: %w", l.dir, offset, err)
 	}
-	return l.takeBack(func() error { return l.cut(v, slices.Clip(kept), end, position) })
+	return l.runTruncation(func() error { return l.cut(v, slices.Clip(kept), end, position) })
 }
 
 // TruncateFullyAndStartAt empties the log and restarts it at offset. A follower does this when its log ends before the
@@ -46,7 +46,7 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 		return err
 	}
 	v := l.view.Load()
-	return l.takeBack(func() error { return l.startOver(v, offset) })
+	return l.runTruncation(func() error { return l.startOver(v, offset) })
 }
 
 // exclusive acquires l.disk and l.writer, and returns a function that releases them.
@@ -59,9 +59,9 @@ func (l *Log) exclusive() (release func()) {
 	}
 }
 
-// takeBack runs a truncation and makes concurrent readers retry. Any error fails the log, because the files may be
+// runTruncation runs a truncation and makes concurrent readers retry. Any error fails the log, because the files may be
 // partly changed. l.disk and l.writer must be held.
-func (l *Log) takeBack(change func() error) error {
+func (l *Log) runTruncation(change func() error) error {
 	l.generation.Add(1)
 	defer l.generation.Add(1)
 	if err := change(); err != nil {
@@ -87,7 +87,7 @@ func (s *segment) boundary(offset int64) (end, position int64, err error) {
 // cut truncates the log to offset end, which is at position in the last kept segment. It also rebuilds the producer
 // state, so that the retry of a removed batch is not treated as a duplicate. l.disk and l.writer must be held.
 func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
-	if err := l.unclean(end); err != nil {
+	if err := l.lowerCleanedOffset(end); err != nil {
 		return err
 	}
 	last := kept[len(kept)-1]
@@ -109,7 +109,7 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	if l.producers, err = l.replay(kept, end); err != nil {
 		return err
 	}
-	l.keepProducers(end)
+	l.snapshotProducers(end)
 	return nil
 }
 
@@ -129,7 +129,7 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 	if l.snapshot != nil && l.snapshot.offset > end {
 		l.snapshot = nil
 	}
-	if err := l.writeMeta(l.describe(false), l.view.Load().epochs); err != nil {
+	if err := l.writeMeta(l.currentMeta(false), l.view.Load().epochs); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(offset int64) bool { return offset > end }); err != nil {
@@ -148,7 +148,7 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()
-	if err := s.leaveFiles(); err != nil {
+	if err := s.closeIndexFiles(); err != nil {
 		return err
 	}
 	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
@@ -166,20 +166,20 @@ func (s *segment) cutTo(position int64) error {
 	// Rebuild the index, because the batch with the highest timestamp may have been removed.
 	b, err := s.buildIndex()
 	if err == nil {
-		s.adopt(b)
+		s.setIndex(b)
 	}
 	return err
 }
 
 // startOver deletes all segments and creates an empty one at offset. l.disk and l.writer must be held.
 func (l *Log) startOver(v *view, offset int64) error {
-	if err := l.unclean(offset); err != nil {
+	if err := l.lowerCleanedOffset(offset); err != nil {
 		return err
 	}
 	empty := newSegment(l, offset, true)
 	l.producers, l.snapshot = newProducers(l.opts.MaxProducers), nil
 	l.publish(&view{segments: []*segment{empty}, start: offset}, offset)
-	if err := l.writeMeta(l.describe(false), l.view.Load().epochs); err != nil {
+	if err := l.writeMeta(l.currentMeta(false), l.view.Load().epochs); err != nil {
 		return err
 	}
 	if err := l.removeSnapshots(func(int64) bool { return true }); err != nil {

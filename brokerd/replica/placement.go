@@ -102,7 +102,7 @@ func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 	if best == nil {
 		return nil, nil
 	}
-	taken, err := best.strays.TakeBack(id)
+	taken, err := best.strays.MoveBack(id)
 	if err != nil {
 		return nil, openFailed(best, err)
 	}

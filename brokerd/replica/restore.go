@@ -76,7 +76,7 @@ func (m *Manager) watchConfirmation(past, img *fsm.Image) {
 	m.unconfirmed = false
 	m.resumePaused()
 	for _, d := range m.online() {
-		m.logIfError("cannot restart the retention time of stray replicas", d.strays.Recount(time.Now()))
+		m.logIfError("cannot restart the retention time of stray replicas", d.strays.ResetAges(time.Now()))
 	}
 }
 

@@ -100,7 +100,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 	if topic.Name == "" {
 		topic = stray.TopicOf(img, id)
 	}
-	to, err := d.strays.Put(id, stray.Taken{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
+	to, err := d.strays.Put(id, stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
 	if err != nil {
 		m.logError("cannot move replica to stray/", err)
 		return

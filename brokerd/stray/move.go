@@ -15,7 +15,7 @@ import (
 //
 // The info file is written before the rename, so a crash in between leaves only an unused file. If the write fails, for
 // example on a full disk, the replica is still moved.
-func (s *Store) Put(id fsm.PartitionID, t Taken) (string, error) {
+func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 	name := Name{ID: id, Lineage: t.Lineage.Number, Offset: t.Offset}
 	from := s.PartitionDir(id)
 	if _, err := os.Stat(from); err != nil {
@@ -31,7 +31,7 @@ func (s *Store) Put(id fsm.PartitionID, t Taken) (string, error) {
 	if err := s.do.chtimes(from, t.At, t.At); err != nil {
 		return "", fmt.Errorf("put away %s: %w", from, err)
 	}
-	if err := s.renamed(from, s.path(name.String())); err != nil {
+	if err := s.renameAndSync(from, s.path(name.String())); err != nil {
 		return "", err
 	}
 	s.count(id, 1)
@@ -46,9 +46,9 @@ func (s *Store) writeInfo(dir string, i info) error {
 	return s.do.writeFile(filepath.Join(dir, infoFile), file, 0o600)
 }
 
-// TakeBack moves a partition's newest stray back to the partitions directory and reports whether it did. It never
+// MoveBack moves a partition's newest stray back to the partitions directory and reports whether it did. It never
 // replaces an existing replica.
-func (s *Store) TakeBack(id fsm.PartitionID) (bool, error) {
+func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 	s.mu.Lock()
 	n := s.known[id]
 	s.mu.Unlock()
@@ -63,7 +63,7 @@ func (s *Store) TakeBack(id fsm.PartitionID) (bool, error) {
 		return false, err
 	}
 	for _, name := range slices.Backward(names) {
-		err := s.renamed(s.path(name.String()), s.PartitionDir(id))
+		err := s.renameAndSync(s.path(name.String()), s.PartitionDir(id))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // purged concurrently
 		}

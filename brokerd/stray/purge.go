@@ -125,9 +125,9 @@ func (s *Store) finishPurges() error {
 	return nil
 }
 
-// Recount resets the age of all strays. It is called when a restore is confirmed, so that operators have the full
+// ResetAges resets the age of all strays. It is called when a restore is confirmed, so that operators have the full
 // retention time to recover them.
-func (s *Store) Recount(now time.Time) error {
+func (s *Store) ResetAges(now time.Time) error {
 	names, err := s.names()
 	if err != nil {
 		return err

@@ -24,12 +24,12 @@ type Stray struct {
 	Topic Topic
 	// Since is when the replica became a stray.
 	Since time.Time
-	// Counted is the start of its age for Policy.Age: Since, or the time of the last Recount.
+	// Counted is the start of its age for Policy.Age: Since, or the time of the last ResetAges.
 	Counted time.Time
 }
 
-// Taken describes the removal of a replica from the broker.
-type Taken struct {
+// Removal describes the removal of a replica from the broker.
+type Removal struct {
 	// Lineage and Offset are the position of the metadata in which the replica is no longer assigned.
 	Lineage fsm.LineageID
 	Offset  int64
@@ -219,8 +219,8 @@ func (s *Store) count(id fsm.PartitionID, by int) {
 	}
 }
 
-// renamed renames a replica and syncs both parent directories.
-func (s *Store) renamed(from, to string) error {
+// renameAndSync renames a replica and syncs both parent directories.
+func (s *Store) renameAndSync(from, to string) error {
 	if err := s.do.rename(from, to); err != nil {
 		return fmt.Errorf("rename replica: %w", err)
 	}

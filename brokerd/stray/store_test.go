@@ -23,8 +23,8 @@ var (
 	testTime    = time.UnixMilli(1_700_000_000_123)
 )
 
-func taken(offset int64) Taken {
-	return Taken{Lineage: testLineage, Offset: offset, At: testTime, Topic: testTopic}
+func taken(offset int64) Removal {
+	return Removal{Lineage: testLineage, Offset: offset, At: testTime, Topic: testTopic}
 }
 
 func open(t *testing.T, dir string) *Store {
@@ -83,7 +83,7 @@ func TestANewerStrayIsTakenBackBeforeAnOlderOne(t *testing.T) {
 		}
 	}
 	before := s.Changes()
-	if took, err := s.TakeBack(testID); !took || err != nil {
+	if took, err := s.MoveBack(testID); !took || err != nil {
 		t.Fatalf("%v, %v", took, err)
 	}
 	if got, err := os.ReadFile(filepath.Join(s.PartitionDir(testID), "data")); err != nil || string(got) != "new" {
@@ -92,7 +92,7 @@ func TestANewerStrayIsTakenBackBeforeAnOlderOne(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(s.PartitionDir(testID), infoFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("a replica that is no stray says that it is one: %v", err)
 	}
-	if took, err := s.TakeBack(testID); took || err != nil {
+	if took, err := s.MoveBack(testID); took || err != nil {
 		t.Fatalf("the replica that is in its place was replaced: %v, %v", took, err)
 	}
 	if s.Changes() == before || len(list(t, s)) != 1 || !s.Any() {
@@ -129,7 +129,7 @@ func TestAStrayOfAnOlderVersionStillWorks(t *testing.T) {
 			if l := list(t, s); len(l) != 1 || l[0].Topic.Name != "" || !l[0].Since.Equal(testTime) {
 				t.Fatalf("%+v", l)
 			}
-			if took, err := s.TakeBack(testID); !took || err != nil {
+			if took, err := s.MoveBack(testID); !took || err != nil {
 				t.Fatalf("%v, %v", took, err)
 			}
 		})
@@ -163,7 +163,7 @@ func TestPurgeTakesTheOldestFirst(t *testing.T) {
 	if err := s.Purge(policy); err != nil || len(left()) != 1 {
 		t.Fatalf("left %v, %v", left(), err)
 	}
-	if err := s.Recount(policy.Now); err != nil || !list(t, s)[0].Counted.Equal(policy.Now) {
+	if err := s.ResetAges(policy.Now); err != nil || !list(t, s)[0].Counted.Equal(policy.Now) {
 		t.Fatalf("%v", err)
 	}
 }
@@ -231,7 +231,7 @@ func whole(t *testing.T, dir string, n int) (stray bool) {
 	return false
 }
 
-// The test simulates a crash after every operation of Put and TakeBack. A retry must succeed.
+// The test simulates a crash after every operation of Put and MoveBack. A retry must succeed.
 func TestAKillLeavesTheReplicaWholeInOnePlace(t *testing.T) {
 	for n := 0; ; n++ {
 		dir := t.TempDir()
@@ -260,9 +260,9 @@ func TestAKillLeavesTheReplicaWholeInOnePlace(t *testing.T) {
 			t.Fatal(err)
 		}
 		killed := s.cut(n)
-		_, err := s.TakeBack(testID)
+		_, err := s.MoveBack(testID)
 		if whole(t, dir, n) {
-			if took, err := open(t, dir).TakeBack(testID); err != nil || !took || whole(t, dir, n) {
+			if took, err := open(t, dir).MoveBack(testID); err != nil || !took || whole(t, dir, n) {
 				t.Fatalf("killed after %d operations, the next process cannot take it back: %v", n, err)
 			}
 		}
@@ -285,7 +285,7 @@ func TestAKilledPurgeLeavesNoHalfLogToTakeBack(t *testing.T) {
 		killed := s.cut(n)
 		err := s.Purge(policy)
 		next := open(t, dir)
-		if took, err := next.TakeBack(testID); err != nil {
+		if took, err := next.MoveBack(testID); err != nil {
 			t.Fatal(err)
 		} else if took {
 			whole(t, dir, n)
@@ -303,7 +303,7 @@ func TestAKilledPurgeLeavesNoHalfLogToTakeBack(t *testing.T) {
 }
 
 // Put must succeed even if it cannot write the info file.
-func TestAFullDiskKeepsNoReplicaInItsPlace(t *testing.T) {
+func TestPutWorksOnAFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
 	replica(t, s, testID, "x")
@@ -324,7 +324,7 @@ func TestAnotherProcessMayPurge(t *testing.T) {
 	if err := open(t, dir).Remove(list(t, s)[0].Name); err != nil {
 		t.Fatal(err)
 	}
-	if took, err := s.TakeBack(testID); took || err != nil {
+	if took, err := s.MoveBack(testID); took || err != nil {
 		t.Fatalf("took back what is gone: %v, %v", took, err)
 	}
 	if s.Any() || s.Changes() == before {

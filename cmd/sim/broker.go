@@ -282,7 +282,7 @@ func (b *broker) heartbeat() {
 		t.waitingSince = s.agenda.now
 	}
 	t.sequence++
-	says := b.life.Says()
+	says := b.life.NextHeartbeat()
 	applied := int64(-1)
 	if b.img != nil {
 		applied = b.img.AppliedOffset()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestPlaceFindsWhatIsGone(t *testing.T) {
+func TestPathWatchDetectsDeletionAndReplacement(t *testing.T) {
 	for name, change := range map[string]func(dir string) error{
 		"deleted": func(dir string) error { return os.RemoveAll(dir) },
 		"emptied": func(dir string) error { return os.Remove(filepath.Join(dir, "lock")) },

@@ -28,7 +28,7 @@ func strayed(t *testing.T, confirmed bool) string {
 		if err := os.MkdirAll(store.PartitionDir(id), 0o750); err != nil {
 			t.Fatal(err)
 		}
-		taken := stray.Taken{Lineage: fsm.LineageID{Number: 2}, Offset: 7, At: time.Now().Add(-time.Duration(i) * 3 * time.Hour), Topic: stray.Topic{Name: name, Partitions: 1}}
+		taken := stray.Removal{Lineage: fsm.LineageID{Number: 2}, Offset: 7, At: time.Now().Add(-time.Duration(i) * 3 * time.Hour), Topic: stray.Topic{Name: name, Partitions: 1}}
 		if _, err := store.Put(id, taken); err != nil {
 			t.Fatal(err)
 		}

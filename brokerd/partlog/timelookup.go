@@ -29,7 +29,7 @@ func (f found) result(err error) (int64, int64, int32, bool, error) {
 // Options.Timestamps is nil, it returns the first offset and the highest timestamp of the matching batch.
 func (l *Log) OffsetForTimestamp(ts int64) (offset, timestamp int64, epoch int32, ok bool, err error) {
 	hit := nothingFound
-	err = l.stable(func(v *view, end int64) (err error) {
+	err = l.readConsistent(func(v *view, end int64) (err error) {
 		hit, err = l.firstAtOrAfter(v, end, ts)
 		return err
 	})
@@ -40,7 +40,7 @@ func (l *Log) OffsetForTimestamp(ts int64) (offset, timestamp int64, epoch int32
 // timestamp.
 func (l *Log) MaxTimestampOffset() (offset, timestamp int64, epoch int32, ok bool, err error) {
 	hit := nothingFound
-	err = l.stable(func(v *view, end int64) error {
+	err = l.readConsistent(func(v *view, end int64) error {
 		newest, err := l.newest(v, end)
 		if err != nil || newest == noTimestamp {
 			hit = nothingFound

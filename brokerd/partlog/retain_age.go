@@ -16,11 +16,11 @@ func (s *segment) expired(policy RetentionPolicy, now time.Time) (old, vacant bo
 	if err != nil || vacant || last >= now.Add(-policy.Age).UnixMilli() {
 		return false, vacant, err
 	}
-	if !s.claimed.Load() {
+	if !s.legacyTimes.Load() {
 		return true, false, nil
 	}
 	// The timestamp comes from a version 1 time index and may be too old. Deletion is final, so check the batches.
-	if err := s.recount(); err != nil {
+	if err := s.rescanTimestamps(); err != nil {
 		return false, false, err
 	}
 	last, _, err = s.lastRecord(policy.AheadMax, now)
@@ -38,7 +38,7 @@ func (s *segment) lastRecord(aheadMax time.Duration, now time.Time) (ms int64, v
 	if newest >= 0 && (aheadMax < 0 || newest <= now.Add(aheadMax).UnixMilli()) {
 		return newest, false, nil
 	}
-	if vacant, err = s.vacant(); err != nil || vacant {
+	if vacant, err = s.hasNoRecords(); err != nil || vacant {
 		return 0, vacant, err
 	}
 	written, err := s.modTime()
@@ -54,8 +54,8 @@ func (s *segment) modTime() (written time.Time, err error) {
 	return written, err
 }
 
-// vacant reports whether compaction has removed all records of the segment. A corrupt batch counts as a record.
-func (s *segment) vacant() (bool, error) {
+// hasNoRecords reports whether compaction has removed all records of the segment. A corrupt batch counts as a record.
+func (s *segment) hasNoRecords() (bool, error) {
 	vacant := true
 	err := s.visit(0, func(_ File, h recordbatch.Header, _ int64) (more bool, err error) {
 		vacant = h.RecordCount == 0
@@ -67,14 +67,14 @@ func (s *segment) vacant() (bool, error) {
 	return vacant, err
 }
 
-// recount recomputes the highest timestamp from the batch headers.
-func (s *segment) recount() error {
+// rescanTimestamps recomputes the highest timestamp from the batch headers.
+func (s *segment) rescanTimestamps() error {
 	b, err := s.buildIndex()
 	if err != nil {
 		return err
 	}
 	s.newest.Store(b.newest)
 	s.newestOffset.Store(b.newestOffset)
-	s.claimed.Store(false)
+	s.legacyTimes.Store(false)
 	return nil
 }

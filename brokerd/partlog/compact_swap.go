@@ -68,11 +68,11 @@ func decodeCleanedMark(body []byte) (cleanedMark, error) {
 }
 
 // replace replaces a group of segments with their compacted version. It performs steps 2 to 4 of cleanedMark.
-func (l *Log) replace(c *cleaning, group []*segment, r *rewriting) error {
+func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	l.disk.lock()
 	defer l.disk.unlock()
 	// Truncation and retention need l.disk, so the result of this check stays valid.
-	if err := errors.Join(l.writable(), c.moved()); err != nil {
+	if err := errors.Join(l.writable(), c.logChanged()); err != nil {
 		return err
 	}
 	m := cleanedMark{upTo: l.cleaned.Load(), base: group[0].base, end: c.endOf(group[len(group)-1])}
@@ -82,7 +82,7 @@ func (l *Log) replace(c *cleaning, group []*segment, r *rewriting) error {
 	s := newSegment(l, m.base, false)
 	s.size.Store(r.position)
 	s.synced = r.position
-	s.adopt(r.index)
+	s.setIndex(r.index)
 	if err := l.swap(c, group, s); err != nil {
 		return l.fail("clean", err)
 	}
@@ -94,7 +94,7 @@ func (l *Log) replace(c *cleaning, group []*segment, r *rewriting) error {
 
 // swap renames the new segment and publishes it. It changes the generation so that concurrent reads retry: a reader of
 // the old segment could reopen the file by name and get the new content. l.disk must be held.
-func (l *Log) swap(c *cleaning, group []*segment, s *segment) error {
+func (l *Log) swap(c *compaction, group []*segment, s *segment) error {
 	l.writer.lock()
 	defer l.writer.unlock()
 	l.generation.Add(1)
@@ -141,7 +141,7 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 		return err
 	}
 	if l.generation.Load() != generation {
-		return errMoved
+		return errLogChanged
 	}
 	if err := (cleanedMark{upTo: upTo}).write(l.opts.FS, l.dir); err != nil {
 		return l.fail("clean", err)
@@ -150,9 +150,9 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 	return nil
 }
 
-// unclean lowers CleanedOffset to end before a truncation, so that records appended later count as dirty. l.disk must
+// lowerCleanedOffset lowers CleanedOffset to end before a truncation, so that records appended later count as dirty. l.disk must
 // be held.
-func (l *Log) unclean(end int64) error {
+func (l *Log) lowerCleanedOffset(end int64) error {
 	if l.cleaned.Load() <= end {
 		return nil
 	}

@@ -17,8 +17,8 @@ func hashOf(key []byte) keyHash {
 	return keyHash(sum[:])
 }
 
-// note records the offset of a key. It must be called in log order.
-func (m latestOffsets) note(offset int64, key []byte, _ bool) {
+// add records the offset of a key. It must be called in log order.
+func (m latestOffsets) add(offset int64, key []byte, _ bool) {
 	if key != nil {
 		m[hashOf(key)] = offset
 	}

@@ -45,8 +45,8 @@ func (ps *producers) encode(offset int64) []byte {
 	return out
 }
 
-// keepProducers captures the producer state at offset for the next checkpoint. l.writer must be held.
-func (l *Log) keepProducers(offset int64) {
+// snapshotProducers captures the producer state at offset for the next checkpoint. l.writer must be held.
+func (l *Log) snapshotProducers(offset int64) {
 	l.snapshot = &pendingSnapshot{offset, l.producers.encode(offset)}
 }
 
@@ -72,7 +72,7 @@ func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 			p.remember(decodeSentBatch(b))
 			b = b[sentBatchBytes:]
 		}
-		ps.makeRoom()
+		ps.evictIfFull()
 		ps.byID[id] = p
 	}
 	if len(b) > 0 {

@@ -18,28 +18,28 @@ const (
 	rewriteSyncBytes = 16 << 20
 )
 
-// rewriting is the state of compacting one or more segments into a new one.
-type rewriting struct {
-	*cleaning
+// segmentWriter is the state of compacting one or more segments into a new one.
+type segmentWriter struct {
+	*compaction
 	file File
 	// out is buffered output, which will be written at position.
 	out      []byte
 	position int64
 	unsynced int64
 	index    indexBuilder
-	// gone is the placeholder for the current run of removed batches. It is nil if the last batch was kept.
-	gone *recordbatch.Header
+	// placeholder covers the current run of removed batches. It is nil if the last batch was kept.
+	placeholder *recordbatch.Header
 }
 
 // rewrite compacts as many of the given segments as fit into one, replaces them, and returns their number.
-func (c *cleaning) rewrite(segments []*segment) (n int, err error) {
+func (c *compaction) rewrite(segments []*segment) (n int, err error) {
 	base, fsys := segments[0].base, c.l.opts.FS
 	name := segmentFile(c.l.dir, base, cleanedSuffix)
 	file, err := fsys.Open(name, true)
 	if err != nil {
 		return 0, fmt.Errorf("write segment %d anew: %w", base, err)
 	}
-	r := &rewriting{cleaning: c, file: file, index: newIndexBuilder(base, c.l.opts.IndexIntervalBytes)}
+	r := &segmentWriter{compaction: c, file: file, index: newIndexBuilder(base, c.l.opts.IndexIntervalBytes)}
 	n, err = r.fill(segments)
 	if err = errors.Join(err, file.Close()); err == nil {
 		err = c.l.replace(c, segments[:n], r)
@@ -55,7 +55,7 @@ func (c *cleaning) rewrite(segments []*segment) (n int, err error) {
 
 // fill writes and syncs the compacted content of segments until the next one might not fit. It counts the size after
 // compaction. Kafka's Cleaner.groupSegmentsBySize counts the size before, which leaves many small segments.
-func (r *rewriting) fill(segments []*segment) (n int, err error) {
+func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 	if err := r.file.Truncate(0); err != nil {
 		return 0, err
 	}
@@ -77,12 +77,12 @@ func (r *rewriting) fill(segments []*segment) (n int, err error) {
 			written = at
 		}
 		r.done.BytesBefore += s.size.Load()
-		err = r.visit(s, s.base, func(h recordbatch.Header, batch []byte) (bool, error) { return true, r.judge(h, batch) })
+		err = r.visit(s, s.base, func(h recordbatch.Header, batch []byte) (bool, error) { return true, r.compactBatch(h, batch) })
 		if err != nil {
 			return n, err
 		}
 	}
-	if err := errors.Join(r.endGone(), r.write()); err != nil {
+	if err := errors.Join(r.writePlaceholder(), r.write()); err != nil {
 		return n, err
 	}
 	r.done.BytesAfter += r.position
@@ -90,9 +90,9 @@ func (r *rewriting) fill(segments []*segment) (n int, err error) {
 	return n, errors.Join(r.file.Sync(), r.file.SetModTime(written))
 }
 
-// judge compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
+// compactBatch compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
 // detection needs it, and otherwise adds the offsets to a placeholder.
-func (r *rewriting) judge(h recordbatch.Header, batch []byte) error {
+func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 	if h.NextOffset() > r.end || h.IsControl() {
 		return r.keep(batch)
 	}
@@ -118,37 +118,37 @@ func (r *rewriting) judge(h recordbatch.Header, batch []byte) error {
 
 // drop adds a removed batch to the current placeholder. Each leader epoch gets its own placeholder, so that the epoch
 // history can still be rebuilt from the batches.
-func (r *rewriting) drop(h recordbatch.Header) error {
-	if r.gone != nil && r.gone.LeaderEpoch == h.LeaderEpoch {
-		r.gone.LastOffsetDelta = int32(h.LastOffset() - r.gone.BaseOffset)
+func (r *segmentWriter) drop(h recordbatch.Header) error {
+	if r.placeholder != nil && r.placeholder.LeaderEpoch == h.LeaderEpoch {
+		r.placeholder.LastOffsetDelta = int32(h.LastOffset() - r.placeholder.BaseOffset)
 		return nil
 	}
-	if err := r.endGone(); err != nil {
+	if err := r.writePlaceholder(); err != nil {
 		return err
 	}
 	h.ProducerID, h.ProducerEpoch, h.BaseSequence = -1, -1, -1
-	r.gone = &h
+	r.placeholder = &h
 	return nil
 }
 
-// endGone writes the current placeholder, if any.
-func (r *rewriting) endGone() error {
-	if r.gone == nil {
+// writePlaceholder writes the current placeholder, if any.
+func (r *segmentWriter) writePlaceholder() error {
+	if r.placeholder == nil {
 		return nil
 	}
-	batch := r.gone.EmptyBatch()
-	r.gone = nil
+	batch := r.placeholder.EmptyBatch()
+	r.placeholder = nil
 	return r.append(batch)
 }
 
-func (r *rewriting) keep(batch []byte) error {
-	if err := r.endGone(); err != nil {
+func (r *segmentWriter) keep(batch []byte) error {
+	if err := r.writePlaceholder(); err != nil {
 		return err
 	}
 	return r.append(batch)
 }
 
-func (r *rewriting) append(batch []byte) error {
+func (r *segmentWriter) append(batch []byte) error {
 	h, err := parseWhole(batch)
 	if err != nil {
 		return err
@@ -165,7 +165,7 @@ func (r *rewriting) append(batch []byte) error {
 	return r.write()
 }
 
-func (r *rewriting) write() error {
+func (r *segmentWriter) write() error {
 	if len(r.out) == 0 {
 		return nil
 	}

@@ -30,7 +30,7 @@ func (h *history) remove(id byte) *controllerv1.EntryApplied {
 }
 
 // listener is a subscriber that records topic changes.
-type listener struct{ told []string }
+type listener struct{ notified []string }
 
 func (l *listener) hear(d *fsm.Delta, img *fsm.Image) {
 	var words []string
@@ -43,20 +43,20 @@ func (l *listener) hear(d *fsm.Delta, img *fsm.Image) {
 		}
 	}
 	slices.Sort(words)
-	l.told = append(l.told, fmt.Sprintf("%d:%s", img.NextOffset(), strings.Join(words, " ")))
+	l.notified = append(l.notified, fmt.Sprintf("%d:%s", img.NextOffset(), strings.Join(words, " ")))
 }
 
-func (l *listener) want(t *testing.T, told ...string) {
+func (l *listener) want(t *testing.T, notified ...string) {
 	t.Helper()
-	if !slices.Equal(l.told, told) {
-		t.Errorf("told %q, want %q", l.told, told)
+	if !slices.Equal(l.notified, notified) {
+		t.Errorf("notified %q, want %q", l.notified, notified)
 	}
-	l.told = nil
+	l.notified = nil
 }
 
 // A subscriber gets the whole image at the start, one delta for each entry, and the difference for a snapshot. It never
 // sees a rejected entry.
-func TestASubscriberIsToldEverythingOnce(t *testing.T) {
+func TestASubscriberSeesEachChangeOnce(t *testing.T) {
 	dir, h, l := t.TempDir(), newHistory(t, 1), &listener{}
 	at := func(words string) string { return fmt.Sprintf("%d:%s", h.img.NextOffset(), words) }
 	f := openFollower(t, dir, 0)
@@ -89,7 +89,7 @@ func TestASubscriberIsToldEverythingOnce(t *testing.T) {
 	if err := f.Entry(missed); err != nil {
 		t.Fatal(err)
 	}
-	l.told = nil
+	l.notified = nil
 	h.remove(22)
 	h.topic("four", 25)
 	if err := f.Snapshot(h.img); err != nil {
@@ -110,7 +110,7 @@ func TestASubscriberIsToldEverythingOnce(t *testing.T) {
 }
 
 // An image with a digest mismatch must not survive a restart.
-func TestADoubtedImageIsNeverWritten(t *testing.T) {
+func TestADivergedImageIsNeverWritten(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t, 1)
 	base := h.img
 	f, err := Open(Config{Dir: dir, ImageBytes: 500, Logger: hclog.NewNullLogger()})

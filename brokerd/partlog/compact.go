@@ -60,8 +60,8 @@ func (d Dirtiness) Ratio() float64 {
 	return float64(d.DirtyBytes) / float64(d.CleanBytes+d.DirtyBytes)
 }
 
-// errMoved aborts a compaction because truncation or retention has changed the log. Callers of Clean never see it.
-var errMoved = errors.New("the log changed while it was cleaned")
+// errLogChanged aborts a compaction because truncation or retention has changed the log. Callers of Clean never see it.
+var errLogChanged = errors.New("the log changed while it was cleaned")
 
 // CleanedOffset returns the offset up to which the log is compacted. Truncating below it can lose keys completely,
 // because their older records are already gone.
@@ -148,7 +148,7 @@ func (l *Log) cleanable(v *view, p CleanPolicy) (int64, error) {
 func (l *Log) Clean(p CleanPolicy) (Cleaned, error) {
 	l.cleaner.lock()
 	defer l.cleaner.unlock()
-	c := &cleaning{l: l, p: p, window: make([]byte, scanWindowBytes), done: Cleaned{UpTo: l.cleaned.Load()}}
+	c := &compaction{l: l, p: p, window: make([]byte, scanWindowBytes), done: Cleaned{UpTo: l.cleaned.Load()}}
 	l.writer.lock()
 	err := l.writable()
 	c.generation, c.v = l.generation.Load(), l.view.Load()
@@ -162,7 +162,7 @@ func (l *Log) Clean(p CleanPolicy) (Cleaned, error) {
 // cleanError converts an internal error to the result of Clean.
 func (l *Log) cleanError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, errMoved):
+	case err == nil, errors.Is(err, errLogChanged):
 		return nil
 	case l.closed.Load():
 		return ErrClosed
@@ -170,8 +170,8 @@ func (l *Log) cleanError(err error) error {
 	return fmt.Errorf("clean %s: %w", l.dir, err)
 }
 
-// cleaning is the state of one call of Clean.
-type cleaning struct {
+// compaction is the state of one call of Clean.
+type compaction struct {
 	l *Log
 	p CleanPolicy
 	// v and generation are the expected state of the log. The compaction updates them after its own changes, so any
@@ -189,56 +189,56 @@ type cleaning struct {
 	done       Cleaned
 }
 
-func (c *cleaning) run() error {
+func (c *compaction) run() error {
 	end, err := c.l.cleanable(c.v, c.p)
 	from := max(c.l.cleaned.Load(), c.v.start)
 	if err != nil || end <= from {
-		return c.explain(err)
+		return c.checkConflict(err)
 	}
 	// Flush first. Otherwise a power cut could lose a key's new record after its old one was removed.
 	if err := c.l.flushTo(end); err != nil {
-		return c.explain(err)
+		return c.checkConflict(err)
 	}
-	if err := c.learn(from, end); err != nil || c.end <= from {
-		return c.explain(err)
+	if err := c.buildOffsetMap(from, end); err != nil || c.end <= from {
+		return c.checkConflict(err)
 	}
 	if err := c.rememberProducers(); err != nil {
-		return c.explain(err)
+		return c.checkConflict(err)
 	}
 	segments := c.v.from(c.v.start)
 	segments = segments[:len(segments)-1]
 	for len(segments) > 0 && segments[0].base < c.end {
 		n, err := c.rewrite(segments)
 		if err != nil {
-			return c.explain(err)
+			return c.checkConflict(err)
 		}
 		segments = segments[n:]
 	}
 	if err := c.l.markCleaned(c.end, c.generation); err != nil {
-		return c.explain(err)
+		return c.checkConflict(err)
 	}
 	c.done.UpTo = c.end
 	return nil
 }
 
-// explain returns errMoved instead of err if the log has changed concurrently, because read errors are then expected.
-func (c *cleaning) explain(err error) error {
-	if err == nil || errors.Is(err, ErrStorage) || c.moved() == nil {
+// checkConflict returns errMoved instead of err if the log has changed concurrently, because read errors are then expected.
+func (c *compaction) checkConflict(err error) error {
+	if err == nil || errors.Is(err, ErrStorage) || c.logChanged() == nil {
 		return err
 	}
-	return errMoved
+	return errLogChanged
 }
 
-// moved returns errMoved if the log was truncated or has lost segments to retention during this compaction.
-func (c *cleaning) moved() error {
+// logChanged returns errMoved if the log was truncated or has lost segments to retention during this compaction.
+func (c *compaction) logChanged() error {
 	if c.l.generation.Load() != c.generation || c.l.view.Load().segments[0] != c.v.segments[0] {
-		return errMoved
+		return errLogChanged
 	}
 	return nil
 }
 
-// learn fills c.latest from the dirty part of the log.
-func (c *cleaning) learn(from, end int64) error {
+// buildOffsetMap fills c.latest from the dirty part of the log.
+func (c *compaction) buildOffsetMap(from, end int64) error {
 	c.latest, c.end = latestOffsets{}, from
 	for i, s := range c.v.sealed() {
 		if c.v.segments[i+1].base <= from || s.base >= end {
@@ -253,7 +253,7 @@ func (c *cleaning) learn(from, end int64) error {
 			if h.IsControl() || h.RecordCount == 0 {
 				return true, nil
 			}
-			return true, c.p.Keys(batch, c.latest.note)
+			return true, c.p.Keys(batch, c.latest.add)
 		})
 		if err != nil {
 			return fmt.Errorf("read segment %d: %w", s.base, err)
@@ -264,7 +264,7 @@ func (c *cleaning) learn(from, end int64) error {
 
 // rememberProducers fills c.remembered. The headers of those batches must stay, so that a new replica can rebuild the
 // producer state from the log. Kafka keeps only each producer's last batch; we keep all five that can be retried.
-func (c *cleaning) rememberProducers() error {
+func (c *compaction) rememberProducers() error {
 	ps, err := c.l.replay(c.v.segments, c.end)
 	if err != nil {
 		return err
@@ -279,13 +279,13 @@ func (c *cleaning) rememberProducers() error {
 }
 
 // endOf returns the end offset of a sealed segment.
-func (c *cleaning) endOf(s *segment) int64 {
+func (c *compaction) endOf(s *segment) int64 {
 	return c.v.segments[slices.Index(c.v.segments, s)+1].base
 }
 
 // visit calls visitor for each batch of a sealed segment, starting with the one that contains from. It checks that
 // offsets are consecutive, because the checksum does not cover them. The batch is valid only during the call.
-func (c *cleaning) visit(s *segment, from int64, visitor func(h recordbatch.Header, batch []byte) (more bool, err error)) error {
+func (c *compaction) visit(s *segment, from int64, visitor func(h recordbatch.Header, batch []byte) (more bool, err error)) error {
 	return s.withFile(func(file File) error {
 		w := s.walker(file, c.window, 0)
 		for next := s.base; next < c.endOf(s); {
@@ -312,7 +312,7 @@ func (c *cleaning) visit(s *segment, from int64, visitor func(h recordbatch.Head
 }
 
 // read reads a batch into c.batch and verifies its checksum.
-func (c *cleaning) read(file File, position int64, h recordbatch.Header) error {
+func (c *compaction) read(file File, position int64, h recordbatch.Header) error {
 	if c.l.ending.Load() {
 		return ErrClosed
 	}

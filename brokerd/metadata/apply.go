@@ -31,7 +31,7 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 		return nil
 	}
 	if res.Alarm != nil {
-		f.raise(res.Alarm, e.GetFirstMetadataOffset())
+		f.raiseAlarm(res.Alarm, e.GetFirstMetadataOffset())
 	}
 	if err := f.write(e); err != nil {
 		f.fatal(err)
@@ -42,7 +42,7 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 	if invariants.Enabled {
 		f.assertDeletionsStopped(res)
 	}
-	f.tell(res.Delta, res.Image)
+	f.notify(res.Delta, res.Image)
 	f.maybeWriteImage(res.Image)
 	return nil
 }
@@ -60,8 +60,8 @@ func (f *Follower) freeze(err error) {
 	f.cfg.Logger.Error("an entry that took effect in the quorum does not fold here; this broker goes on with its last good image", "error", err)
 }
 
-// raise records a digest mismatch. Only a restart or a new lineage clears the alarm.
-func (f *Follower) raise(m *fsm.Mismatch, offset int64) {
+// raiseAlarm records a digest mismatch. Only a restart or a new lineage clears the alarm.
+func (f *Follower) raiseAlarm(m *fsm.Mismatch, offset int64) {
 	if f.Alarm() != nil {
 		return
 	}
@@ -73,7 +73,7 @@ func (f *Follower) raise(m *fsm.Mismatch, offset int64) {
 // Snapshot replaces the image. After ErrBehind the source should try again. Other errors are fatal.
 func (f *Follower) Snapshot(img *fsm.Image) error {
 	old := f.Image()
-	if err := f.acceptable(old, img); err != nil {
+	if err := f.checkSnapshot(old, img); err != nil {
 		if !errors.Is(err, ErrBehind) {
 			f.fatal(err)
 		}
@@ -97,7 +97,7 @@ func (f *Follower) Snapshot(img *fsm.Image) error {
 	f.confirmed.Store(true)
 	f.image.Store(img)
 	f.cfg.Logger.Info("took a snapshot of the metadata", "lineage", img.Lineage().ID, "metadata_offset", img.AppliedOffset())
-	f.tell(fsm.Diff(old, img), img)
+	f.notify(fsm.Diff(old, img), img)
 	return nil
 }
 
@@ -113,8 +113,8 @@ func (f *Follower) replace(img *fsm.Image) error {
 	return f.store.roll(img)
 }
 
-// acceptable checks that img may replace old (I6).
-func (f *Follower) acceptable(old, img *fsm.Image) error {
+// checkSnapshot checks that img may replace old (I6).
+func (f *Follower) checkSnapshot(old, img *fsm.Image) error {
 	if pinned := f.cfg.ClusterID; pinned != "" && img.ClusterID() != pinned {
 		return &ClusterError{Ours: pinned, Theirs: img.ClusterID()}
 	}

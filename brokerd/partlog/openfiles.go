@@ -127,7 +127,7 @@ func newHandle(fsys FS, budget *FileBudget, name string, create bool) *handle {
 // acquire returns the open file; release must follow.
 func (h *handle) acquire() (File, error) {
 	h.mu.Lock()
-	if file, err := h.takeLocked(); file != nil || err != nil {
+	if file, err := h.acquireLocked(); file != nil || err != nil {
 		h.mu.Unlock()
 		return file, err
 	}
@@ -140,8 +140,8 @@ func (h *handle) acquire() (File, error) {
 	return h.install(opened)
 }
 
-// takeLocked returns the file and adds a reference. It returns nil if the file is not open.
-func (h *handle) takeLocked() (File, error) {
+// acquireLocked returns the file and adds a reference. It returns nil if the file is not open.
+func (h *handle) acquireLocked() (File, error) {
 	if h.dropped {
 		return nil, fmt.Errorf("%s: %w", h.name, fs.ErrClosed)
 	}
@@ -158,13 +158,13 @@ func (h *handle) takeLocked() (File, error) {
 // install stores a newly opened file. If another goroutine was faster, it closes opened and returns the other file.
 func (h *handle) install(opened File) (File, error) {
 	h.mu.Lock()
-	file, err := h.takeLocked()
+	file, err := h.acquireLocked()
 	if file != nil || err != nil {
 		h.mu.Unlock()
 		return file, errors.Join(err, opened.Close())
 	}
 	h.file, h.create = opened, false
-	file, err = h.takeLocked()
+	file, err = h.acquireLocked()
 	h.mu.Unlock()
 	h.budget.admit(h)
 	return file, err

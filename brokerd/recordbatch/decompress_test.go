@@ -1,0 +1,138 @@
+package recordbatch
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math"
+	"math/rand/v2"
+	"runtime"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// TestExpansionIsBounded builds batches that decompress to 64 MiB and checks
+// that no more memory than the cap allows is spent on refusing them.
+func TestExpansionIsBounded(t *testing.T) {
+	bomb := []Record{{Value: make([]byte, 64<<20)}}
+	const small = 1 << 20
+	everyCodec(t, func(t *testing.T, o BuildOptions) {
+		b := mustBuild(t, bomb, o)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		err := Iterate(b, small, func(Record) bool { return true })
+		runtime.ReadMemStats(&after)
+		if !errors.Is(err, ErrExpansion) {
+			t.Fatalf("got %v, want %v", err, ErrExpansion)
+		}
+		if spent := after.TotalAlloc - before.TotalAlloc; spent > 16*small {
+			t.Fatalf("spent %d bytes on a cap of %d", spent, small)
+		}
+	})
+}
+
+// TestStreamsOfUnknownLength: a client that streams into zstd does not know
+// the length when it writes the frame's header. Java's do so.
+func TestStreamsOfUnknownLength(t *testing.T) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	for _, size := range []int{0, 1, 100_000, 1 << 17, 700_000} {
+		for _, noise := range []int{0, 1, 256} {
+			want := make([]byte, size)
+			for i := range want {
+				if noise > 0 && rnd.IntN(256) < noise {
+					want[i] = byte(rnd.Uint32())
+				}
+			}
+			for _, level := range []zstd.EncoderLevel{zstd.SpeedFastest, zstd.SpeedBestCompression} {
+				checkStream(t, want, level)
+			}
+		}
+	}
+}
+
+// The length in the first frame does not cover the following frames.
+func TestFramesOneAfterTheOther(t *testing.T) {
+	for codec := CodecGzip; codec <= CodecZstd; codec++ {
+		if codec == CodecSnappy {
+			continue // has no frames
+		}
+		want := bytes.Repeat([]byte("again and again "), 30_000)
+		body, err := compress(codec, want, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		both := append(bytes.Clone(body), body...)
+		plain, err := decompress(codec, both, math.MaxInt)
+		if err != nil || len(plain) != 2*len(want) {
+			t.Fatalf("%s: %d bytes of %d, %v", codec, len(plain), 2*len(want), err)
+		}
+		if _, err := decompress(codec, both, 2*len(want)-1); !errors.Is(err, ErrExpansion) {
+			t.Fatalf("%s: %v", codec, err)
+		}
+	}
+}
+
+func checkStream(t *testing.T, want []byte, level zstd.EncoderLevel) {
+	t.Helper()
+	body, err := compressStream(want, func(w io.Writer) io.WriteCloser {
+		encoder, err := zstd.NewWriter(w, zstd.WithEncoderLevel(level))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return flushing{encoder}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	size := len(want)
+	for _, most := range []int{size, size + 1, 2*size + 5, math.MaxInt} {
+		if plain, err := decompress(CodecZstd, body, most); err != nil || !bytes.Equal(plain, want) {
+			t.Fatalf("%d bytes, at most %d: got %d, %v", size, most, len(plain), err)
+		}
+	}
+	for _, most := range []int{-1, size / 2, size - 1} {
+		if max(most, 0) >= size {
+			continue
+		}
+		if _, err := decompress(CodecZstd, body, most); !errors.Is(err, ErrExpansion) {
+			t.Fatalf("%d bytes, at most %d: %v", size, most, err)
+		}
+	}
+	if len(body) > 20 {
+		if _, err := decompress(CodecZstd, body[:len(body)-5], math.MaxInt); !errors.Is(err, ErrInvalidRecord) {
+			t.Fatalf("%d bytes, cut short: %v", size, err)
+		}
+	}
+}
+
+// flushing flushes after each write, so that the encoder cannot know how much
+// there is.
+type flushing struct{ *zstd.Encoder }
+
+func (f flushing) Write(b []byte) (int, error) {
+	n, err := f.Encoder.Write(b)
+	return n, errors.Join(err, f.Flush())
+}
+
+// TestClaimedSizesAreNotAllocated gives each codec a frame that claims to be
+// as large as the cap and is almost empty.
+func TestClaimedSizesAreNotAllocated(t *testing.T) {
+	claim := binary.AppendUvarint(nil, 512<<20)
+	for name, body := range map[string][]byte{
+		"snappy":        claim,
+		"snappy xerial": append(append(append([]byte{}, xerialMagic...), 0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, byte(len(claim))), claim...),
+		"xerial length": append(append([]byte{}, xerialMagic...), 0, 0, 0, 1, 0, 0, 0, 1, 0x7f, 0xff, 0xff, 0xff),
+	} {
+		t.Run(name, func(t *testing.T) {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			_, err := decompress(CodecSnappy, body, 1<<30)
+			runtime.ReadMemStats(&after)
+			if spent := after.TotalAlloc - before.TotalAlloc; err == nil || spent > 1<<20 {
+				t.Fatalf("err %v, spent %d bytes", err, spent)
+			}
+		})
+	}
+}
