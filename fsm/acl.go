@@ -77,7 +77,7 @@ func aclFromRecord(r *metadatav1.AccessControlEntry) (ACL, error) {
 		is, from int32
 	}{{"resource type", a.ResourceType, 2}, {"pattern type", a.PatternType, 3}, {"operation", a.Operation, 2}, {"permission", a.Permission, 2}} {
 		if n.is < n.from || n.is > math.MaxInt8 {
-			return a, fmt.Errorf("%s %d is not concrete", n.what, n.is)
+			return a, fmt.Errorf("invalid %s %d: filter values such as ANY cannot be stored", n.what, n.is)
 		}
 	}
 	for _, s := range []struct{ what, is string }{{"resource name", a.ResourceName}, {"principal", a.Principal}, {"host", a.Host}} {
@@ -94,7 +94,7 @@ const MaxNameBytes = maxStringBytes
 // checkText checks that s has 1 to maxStringBytes bytes.
 func checkText(what, s string) error {
 	if s == "" || len(s) > maxStringBytes {
-		return fmt.Errorf("%s of %d bytes, want 1 to %d", what, len(s), maxStringBytes)
+		return fmt.Errorf("%s has %d bytes, want 1 to %d", what, len(s), maxStringBytes)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func checkText(what, s string) error {
 func checkPrincipal(principal string) error {
 	kind, name, ok := strings.Cut(principal, ":")
 	if !ok || kind == "" || name == "" || len(principal) > maxStringBytes {
-		return fmt.Errorf("principal %.60q is not type:name", principal)
+		return fmt.Errorf("principal %.60q must have the form type:name, for example User:alice", principal)
 	}
 	return nil
 }
@@ -125,7 +125,7 @@ func (f *fold) accessControlEntry(r *metadatav1.AccessControlEntry) error {
 		return violation(0, "access control entry", "%v", err)
 	}
 	if _, exists := f.img.acls.Get(a.ID); exists {
-		return violation(0, "access control entry", "id %s is taken", a.ID)
+		return violation(0, "access control entry", "id %s already exists", a.ID)
 	}
 	put(&f.security.acls, a.ID, struct{}{})
 	f.add(a.sum())

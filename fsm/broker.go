@@ -113,7 +113,7 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 		return nil, fmt.Errorf("broker id %d is negative", b.ID)
 	}
 	if len(b.Rack) > maxStringBytes {
-		return nil, fmt.Errorf("rack has %d bytes, at most %d", len(b.Rack), maxStringBytes)
+		return nil, fmt.Errorf("rack has %d bytes, the limit is %d", len(b.Rack), maxStringBytes)
 	}
 	var err error
 	if b.IncarnationID, err = requireUUID("incarnation id", r.GetIncarnationId()); err != nil {
@@ -137,7 +137,7 @@ func brokerFromRecord(r *metadatav1.RegisterBroker) (*Broker, error) {
 // directoriesFromProto converts a list of log directory ids. It rejects zero and duplicate ids.
 func directoriesFromProto(raw [][]byte) ([]UUID, error) {
 	if len(raw) > maxDirectories {
-		return nil, fmt.Errorf("%d directories, at most %d", len(raw), maxDirectories)
+		return nil, fmt.Errorf("%d directories, the limit is %d", len(raw), maxDirectories)
 	}
 	list, err := uuidList("directory", raw)
 	if err != nil {
@@ -146,7 +146,7 @@ func directoriesFromProto(raw [][]byte) ([]UUID, error) {
 	seen := make(map[UUID]bool, len(list))
 	for _, u := range list {
 		if u.IsZero() || seen[u] {
-			return nil, fmt.Errorf("directory %s is zero or named twice", u)
+			return nil, fmt.Errorf("directory %s is zero or listed twice", u)
 		}
 		seen[u] = true
 	}
@@ -156,7 +156,7 @@ func directoriesFromProto(raw [][]byte) ([]UUID, error) {
 // ListenersFromProto converts listeners. It rejects empty or duplicate names and invalid ports.
 func ListenersFromProto(list []*metadatav1.Listener) ([]Listener, error) {
 	if len(list) > maxListeners {
-		return nil, fmt.Errorf("%d listeners, at most %d", len(list), maxListeners)
+		return nil, fmt.Errorf("%d listeners, the limit is %d", len(list), maxListeners)
 	}
 	var out []Listener
 	for _, p := range list {
@@ -165,10 +165,10 @@ func ListenersFromProto(list []*metadatav1.Listener) ([]Listener, error) {
 			return nil, fmt.Errorf("listener %q: port %d is not in 1..65535", l.Name, p.GetPort())
 		}
 		if l.Name == "" || len(l.Name) > maxStringBytes || len(l.Host) > maxStringBytes {
-			return nil, fmt.Errorf("listener name has %d bytes and host %d, want a name and at most %d", len(l.Name), len(l.Host), maxStringBytes)
+			return nil, fmt.Errorf("listener name is empty or too long (%d bytes), or host is too long (%d bytes); the limit is %d", len(l.Name), len(l.Host), maxStringBytes)
 		}
 		if _, twice := findListener(out, l.Name); twice {
-			return nil, fmt.Errorf("listener %q is named twice", l.Name)
+			return nil, fmt.Errorf("listener %q is listed twice", l.Name)
 		}
 		out = append(out, l)
 	}
@@ -187,17 +187,17 @@ func ListenersProto(list []Listener) []*metadatav1.Listener {
 // FeaturesFromProto converts feature ranges. It rejects empty or duplicate names and empty ranges.
 func FeaturesFromProto(list []*metadatav1.Feature) ([]Feature, error) {
 	if len(list) > maxFeatures {
-		return nil, fmt.Errorf("%d features, at most %d", len(list), maxFeatures)
+		return nil, fmt.Errorf("%d features, the limit is %d", len(list), maxFeatures)
 	}
 	var out []Feature
 	seen := make(map[string]bool, len(list))
 	for _, p := range list {
 		f := Feature{Name: p.GetName(), Min: p.GetMinLevel(), Max: p.GetMaxLevel()}
 		if f.Name == "" || len(f.Name) > maxStringBytes || seen[f.Name] {
-			return nil, fmt.Errorf("feature name %.40q is empty, too long or named twice", f.Name)
+			return nil, fmt.Errorf("feature name %.40q is empty, too long or listed twice", f.Name)
 		}
 		if f.Min < 0 || f.Max < f.Min {
-			return nil, fmt.Errorf("feature %q: levels %d..%d are no range", f.Name, f.Min, f.Max)
+			return nil, fmt.Errorf("feature %q: invalid level range %d..%d", f.Name, f.Min, f.Max)
 		}
 		seen[f.Name] = true
 		out = append(out, f)

@@ -41,7 +41,7 @@ func checkGuardState(img *Image) *Violation { return img.guard.check() }
 func (g *guard) check() *Violation {
 	switch {
 	case g.lineage.ID.IsZero() || g.lineage.ID.Number == 0:
-		return violation(6, "lineage", "%s is no lineage", g.lineage.ID)
+		return violation(6, "lineage", "invalid id %s", g.lineage.ID)
 	case g.nextOffset < 1:
 		return violation(6, "next metadata offset", "%d is below 1", g.nextOffset)
 	case g.nextProducerID < 0:
@@ -53,7 +53,7 @@ func (g *guard) check() *Violation {
 	case g.claimOffset >= 0 && g.controllerEpoch <= g.epochBase:
 		return violation(6, "controller epoch", "%d is not above the epoch base %d", g.controllerEpoch, g.epochBase)
 	case g.unconfirmed && len(g.lineage.Ancestors) == 0:
-		return violation(22, "lineage", "%s is unconfirmed and has no ancestor that it could be a mistake of", g.lineage.ID)
+		return violation(22, "lineage", "%s is unconfirmed, but was not created by a restore", g.lineage.ID)
 	case g.epochBase < 0:
 		return violation(6, "epoch base", "%d is negative", g.epochBase)
 	}
@@ -67,7 +67,7 @@ func checkRegistrations(img *Image) *Violation {
 	for it := img.brokers.Iterator(); !it.Done(); {
 		id, b, _ := it.Next()
 		if b.ID != id {
-			return violation(19, brokerName(id), "is stored under another id than its own %d", b.ID)
+			return violation(19, brokerName(id), "registration has the wrong id %d", b.ID)
 		}
 		if v := checkBrokerEpoch(img, b); v != nil {
 			return v
@@ -87,7 +87,7 @@ func checkRegistrations(img *Image) *Violation {
 
 func checkBrokerEpoch(img *Image, b *Broker) *Violation {
 	if b.Epoch == VoidEpoch && (!b.Fenced || len(img.lineage.Ancestors) == 0) {
-		return violation(19, brokerName(b.ID), "the broker epoch is void although the broker is not fenced or no lineage was before this one")
+		return violation(19, brokerName(b.ID), "broker epoch -1 is valid only for a fenced broker after a restore")
 	}
 	if b.Epoch < VoidEpoch || b.Epoch >= img.nextOffset {
 		return violation(19, brokerName(b.ID), "broker epoch %d is not below the next metadata offset %d", b.Epoch, img.nextOffset)
@@ -104,7 +104,7 @@ func checkNames(img *Image) *Violation {
 		name, id, _ := it.Next()
 		t, ok := img.topics.get(id)
 		if !ok || t.id != id || t.name != name {
-			return violation(10, "topic "+name, "its id %s leads to no topic of that name", id)
+			return violation(10, "topic "+name, "id %s does not belong to a topic with this name", id)
 		}
 		if err := CheckTopicName(name); err != nil {
 			return violation(0, "topic "+name, "%v", err)
@@ -151,7 +151,7 @@ func checkShape(t *Topic) *Violation {
 		}
 		for i := range c.slots {
 			if _, rare := c.overflow[i]; rare != (c.slots[i].shape&shapeOverflow != 0) {
-				return violation(0, object, "partition %d and the side table disagree", k*chunkPartitions+i)
+				return violation(0, object, "partition %d and the overflow table disagree", k*chunkPartitions+i)
 			}
 		}
 	}
@@ -203,19 +203,19 @@ func (x *index) compare(got *index) *Violation {
 			got.partitions, got.numLeaderless, got.numImbalanced, got.numAwaiting, x.partitions, x.numLeaderless, x.numImbalanced, x.numAwaiting)
 	}
 	if key, same := sameTopics(x.awaiting, got.awaiting, equal); !same {
-		return violation(11, object, "awaiting partitions of topic %s", key)
+		return violation(11, object, "wrong count of awaiting partitions of topic %s", key)
 	}
 	if key, same := sameTopics(x.leaderless, got.leaderless, equal); !same {
-		return violation(11, object, "leaderless partitions of topic %s", key)
+		return violation(11, object, "wrong count of leaderless partitions of topic %s", key)
 	}
 	if key, same := sameTopics(x.imbalanced, got.imbalanced, equal); !same {
-		return violation(11, object, "imbalanced partitions of topic %s", key)
+		return violation(11, object, "wrong count of imbalanced partitions of topic %s", key)
 	}
 	if key, same := sameMaps(x.collisions, got.collisions, slices.Equal); !same {
-		return violation(11, object, "names that read %s", key)
+		return violation(11, object, "wrong list of names that collide with %s", key)
 	}
 	if key, same := sameTopics(x.hosts, got.hosts, (*hostIndex).equal); !same {
-		return violation(11, object, "partitions of %s", brokerName(int32(binary.BigEndian.Uint32(key[:]))))
+		return violation(11, object, "wrong partition counts for %s", brokerName(int32(binary.BigEndian.Uint32(key[:]))))
 	}
 	return nil
 }
@@ -264,10 +264,10 @@ func sameTopics[V any](a, b topicMap[V], same func(V, V) bool) (UUID, bool) {
 func checkImageDigest(img *Image) *Violation {
 	objects := img.sumObjects()
 	if objects != img.objects {
-		return violation(1, "digest", "objects sum up to %s, the image has %s", objects.digest(), img.objects.digest())
+		return violation(1, "digest", "recomputed object hashes add up to %s, but the image has %s", objects.digest(), img.objects.digest())
 	}
 	if want := objects.add(img.guard.sum()).digest(); want != img.digest {
-		return violation(1, "digest", "is %s, the image has %s", want, img.digest)
+		return violation(1, "digest", "recomputed value is %s, but the image has %s", want, img.digest)
 	}
 	return nil
 }

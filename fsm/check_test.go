@@ -25,7 +25,7 @@ func brokenImages() []struct {
 		{1, "an object changed without the digest", func(img *Image) { img.nextProducerID++ }},
 		{2, "a claim that is still to come", func(img *Image) { img.claimOffset = img.nextOffset }},
 		{2, "a controller epoch before any claim", func(img *Image) { img.claimOffset, img.claim = -1, Claim{} }},
-		{2, "a cluster id that is none", func(img *Image) { img.clusterID = "x" }},
+		{2, "an invalid cluster id", func(img *Image) { img.clusterID = "x" }},
 		{6, "no lineage", func(img *Image) { img.lineage = Lineage{} }},
 		{6, "a metadata offset of 0", func(img *Image) { img.nextOffset = 0 }},
 		{6, "a controller epoch that is not above the epoch base", func(img *Image) { img.epochBase = img.controllerEpoch }},
@@ -74,7 +74,7 @@ func brokenImages() []struct {
 		{22, "an unconfirmed lineage without ancestors", func(img *Image) { img.unconfirmed = true }},
 		{9, "a recovery election that is still to come", breakRecovery(0, RecoveryElection{Leader: 1, LeaderEpoch: 5, Missing: []int32{2}})},
 		{0, "a recovery election of nothing", breakRecovery(9, RecoveryElection{Leader: 1, Missing: []int32{2}})},
-		{0, "a recovery election that nobody missed", breakRecovery(0, RecoveryElection{Leader: 1})},
+		{0, "a recovery election without missing replicas", breakRecovery(0, RecoveryElection{Leader: 1})},
 		{20, "a resource without keys", func(img *Image) { img.configs = img.configs.Set(BrokerResource(""), nil) }},
 		{0, "keys out of order", func(img *Image) {
 			img.configs = img.configs.Set(BrokerResource(""), []ConfigEntry{{Key: "b"}, {Key: "a"}})

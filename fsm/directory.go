@@ -64,14 +64,14 @@ func (p *Partition) DirectoryOf(broker int32) UUID {
 func (b *Broker) checkCordonsAndHold() error {
 	for i, u := range b.CordonedDirectories {
 		if !slices.Contains(b.Directories, u) || slices.Contains(b.CordonedDirectories[:i], u) {
-			return fmt.Errorf("cordoned directory %s is none of its directories %v, or named twice", u, b.Directories)
+			return fmt.Errorf("cordoned directory %s is not in the broker's directories %v or is listed twice", u, b.Directories)
 		}
 	}
 	switch b.Hold {
 	case metadatav1.BrokerHold_BROKER_HOLD_UNSPECIFIED, metadatav1.BrokerHold_BROKER_HOLD_DRAINED:
 	case metadatav1.BrokerHold_BROKER_HOLD_FENCED:
 		if !b.Fenced {
-			return errors.New("it is held fenced and is not fenced")
+			return errors.New("broker is unfenced although an operator has fenced it")
 		}
 	default:
 		return fmt.Errorf("hold %d is unknown", b.Hold)

@@ -23,7 +23,7 @@ const (
 // normally ignores unknown fields, but then an older node would apply only a part of the entry and silently diverge.
 func DecodeEnvelope(entry []byte) (*metadatav1.Envelope, error) {
 	if len(entry) > MaxEntryBytes {
-		return nil, fmt.Errorf("decode envelope: %d bytes, at most %d", len(entry), MaxEntryBytes)
+		return nil, fmt.Errorf("decode envelope: %d bytes, the limit is %d", len(entry), MaxEntryBytes)
 	}
 	env := &metadatav1.Envelope{}
 	if err := proto.Unmarshal(entry, env); err != nil {
@@ -45,7 +45,7 @@ func EncodeEnvelope(env *metadatav1.Envelope) ([]byte, error) {
 		return nil, fmt.Errorf("encode envelope: %w", err)
 	}
 	if len(entry) > MaxEntryBytes {
-		return nil, fmt.Errorf("encode envelope: %d bytes, at most %d", len(entry), MaxEntryBytes)
+		return nil, fmt.Errorf("encode envelope: %d bytes, the limit is %d", len(entry), MaxEntryBytes)
 	}
 	return entry, nil
 }
@@ -57,10 +57,10 @@ func checkEnvelope(env *metadatav1.Envelope) error {
 		return errors.New("no envelope")
 	}
 	if env.GetFormat() != EnvelopeFormat {
-		return fmt.Errorf("format %d is not known, this build knows %d", env.GetFormat(), EnvelopeFormat)
+		return fmt.Errorf("format %d is not supported; this build supports %d", env.GetFormat(), EnvelopeFormat)
 	}
 	if len(env.GetBatches()) == 0 {
-		return errors.New("no batch")
+		return errors.New("envelope has no batches")
 	}
 	for i, b := range env.GetBatches() {
 		err := checkBatch(b)
@@ -76,7 +76,7 @@ func checkEnvelope(env *metadatav1.Envelope) error {
 
 func checkBatch(b *metadatav1.Batch) error {
 	if n := len(b.GetRecords()); n == 0 || n > MaxBatchRecords {
-		return fmt.Errorf("%d records, want 1 to %d", n, MaxBatchRecords)
+		return fmt.Errorf("batch has %d records, want 1 to %d", n, MaxBatchRecords)
 	}
 	if n := len(b.GetRequestId()); n != 0 && n != len(UUID{}) {
 		return fmt.Errorf("request id has %d bytes, want none or %d", n, len(UUID{}))
@@ -88,7 +88,7 @@ func checkBatch(b *metadatav1.Batch) error {
 func checkKinds(b *metadatav1.Batch) error {
 	for i, r := range b.GetRecords() {
 		if recordKind(r) == 0 {
-			return fmt.Errorf("record %d has no kind that this build knows", i)
+			return fmt.Errorf("record %d has an unknown kind", i)
 		}
 	}
 	return nil

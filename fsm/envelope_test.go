@@ -38,11 +38,11 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 		name, want string
 		edit       func(*metadatav1.Envelope)
 	}{
-		{"another format", "format 2 is not known", func(e *metadatav1.Envelope) { e.Format = 2 }},
-		{"no format", "format 0 is not known", func(e *metadatav1.Envelope) { e.Format = 0 }},
+		{"another format", "format 2 is not supported", func(e *metadatav1.Envelope) { e.Format = 2 }},
+		{"no format", "format 0 is not supported", func(e *metadatav1.Envelope) { e.Format = 0 }},
 		{"no batch", "no batch", func(e *metadatav1.Envelope) { e.Batches = nil }},
 		{"an empty batch", "0 records", func(e *metadatav1.Envelope) { e.Batches[0].Records = nil }},
-		{"an empty second batch", "batch 1: 0 records", func(e *metadatav1.Envelope) {
+		{"an empty second batch", "batch 1: batch has 0 records", func(e *metadatav1.Envelope) {
 			e.Batches = append(e.Batches, &metadatav1.Batch{})
 		}},
 		{"too many records", "10001 records", func(e *metadatav1.Envelope) {
@@ -51,10 +51,10 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 				e.Batches[0].Records[i] = configRecord(BrokerResource(""), "k", nil)
 			}
 		}},
-		{"a record without kind", "has no kind", func(e *metadatav1.Envelope) {
+		{"a record without kind", "unknown kind", func(e *metadatav1.Envelope) {
 			e.Batches[0].Records[0] = &metadatav1.Record{}
 		}},
-		{"a kind of the future", "has no kind", func(e *metadatav1.Envelope) {
+		{"a kind of the future", "unknown kind", func(e *metadatav1.Envelope) {
 			e.Batches[0].Records[0] = &metadatav1.Record{}
 			e.Batches[0].Records[0].ProtoReflect().SetUnknown(unknownField())
 		}},
@@ -75,7 +75,7 @@ func TestDecodeEnvelopeRefuses(t *testing.T) {
 		{"an unknown resource type", "unknown value 99", func(e *metadatav1.Envelope) {
 			e.Batches[0].Records[0] = configRecord(ConfigResource{Type: 99}, "k", nil)
 		}},
-		{"too many bytes", "at most 1048576", func(e *metadatav1.Envelope) {
+		{"too many bytes", "limit is 1048576", func(e *metadatav1.Envelope) {
 			e.Batches[0].Reason = &metadatav1.Reason{Text: strings.Repeat("x", MaxEntryBytes)}
 		}},
 	} {

@@ -64,7 +64,7 @@ func (img *Image) FeatureLevels() iter.Seq2[string, int32] {
 
 func checkFeatureLevel(name string, level int32) error {
 	if name == "" || len(name) > maxStringBytes {
-		return fmt.Errorf("a name of %d bytes, want 1 to %d", len(name), maxStringBytes)
+		return fmt.Errorf("name has %d bytes, want 1 to %d", len(name), maxStringBytes)
 	}
 	if level < 0 {
 		return fmt.Errorf("level %d is negative", level)
@@ -97,14 +97,14 @@ func (f *fold) featureLevel(r *metadatav1.FeatureLevel) error {
 	f.add(featureSum(name, level))
 	f.img.features = f.img.features.Set(name, level)
 	if f.img.features.Len() > maxFeatureLevels {
-		return violation(20, "features", "%d of them, at most %d", f.img.features.Len(), maxFeatureLevels)
+		return violation(20, "features", "count %d exceeds the limit of %d", f.img.features.Len(), maxFeatureLevels)
 	}
 	return nil
 }
 
 func checkFeatures(img *Image) *Violation {
 	if img.features.Len() > maxFeatureLevels {
-		return violation(20, "features", "%d of them, at most %d", img.features.Len(), maxFeatureLevels)
+		return violation(20, "features", "count %d exceeds the limit of %d", img.features.Len(), maxFeatureLevels)
 	}
 	for name, level := range img.FeatureLevels() {
 		if err := checkFeatureLevel(name, level); err != nil || level == 0 {

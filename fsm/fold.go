@@ -140,9 +140,9 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.requestAnswered(k.RequestAnswered)
 	case *metadatav1.Record_LineageStarted:
 		// Only init and restore start a lineage, and they do so before its log exists.
-		return violation(0, "lineage", "LineageStarted is never in an entry")
+		return violation(0, "lineage", "LineageStarted is not allowed in an entry")
 	default:
-		return violation(0, "record", "no kind that this build knows")
+		return violation(0, "record", "unknown record kind")
 	}
 }
 

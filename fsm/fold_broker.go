@@ -22,11 +22,11 @@ func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 	old, _ := f.img.brokers.Get(b.ID)
 	if old != nil && old.IncarnationID == b.IncarnationID && old.Epoch != VoidEpoch {
 		if b.Epoch != old.Epoch || b.Fenced != old.Fenced || b.InControlledShutdown != old.InControlledShutdown {
-			return violation(19, brokerName(b.ID), "the same incarnation registers with epoch %d, fenced %t, in controlled shutdown %t, but has %d, %t, %t",
+			return violation(19, brokerName(b.ID), "repeated registration has epoch=%d fenced=%t shutdown=%t, want the current epoch=%d fenced=%t shutdown=%t",
 				b.Epoch, b.Fenced, b.InControlledShutdown, old.Epoch, old.Fenced, old.InControlledShutdown)
 		}
 	} else if b.Epoch != f.img.nextOffset || !b.Fenced || b.InControlledShutdown {
-		return violation(19, brokerName(b.ID), "a new incarnation registers at metadata offset %d with epoch %d, fenced %t, in controlled shutdown %t",
+		return violation(19, brokerName(b.ID), "a new registration must have epoch=%d fenced=true shutdown=false, got epoch=%d fenced=%t shutdown=%t",
 			f.img.nextOffset, b.Epoch, b.Fenced, b.InControlledShutdown)
 	}
 	f.setBroker(b.ID, b)
@@ -50,7 +50,7 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 		return err
 	}
 	if !changesBroker(r) {
-		return violation(0, brokerName(old.ID), "the change states nothing")
+		return violation(0, brokerName(old.ID), "the change record sets no field")
 	}
 	b := *old
 	if r.Fenced != nil {
@@ -58,7 +58,7 @@ func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) 
 	}
 	if r.InControlledShutdown != nil {
 		if old.InControlledShutdown && !r.GetInControlledShutdown() {
-			return violation(19, brokerName(old.ID), "leaves controlled shutdown without a new incarnation")
+			return violation(19, brokerName(old.ID), "cannot leave controlled shutdown without a restart")
 		}
 		b.InControlledShutdown = r.GetInControlledShutdown()
 	}
@@ -101,10 +101,10 @@ func (f *fold) registered(id int32, epoch int64) (*Broker, error) {
 		return nil, violation(19, brokerName(id), "is not registered")
 	}
 	if b.Epoch == VoidEpoch {
-		return nil, violation(19, brokerName(id), "was registered by an earlier lineage and must register again")
+		return nil, violation(19, brokerName(id), "registered before the restore and must register again")
 	}
 	if b.Epoch != epoch {
-		return nil, violation(19, brokerName(id), "broker epoch is %d, the record names %d", b.Epoch, epoch)
+		return nil, violation(19, brokerName(id), "broker epoch is %d, but the record has %d", b.Epoch, epoch)
 	}
 	return b, nil
 }
@@ -148,7 +148,7 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 	v := DigestVersion(r.GetDigestVersion())
 	if v < 0 || v > NewestDigest {
-		return violation(1, "digest", "version %d is not known, this build knows up to %d", v, NewestDigest)
+		return violation(1, "digest", "version %d is not supported; this build supports up to %d", v, NewestDigest)
 	}
 	if f.img.claimOffset < 0 && v > f.img.digestVersion {
 		f.img.digestVersion = v
@@ -160,14 +160,14 @@ func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 // controllerClaimed opens a claim. The guard does not check the epoch of a claim, so I6 is checked here.
 func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	if !f.claimAllowed {
-		return violation(2, "claim", "ControllerClaimed stands alone in its entry, without the fields that a claimant cannot know")
+		return violation(2, "claim", "ControllerClaimed must be the only record of an envelope without epoch, offsets and digest")
 	}
 	claim, err := claimFromRecord(r)
 	if err != nil {
 		return violation(0, "claim", "%v", err)
 	}
 	if f.controllerEpoch < f.img.controllerEpoch || f.controllerEpoch <= f.img.epochBase {
-		return violation(6, "claim", "controller epoch %d after %d, with epoch base %d", f.controllerEpoch, f.img.controllerEpoch, f.img.epochBase)
+		return violation(6, "claim", "controller epoch %d must be at least %d and above the epoch base %d", f.controllerEpoch, f.img.controllerEpoch, f.img.epochBase)
 	}
 	if err := f.beginDigest(r); err != nil {
 		return err

@@ -13,7 +13,7 @@ func (f *fold) config(r *metadatav1.Config) error {
 		return violation(0, object, "%v", err)
 	}
 	if r.GetKey() == "" || len(r.GetKey()) > maxStringBytes || len(r.GetValue()) > maxStringBytes {
-		return violation(0, object, "key has %d bytes and value %d, want a key and at most %d", len(r.GetKey()), len(r.GetValue()), maxStringBytes)
+		return violation(0, object, "key is empty or too long (%d bytes), or value is too long (%d bytes); the limit is %d", len(r.GetKey()), len(r.GetValue()), maxStringBytes)
 	}
 	if resource.Type == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
 		if _, ok := f.img.names.Get(resource.Name); !ok {
@@ -26,7 +26,7 @@ func (f *fold) config(r *metadatav1.Config) error {
 	}
 	now := withConfig(old, r.GetKey(), r.Value)
 	if len(now) > maxConfigKeys {
-		return violation(20, object, "%d keys, at most %d", len(now), maxConfigKeys)
+		return violation(20, object, "%d keys, the limit is %d", len(now), maxConfigKeys)
 	}
 	if r.Value != nil {
 		f.add(configSum(resource, ConfigEntry{Key: r.GetKey(), Value: r.GetValue()}))
@@ -51,7 +51,7 @@ func (f *fold) producerIds(r *metadatav1.ProducerIDs) error {
 		return err
 	}
 	if r.GetNextProducerId() <= f.img.nextProducerID {
-		return violation(6, "producer ids", "next producer id %d after %d", r.GetNextProducerId(), f.img.nextProducerID)
+		return violation(6, "producer ids", "next producer id %d must be greater than %d", r.GetNextProducerId(), f.img.nextProducerID)
 	}
 	f.img.nextProducerID = r.GetNextProducerId()
 	f.producerIDs = true

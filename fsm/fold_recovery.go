@@ -39,7 +39,7 @@ func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 			return violation(0, object.String(), "recovery election: %v", err)
 		}
 	case e.Leader != p.Leader || e.LeaderEpoch != p.LeaderEpoch:
-		return violation(9, object.String(), "recovery election of leader %d in leader epoch %d, but it is %d in %d", e.Leader, e.LeaderEpoch, p.Leader, p.LeaderEpoch)
+		return violation(9, object.String(), "recovery election has leader %d in epoch %d, but the partition has leader %d in epoch %d", e.Leader, e.LeaderEpoch, p.Leader, p.LeaderEpoch)
 	case subset(e.Missing, p.Replicas) != "":
 		return violation(8, object.String(), "recovery election: missing %v of replicas %v: %s", e.Missing, p.Replicas, subset(e.Missing, p.Replicas))
 	}

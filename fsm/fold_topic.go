@@ -81,7 +81,7 @@ func (f *fold) topic(r *metadatav1.Topic) error {
 	}
 	_, exists := f.img.topics.get(id)
 	if _, edited := f.edits[id]; exists || edited {
-		return violation(10, object, "id %s names another topic", id)
+		return violation(10, object, "id %s belongs to another topic", id)
 	}
 	f.newEdit(id, nil, &Topic{id: id, name: r.GetName()})
 	f.touched.topics = append(f.touched.topics, id)
@@ -124,7 +124,7 @@ func (f *fold) partition(r *metadatav1.Partition) error {
 	}
 	object := partitionName{e.after.name, r.GetPartitionId()}
 	if r.GetPartitionId() != e.after.count || e.after.count == math.MaxInt32 {
-		return violation(0, object.String(), "the next partition is %d", e.after.count)
+		return violation(0, object.String(), "out of order, want partition %d next", e.after.count)
 	}
 	p, err := partitionFromRecord(r)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 // writeSeeds regenerates testdata/fuzz. Use it after extending the log format.
-var writeSeeds = flag.Bool("write-seeds", false, "write the fuzz seeds of testdata/fuzz anew")
+var writeSeeds = flag.Bool("write-seeds", false, "regenerate testdata/fuzz")
 
 // seedHistories returns logs in the input format of the fuzz targets: length-prefixed envelopes.
 func seedHistories(tb reporter) [][]byte {

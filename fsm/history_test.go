@@ -207,7 +207,7 @@ func (h *history) newPartition(topic UUID, i int32) record {
 	return &metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: p}}
 }
 
-// anyTopic returns a topic, nil if there is none.
+// anyTopic returns a random topic, or nil.
 func (h *history) anyTopic() *Topic {
 	topics := slices.Collect(h.w.img.Topics())
 	if len(topics) == 0 {

@@ -103,7 +103,7 @@ func lineageFromProto(id *metadatav1.LineageID, ancestors []*metadatav1.LineageA
 		return Lineage{}, err
 	}
 	if len(ancestors) > maxAncestors {
-		return Lineage{}, fmt.Errorf("%d ancestors, at most %d", len(ancestors), maxAncestors)
+		return Lineage{}, fmt.Errorf("%d ancestors, the limit is %d", len(ancestors), maxAncestors)
 	}
 	list, err := AncestorsFromProto(ancestors)
 	return Lineage{ID: lid, Ancestors: list}, err

@@ -59,7 +59,7 @@ type LineageParams struct {
 func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	g, err := img.guard.nextLineage(b)
 	if err != nil {
-		return nil, fmt.Errorf("rebirth: %w", err)
+		return nil, fmt.Errorf("start lineage: %w", err)
 	}
 	a := newImageBuilder()
 	for b := range img.Brokers() {
@@ -67,7 +67,7 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	}
 	for t := range img.Topics() {
 		if err := a.addRestoredTopic(t, g.lineage.ID.Number-img.lineage.ID.Number); err != nil {
-			return nil, fmt.Errorf("rebirth: %w", err)
+			return nil, fmt.Errorf("start lineage: %w", err)
 		}
 	}
 	// Configs, quotas, features, security objects and stored responses are kept.
@@ -91,7 +91,7 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 		return guard{}, fmt.Errorf("cluster id: %w", err)
 	}
 	if b.UUID.IsZero() || g.lineage.contains(b.UUID) {
-		return guard{}, fmt.Errorf("lineage uuid %s is zero or names an earlier lineage", b.UUID)
+		return guard{}, fmt.Errorf("lineage uuid %s is zero or was used before", b.UUID)
 	}
 	ancestors, err := g.nextAncestors(b)
 	if err != nil {
@@ -101,7 +101,7 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 	epochBase := max(g.controllerEpoch, g.epochBase, b.KnownEpoch, int64(number)*lineageEpochs)
 	producerIDs := int64(number-g.lineage.ID.Number) * lineageProducerIDs //nolint:gosec // maxLineageNumber bounds it
 	if next > math.MaxInt64-lineageOffsets || epochBase > math.MaxInt64-2*lineageEpochs || g.nextProducerID > math.MaxInt64-producerIDs {
-		return guard{}, fmt.Errorf("next metadata offset %d, controller epoch %d or next producer id %d leaves no room", next, epochBase, g.nextProducerID)
+		return guard{}, fmt.Errorf("next metadata offset %d, controller epoch %d or next producer id %d would overflow", next, epochBase, g.nextProducerID)
 	}
 	return guard{
 		clusterID:       b.ClusterID,
@@ -119,12 +119,12 @@ func (g *guard) nextLineage(b LineageParams) (guard, error) {
 // nextAncestors returns the ancestors of the new lineage: the current ancestors, the current lineage and b.Replaced.
 func (g *guard) nextAncestors(b LineageParams) ([]Ancestor, error) {
 	if n := len(g.lineage.Ancestors) + 1 + len(b.Replaced); n > maxAncestors {
-		return nil, fmt.Errorf("lineage %s has %d ancestors already, and would have %d, at most %d", g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
+		return nil, fmt.Errorf("lineage %s has %d ancestors; the restore would make that %d, but the limit is %d", g.lineage.ID, len(g.lineage.Ancestors), n, maxAncestors)
 	}
 	ancestors := append(slices.Clone(g.lineage.Ancestors), Ancestor{UUID: g.lineage.ID.UUID, ForkOffset: g.nextOffset})
 	for _, r := range b.Replaced {
 		if r.UUID.IsZero() || r.UUID == b.UUID || r.ForkOffset < 0 || slices.ContainsFunc(ancestors, func(a Ancestor) bool { return a.UUID == r.UUID }) {
-			return nil, fmt.Errorf("the replaced lineage %s, forked at %d, is none, or an ancestor already", r.UUID, r.ForkOffset)
+			return nil, fmt.Errorf("replaced lineage %s (fork offset %d) is invalid or already an ancestor", r.UUID, r.ForkOffset)
 		}
 		ancestors = append(ancestors, r)
 	}
@@ -137,7 +137,7 @@ func (g *guard) nextLineageNumber(b LineageParams) (uint64, error) {
 		number = g.lineage.ID.Number + 1
 	}
 	if number <= g.lineage.ID.Number || number > maxLineageNumber {
-		return 0, fmt.Errorf("lineage number %d after %d, at most %d", number, g.lineage.ID.Number, maxLineageNumber)
+		return 0, fmt.Errorf("lineage number %d must be greater than %d and at most %d", number, g.lineage.ID.Number, maxLineageNumber)
 	}
 	return number, nil
 }
@@ -171,7 +171,7 @@ func (a *imageBuilder) addRestoredTopic(t *Topic, lineages uint64) error {
 // resetForRestore clears leader, ISR and ELR, and advances the epochs by one step for each of the given lineages.
 func (p *Partition) resetForRestore(lineages uint64) error {
 	if lineages >= math.MaxInt32/partitionEpochs || uint64(max(p.LeaderEpoch, p.PartitionEpoch)) > math.MaxInt32-(lineages+1)*partitionEpochs { //nolint:gosec // epochs are not negative
-		return fmt.Errorf("leader epoch %d or partition epoch %d leaves no room for a new lineage", p.LeaderEpoch, p.PartitionEpoch)
+		return fmt.Errorf("leader epoch %d or partition epoch %d would overflow in a new lineage", p.LeaderEpoch, p.PartitionEpoch)
 	}
 	step := int32(lineages) * partitionEpochs //nolint:gosec // bounded above
 	p.LeaderEpoch += step

@@ -140,7 +140,7 @@ func (p *Partition) checkReplicaList(object partitionName) *Violation {
 	}
 	for i, r := range p.Replicas {
 		if r < 0 || slices.Contains(p.Replicas[:i], r) {
-			return violation(8, object.String(), "replica %d of %v is negative or named twice", r, p.Replicas)
+			return violation(8, object.String(), "replica %d of %v is negative or listed twice", r, p.Replicas)
 		}
 	}
 	if len(p.Directories) != 0 && len(p.Directories) != len(p.Replicas) {
@@ -177,7 +177,7 @@ func (p *Partition) checkEligible(object partitionName) *Violation {
 		return violation(8, object.String(), "broker %d is in both ISR %v and ELR %v", id, p.ISR, p.ELR)
 	}
 	if len(p.LastKnownELR) > MaxReplicas {
-		return violation(8, object.String(), "last known ELR has %d brokers, at most %d", len(p.LastKnownELR), MaxReplicas)
+		return violation(8, object.String(), "last known ELR has %d brokers, the limit is %d", len(p.LastKnownELR), MaxReplicas)
 	}
 	return nil
 }
@@ -187,13 +187,13 @@ func (p *Partition) checkISR(object partitionName) *Violation {
 		return violation(8, object.String(), "leader %d is not in ISR %v", p.Leader, p.ISR)
 	}
 	if p.AwaitingInventory && (p.Leader != NoLeader || len(p.ISR) != 0) {
-		return violation(8, object.String(), "awaits inventory with leader %d and ISR %v", p.Leader, p.ISR)
+		return violation(8, object.String(), "awaits inventories, but has leader %d and ISR %v", p.Leader, p.ISR)
 	}
 	if len(p.ISR) == 0 && !p.AwaitingInventory && len(p.ELR) == 0 && len(p.LastKnownELR) == 0 {
-		return violation(8, object.String(), "ISR is empty without ELR and without awaiting inventory")
+		return violation(8, object.String(), "ISR is empty, but the partition has no ELR and is not awaiting inventories")
 	}
 	if p.Recovering && len(p.ISR) > 1 {
-		return violation(8, object.String(), "recovering with ISR %v of more than one member", p.ISR)
+		return violation(8, object.String(), "ISR %v must have at most one member during leader recovery", p.ISR)
 	}
 	return nil
 }
@@ -206,10 +206,10 @@ func subset(list, of []int32) string {
 	}
 	for i, id := range list {
 		if !slices.Contains(of, id) {
-			return fmt.Sprintf("%d is no replica", id)
+			return fmt.Sprintf("%d is not a replica", id)
 		}
 		if slices.Contains(list[:i], id) {
-			return fmt.Sprintf("%d is named twice", id)
+			return fmt.Sprintf("%d is listed twice", id)
 		}
 	}
 	return ""

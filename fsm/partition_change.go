@@ -13,7 +13,7 @@ import (
 func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 	q := *p
 	if !q.replaceLists(r) && r.Leader == nil && r.Recovering == nil && r.AwaitingInventory == nil {
-		return Partition{}, errors.New("the change states nothing")
+		return Partition{}, errors.New("the change record sets no field")
 	}
 	if r.Directories != nil {
 		list, err := uuidList("directory", r.GetDirectories().GetUuids())
@@ -29,7 +29,7 @@ func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 		q.AwaitingInventory = r.GetAwaitingInventory()
 	}
 	if p.PartitionEpoch == math.MaxInt32 {
-		return Partition{}, fmt.Errorf("partition epoch %d cannot grow", p.PartitionEpoch)
+		return Partition{}, fmt.Errorf("partition epoch %d would overflow", p.PartitionEpoch)
 	}
 	q.PartitionEpoch++
 	if err := q.elect(p, r); err != nil {
@@ -44,23 +44,23 @@ func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 	if r.Leader == nil {
 		if r.LeaderEpoch != nil {
-			return fmt.Errorf("leader epoch %d without a leader", r.GetLeaderEpoch())
+			return fmt.Errorf("leader epoch %d is set without a leader", r.GetLeaderEpoch())
 		}
 		return nil
 	}
 	p.Leader = r.GetLeader()
 	if r.LeaderEpoch != nil {
 		if !old.AwaitingInventory || p.AwaitingInventory {
-			return fmt.Errorf("leader epoch %d is stated although no wait for inventory ends", r.GetLeaderEpoch())
+			return fmt.Errorf("leader epoch %d is set, which is allowed only in an election from inventories", r.GetLeaderEpoch())
 		}
 		if r.GetLeaderEpoch() <= old.LeaderEpoch {
-			return fmt.Errorf("leader epoch %d after %d", r.GetLeaderEpoch(), old.LeaderEpoch)
+			return fmt.Errorf("leader epoch %d must be greater than %d", r.GetLeaderEpoch(), old.LeaderEpoch)
 		}
 		p.LeaderEpoch = r.GetLeaderEpoch()
 		return nil
 	}
 	if old.LeaderEpoch == math.MaxInt32 {
-		return fmt.Errorf("leader epoch %d cannot grow", old.LeaderEpoch)
+		return fmt.Errorf("leader epoch %d would overflow", old.LeaderEpoch)
 	}
 	p.LeaderEpoch++
 	return nil

@@ -85,7 +85,7 @@ func QuotaEntityFromProto(parts []*metadatav1.QuotaEntity) (QuotaEntity, error) 
 			return e, fmt.Errorf("entity type %.60q is not user, client-id or ip", p.GetType())
 		}
 		if to.Given {
-			return e, fmt.Errorf("entity type %s is there twice", p.GetType())
+			return e, fmt.Errorf("entity type %s is given twice", p.GetType())
 		}
 		if p.Name != nil && (p.GetName() == "" || len(p.GetName()) > maxStringBytes) {
 			return e, fmt.Errorf("the name of the %s has %d bytes, want 1 to %d", p.GetType(), len(p.GetName()), maxStringBytes)
@@ -94,9 +94,9 @@ func QuotaEntityFromProto(parts []*metadatav1.QuotaEntity) (QuotaEntity, error) 
 	}
 	switch {
 	case !e.User.Given && !e.ClientID.Given && !e.IP.Given:
-		return e, fmt.Errorf("the entity has no part")
+		return e, fmt.Errorf("the entity needs a user, client-id or ip")
 	case e.IP.Given && (e.User.Given || e.ClientID.Given):
-		return e, fmt.Errorf("an ip stands alone, without user or client-id")
+		return e, fmt.Errorf("ip cannot be combined with user or client-id")
 	}
 	return e, nil
 }
@@ -160,10 +160,10 @@ func quotaFromRecord(r *metadatav1.ClientQuota) (q Quota, set bool, err error) {
 		return q, false, err
 	}
 	if q.Key = r.GetKey(); q.Key == "" || len(q.Key) > maxStringBytes {
-		return q, false, fmt.Errorf("a key of %d bytes, want 1 to %d", len(q.Key), maxStringBytes)
+		return q, false, fmt.Errorf("key has %d bytes, want 1 to %d", len(q.Key), maxStringBytes)
 	}
 	if q.Value = r.GetValue(); r.Value != nil && !isQuota(q.Value) {
-		return q, false, fmt.Errorf("%s=%v is not above 0 and finite", q.Key, q.Value)
+		return q, false, fmt.Errorf("%s=%v must be positive and finite", q.Key, q.Value)
 	}
 	return q, r.Value != nil, nil
 }
@@ -202,14 +202,14 @@ func (f *fold) clientQuota(r *metadatav1.ClientQuota) error {
 	f.add(q.sum())
 	f.img.quotas = f.img.quotas.Set(q.id(), q.Value)
 	if f.img.quotas.Len() > maxQuotas {
-		return violation(20, "quotas", "%d of them, at most %d", f.img.quotas.Len(), maxQuotas)
+		return violation(20, "quotas", "count %d exceeds the limit of %d", f.img.quotas.Len(), maxQuotas)
 	}
 	return nil
 }
 
 func checkQuotas(img *Image) *Violation {
 	if img.quotas.Len() > maxQuotas {
-		return violation(20, "quotas", "%d of them, at most %d", img.quotas.Len(), maxQuotas)
+		return violation(20, "quotas", "count %d exceeds the limit of %d", img.quotas.Len(), maxQuotas)
 	}
 	for q := range img.Quotas() {
 		if read, set, err := quotaFromRecord(q.Record()); err != nil || !set || read != q {

@@ -72,17 +72,17 @@ func recoveryFromRecord(r *metadatav1.RecoveryElected) (*RecoveryElection, error
 
 func (e *RecoveryElection) check() error {
 	if e.Leader < 0 || e.LeaderEpoch < 0 {
-		return fmt.Errorf("leader %d with leader epoch %d", e.Leader, e.LeaderEpoch)
+		return fmt.Errorf("invalid leader %d or leader epoch %d", e.Leader, e.LeaderEpoch)
 	}
 	if e.LastLeaderEpoch < -1 || e.LogEndOffset < 0 {
-		return fmt.Errorf("last leader epoch %d, log end offset %d", e.LastLeaderEpoch, e.LogEndOffset)
+		return fmt.Errorf("invalid last leader epoch %d or log end offset %d", e.LastLeaderEpoch, e.LogEndOffset)
 	}
 	if len(e.Missing) == 0 || len(e.Missing) > MaxReplicas {
 		return fmt.Errorf("%d missing replicas, want 1 to %d", len(e.Missing), MaxReplicas)
 	}
 	for i, id := range e.Missing {
 		if id < 0 || id == e.Leader || slices.Contains(e.Missing[:i], id) {
-			return fmt.Errorf("missing replica %d of %v is negative, the leader or named twice", id, e.Missing)
+			return fmt.Errorf("missing replica %d of %v is negative, the leader or listed twice", id, e.Missing)
 		}
 	}
 	return e.checkLate()
@@ -91,13 +91,13 @@ func (e *RecoveryElection) check() error {
 func (e *RecoveryElection) checkLate() error {
 	for i, l := range e.Late {
 		if !slices.Contains(e.Missing, l.Broker) {
-			return fmt.Errorf("broker %d is late and was not missing", l.Broker)
+			return fmt.Errorf("late inventory from broker %d, which was not listed as missing", l.Broker)
 		}
 		if i > 0 && e.Late[i-1].Broker >= l.Broker {
-			return errors.New("late reports are not in order of the brokers")
+			return errors.New("late inventories are not sorted by broker")
 		}
 		if l.LastLeaderEpoch < -1 || l.LogStartOffset < 0 || l.LogEndOffset < l.LogStartOffset {
-			return fmt.Errorf("late broker %d: last leader epoch %d, log from %d to %d", l.Broker, l.LastLeaderEpoch, l.LogStartOffset, l.LogEndOffset)
+			return fmt.Errorf("invalid late inventory from broker %d: last leader epoch %d, log from %d to %d", l.Broker, l.LastLeaderEpoch, l.LogStartOffset, l.LogEndOffset)
 		}
 	}
 	return nil
@@ -106,14 +106,14 @@ func (e *RecoveryElection) checkLate() error {
 // checkExtends checks that e differs from old only by additional late inventories.
 func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch || e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
-		return fmt.Errorf("the election in leader epoch %d is already stated otherwise", old.LeaderEpoch)
+		return fmt.Errorf("a different election is already recorded for leader epoch %d", old.LeaderEpoch)
 	}
 	if len(e.Late) <= len(old.Late) {
-		return fmt.Errorf("%d late reports after %d", len(e.Late), len(old.Late))
+		return fmt.Errorf("update has %d late inventories, want more than %d", len(e.Late), len(old.Late))
 	}
 	for _, l := range old.Late {
 		if !slices.Contains(e.Late, l) {
-			return fmt.Errorf("the late report of broker %d is changed", l.Broker)
+			return fmt.Errorf("the late inventory of broker %d cannot be changed", l.Broker)
 		}
 	}
 	return nil

@@ -37,13 +37,13 @@ var repairTexts = []struct {
 	rule RepairRule
 	text string
 }{
-	{RepairForgetBrokers, "forget registrations whose broker epoch cannot be; the brokers register again"},
-	{RepairDropTopics, "drop topics that have no partition, or a partition without a replica; brokers put what they hold of them away"},
-	{RepairReplicas, "drop replicas that are doubled or cannot be, with the reassignment and the directories of their partitions"},
+	{RepairForgetBrokers, "remove registrations with an invalid broker epoch; the brokers register again"},
+	{RepairDropTopics, "drop topics that have no partition, or a partition without a replica; brokers move their data to stray/"},
+	{RepairReplicas, "remove duplicate and invalid replicas; also clear the reassignments and directories of those partitions"},
 	{RepairEpochs, "set negative leader and partition epochs to 0"},
-	{RepairForgetISR, "give up leader, ISR and ELR of partitions; the inventories of their replicas decide who leads"},
-	{RepairDropConfigs, "drop configs of what does not exist, and keys beyond the bound"},
-	{RepairDropElections, "drop records of elections that do not fit their partitions"},
+	{RepairForgetISR, "clear leader, ISR and ELR of invalid partitions; the replica with the newest log becomes leader"},
+	{RepairDropConfigs, "remove configs of resources that do not exist, and keys beyond the limit"},
+	{RepairDropElections, "remove recovery elections that do not match their partition"},
 }
 
 // Text describes the rule's effect. It returns "" for an unknown rule.

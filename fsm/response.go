@@ -59,7 +59,7 @@ func responseFromRecord(r *metadatav1.RequestAnswered, offset int64) (*StoredRes
 		return nil, err
 	}
 	if r.GetRequestKind() == "" || len(r.GetRequestKind()) > maxStringBytes || len(r.GetAnswer()) > MaxStoredResponseBytes {
-		return nil, fmt.Errorf("a kind of %d bytes and an answer of %d, at most %d", len(r.GetRequestKind()), len(r.GetAnswer()), MaxStoredResponseBytes)
+		return nil, fmt.Errorf("invalid size: request kind has %d bytes, response has %d (limit %d)", len(r.GetRequestKind()), len(r.GetAnswer()), MaxStoredResponseBytes)
 	}
 	return &StoredResponse{RequestID: id, Kind: r.GetRequestKind(), Offset: offset, Body: slices.Clone(r.GetAnswer())}, nil
 }
@@ -81,14 +81,14 @@ func (a *StoredResponse) equal(b *StoredResponse) bool {
 // requestAnswered stores a response and evicts the oldest one if there are too many.
 func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 	if r.GetMetadataOffset() != 0 {
-		return violation(0, "answer", "metadata offset %d is stated in an entry", r.GetMetadataOffset())
+		return violation(0, "stored response", "metadata offset %d is set, which is allowed only in a snapshot", r.GetMetadataOffset())
 	}
 	a, err := responseFromRecord(r, f.img.nextOffset)
 	if err != nil {
-		return violation(0, "answer", "%v", err)
+		return violation(0, "stored response", "%v", err)
 	}
 	if _, twice := f.img.StoredResponse(a.RequestID, a.Kind); twice {
-		return violation(0, "answer", "request %s was answered already", a.RequestID)
+		return violation(0, "stored response", "request %s already has a response", a.RequestID)
 	}
 	f.add(a.sum())
 	f.img.responses = f.img.responses.Set(a.Offset, a)
@@ -104,13 +104,13 @@ func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 
 func checkResponses(img *Image) *Violation {
 	if img.responses.Len() > maxStoredResponses {
-		return violation(20, "answers", "%d of them, at most %d", img.responses.Len(), maxStoredResponses)
+		return violation(20, "stored responses", "count %d exceeds the limit of %d", img.responses.Len(), maxStoredResponses)
 	}
 	for it := img.responses.Iterator(); !it.Done(); {
 		offset, a, _ := it.Next()
 		read, err := responseFromRecord(a.Record(), a.Offset)
 		if err != nil || a.Offset != offset || offset < 0 || offset >= img.nextOffset || !read.equal(a) {
-			return violation(0, "answer", "at %d, stated at %d: %v", offset, a.Offset, err)
+			return violation(0, "stored response", "invalid response under metadata offset %d (its own offset is %d): %v", offset, a.Offset, err)
 		}
 	}
 	return nil

@@ -112,18 +112,18 @@ func scramFromRecord(r *metadatav1.UserScramCredential) (ScramCredential, error)
 		is   Secret
 	}{{"salt", c.Salt}, {"stored key", c.StoredKey}, {"server key", c.ServerKey}} {
 		if s.is == "" || len(s.is) > maxScramBytes {
-			return c, fmt.Errorf("%s of %d bytes, want 1 to %d", s.what, len(s.is), maxScramBytes)
+			return c, fmt.Errorf("%s has %d bytes, want 1 to %d", s.what, len(s.is), maxScramBytes)
 		}
 	}
 	if c.Iterations < 1 {
-		return c, fmt.Errorf("%d iterations", c.Iterations)
+		return c, fmt.Errorf("iteration count %d must be positive", c.Iterations)
 	}
 	return c, nil
 }
 
 func (id ScramID) check() error {
 	if id.Mechanism < 1 {
-		return fmt.Errorf("mechanism %d is not above 0", id.Mechanism)
+		return fmt.Errorf("invalid mechanism %d", id.Mechanism)
 	}
 	return checkText("user name", id.User)
 }

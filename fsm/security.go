@@ -116,7 +116,7 @@ func (w *changeWalk) security() {
 		case b == ScramCredential{}:
 			w.setting("SCRAM credential", id.String(), "credential", fmt.Sprintf("%d iterations", a.Iterations), "")
 		default:
-			w.send(Change{Kind: "SCRAM credential", Name: id.String(), Field: "credential", Old: "set", New: "set anew"})
+			w.send(Change{Kind: "SCRAM credential", Name: id.String(), Field: "credential", Old: "set", New: "replaced"})
 		}
 	})
 	merge(w.old.tokens, w.now.tokens, func(id string, a, b *Token) {
@@ -150,7 +150,7 @@ func checkSecurity(img *Image) *Violation {
 // tooManyOf returns a violation of I20 if n exceeds limit.
 func tooManyOf(what string, n, limit int) *Violation {
 	if n > limit {
-		return violation(20, what, "%d of them, at most %d", n, limit)
+		return violation(20, what, "count %d exceeds the limit of %d", n, limit)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func checkPreamble(b []byte) error {
 		return &NewerSnapshotError{What: "snapshot version", Needs: int64(v), Knows: snapshotVersion}
 	}
 	if v != snapshotVersion {
-		return fmt.Errorf("snapshot version %d is not known, this build knows %d", v, snapshotVersion)
+		return fmt.Errorf("snapshot version %d is not supported; this build supports %d", v, snapshotVersion)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func parseFrameHead(b []byte) (frameHead, error) {
 		return h, fmt.Errorf("frame kind %d is not known", h.kind)
 	}
 	if h.length > maxFrameBytes {
-		return h, fmt.Errorf("frame of %d bytes, at most %d", h.length, maxFrameBytes)
+		return h, fmt.Errorf("frame has %d bytes, the limit is %d", h.length, maxFrameBytes)
 	}
 	return h, nil
 }
@@ -84,7 +84,7 @@ func (h frameHead) checksum(payload []byte) uint32 {
 
 func (h frameHead) verify(payload []byte) error {
 	if got := h.checksum(payload); got != h.crc {
-		return fmt.Errorf("checksum of a frame is %08x, its head says %08x", got, h.crc)
+		return fmt.Errorf("checksum of a frame is %08x, but the header says %08x", got, h.crc)
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 			err = fmt.Errorf("next producer id %d is not above 0", o.nextProducerID)
 		}
 	default:
-		err = fmt.Errorf("a record of kind %d has no place in a snapshot", recordKind(r))
+		err = fmt.Errorf("record kind %d is not allowed in a snapshot", recordKind(r))
 	}
 	return o, err
 }
@@ -106,7 +106,7 @@ func featureObjectFrom(r *metadatav1.FeatureLevel) (o snapshotObject, err error)
 	o.feature, o.level = r.GetName(), r.GetLevel()
 	o.sum = featureSum(o.feature, o.level)
 	if o.level == 0 {
-		return o, fmt.Errorf("feature %q without a level", o.feature)
+		return o, fmt.Errorf("feature %q has no level", o.feature)
 	}
 	return o, checkFeatureLevel(o.feature, o.level)
 }
@@ -114,7 +114,7 @@ func featureObjectFrom(r *metadatav1.FeatureLevel) (o snapshotObject, err error)
 func quotaObjectFrom(r *metadatav1.ClientQuota) (o snapshotObject, err error) {
 	q, set, err := quotaFromRecord(r)
 	if err == nil && !set {
-		err = fmt.Errorf("quota %s without a value", q.Key)
+		err = fmt.Errorf("quota %s has no value", q.Key)
 	}
 	o.quota, o.sum = &q, q.sum()
 	return o, err
@@ -125,7 +125,7 @@ func configObjectFrom(r *metadatav1.Config) (o snapshotObject, err error) {
 	o.entry = &ConfigEntry{Key: r.GetKey(), Value: r.GetValue()}
 	o.sum = configSum(o.resource, *o.entry)
 	if r.Value == nil || r.GetKey() == "" {
-		return o, fmt.Errorf("config of %s without key or value", o.resource)
+		return o, fmt.Errorf("config of %s has no key or no value", o.resource)
 	}
 	return o, nil
 }

@@ -33,7 +33,7 @@ func (o *recordOrder) next(r *metadatav1.Record) error {
 		return err
 	}
 	if comparePositions(o.at, p) >= 0 {
-		return fmt.Errorf("kind %d is out of order or doubled", recordKind(r))
+		return fmt.Errorf("record of kind %d is out of order or a duplicate", recordKind(r))
 	}
 	o.at = p
 	return nil
@@ -42,10 +42,10 @@ func (o *recordOrder) next(r *metadatav1.Record) error {
 // nextPartition is the fast path of next for a partition.
 func (o *recordOrder) nextPartition(id int32) error {
 	if o.at.rank != topicRank {
-		return errors.New("a partition before its topic")
+		return errors.New("partition record without a preceding topic record")
 	}
 	if int64(id) <= o.at.id {
-		return fmt.Errorf("kind %d is out of order or doubled", partitionKind)
+		return fmt.Errorf("record of kind %d is out of order or a duplicate", partitionKind)
 	}
 	o.at.id = int64(id)
 	return nil
@@ -66,7 +66,7 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 	case *metadatav1.Record_Partition:
 		// A partition sorts under the preceding topic. loader.loadPartition checks that the topic ids match.
 		if o.at.rank != topicRank {
-			return position{}, errors.New("a partition before its topic")
+			return position{}, errors.New("partition record without a preceding topic record")
 		}
 		return position{rank: topicRank, key: o.at.key, id: int64(k.Partition.GetPartitionId())}, nil
 	case *metadatav1.Record_Config:
@@ -88,6 +88,6 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 		if p, ok := securityPosition(r); ok {
 			return p, nil
 		}
-		return position{}, fmt.Errorf("a record of kind %d has no place in a snapshot", recordKind(r))
+		return position{}, fmt.Errorf("record kind %d is not allowed in a snapshot", recordKind(r))
 	}
 }

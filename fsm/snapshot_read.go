@@ -59,7 +59,7 @@ func readFrames(r io.Reader, s *snapshotStream) error {
 		}
 	}
 	if n, err := io.ReadFull(r, head[:1]); n != 0 {
-		return errors.New("bytes after the trailer")
+		return errors.New("unexpected bytes after the trailer")
 	} else if !errors.Is(err, io.EOF) {
 		return fmt.Errorf("after the trailer: %w", err)
 	}
@@ -128,7 +128,7 @@ func (l loader) load(o *snapshotObject) error {
 func (l loader) loadTopic(id UUID, name string) error {
 	l.endTopic()
 	if _, exists := l.topics.get(id); exists {
-		return violation(10, "topic "+name, "id %s names another topic", id)
+		return violation(10, "topic "+name, "id %s belongs to another topic", id)
 	}
 	l.beginTopic(id, name)
 	return nil

@@ -43,9 +43,9 @@ func newSnapshotStream(load func(*snapshotObject) error) *snapshotStream {
 func (s *snapshotStream) frame(kind frameKind, payload []byte) error {
 	switch {
 	case s.done:
-		return errors.New("a frame after the trailer")
+		return errors.New("unexpected frame after the trailer")
 	case (kind == headerFrame) == s.begun:
-		return fmt.Errorf("frame of kind %d where the header must be first and only once", kind)
+		return fmt.Errorf("unexpected frame of kind %d: a snapshot must start with exactly one header", kind)
 	case kind == headerFrame:
 		return s.header(payload)
 	case kind == chunkFrame:
@@ -71,7 +71,7 @@ func (s *snapshotStream) header(payload []byte) error {
 		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "snapshot format", Needs: int64(h.GetFormat()), Knows: snapshotFormat})
 	}
 	if h.GetFormat() != snapshotFormat {
-		return fmt.Errorf("header: format %d is not known, this build knows %d", h.GetFormat(), snapshotFormat)
+		return fmt.Errorf("header: format %d is not supported; this build supports %d", h.GetFormat(), snapshotFormat)
 	}
 	if h.GetFeatureLevel() > featureLevel {
 		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "reader level", Needs: int64(h.GetFeatureLevel()), Knows: featureLevel})
@@ -99,7 +99,7 @@ func (s *snapshotStream) header(payload []byte) error {
 		digestVersion:   DigestVersion(h.GetDigestVersion()),
 	}
 	if (h.Claim != nil) != (h.GetClaimOffset() >= 0) {
-		return fmt.Errorf("header: claim offset %d, claim present %t", h.GetClaimOffset(), h.Claim != nil)
+		return fmt.Errorf("header: claim offset %d does not match the claim (present=%t)", h.GetClaimOffset(), h.Claim != nil)
 	}
 	if h.Claim != nil {
 		if s.guard.claim, err = claimFromRecord(h.GetClaim()); err != nil {
@@ -179,7 +179,7 @@ func (s *snapshotStream) trailer(payload []byte) error {
 	}
 	s.digest = s.objects.add(s.guard.sum()).digest()
 	if string(t.GetDigest()) != string(s.digest[:]) {
-		return fmt.Errorf("trailer: digest is %x, the records have %s", t.GetDigest(), s.digest)
+		return fmt.Errorf("trailer: digest is %x, but the records hash to %s", t.GetDigest(), s.digest)
 	}
 	s.done = true
 	return nil
@@ -188,11 +188,11 @@ func (s *snapshotStream) trailer(payload []byte) error {
 func (s *snapshotStream) checkCounts(counts []*metadatav1.SnapshotCount) error {
 	kinds := slices.Sorted(maps.Keys(s.counts))
 	if len(counts) != len(kinds) {
-		return fmt.Errorf("%d kinds are counted, %d were read", len(counts), len(kinds))
+		return fmt.Errorf("expected %d record kinds, read %d", len(counts), len(kinds))
 	}
 	for i, c := range counts {
 		if c.GetKind() != kinds[i] || c.GetCount() != s.counts[kinds[i]] {
-			return fmt.Errorf("%d records of kind %d are counted, %d of kind %d were read", c.GetCount(), c.GetKind(), s.counts[kinds[i]], kinds[i])
+			return fmt.Errorf("expected %d records of kind %d, read %d of kind %d", c.GetCount(), c.GetKind(), s.counts[kinds[i]], kinds[i])
 		}
 	}
 	return nil

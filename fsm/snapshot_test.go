@@ -290,11 +290,11 @@ func TestInvalidSnapshotContentIsRejected(t *testing.T) {
 		"an offset without claim": editHeader(t, func(h *metadatav1.SnapshotHeader) {
 			h.Claim = nil
 		}),
-		"a claim of nobody":  editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Claim.Nonce = nil }),
-		"another digest":     editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Digest[0]++ }),
-		"no digest":          editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Digest = nil }),
-		"another count":      editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Counts[0].Count++ }),
-		"a kind not counted": editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Counts = tr.GetCounts()[1:] }),
+		"a claim without a nonce": editHeader(t, func(h *metadatav1.SnapshotHeader) { h.Claim.Nonce = nil }),
+		"another digest":          editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Digest[0]++ }),
+		"no digest":               editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Digest = nil }),
+		"another count":           editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Counts[0].Count++ }),
+		"a kind not counted":      editTrailer(t, func(tr *metadatav1.SnapshotTrailer) { tr.Counts = tr.GetCounts()[1:] }),
 	}
 	for what, lie := range lies {
 		for name, read := range readers {

@@ -73,7 +73,7 @@ func (s *snapshotWriter) payload(kind frameKind, payload []byte) {
 		return
 	}
 	if len(payload) > maxFrameBytes {
-		s.err = fmt.Errorf("frame of %d bytes, at most %d", len(payload), maxFrameBytes)
+		s.err = fmt.Errorf("frame has %d bytes, the limit is %d", len(payload), maxFrameBytes)
 		return
 	}
 	s.buf = appendFrame(s.buf[:0], kind, payload)

@@ -59,7 +59,7 @@ func tokenFromRecord(r *metadatav1.DelegationToken) (*Token, error) {
 		return t, err
 	}
 	if len(t.Renewers) > MaxRenewers {
-		return t, fmt.Errorf("%d renewers, at most %d", len(t.Renewers), MaxRenewers)
+		return t, fmt.Errorf("%d renewers, the limit is %d", len(t.Renewers), MaxRenewers)
 	}
 	for _, principal := range append([]string{t.Owner, t.Requester}, t.Renewers...) {
 		if err := checkPrincipal(principal); err != nil {
@@ -67,7 +67,7 @@ func tokenFromRecord(r *metadatav1.DelegationToken) (*Token, error) {
 		}
 	}
 	if t.IssueTimeMs < 0 || t.ExpiryTimeMs < 0 || t.MaxTimeMs < t.IssueTimeMs || t.ExpiryTimeMs > t.MaxTimeMs {
-		return t, fmt.Errorf("issued %d, expires %d, at most %d", t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
+		return t, fmt.Errorf("inconsistent times: issued %d, expires %d, maximum %d", t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
 	}
 	return t, nil
 }
@@ -92,7 +92,7 @@ func (f *fold) delegationToken(r *metadatav1.DelegationToken) error {
 	}
 	if old, ok := f.img.tokens.Get(t.ID); ok {
 		if !old.renewedAs(t) {
-			return violation(0, "delegation token", "%s is stated as %s", old, t)
+			return violation(0, "delegation token", "only the expiry may change, but {%s} became {%s}", old, t)
 		}
 		f.remove(old.sum())
 	}

@@ -87,7 +87,7 @@ func CheckTopicName(name string) error {
 		return fmt.Errorf("topic name %q is not allowed", name)
 	}
 	if len(name) > maxTopicNameBytes {
-		return fmt.Errorf("topic name has %d characters, at most %d", len(name), maxTopicNameBytes)
+		return fmt.Errorf("topic name has %d characters, the limit is %d", len(name), maxTopicNameBytes)
 	}
 	for _, r := range name {
 		if !topicNameRune(r) {

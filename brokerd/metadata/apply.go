@@ -14,7 +14,7 @@ import (
 func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 	img := f.Image()
 	if img == nil {
-		return errors.New("an entry came before any snapshot")
+		return errors.New("received a metadata entry before the first snapshot")
 	}
 	if f.Frozen() != nil || e.GetFirstMetadataOffset() < img.NextOffset() {
 		return nil
@@ -25,7 +25,7 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 		f.freeze(err)
 		return nil
 	case res.Outcome == fsm.Dropped:
-		return fmt.Errorf("entry at metadata offset %d does not continue the image: %w", e.GetFirstMetadataOffset(), res.Mismatch)
+		return fmt.Errorf("entry at metadata offset %d does not follow the broker's metadata: %w", e.GetFirstMetadataOffset(), res.Mismatch)
 	case res.Outcome == fsm.Broken:
 		f.freeze(res.Err)
 		return nil
@@ -57,7 +57,7 @@ func (f *Follower) write(e *controllerv1.EntryApplied) error {
 func (f *Follower) freeze(err error) {
 	err = fmt.Errorf("the image is frozen at metadata offset %d: %w", f.Image().AppliedOffset(), err)
 	f.frozen.Store(&err)
-	f.cfg.Logger.Error("an entry that took effect in the quorum does not fold here; this broker goes on with its last good image", "error", err)
+	f.cfg.Logger.Error("cannot apply a committed metadata entry; serving the last good metadata", "error", err)
 }
 
 // raiseAlarm records a digest mismatch. Only a restart or a new lineage clears the alarm.
@@ -65,9 +65,9 @@ func (f *Follower) raiseAlarm(m *fsm.Mismatch, offset int64) {
 	if f.Alarm() != nil {
 		return
 	}
-	err := fmt.Errorf("before metadata offset %d this broker's image and the controller's differ: %w", offset, m)
+	err := fmt.Errorf("this broker's metadata differs from the controller's before metadata offset %d: %w", offset, m)
 	f.alarm.Store(&err)
-	f.cfg.Logger.Error("the digest does not fit: nothing is deleted from now on", "error", err)
+	f.cfg.Logger.Error("metadata checksum mismatch; all deletion of data is paused", "error", err)
 }
 
 // Snapshot replaces the image. After ErrBehind the source should try again. Other errors are fatal.
@@ -96,7 +96,7 @@ func (f *Follower) Snapshot(img *fsm.Image) error {
 	}
 	f.confirmed.Store(true)
 	f.image.Store(img)
-	f.cfg.Logger.Info("took a snapshot of the metadata", "lineage", img.Lineage().ID, "metadata_offset", img.AppliedOffset())
+	f.cfg.Logger.Info("installed metadata snapshot", "lineage", img.Lineage().ID, "metadata_offset", img.AppliedOffset())
 	f.notify(fsm.Diff(old, img), img)
 	return nil
 }
@@ -128,7 +128,7 @@ func (f *Follower) checkSnapshot(old, img *fsm.Image) error {
 	case theirs.ID == ours && img.NextOffset() >= old.NextOffset(), theirs.Descends(ours):
 		return nil
 	case theirs.ID == ours, old.Lineage().Descends(theirs.ID):
-		return fmt.Errorf("snapshot of lineage %s up to %d, ours is %s up to %d: %w", theirs.ID, img.NextOffset(), ours, old.NextOffset(), ErrBehind)
+		return fmt.Errorf("snapshot has lineage %s and next offset %d, this broker has %s and %d: %w", theirs.ID, img.NextOffset(), ours, old.NextOffset(), ErrBehind)
 	default:
 		return &ForeignLineageError{Ours: ours, Theirs: theirs.ID, Dir: f.cfg.Dir}
 	}
@@ -152,7 +152,7 @@ func (f *Follower) maybeWriteImage(img *fsm.Image) {
 	f.images.Go(func() {
 		defer f.writing.Store(false)
 		if err := f.store.writeImage(img); err != nil {
-			f.cfg.Logger.Error("no metadata image was written; the log goes on without it", "error", err)
+			f.cfg.Logger.Error("could not write metadata snapshot", "error", err)
 		}
 	})
 }

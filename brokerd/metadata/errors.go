@@ -12,7 +12,7 @@ var (
 	ErrUnsupportedVersion = errors.New("file version is not supported by this build")
 	// ErrBehind is returned for a snapshot that is older than the broker's metadata. The caller should try another
 	// quorum node.
-	ErrBehind = errors.New("the source's metadata is behind the broker's")
+	ErrBehind = errors.New("the quorum node has older metadata than this broker")
 	// ErrClosed is returned by Await after the follower stopped.
 	ErrClosed = errors.New("the metadata follower has stopped")
 )

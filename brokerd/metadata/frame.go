@@ -81,7 +81,7 @@ func appendFrame(b []byte, e *controllerv1.EntryApplied) ([]byte, error) {
 	}
 	payload := b[start+frameHeader:]
 	if len(payload) > payloadMax {
-		return nil, fmt.Errorf("entry of %d bytes, at most %d", len(payload), payloadMax)
+		return nil, fmt.Errorf("entry has %d bytes, the limit is %d", len(payload), payloadMax)
 	}
 	binary.BigEndian.PutUint32(b[start:], uint32(len(payload)))
 	binary.BigEndian.PutUint32(b[start+4:], frameChecksum(b[start:start+4], payload))

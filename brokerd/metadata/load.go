@@ -51,7 +51,7 @@ func (s *store) newestImage(images []name) (*fsm.Image, error) {
 		if err == nil {
 			return img, nil
 		}
-		s.logger.Error("a metadata image is damaged; an older one is tried", "file", f.Name(), "error", err)
+		s.logger.Error("skipping damaged metadata snapshot", "path", f.Name(), "error", err)
 	}
 	return nil, nil
 }
@@ -100,7 +100,7 @@ func (s *store) replayFile(img *fsm.Image, path string) (*fsm.Image, bool, error
 		return nil, false, errors.Join(fmt.Errorf("%s: %w", path, err), file.Close())
 	}
 	if err != nil || h.lineage != img.Lineage().ID || h.first > img.NextOffset() {
-		s.logger.Warn("a metadata log file does not continue the image; it is left alone", "file", path, "error", err)
+		s.logger.Warn("skipping metadata log file that does not follow the snapshot", "path", path, "error", err)
 		return img, false, file.Close()
 	}
 	frames := &frameReader{r: bufio.NewReaderSize(file, 1<<16)}
@@ -129,7 +129,7 @@ func foldFrames(img *fsm.Image, frames *frameReader) (*fsm.Image, error) {
 		}
 		res, err := fold(img, e)
 		if err == nil && res.Outcome != fsm.Applied {
-			err = fmt.Errorf("entry at metadata offset %d does not fold: %w", e.GetFirstMetadataOffset(), reason(res))
+			err = fmt.Errorf("cannot apply the entry at metadata offset %d: %w", e.GetFirstMetadataOffset(), reason(res))
 		}
 		if err != nil {
 			frames.read = before
@@ -144,17 +144,17 @@ func foldFrames(img *fsm.Image, frames *frameReader) (*fsm.Image, error) {
 func (s *store) cut(path string, why error) error {
 	info, err := s.file.Stat()
 	if err != nil {
-		return fmt.Errorf("cut metadata log: %w", err)
+		return fmt.Errorf("truncate metadata log: %w", err)
 	}
 	rest := info.Size() - s.size
-	s.logger.Warn("the end of the metadata log is cut off; the quorum will send it again", "file", path, "at", s.size, "bytes", rest, "reason", why)
+	s.logger.Warn("truncating damaged metadata log; the rest will be fetched from the quorum", "path", path, "position", s.size, "bytes", rest, "reason", why)
 	if rest > frameHeader+payloadMax || !errors.Is(why, errTorn) {
 		if err := keepCopy(s.file, s.size, path+".cut"); err != nil {
 			return err
 		}
 	}
 	if err := s.file.Truncate(s.size); err != nil {
-		return fmt.Errorf("cut metadata log: %w", err)
+		return fmt.Errorf("truncate metadata log: %w", err)
 	}
 	s.unsynced = true
 	return s.sync()
@@ -163,11 +163,11 @@ func (s *store) cut(path string, why error) error {
 func keepCopy(from *os.File, at int64, to string) error {
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("keep what is cut: %w", err)
+		return fmt.Errorf("save truncated metadata: %w", err)
 	}
 	_, err = io.Copy(out, io.NewSectionReader(from, at, 1<<62))
 	if err = errors.Join(err, out.Sync(), out.Close()); err != nil {
-		return fmt.Errorf("keep what is cut in %s: %w", filepath.Base(to), err)
+		return fmt.Errorf("save truncated metadata in %s: %w", filepath.Base(to), err)
 	}
 	return nil
 }

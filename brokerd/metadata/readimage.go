@@ -27,14 +27,14 @@ func ReadImage(dir string) (img *fsm.Image, trouble, err error) {
 		return nil, nil, err
 	}
 	if img == nil {
-		return nil, nil, fmt.Errorf("%s holds no metadata image that can be read, of %d", dir, len(images))
+		return nil, nil, fmt.Errorf("%s has no readable metadata snapshot (found %d files)", dir, len(images))
 	}
 	for i, n := range logs {
 		if n.lineage != img.Lineage().ID.Number {
 			continue
 		}
 		if n.next > img.NextOffset() {
-			return img, fmt.Errorf("%s: the metadata offsets %d to %d are missing before it", s.path(n.String()), img.NextOffset(), n.next-1), nil
+			return img, fmt.Errorf("%s: metadata offsets %d to %d are missing before this file", s.path(n.String()), img.NextOffset(), n.next-1), nil
 		}
 		img, err = foldFile(img, s.path(n.String()))
 		if err != nil && (i+1 < len(logs) || !errors.Is(err, errTorn)) {
@@ -61,7 +61,7 @@ func foldFile(img *fsm.Image, path string) (*fsm.Image, error) {
 		return img, err
 	}
 	if h.lineage != img.Lineage().ID {
-		return img, fmt.Errorf("the file continues lineage %s, the image is of %s", h.lineage, img.Lineage().ID)
+		return img, fmt.Errorf("the log file belongs to lineage %s, but the snapshot to %s", h.lineage, img.Lineage().ID)
 	}
 	return foldFrames(img, &frameReader{r: bufio.NewReaderSize(file, 1<<16)})
 }

@@ -42,7 +42,7 @@ func parseWhole(b []byte) (recordbatch.Header, error) {
 		return h, err
 	}
 	if h.Size() > int64(len(b)) {
-		return h, fmt.Errorf("%w: %d bytes of %d", ErrCorruptBatch, len(b), h.Size())
+		return h, fmt.Errorf("%w: only %d of %d bytes are present", ErrCorruptBatch, len(b), h.Size())
 	}
 	return h, checkCRC(h, b)
 }
@@ -52,11 +52,11 @@ func parseWhole(b []byte) (recordbatch.Header, error) {
 func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions) error {
 	switch {
 	case h.Size() != int64(size):
-		return fmt.Errorf("%w: length says %d of %d bytes", ErrCorruptBatch, h.Size(), size)
+		return fmt.Errorf("%w: header says %d bytes, got %d", ErrCorruptBatch, h.Size(), size)
 	case size > l.opts.MaxBatchBytes:
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrBatchTooLarge, size, l.opts.MaxBatchBytes)
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, size, l.opts.MaxBatchBytes)
 	case h.RecordCount == 0 || h.RecordCount-1 != h.LastOffsetDelta:
-		return fmt.Errorf("%w: %d records, last offset delta %d", ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
+		return fmt.Errorf("%w: record count %d does not match last offset delta %d", ErrCorruptBatch, h.RecordCount, h.LastOffsetDelta)
 	case h.IsControl() && opts.Origin != OriginCoordinator:
 		return fmt.Errorf("%w: control batch from a client", ErrCorruptBatch)
 	}
@@ -70,7 +70,7 @@ func (l *Log) appendAsLeader(batch []byte, h recordbatch.Header, leaderEpoch int
 	}
 	v := l.view.Load()
 	if last, ok := v.epochs.latest(); leaderEpoch < 0 || ok && leaderEpoch < last.epoch {
-		return AppendInfo{}, fmt.Errorf("%w: append in epoch %d, the log has %d", ErrLeaderEpoch, leaderEpoch, last.epoch)
+		return AppendInfo{}, fmt.Errorf("%w: append in epoch %d, but the log already has epoch %d", ErrLeaderEpoch, leaderEpoch, last.epoch)
 	}
 	repeat, err := l.producers.check(h, opts.Origin)
 	if err != nil {
@@ -157,7 +157,7 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.
 		case h.BaseOffset != next:
 			return headers, fmt.Errorf("%w: batch at %d, log ends at %d", ErrNonContiguous, h.BaseOffset, next)
 		case h.LeaderEpoch < newest || h.LeaderEpoch > leaderEpoch:
-			return headers, fmt.Errorf("%w: batch at %d of epoch %d, the log has %d, fetched in %d",
+			return headers, fmt.Errorf("%w: batch at offset %d has epoch %d, want between %d (log) and %d (fetch)",
 				ErrLeaderEpoch, h.BaseOffset, h.LeaderEpoch, newest, leaderEpoch)
 		}
 		headers = append(headers, h)

@@ -61,7 +61,7 @@ func (d Dirtiness) Ratio() float64 {
 }
 
 // errLogChanged aborts a compaction because truncation or retention has changed the log. Callers of Clean never see it.
-var errLogChanged = errors.New("the log changed while it was cleaned")
+var errLogChanged = errors.New("the log changed during compaction")
 
 // CleanedOffset returns the offset up to which the log is compacted. Truncating below it can lose keys completely,
 // because their older records are already gone.
@@ -167,7 +167,7 @@ func (l *Log) cleanError(err error) error {
 	case l.closed.Load():
 		return ErrClosed
 	}
-	return fmt.Errorf("clean %s: %w", l.dir, err)
+	return fmt.Errorf("compact %s: %w", l.dir, err)
 }
 
 // compaction is the state of one call of Clean.
@@ -221,7 +221,7 @@ func (c *compaction) run() error {
 	return nil
 }
 
-// checkConflict returns errMoved instead of err if the log has changed concurrently, because read errors are then expected.
+// checkConflict returns errLogChanged instead of err if the log has changed concurrently, because read errors are then expected.
 func (c *compaction) checkConflict(err error) error {
 	if err == nil || errors.Is(err, ErrStorage) || c.logChanged() == nil {
 		return err
@@ -229,7 +229,7 @@ func (c *compaction) checkConflict(err error) error {
 	return errLogChanged
 }
 
-// logChanged returns errMoved if the log was truncated or has lost segments to retention during this compaction.
+// logChanged returns errLogChanged if the log was truncated or has lost segments to retention during this compaction.
 func (c *compaction) logChanged() error {
 	if c.l.generation.Load() != c.generation || c.l.view.Load().segments[0] != c.v.segments[0] {
 		return errLogChanged
@@ -320,7 +320,7 @@ func (c *compaction) read(file File, position int64, h recordbatch.Header) error
 		return err
 	}
 	if h.Size() > int64(c.l.opts.MaxBatchBytes) {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrBatchTooLarge, h.Size(), c.l.opts.MaxBatchBytes)
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, h.Size(), c.l.opts.MaxBatchBytes)
 	}
 	c.batch = slices.Grow(c.batch[:0], int(h.Size()))[:h.Size()]
 	if err := readFull(file, c.batch, position); err != nil {

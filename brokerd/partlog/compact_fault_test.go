@@ -68,7 +68,7 @@ func TestACleaningThatIsOvertakenGivesUp(t *testing.T) {
 			k.append(2, [2]string{"a", "new"}, [2]string{"z", "1"})
 			return err
 		},
-		"begun anew": func(k *keyedLog) error { return k.l.TruncateFullyAndStartAt(50) },
+		"emptied": func(k *keyedLog) error { return k.l.TruncateFullyAndStartAt(50) },
 		"retention": func(k *keyedLog) error {
 			_, err := k.l.Retain(partlog.RetentionPolicy{Age: -1, Bytes: 1000, UpTo: 25}, clock)
 			return err

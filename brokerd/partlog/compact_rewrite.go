@@ -37,7 +37,7 @@ func (c *compaction) rewrite(segments []*segment) (n int, err error) {
 	name := segmentFile(c.l.dir, base, cleanedSuffix)
 	file, err := fsys.Open(name, true)
 	if err != nil {
-		return 0, fmt.Errorf("write segment %d anew: %w", base, err)
+		return 0, fmt.Errorf("rewrite segment %d: %w", base, err)
 	}
 	r := &segmentWriter{compaction: c, file: file, index: newIndexBuilder(base, c.l.opts.IndexIntervalBytes)}
 	n, err = r.fill(segments)
@@ -48,7 +48,7 @@ func (c *compaction) rewrite(segments []*segment) (n int, err error) {
 		err = errors.Join(err, removeFile(fsys, name))
 	}
 	if err != nil {
-		return 0, fmt.Errorf("write segment %d anew: %w", base, err)
+		return 0, fmt.Errorf("rewrite segment %d: %w", base, err)
 	}
 	return n, nil
 }
@@ -155,7 +155,7 @@ func (r *segmentWriter) append(batch []byte) error {
 	}
 	position := r.position + int64(len(r.out))
 	if position+h.Size() > math.MaxInt32 {
-		return fmt.Errorf("%w: compressed anew, the segment is larger than a segment may be", ErrBatchTooLarge)
+		return fmt.Errorf("%w: the segment exceeds 2 GiB after recompression", ErrBatchTooLarge)
 	}
 	r.index.add(h, position)
 	r.out = append(r.out, batch...)

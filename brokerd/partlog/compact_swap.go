@@ -62,7 +62,7 @@ func decodeCleanedMark(body []byte) (cleanedMark, error) {
 	be := binary.BigEndian
 	m := cleanedMark{int64(be.Uint64(body)), int64(be.Uint64(body[8:])), int64(be.Uint64(body[16:]))}
 	if m.upTo < 0 || m.base < 0 || m.end < m.base {
-		return cleanedMark{}, fmt.Errorf("%w: impossible offsets %+v", errDamaged, m)
+		return cleanedMark{}, fmt.Errorf("%w: invalid offsets %+v", errDamaged, m)
 	}
 	return m, nil
 }
@@ -77,17 +77,17 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	}
 	m := cleanedMark{upTo: l.cleaned.Load(), base: group[0].base, end: c.endOf(group[len(group)-1])}
 	if err := m.write(l.opts.FS, l.dir); err != nil {
-		return l.fail("clean", err)
+		return l.fail("compact", err)
 	}
 	s := newSegment(l, m.base, false)
 	s.size.Store(r.position)
 	s.synced = r.position
 	s.setIndex(r.index)
 	if err := l.swap(c, group, s); err != nil {
-		return l.fail("clean", err)
+		return l.fail("compact", err)
 	}
 	if err := l.endReplacing(m, group); err != nil {
-		return l.fail("clean", err)
+		return l.fail("compact", err)
 	}
 	return s.saveIndex(false)
 }
@@ -144,7 +144,7 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 		return errLogChanged
 	}
 	if err := (cleanedMark{upTo: upTo}).write(l.opts.FS, l.dir); err != nil {
-		return l.fail("clean", err)
+		return l.fail("compact", err)
 	}
 	l.cleaned.Store(upTo)
 	return nil

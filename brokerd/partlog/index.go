@@ -108,13 +108,13 @@ func (x *index) encodeTimes(head indexHead) []byte {
 // decodeIndex decodes the bodies of the offset index and the time index, and checks that they match.
 func decodeIndex(offsets, times []byte) (*index, indexHead, error) {
 	if len(offsets) < indexHeadBytes || len(times) < indexHeadBytes || decodeIndexHead(offsets) != decodeIndexHead(times) {
-		return nil, indexHead{}, fmt.Errorf("%w: the two indexes do not belong together", errDamaged)
+		return nil, indexHead{}, fmt.Errorf("%w: offset index and time index do not match", errDamaged)
 	}
 	head := decodeIndexHead(offsets)
 	offsets, times = offsets[indexHeadBytes:], times[indexHeadBytes:]
 	n := len(offsets) / indexEntryBytes
 	if len(offsets) != n*indexEntryBytes || len(times) != n*timeIndexEntryBytes {
-		return nil, indexHead{}, fmt.Errorf("%w: %d and %d bytes of entries", errDamaged, len(offsets), len(times))
+		return nil, indexHead{}, fmt.Errorf("%w: offset index (%d bytes) and time index (%d bytes) have different entry counts", errDamaged, len(offsets), len(times))
 	}
 	entries := make([]indexEntry, n)
 	be := binary.BigEndian

@@ -141,7 +141,7 @@ func (l *Log) EndOffsetForEpoch(epoch int32) (int32, int64) {
 // it becomes leader. It does no I/O: batches carry their epoch, so recovery can rebuild the entry.
 func (l *Log) AssignEpoch(epoch int32, startOffset int64) error {
 	if epoch < 0 || startOffset < 0 {
-		return fmt.Errorf("%w: epoch %d from offset %d", ErrLeaderEpoch, epoch, startOffset)
+		return fmt.Errorf("%w: negative epoch %d or start offset %d", ErrLeaderEpoch, epoch, startOffset)
 	}
 	l.writer.lock()
 	defer l.writer.unlock()

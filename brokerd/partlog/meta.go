@@ -61,7 +61,7 @@ func decodeMeta(b []byte) (meta, error) {
 		activeSize:    int64(be.Uint64(b[54:])),
 	}
 	if m.start < 0 || m.recoveryPoint < 0 || (m.clean && (m.end < m.start || m.activeBase > m.end || m.activeSize < 0)) {
-		return meta{}, fmt.Errorf("%w: impossible offsets %+v", errDamaged, m)
+		return meta{}, fmt.Errorf("%w: invalid offsets %+v", errDamaged, m)
 	}
 	return m, nil
 }

@@ -150,7 +150,7 @@ func (l *Log) checkIdentity(c *contents) error {
 	}
 	asked := l.opts.TopicID != [16]byte{}
 	if asked && (c.meta.topicID != l.opts.TopicID || c.meta.partition != l.opts.Partition) {
-		return fmt.Errorf("%w: it is %x-%d, not %x-%d", ErrIdentity,
+		return fmt.Errorf("%w: found %x-%d, want %x-%d", ErrIdentity,
 			c.meta.topicID, c.meta.partition, l.opts.TopicID, l.opts.Partition)
 	}
 	l.opts.TopicID, l.opts.Partition = c.meta.topicID, c.meta.partition

@@ -60,13 +60,13 @@ func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 	b = b[snapshotHeadBytes:]
 	for range count {
 		if len(b) < producerHeadBytes {
-			return nil, fmt.Errorf("%w: ends within a producer", errDamaged)
+			return nil, fmt.Errorf("%w: truncated producer entry", errDamaged)
 		}
 		id, batches := int64(be.Uint64(b)), int(b[18])
 		p := &producer{epoch: int16(be.Uint16(b[8:])), lastSeenMs: int64(be.Uint64(b[10:]))}
 		b = b[producerHeadBytes:]
 		if batches > rememberedBatches || len(b) < batches*sentBatchBytes || id < 0 {
-			return nil, fmt.Errorf("%w: producer %d with %d batches", errDamaged, id, batches)
+			return nil, fmt.Errorf("%w: invalid entry for producer %d with %d batches", errDamaged, id, batches)
 		}
 		for range batches {
 			p.remember(decodeSentBatch(b))
@@ -76,7 +76,7 @@ func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 		ps.byID[id] = p
 	}
 	if len(b) > 0 {
-		return nil, fmt.Errorf("%w: %d bytes too many", errDamaged, len(b))
+		return nil, fmt.Errorf("%w: %d trailing bytes", errDamaged, len(b))
 	}
 	return ps, nil
 }

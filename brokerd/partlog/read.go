@@ -169,7 +169,7 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	err := s.withFile(func(file File) error {
 		first, w, err := s.walkTo(file, *window, r.Offset)
 		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, r.Offset, s.base)
+			return fmt.Errorf("%w: offset %d not found in segment %d", ErrCorruptBatch, r.Offset, s.base)
 		}
 		if err != nil || first.LastOffset() >= upTo || first.Size() > int64(r.MaxBytes) && !r.MinOneBatch {
 			return err

@@ -88,7 +88,7 @@ func (r *recovery) walk() (bad int, position int64, reason, err error) {
 	for i := r.checked; i < len(r.segments); i++ {
 		s := r.segments[i]
 		if s.base != r.end {
-			return i, 0, fmt.Errorf("%w: segment %d follows offset %d", ErrCorruptBatch, s.base, r.end), nil
+			return i, 0, fmt.Errorf("%w: segment starts at offset %d, expected %d", ErrCorruptBatch, s.base, r.end), nil
 		}
 		position, err := r.walkSegment(s)
 		switch {
@@ -138,7 +138,7 @@ func (r *recovery) check(w *walker, h recordbatch.Header) error {
 	case h.BaseOffset != r.end:
 		return fmt.Errorf("%w: batch at offset %d, expected %d", ErrCorruptBatch, h.BaseOffset, r.end)
 	case h.LeaderEpoch < 0 || ok && h.LeaderEpoch < last.epoch:
-		return fmt.Errorf("%w: batch at offset %d of leader epoch %d after %d", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
+		return fmt.Errorf("%w: batch at offset %d has invalid leader epoch %d (previous epoch %d)", ErrCorruptBatch, h.BaseOffset, h.LeaderEpoch, last.epoch)
 	case h.NextOffset() <= r.point:
 		return nil
 	}
@@ -303,13 +303,13 @@ func (r *Recovered) lostTail(end, recoveryPoint int64) {
 		return
 	}
 	if r.CutAt == NoOffset {
-		r.CutAt, r.Reason = end, fmt.Sprintf("what follows had been on disk up to offset %d and is not there", recoveryPoint)
+		r.CutAt, r.Reason = end, fmt.Sprintf("flushed records up to offset %d are missing", recoveryPoint)
 	}
 	r.LostTo = max(r.LostTo, recoveryPoint-1)
 }
 
 // lostHead reports that the segments between the log start offset and first are missing.
 func (r *Recovered) lostHead(start, first int64) {
-	r.Reason = fmt.Sprintf("the first segment begins at %d, the log at %d", first, start)
+	r.Reason = fmt.Sprintf("the first segment begins at offset %d, but the log start offset is %d", first, start)
 	r.CutAt, r.LostTo = start, first-1
 }

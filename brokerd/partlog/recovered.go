@@ -41,11 +41,11 @@ func (r Recovered) String() string {
 		if r.LostTo != NoOffset {
 			parts = append(parts, fmt.Sprintf("offsets %d to %d are lost", r.CutAt, r.LostTo))
 		} else {
-			parts = append(parts, "a torn tail, no whole record batch in it")
+			parts = append(parts, "only an incomplete write was removed")
 		}
 	}
 	if len(r.Repaired) > 0 {
-		parts = append(parts, "made again: "+strings.Join(r.Repaired, ", "))
+		parts = append(parts, "rebuilt: "+strings.Join(r.Repaired, ", "))
 	}
 	return strings.Join(parts, "; ")
 }

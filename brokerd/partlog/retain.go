@@ -29,7 +29,7 @@ func (l *Log) moveStart(offset int64) error {
 		return err
 	case offset > l.next:
 		l.writer.unlock()
-		return fmt.Errorf("%w: start at %d, the log ends at %d", ErrOffsetOutOfRange, offset, l.next)
+		return fmt.Errorf("%w: start offset %d is beyond the log end offset %d", ErrOffsetOutOfRange, offset, l.next)
 	}
 	l.view.Store(&view{segments: v.segments, start: offset, epochs: v.epochs.truncateStart(offset)})
 	l.writer.unlock()
@@ -160,13 +160,13 @@ func (l *Log) checkpoint(now time.Time) error {
 		}
 	}
 	if err := l.saveSealed(v, pending); err != nil {
-		return fmt.Errorf("housekeeping of %s: %w", l.dir, err)
+		return fmt.Errorf("checkpoint %s: %w", l.dir, err)
 	}
 	if l.flushed.Load() == l.savedPoint {
 		return nil
 	}
 	if err := l.saveMeta(false); err != nil {
-		return fmt.Errorf("housekeeping of %s: %w", l.dir, err)
+		return fmt.Errorf("checkpoint %s: %w", l.dir, err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func scanSegment(fsys FS, name string, visit func(Scanned) bool) (more bool, err
 			return true, nil
 		}
 		if err == nil && h.Size() > defaultMaxBatchBytes {
-			err = fmt.Errorf("%w: %d bytes, at most %d are looked at", ErrBatchTooLarge, h.Size(), defaultMaxBatchBytes)
+			err = fmt.Errorf("%w: %d bytes, the limit is %d", ErrBatchTooLarge, h.Size(), defaultMaxBatchBytes)
 		}
 		if err == nil {
 			found.Batch = make([]byte, h.Size())

@@ -78,7 +78,7 @@ func (s *segment) readIndexFiles() (*index, indexHead, error) {
 	case head.base != s.base || head.logBytes != s.size.Load():
 		err = errDamaged
 	case x.legacyTimes && head.newest <= 0:
-		err = fmt.Errorf("%w: it has no times", errDamaged)
+		err = fmt.Errorf("%w: time index has no timestamps", errDamaged)
 	}
 	return x, head, err
 }

@@ -52,7 +52,7 @@ func openEnvelope(magic string, file []byte) ([]byte, error) {
 	be := binary.BigEndian
 	switch {
 	case len(file) < envelopeBytes:
-		return nil, fmt.Errorf("%w: %d bytes", errDamaged, len(file))
+		return nil, fmt.Errorf("%w: file has only %d bytes", errDamaged, len(file))
 	case string(file[:4]) != magic:
 		return nil, fmt.Errorf("%w: magic %q, want %q", errDamaged, file[:4], magic)
 	case int64(be.Uint32(file[8:])) != int64(len(file)-envelopeBytes):
@@ -60,7 +60,7 @@ func openEnvelope(magic string, file []byte) ([]byte, error) {
 	case envelopeChecksum(file) != be.Uint32(file[12:]):
 		return nil, fmt.Errorf("%w: checksum differs", errDamaged)
 	case be.Uint32(file[4:])-1 >= envelopeVersion(magic):
-		return nil, fmt.Errorf("%w: version %d, known are 1 to %d", ErrUnsupportedVersion, be.Uint32(file[4:]), envelopeVersion(magic))
+		return nil, fmt.Errorf("%w: version %d, this build supports 1 to %d", ErrUnsupportedVersion, be.Uint32(file[4:]), envelopeVersion(magic))
 	}
 	return file[envelopeBytes:], nil
 }
@@ -90,7 +90,7 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 		return nil, err
 	}
 	if size > smallFileBytesMax {
-		return nil, fmt.Errorf("%s: %w: %d bytes, at most %d", name, errDamaged, size, smallFileBytesMax)
+		return nil, fmt.Errorf("%s: %w: %d bytes, the limit is %d", name, errDamaged, size, smallFileBytesMax)
 	}
 	raw = make([]byte, size)
 	if n, err := f.ReadAt(raw, 0); err != nil && (n < len(raw) || !errors.Is(err, io.EOF)) {

@@ -76,7 +76,7 @@ func (s *segment) boundary(offset int64) (end, position int64, err error) {
 	err = s.withFile(func(file File) error {
 		h, at, err := s.find(file, offset)
 		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("%w: offset %d is in no batch of segment %d", ErrCorruptBatch, offset, s.base)
+			err = fmt.Errorf("%w: offset %d not found in segment %d", ErrCorruptBatch, offset, s.base)
 		}
 		end, position = h.BaseOffset, at
 		return err

@@ -39,7 +39,7 @@ func (w *walker) header() (recordbatch.Header, error) {
 		return recordbatch.Header{}, io.EOF
 	}
 	if left < recordbatch.HeaderBytes {
-		return recordbatch.Header{}, fmt.Errorf("%w: %d bytes hold no header", ErrCorruptBatch, left)
+		return recordbatch.Header{}, fmt.Errorf("%w: %d bytes are too short for a header", ErrCorruptBatch, left)
 	}
 	b, err := w.bytes(w.position, recordbatch.HeaderBytes)
 	if err != nil {
@@ -50,7 +50,7 @@ func (w *walker) header() (recordbatch.Header, error) {
 		return recordbatch.Header{}, err
 	}
 	if h.Size() > left {
-		return recordbatch.Header{}, fmt.Errorf("%w: %d bytes, %d are left", ErrCorruptBatch, h.Size(), left)
+		return recordbatch.Header{}, fmt.Errorf("%w: batch has %d bytes, but only %d are left in the segment", ErrCorruptBatch, h.Size(), left)
 	}
 	return h, nil
 }

@@ -31,7 +31,7 @@ type Producer struct {
 // stored as they arrive, so Build is only for tests, tools and the broker's own records.
 func Build(records []Record, o BuildOptions) ([]byte, error) {
 	if len(records) == 0 || len(records) > math.MaxInt32 {
-		return nil, fmt.Errorf("%w: a batch of %d records", ErrInvalidRecord, len(records))
+		return nil, fmt.Errorf("%w: cannot build a batch of %d records", ErrInvalidRecord, len(records))
 	}
 	if !o.Codec.known() {
 		return nil, fmt.Errorf("%w: %d", ErrUnsupportedCodec, o.Codec)

@@ -36,5 +36,5 @@ func ParseCodec(name string) (Codec, error) {
 			return Codec(i), nil
 		}
 	}
-	return CodecNone, fmt.Errorf("%w: %q is none of %s", ErrUnsupportedCodec, name, strings.Join(codecNames[:], ", "))
+	return CodecNone, fmt.Errorf("%w: %q, want one of %s", ErrUnsupportedCodec, name, strings.Join(codecNames[:], ", "))
 }

@@ -76,7 +76,7 @@ func (h Header) IsTransactional() bool { return h.Attributes&AttrTransactional !
 // contain the whole batch.
 func Parse(b []byte) (Header, error) {
 	if len(b) < prefixBytes+5 {
-		return Header{}, fmt.Errorf("%w: %d bytes hold no header", ErrCorrupt, len(b))
+		return Header{}, fmt.Errorf("%w: %d bytes are too short for a header", ErrCorrupt, len(b))
 	}
 	if magic := int8(b[16]); magic != magicV2 {
 		if magic == 0 || magic == 1 {
@@ -89,7 +89,7 @@ func Parse(b []byte) (Header, error) {
 	}
 	h := decode(b)
 	if h.Size() < HeaderBytes {
-		return Header{}, fmt.Errorf("%w: length %d, a header alone has %d", ErrCorrupt, h.Length, HeaderBytes-prefixBytes)
+		return Header{}, fmt.Errorf("%w: length %d is below the minimum of %d", ErrCorrupt, h.Length, HeaderBytes-prefixBytes)
 	}
 	return h, nil
 }

@@ -13,7 +13,7 @@ func Iterate(b []byte, maxBytes int, visit func(Record) bool) error {
 		return err
 	}
 	if h.Size() > int64(len(b)) {
-		return fmt.Errorf("%w: %d bytes of %d", ErrCorrupt, len(b), h.Size())
+		return fmt.Errorf("%w: only %d of %d bytes are present", ErrCorrupt, len(b), h.Size())
 	}
 	plain, err := decompress(h.Codec(), b[HeaderBytes:h.Size()], maxBytes)
 	if err != nil {
@@ -32,7 +32,7 @@ func iteratePlain(h Header, plain []byte, visit func(Record) bool) error {
 			return fmt.Errorf("record %d of %d: %w", i, h.RecordCount, s.err)
 		}
 		if raw.offsetDelta <= before || raw.offsetDelta > h.LastOffsetDelta {
-			return fmt.Errorf("%w: record %d has offset delta %d, after %d and up to %d may be",
+			return fmt.Errorf("%w: record %d has offset delta %d, want more than %d and at most %d",
 				ErrInvalidRecord, i, raw.offsetDelta, before, h.LastOffsetDelta)
 		}
 		before, headers = raw.offsetDelta, raw.headers

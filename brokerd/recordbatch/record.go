@@ -103,7 +103,7 @@ func (s *scanner) record(headers []RecordHeader) rawRecord {
 		headers = append(headers, RecordHeader{Key: body.bytes(false), Value: body.bytes(true)})
 	}
 	if len(body.rest) > 0 {
-		body.fail("%d bytes too many in a record", len(body.rest))
+		body.fail("%d trailing bytes in a record", len(body.rest))
 	}
 	r.headers = headers
 	s.err = body.err

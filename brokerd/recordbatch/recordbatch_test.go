@@ -139,7 +139,7 @@ func TestValidateRefuses(t *testing.T) {
 		{"a negative count", func(b []byte) []byte { be.PutUint32(b[57:], 1<<31); return sealed(b) }, ErrInvalidRecord},
 		{"a delta that is not count-1", func(b []byte) []byte { be.PutUint32(b[23:], 7); return sealed(b) }, ErrInvalidRecord},
 		{"the largest base offset", func(b []byte) []byte { be.PutUint64(b, 1<<63-1); return b }, ErrInvalidRecord},
-		{"a transaction of nobody", func(b []byte) []byte { b[22] |= byte(AttrTransactional); return sealed(b) }, ErrInvalidRecord},
+		{"transactional without a producer", func(b []byte) []byte { b[22] |= byte(AttrTransactional); return sealed(b) }, ErrInvalidRecord},
 		{"a producer without sequence", func(b []byte) []byte { be.PutUint64(b[43:], 5); return sealed(b) }, ErrInvalidRecord},
 		{"producer id -2", func(b []byte) []byte { be.PutUint64(b[43:], 1<<64-2); return sealed(b) }, ErrInvalidRecord},
 		{"a batch too large", func(b []byte) []byte { return mustBuild(t, someRecords(9, 500), BuildOptions{}) }, ErrTooLarge},

@@ -167,7 +167,7 @@ func (e *RecordsError) check(index int32, r Record, rules Rules) {
 	reason := ""
 	switch {
 	case rules.KeysRequired && r.Key == nil:
-		reason = "the topic is compacted, so that each record needs a key"
+		reason = "the topic is compacted, so each record needs a key"
 	case !rules.allows(r.TimestampMs, r.TimestampMs):
 		earliest, latest := rules.span()
 		reason = fmt.Sprintf("timestamp %d is not between %d and %d (message.timestamp.before.max.ms, message.timestamp.after.max.ms)", r.TimestampMs, earliest, latest)

@@ -23,7 +23,7 @@ func Validate(b []byte, limits Limits) (Header, error) {
 		return h, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
 	}
 	if limits.MaxBytes > 0 && len(b) > limits.MaxBytes {
-		return h, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(b), limits.MaxBytes)
+		return h, fmt.Errorf("%w: %d bytes, the limit is %d", ErrTooLarge, len(b), limits.MaxBytes)
 	}
 	if got := crc32.Checksum(b[ChecksumStart:], castagnoli); got != h.CRC {
 		return h, fmt.Errorf("%w: checksum %08x, header says %08x", ErrCorrupt, got, h.CRC)
@@ -38,17 +38,17 @@ func (h Header) checkFields() error {
 	case h.IsControl():
 		return fmt.Errorf("%w: control batch from a client", ErrInvalidRecord)
 	case h.Attributes&AttrLogAppendTime != 0:
-		return fmt.Errorf("%w: the batch says LogAppendTime, which only a broker may write", ErrInvalidTimestamp)
+		return fmt.Errorf("%w: producers must not set the timestamp type LogAppendTime", ErrInvalidTimestamp)
 	case h.RecordCount <= 0:
-		return fmt.Errorf("%w: %d records", ErrInvalidRecord, h.RecordCount)
+		return fmt.Errorf("%w: record count %d must be positive", ErrInvalidRecord, h.RecordCount)
 	case int64(h.LastOffsetDelta) != int64(h.RecordCount)-1:
-		return fmt.Errorf("%w: last offset delta %d with %d records", ErrInvalidRecord, h.LastOffsetDelta, h.RecordCount)
+		return fmt.Errorf("%w: last offset delta %d does not match record count %d", ErrInvalidRecord, h.LastOffsetDelta, h.RecordCount)
 	case h.BaseOffset < 0 || h.BaseOffset > math.MaxInt64-int64(h.RecordCount):
 		return fmt.Errorf("%w: base offset %d", ErrInvalidRecord, h.BaseOffset)
 	case h.IsTransactional() && h.ProducerID < 0:
 		return fmt.Errorf("%w: transactional without a producer id", ErrInvalidRecord)
 	case h.ProducerID >= 0 && (h.ProducerEpoch < 0 || h.BaseSequence < 0):
-		return fmt.Errorf("%w: producer %d with epoch %d and sequence %d", ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+		return fmt.Errorf("%w: producer %d has a negative epoch %d or sequence %d", ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerID < -1:
 		return fmt.Errorf("%w: producer id %d", ErrInvalidRecord, h.ProducerID)
 	}

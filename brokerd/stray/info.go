@@ -88,7 +88,7 @@ func (i info) encode() ([]byte, error) {
 	}
 	payload, err := json.MarshalIndent(j, "", "  ")
 	if err != nil {
-		return nil, fmt.Errorf("encode what is known of a stray: %w", err)
+		return nil, fmt.Errorf("encode stray info: %w", err)
 	}
 	return disk.Seal(infoMagic, infoFormat, append(payload, '\n'))
 }
@@ -100,7 +100,7 @@ func decodeInfo(file []byte) (info, error) {
 		return info{}, err
 	}
 	if version != infoFormat {
-		return info{}, fmt.Errorf("format %d, this version knows %d", version, infoFormat)
+		return info{}, fmt.Errorf("format %d is not supported; this build supports %d", version, infoFormat)
 	}
 	d := json.NewDecoder(bytes.NewReader(payload))
 	d.DisallowUnknownFields()
@@ -133,7 +133,7 @@ func (j infoJSON) info() (info, error) {
 // check validates the fields, because they are used to recreate a deleted topic.
 func (i info) check() error {
 	if i.name.ID.Partition < 0 || i.topic.Partitions < 0 || i.topic.ReplicationFactor < 0 {
-		return fmt.Errorf("partition %d of %d with %d replicas", i.name.ID.Partition, i.topic.Partitions, i.topic.ReplicationFactor)
+		return fmt.Errorf("invalid partition %d, partition count %d or replication factor %d", i.name.ID.Partition, i.topic.Partitions, i.topic.ReplicationFactor)
 	}
 	if i.topic.Name == "" {
 		return nil

@@ -22,14 +22,14 @@ func (s *Store) Put(id fsm.PartitionID, t Removal) (string, error) {
 		if errors.Is(err, fs.ErrNotExist) {
 			return "", nil
 		}
-		return "", fmt.Errorf("put away %s: %w", from, err)
+		return "", fmt.Errorf("move %s to stray/: %w", from, err)
 	}
 	i := info{name: name, lineage: t.Lineage.UUID, since: t.At, topic: t.Topic}
 	if err := s.writeInfo(from, i); err != nil {
-		s.logger.Warn("what is known of a stray's topic is not written down", "stray", name, "topic", t.Topic.Name, "error", err)
+		s.logger.Warn("could not save the topic info of a stray replica", "stray", name, "topic", t.Topic.Name, "error", err)
 	}
 	if err := s.do.chtimes(from, t.At, t.At); err != nil {
-		return "", fmt.Errorf("put away %s: %w", from, err)
+		return "", fmt.Errorf("move %s to stray/: %w", from, err)
 	}
 	if err := s.renameAndSync(from, s.path(name.String())); err != nil {
 		return "", err
@@ -72,7 +72,7 @@ func (s *Store) MoveBack(id fsm.PartitionID) (bool, error) {
 		}
 		s.count(id, -1)
 		s.forget(name)
-		s.logger.Info("a replica that was put away is ours again", "stray", name)
+		s.logger.Info("replica moved back from stray/", "stray", name)
 		return true, nil
 	}
 	return false, nil
@@ -105,6 +105,6 @@ func (s *Store) forget(n Name) {
 	delete(s.topics, n.String())
 	s.mu.Unlock()
 	if err := s.do.remove(filepath.Join(s.PartitionDir(n.ID), infoFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.logger.Debug("what was known of a stray's topic was left in its directory", "stray", n, "error", err)
+		s.logger.Debug("could not remove the info file of a former stray replica", "stray", n, "error", err)
 	}
 }

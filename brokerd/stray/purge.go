@@ -49,7 +49,7 @@ func (s *Store) Purge(p Policy) error {
 		if err := s.Remove(st.Name); err != nil {
 			return err
 		}
-		s.logger.Info("a stray was purged", "stray", st.Name, "topic", st.Topic.Name, "age", p.Now.Sub(st.Counted).Round(time.Minute), "reason", why)
+		s.logger.Info("stray replica deleted", "stray", st.Name, "topic", st.Topic.Name, "age", p.Now.Sub(st.Counted).Round(time.Minute), "reason", why)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (s *Store) free() (int64, error) {
 func Space(dir string) (free, total int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
-		return 0, 0, fmt.Errorf("ask for the free space of %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("get free space of %s: %w", dir, err)
 	}
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // the types differ between systems
 }
@@ -134,7 +134,7 @@ func (s *Store) ResetAges(now time.Time) error {
 	}
 	for _, n := range names {
 		if err := s.do.chtimes(s.path(n.String()), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("let a stray's age count anew: %w", err)
+			return fmt.Errorf("reset the age of a stray replica: %w", err)
 		}
 	}
 	return nil

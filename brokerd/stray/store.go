@@ -153,7 +153,7 @@ func (s *Store) List() ([]Stray, error) {
 func (s *Store) describe(n Name) (Stray, error) {
 	dir, err := os.Stat(s.path(n.String()))
 	if err != nil {
-		return Stray{}, fmt.Errorf("look at stray: %w", err)
+		return Stray{}, fmt.Errorf("stat stray replica: %w", err)
 	}
 	st := Stray{Name: n, Since: dir.ModTime(), Counted: dir.ModTime()}
 	if i, ok := s.infoOf(n); ok {
@@ -176,11 +176,11 @@ func (s *Store) infoOf(n Name) (info, bool) {
 		i, err = decodeInfo(file)
 	}
 	if err == nil && i.name != n {
-		err = fmt.Errorf("the file is of %s", i.name)
+		err = fmt.Errorf("the info file belongs to %s", i.name)
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			s.logger.Warn("what was known of a stray's topic cannot be read", "stray", name, "error", err)
+			s.logger.Warn("could not read the topic info of a stray replica", "stray", name, "error", err)
 		}
 		return info{}, false
 	}

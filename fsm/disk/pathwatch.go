@@ -37,7 +37,7 @@ func (p PathWatch) Check() error {
 	case err != nil:
 		return err
 	case !os.SameFile(p.found, now):
-		return fmt.Errorf("%s is another file or directory than at the start: %w", p.path, ErrGone)
+		return fmt.Errorf("%s was replaced since startup: %w", p.path, ErrGone)
 	}
 	return nil
 }

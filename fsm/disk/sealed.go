@@ -24,7 +24,7 @@ var (
 	// ErrDamaged is returned when the length or the checksum is wrong.
 	ErrDamaged = errors.New("file is damaged")
 	// ErrWrongMagic is returned when the file does not start with the expected magic.
-	ErrWrongMagic = errors.New("file is of another kind")
+	ErrWrongMagic = errors.New("wrong file type")
 )
 
 // WriteSealed atomically writes the payload with a 4-byte magic, a version and a checksum.
@@ -55,7 +55,7 @@ func ReadSealed(path, magic string, maxBytes int64) (version uint32, payload []b
 // Seal returns the payload with the header of a sealed file in front.
 func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 	if len(magic) != magicBytes {
-		return nil, fmt.Errorf("magic %q has not %d bytes", magic, magicBytes)
+		return nil, fmt.Errorf("magic %q must have %d bytes", magic, magicBytes)
 	}
 	if int64(len(payload)) > int64(^uint32(0)) {
 		return nil, fmt.Errorf("%w: payload of %d bytes", ErrTooLarge, len(payload))
@@ -70,7 +70,7 @@ func Seal(magic string, version uint32, payload []byte) ([]byte, error) {
 // Unseal checks and removes the header that Seal added. The payload is a subslice of file.
 func Unseal(magic string, file []byte) (version uint32, payload []byte, err error) {
 	if len(file) < headBytes {
-		return 0, nil, fmt.Errorf("%w: %d bytes, the head alone has %d", ErrDamaged, len(file), headBytes)
+		return 0, nil, fmt.Errorf("%w: only %d bytes, but the header needs %d", ErrDamaged, len(file), headBytes)
 	}
 	if string(file[:magicBytes]) != magic {
 		return 0, nil, fmt.Errorf("%w: it begins with %q, want %q", ErrWrongMagic, file[:magicBytes], magic)
@@ -78,10 +78,10 @@ func Unseal(magic string, file []byte) (version uint32, payload []byte, err erro
 	head, payload := file[:headBytes-4], file[headBytes:]
 	want := binary.BigEndian.Uint32(file[headBytes-4:])
 	if got := checksum(head, payload); got != want {
-		return 0, nil, fmt.Errorf("%w: checksum is %08x, its head says %08x", ErrDamaged, got, want)
+		return 0, nil, fmt.Errorf("%w: checksum is %08x, but the header says %08x", ErrDamaged, got, want)
 	}
 	if n := binary.BigEndian.Uint32(head[magicBytes+4:]); uint64(n) != uint64(len(payload)) {
-		return 0, nil, fmt.Errorf("%w: payload of %d bytes, its head says %d", ErrDamaged, len(payload), n)
+		return 0, nil, fmt.Errorf("%w: payload of %d bytes, but the header says %d", ErrDamaged, len(payload), n)
 	}
 	return binary.BigEndian.Uint32(head[magicBytes:]), payload, nil
 }

@@ -20,12 +20,12 @@ var brokerOnly = []Key{
 	threads("background.threads", "10"),
 	{
 		Name: FollowerThrottledRate, Type: TypeLong, Default: "9223372036854775807",
-		Doc: "How many bytes a second the broker receives of the replicas in " + FollowerThrottledReplicas + " that are not in the ISR.",
+		Doc: "Maximum bytes per second that this broker fetches for out-of-sync replicas listed in " + FollowerThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
 	{
 		Name: LeaderThrottledRate, Type: TypeLong, Default: "9223372036854775807",
-		Doc: "How many bytes a second the broker sends of the replicas in " + LeaderThrottledReplicas + " to brokers that are not in the ISR.",
+		Doc: "Maximum bytes per second that this broker sends to out-of-sync followers of the replicas listed in " + LeaderThrottledReplicas + ".",
 		min: 0, max: math.MaxInt64,
 	},
 	{

@@ -5,7 +5,7 @@ import "math"
 // Values of Key.NoEffect.
 const (
 	storedAsSent  = "record batches are stored as the producer compressed them"
-	flushedByRule = "brokers flush a partition with one replica before each answer, and others in the background"
+	flushedByRule = "brokers flush a partition with one replica before each response, and others in the background"
 	ownIndexes    = "brokers choose the size of their index files"
 	notTiered     = "there is no tiered storage"
 )
@@ -25,7 +25,7 @@ var ineffective = []Key{
 	},
 	{
 		Name: CompressionType, ServerName: "compression.type", Type: TypeString, Default: "producer",
-		Doc: "The codec of stored record batches, or producer to keep that of the producer.", NoEffect: storedAsSent,
+		Doc: "The codec of stored record batches, or producer to keep the producer's codec.", NoEffect: storedAsSent,
 		values: []string{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"},
 	},
 	{
@@ -97,7 +97,7 @@ var ineffective = []Key{
 	},
 	{
 		Name: "segment.jitter.ms", ServerName: "log.roll.jitter.ms", Type: TypeLong, Default: "0",
-		Doc: "The largest random part that is taken off segment.ms, in milliseconds.", NoEffect: "segments are closed by the append that finds them too old, at different times already",
+		Doc: "The maximum random time subtracted from segment.ms, in milliseconds.", NoEffect: "segments roll on append, which already spreads the rolls over time",
 		min: 0, max: math.MaxInt64,
 	},
 }

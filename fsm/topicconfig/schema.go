@@ -77,17 +77,17 @@ var effective = []Key{
 	},
 	{
 		Name: DeleteRetentionMs, ServerName: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
-		Doc: "How long a compacted topic keeps the tombstone of a deleted key after the first compaction that met it, in milliseconds.",
+		Doc: "How long a compacted topic keeps the tombstone of a deleted key after its first compaction, in milliseconds.",
 		min: 0, max: math.MaxInt64,
 	},
 	{
 		Name: FollowerThrottledReplicas, Type: TypeList,
-		Doc:   "Replicas that are copied at most as fast as " + FollowerThrottledRate + " of their broker allows: * or a list of PARTITION:BROKER.",
+		Doc:   "Follower replicas that are limited by " + FollowerThrottledRate + ": * or a list of PARTITION:BROKER.",
 		check: validateThrottled,
 	},
 	{
 		Name: LeaderThrottledReplicas, Type: TypeList,
-		Doc:   "Replicas that leaders send at most as fast as " + LeaderThrottledRate + " of their broker allows: * or a list of PARTITION:BROKER.",
+		Doc:   "Leader replicas that are limited by " + LeaderThrottledRate + ": * or a list of PARTITION:BROKER.",
 		check: validateThrottled,
 	},
 	{
@@ -117,12 +117,12 @@ var effective = []Key{
 	},
 	{
 		Name: MinCleanableDirtyRatio, ServerName: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5",
-		Doc: "How much of a log must be new since the last compaction for the next one, from 0 to 1.",
+		Doc: "The uncompacted fraction of a log at which compaction starts, from 0 to 1.",
 		min: 0, max: 1,
 	},
 	{
 		Name: MinCompactionLagMs, ServerName: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0",
-		Doc: "How long a record is certainly not compacted, in milliseconds.",
+		Doc: "The minimum age of a record before it can be compacted, in milliseconds.",
 		min: 0, max: math.MaxInt64,
 	},
 	{
@@ -132,12 +132,12 @@ var effective = []Key{
 	},
 	{
 		Name: RetentionBytes, ServerName: "log.retention.bytes", Type: TypeLong, Default: "-1",
-		Doc: "How many bytes of a partition are kept before old segments are deleted; -1 for no bound.",
+		Doc: "How many bytes of a partition are kept before old segments are deleted; -1 for no limit.",
 		min: -1, max: math.MaxInt64,
 	},
 	{
 		Name: RetentionMs, ServerName: "log.retention.ms", Type: TypeLong, Default: "604800000",
-		Doc: "How long records are kept before their segment is deleted, in milliseconds; -1 for ever.",
+		Doc: "How long records are kept before their segment is deleted, in milliseconds; -1 for no limit.",
 		min: -1, max: math.MaxInt64,
 	},
 	{
@@ -152,7 +152,7 @@ var effective = []Key{
 	},
 	{
 		Name: UncleanLeaderElectionEnable, ServerName: UncleanLeaderElectionEnable, Type: TypeBoolean, Default: "false",
-		Doc: "Whether a replica outside the ISR may become leader when no ISR member is up, at the cost of records.",
+		Doc: "Whether a replica outside the ISR may become leader when no ISR member is up. Acknowledged records can be lost.",
 	},
 }
 
@@ -206,7 +206,7 @@ func unknownKey(name string) error {
 // Validate checks that value is valid for the key.
 func (k Key) Validate(value string) error {
 	if len(value) > maxValueLength {
-		return fmt.Errorf("%s: the value has %d bytes, at most %d are stored", k.Name, len(value), maxValueLength)
+		return fmt.Errorf("%s: the value has %d bytes, the limit is %d", k.Name, len(value), maxValueLength)
 	}
 	switch k.Type {
 	case TypeBoolean:

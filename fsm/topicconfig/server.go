@@ -49,14 +49,14 @@ func ValidateServer(name, value string) error {
 
 func unknownServerKey(name string) error {
 	if k, ok := Lookup(name); ok && k.ServerName != "" {
-		return fmt.Errorf("%s is the key of a topic; brokers call it %s", name, k.ServerName)
+		return fmt.Errorf("%s is a topic config; the broker config is called %s", name, k.ServerName)
 	} else if ok {
-		return fmt.Errorf("%s is the key of a topic; brokers have none like it", name)
+		return fmt.Errorf("%s can be set only on a topic", name)
 	}
 	if near := nearestOf(serverSchema, name); near != "" {
-		return fmt.Errorf("%.60q is not a configuration that brokers change while they run; did you mean %s?", name, near)
+		return fmt.Errorf("%.60q is not a dynamic broker config; did you mean %s?", name, near)
 	}
-	return fmt.Errorf("%.60q is not a configuration that brokers change while they run", name)
+	return fmt.Errorf("%.60q is not a dynamic broker config", name)
 }
 
 // Server returns the Chain of every dynamic broker config, sorted by name. static[NodeID] selects the broker.

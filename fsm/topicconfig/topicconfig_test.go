@@ -168,7 +168,7 @@ func TestValidateSaysWhatIsAccepted(t *testing.T) {
 		{"remote.storage.enable", "TRUE", "there is no tiered storage"},
 		{MessageTimestampType, "LogAppendTime", ""},
 		{MessageTimestampType, "logappendtime", "CreateTime, LogAppendTime"},
-		{CompressionType, strings.Repeat("x", 40_000), "at most 32767"},
+		{CompressionType, strings.Repeat("x", 40_000), "limit is 32767"},
 		{"retention.m", "1", "did you mean retention.ms?"},
 		{"min.insync.replica", "1", "did you mean min.insync.replicas?"},
 		{"flush.ms", "1", ""},
@@ -285,12 +285,12 @@ func TestABrokersOwnValueIsInForceThereOnly(t *testing.T) {
 // A topic-level key is rejected on a broker, and the error gives the broker-level name.
 func TestServerKeysHaveTheirOwnNames(t *testing.T) {
 	for key, want := range map[string]string{
-		"retention.ms":          "brokers call it log.retention.ms",
+		"retention.ms":          "is called log.retention.ms",
 		"log.retention.mz":      "did you mean log.retention.ms",
-		"flush.ms":              "brokers call it log.flush.interval.ms",
-		"remote.storage.enable": "brokers have none",
-		"segment.ms":            "brokers call it log.roll.ms",
-		"whatever":              "not a configuration that brokers change",
+		"flush.ms":              "is called log.flush.interval.ms",
+		"remote.storage.enable": "only on a topic",
+		"segment.ms":            "is called log.roll.ms",
+		"whatever":              "not a dynamic broker config",
 	} {
 		if err := ValidateServer(key, "1"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", key, err, want)
