@@ -1,4 +1,4 @@
-// Package proto_test holds the schema of the metadata log to the rules that buf has no rule for.
+// Package proto_test checks schema rules that buf cannot express.
 package proto_test
 
 import (
@@ -18,8 +18,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// planned are the numbers of the kinds that are still to come. A number that a cluster has written once means that
-// kind for ever, so they are fixed before anything is written.
+// planned reserves field numbers for future record kinds. A number can never be reused once a cluster has written it.
 var planned = map[int]string{
 	15: "VoterRemoved",
 	16: "ControllerUnregistered",
@@ -30,7 +29,7 @@ var noDelta = map[string]string{
 	"LineageStarted": "is folded offline into the first image of a lineage and refused in every entry",
 }
 
-// noSnapshotHome are the kinds that no snapshot has a record of, with the reason.
+// noSnapshotHome lists the kinds that never appear in a snapshot, with the reason.
 var noSnapshotHome = map[string]string{
 	"PartitionChange":          "changes a Partition, which is written whole",
 	"RemoveTopic":              "removes what is then not written",
@@ -52,7 +51,7 @@ var files = []protoreflect.FileDescriptor{
 	metadatav1.File_metadata_v1_snapshot_proto,
 }
 
-// messages are all of them, nested ones too.
+// messages returns all messages, including nested ones.
 func messages(in protoreflect.MessageDescriptors) []protoreflect.MessageDescriptor {
 	var list []protoreflect.MessageDescriptor
 	for i := range in.Len() {
@@ -62,7 +61,7 @@ func messages(in protoreflect.MessageDescriptors) []protoreflect.MessageDescript
 	return list
 }
 
-// TestNoMapsNoFloats: the order of a map and the bits of a float differ between builds that mean the same.
+// Maps and floats have several encodings for the same value.
 func TestNoMapsNoFloats(t *testing.T) {
 	fields := 0
 	for _, file := range files {
@@ -74,7 +73,7 @@ func TestNoMapsNoFloats(t *testing.T) {
 					t.Errorf("%s is a map", f.FullName())
 				}
 				if m.Name() == "ClientQuota" && f.Name() == "value" {
-					continue // Kafka's quotas are floats; zero and what is no number are refused, so that each value has one spelling
+					continue // quotas are floats in Kafka; fsm rejects zero and NaN
 				}
 				if f.Kind() == protoreflect.FloatKind || f.Kind() == protoreflect.DoubleKind {
 					t.Errorf("%s is a float", f.FullName())
@@ -97,8 +96,7 @@ func kinds() map[int]string {
 	return byNumber
 }
 
-// TestChangesHaveExplicitPresence: in a record that states what changed, an absent field did not change, so every
-// field but the keys must be able to be absent.
+// In a change record an absent field means "unchanged", so all fields except the keys must be optional.
 func TestChangesHaveExplicitPresence(t *testing.T) {
 	keys := []protoreflect.Name{"topic_id", "partition_id", "broker_id", "broker_epoch"}
 	for _, m := range []protoreflect.MessageDescriptor{
@@ -148,8 +146,7 @@ func switches(t *testing.T, path string) map[string][]string {
 // messageOfCase is the name of the message of a generated oneof wrapper: protoc-gen-go names that after the field.
 func messageOfCase(name string) string { return strings.Replace(name, "Ids", "IDs", 1) }
 
-// TestEveryKindIsFolded: each kind has a case in the fold, changes what a delta shows, and has its home in a
-// snapshot, or says here why not.
+// Each record kind must be handled by the fold, the delta and the snapshot, or be listed as an exception.
 func TestEveryKindIsFolded(t *testing.T) {
 	folded := sorted(switches(t, "../fsm/fold.go")["record"])
 	inSnapshot := sorted(switches(t, "../fsm/snapshot_object.go")["objectFromRecord"])
@@ -241,8 +238,7 @@ func TestDocumentedNumbers(t *testing.T) {
 	}
 }
 
-// TestPlannedNumbersAreKept: a planned number is used for that kind or not at all, and no other number is planned for
-// a kind that exists.
+// A reserved number may be used only for its planned kind.
 func TestPlannedNumbersAreKept(t *testing.T) {
 	for number, kind := range kinds() {
 		if plan, ok := planned[number]; ok && plan != kind {
@@ -256,7 +252,7 @@ func TestPlannedNumbersAreKept(t *testing.T) {
 	}
 }
 
-// TestSnapshotColumnIsTrue: what the documentation says of a kind's home in a snapshot is what the code does.
+// The documentation's snapshot column must match the code.
 func TestSnapshotColumnIsTrue(t *testing.T) {
 	existing := kinds()
 	for _, r := range table(t) {

@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ElectionType as Kafka's ElectLeaders has it.
+// ElectionType corresponds to the values in Kafka's ElectLeaders.
 type ElectionType int32
 
 const (
@@ -72,7 +72,7 @@ func (ElectionType) EnumDescriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{0}
 }
 
-// ConfigOperation as Kafka's IncrementalAlterConfigs has it.
+// ConfigOperation corresponds to the values in Kafka's IncrementalAlterConfigs.
 type ConfigOperation int32
 
 const (
@@ -128,7 +128,7 @@ func (ConfigOperation) EnumDescriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{1}
 }
 
-// FeatureUpdateType as Kafka's UpdateFeatures numbers it.
+// FeatureUpdateType corresponds to the values in Kafka's UpdateFeatures.
 type FeatureUpdateType int32
 
 const (
@@ -181,21 +181,21 @@ func (FeatureUpdateType) EnumDescriptor() ([]byte, []int) {
 	return file_controller_v1_admin_proto_rawDescGZIP(), []int{2}
 }
 
-// RequestContext says on whose behalf a request is made.
+// RequestContext identifies a request and its sender.
 type RequestContext struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// request_id is the same in every attempt at one request (16 bytes).
+	// request_id stays the same when the request is retried (16 bytes).
 	RequestId []byte `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// cause of the request.
 	Cause *v1.Cause `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
 	// timeout_ms after which the caller no longer waits; 0 for the server's default.
 	TimeoutMs int64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// client_id that the client gives itself; quotas are kept by it.
+	// client_id is the Kafka client id. It selects the quota.
 	ClientId string `protobuf:"bytes,4,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// lenient: a quota of controller_mutation_rate that is used up makes the answer's throttle_ms longer, and nothing is
-	// refused for it. Kafka is lenient with the older versions of a request, which have no code for it.
+	// lenient means that exceeding controller_mutation_rate only sets throttle_ms and does not fail the request.
+	// Kafka does this for old request versions, which have no error code for it (KIP-599).
 	Lenient bool `protobuf:"varint,5,opt,name=lenient,proto3" json:"lenient,omitempty"`
-	// forwarded_by is the broker that forwards the request of a client; absent when the caller asks for itself.
+	// forwarded_by is set if a broker forwards the request for a client.
 	ForwardedBy *ForwardingBroker `protobuf:"bytes,6,opt,name=forwarded_by,json=forwardedBy,proto3" json:"forwarded_by,omitempty"`
 	// known_topics are the ids that the forwarding broker has for the topics that the request names. The request is refused if one of
 	// these names belongs to another topic by now.
@@ -283,7 +283,7 @@ func (x *RequestContext) GetKnownTopics() []*KnownTopic {
 	return nil
 }
 
-// ForwardingBroker says how old a forwarded request may be.
+// ForwardingBroker lets the controller detect a forwarded request that is too old.
 type ForwardingBroker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the broker.
@@ -401,7 +401,7 @@ type CreateTopicsRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// topics to create.
 	Topics []*CreatableTopic `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -467,7 +467,7 @@ type CreatableTopic struct {
 	NumPartitions int32 `protobuf:"varint,2,opt,name=num_partitions,json=numPartitions,proto3" json:"num_partitions,omitempty"`
 	// replication_factor, -1 for the default.
 	ReplicationFactor int32 `protobuf:"varint,3,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
-	// assignments are given by hand, or empty.
+	// assignments is the manual replica placement. If it is empty, the controller places the replicas.
 	Assignments []*ReplicaAssignment `protobuf:"bytes,4,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	// configs to set.
 	Configs       []*TopicConfig `protobuf:"bytes,5,rep,name=configs,proto3" json:"configs,omitempty"`
@@ -543,7 +543,7 @@ func (x *CreatableTopic) GetConfigs() []*TopicConfig {
 // ReplicaAssignment places one partition by hand.
 type ReplicaAssignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// broker_ids in order of preference.
 	BrokerIds     []int32 `protobuf:"varint,2,rep,packed,name=broker_ids,json=brokerIds,proto3" json:"broker_ids,omitempty"`
@@ -598,9 +598,9 @@ func (x *ReplicaAssignment) GetBrokerIds() []int32 {
 // TopicConfig is one key of a topic.
 type TopicConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// key as Kafka names it.
+	// key is the Kafka config name.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// value; absent is refused.
+	// value is required.
 	Value         *string `protobuf:"bytes,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -650,16 +650,16 @@ func (x *TopicConfig) GetValue() string {
 	return ""
 }
 
-// CreateTopicsResponse judges each topic.
+// CreateTopicsResponse has one result for each topic.
 type CreateTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topics in the order of the request.
 	Topics []*CreateTopicResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
-	// throttle_ms for which the client should not ask for more, by its quota of controller_mutation_rate.
+	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -723,7 +723,7 @@ func (x *CreateTopicsResponse) GetThrottleMs() int32 {
 	return 0
 }
 
-// CreateTopicResult is what was created, or the refusal.
+// CreateTopicResult is what was created, or the error.
 type CreateTopicResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the topic.
@@ -821,7 +821,7 @@ type DeleteTopicsRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// topics to delete.
 	Topics []*DeletableTopic `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -933,16 +933,16 @@ func (x *DeletableTopic) GetTopicId() []byte {
 	return nil
 }
 
-// DeleteTopicsResponse judges each topic.
+// DeleteTopicsResponse has one result for each topic.
 type DeleteTopicsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topics in the order of the request.
 	Topics []*DeleteTopicResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
-	// throttle_ms for which the client should not ask for more, by its quota of controller_mutation_rate.
+	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1006,7 +1006,7 @@ func (x *DeleteTopicsResponse) GetThrottleMs() int32 {
 	return 0
 }
 
-// DeleteTopicResult is what was deleted, or the refusal.
+// DeleteTopicResult is what was deleted, or the error.
 type DeleteTopicResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the topic, as far as known.
@@ -1079,7 +1079,7 @@ type ElectLeadersRequest struct {
 	Type ElectionType `protobuf:"varint,2,opt,name=type,proto3,enum=controller.v1.ElectionType" json:"type,omitempty"`
 	// partitions to elect in; none means all.
 	Partitions []*TopicPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1146,9 +1146,9 @@ func (x *ElectLeadersRequest) GetValidateOnly() bool {
 // TopicPartition names a partition.
 type TopicPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topic is the name.
+	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId   int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1198,14 +1198,15 @@ func (x *TopicPartition) GetPartitionId() int32 {
 	return 0
 }
 
-// ElectLeadersResponse judges each partition.
+// ElectLeadersResponse has one result for each partition.
 type ElectLeadersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// partitions in the order of the request; when all were asked for, those where nothing had to be done are left out.
+	// partitions has one result for each requested partition. If all partitions were requested, those that need no
+	// election are omitted.
 	Partitions []*ElectLeaderResult `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1265,9 +1266,9 @@ func (x *ElectLeadersResponse) GetRehearsal() *Rehearsal {
 // ElectLeaderResult is the outcome for one partition.
 type ElectLeaderResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topic is the name.
+	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// error is absent when a leader was elected.
 	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
@@ -1326,14 +1327,14 @@ func (x *ElectLeaderResult) GetError() *Error {
 	return nil
 }
 
-// UnregisterBrokerRequest asks to forget a broker.
+// UnregisterBrokerRequest names the broker to unregister.
 type UnregisterBrokerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// broker_id to forget.
+	// broker_id of the broker.
 	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1390,14 +1391,14 @@ func (x *UnregisterBrokerRequest) GetValidateOnly() bool {
 	return false
 }
 
-// UnregisterBrokerResponse confirms it.
+// UnregisterBrokerResponse is the result of UnregisterBroker.
 type UnregisterBrokerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// error is absent when the broker was forgotten.
+	// error is absent on success.
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1454,16 +1455,16 @@ func (x *UnregisterBrokerResponse) GetRehearsal() *Rehearsal {
 	return nil
 }
 
-// HoldBrokerRequest asks to keep a broker from leading or from serving, or no longer to.
+// HoldBrokerRequest sets or clears the hold of a broker.
 type HoldBrokerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// broker_id of the broker.
 	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
-	// hold that it shall have; BROKER_HOLD_UNSPECIFIED ends one.
+	// hold is the new hold. BROKER_HOLD_UNSPECIFIED resumes the broker.
 	Hold v1.BrokerHold `protobuf:"varint,3,opt,name=hold,proto3,enum=metadata.v1.BrokerHold" json:"hold,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1527,18 +1528,18 @@ func (x *HoldBrokerRequest) GetValidateOnly() bool {
 	return false
 }
 
-// HoldBrokerResponse says what is still to be done.
+// HoldBrokerResponse is the result of HoldBroker.
 type HoldBrokerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// error is absent when the broker has that hold.
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// already: it had that hold before, and nothing was changed.
+	// already is true if the broker had this hold before the request.
 	Already bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
-	// remaining_leaders is the number of partitions that it still leads, because nobody else can.
+	// remaining_leaders is the number of partitions that the broker still leads because no other replica can.
 	RemainingLeaders int32 `protobuf:"varint,4,opt,name=remaining_leaders,json=remainingLeaders,proto3" json:"remaining_leaders,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1614,9 +1615,9 @@ type ConfirmLineageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// lineage that is confirmed; another one than the cluster's is refused.
+	// lineage must be the cluster's current lineage.
 	Lineage *v1.LineageID `protobuf:"bytes,2,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1678,15 +1679,15 @@ type ConfirmLineageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// error, absent if the lineage is confirmed.
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// already: it was confirmed before, and nothing was changed.
+	// already is true if the lineage was confirmed before the request.
 	Already bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
-	// awaiting is the number of partitions that still have no leader for want of inventories.
+	// awaiting is the number of partitions that still await inventories.
 	Awaiting int32 `protobuf:"varint,4,opt,name=awaiting,proto3" json:"awaiting,omitempty"`
-	// undeleted is the topic of committed offsets if the snapshot did not know it and it comes back with the confirmation.
+	// undeleted is set if __consumer_offsets was missing from the snapshot and has now been recovered from strays.
 	Undeleted *UndeleteTopicResponse `protobuf:"bytes,5,opt,name=undeleted,proto3" json:"undeleted,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1815,13 +1816,13 @@ type ListAwaitingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// lineage of the cluster.
 	Lineage *v1.LineageID `protobuf:"bytes,1,opt,name=lineage,proto3" json:"lineage,omitempty"`
-	// confirmed: users' changes are accepted.
+	// confirmed means that users' changes are accepted.
 	Confirmed bool `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	// partitions that await inventories, by topic and partition.
 	Partitions []*AwaitingPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// elections that were made without the report of every replica, by topic and partition.
 	Elections []*RecoveryElection `protobuf:"bytes,4,rep,name=elections,proto3" json:"elections,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,5,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// wait_ms is what is left of recovery.election.wait, 0 when it is over.
 	WaitMs int64 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
@@ -1928,18 +1929,18 @@ func (x *ListAwaitingResponse) GetMissingBrokers() []*MissingBroker {
 	return nil
 }
 
-// MissingBroker is a broker without which partitions have no leader.
+// MissingBroker is a broker that leaderless partitions are waiting for.
 type MissingBroker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the broker.
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
-	// registered: the broker has registered in this lineage. Its inventory is then still on its way.
+	// registered is true if the broker has registered since the restore.
 	Registered bool `protobuf:"varint,2,opt,name=registered,proto3" json:"registered,omitempty"`
 	// partitions that wait for it.
 	Partitions int32 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// fenced: it has reported, nobody who serves has as much, and it is fenced.
+	// fenced is true if the broker has the newest log but cannot be elected because it is fenced.
 	Fenced bool `protobuf:"varint,4,opt,name=fenced,proto3" json:"fenced,omitempty"`
-	// held: it stays fenced until an operator resumes it.
+	// held means that it stays fenced until an operator resumes it.
 	Held          bool `protobuf:"varint,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2015,7 +2016,7 @@ type ReplicaReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the replica.
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
-	// present: the broker holds a log of the partition.
+	// present means that the broker holds a log of the partition.
 	Present bool `protobuf:"varint,2,opt,name=present,proto3" json:"present,omitempty"`
 	// last_leader_epoch in the log, -1 for an empty one.
 	LastLeaderEpoch int32 `protobuf:"varint,3,opt,name=last_leader_epoch,json=lastLeaderEpoch,proto3" json:"last_leader_epoch,omitempty"`
@@ -2023,7 +2024,7 @@ type ReplicaReport struct {
 	LogStartOffset int64 `protobuf:"varint,4,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
 	// log_end_offset of the log.
 	LogEndOffset int64 `protobuf:"varint,5,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
-	// unreadable: the broker holds a log that it could not open; it may be the newest.
+	// unreadable means that the broker holds a log that it could not open; it may be the newest.
 	Unreadable    bool `protobuf:"varint,6,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2214,7 +2215,7 @@ type RecoveryElection struct {
 	Leader int32 `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	// leader_epoch of the election.
 	LeaderEpoch int32 `protobuf:"varint,5,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
-	// log_end_offset of the elected log at the election: what others held from here on is at stake.
+	// log_end_offset is the end of the leader's log at the election. Later records on other replicas are truncated.
 	LogEndOffset int64 `protobuf:"varint,6,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
 	// missing replicas that had not reported.
 	Missing []int32 `protobuf:"varint,7,rep,packed,name=missing,proto3" json:"missing,omitempty"`
@@ -2310,16 +2311,16 @@ func (x *RecoveryElection) GetLate() []*ReplicaReport {
 	return nil
 }
 
-// ElectAwaitingRequest asks for elections with the reports there are.
+// ElectAwaitingRequest asks to elect leaders from the inventories received so far.
 type ElectAwaitingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// partitions to elect leaders of; none means all that await inventories.
 	Partitions []*TopicPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// now does not wait for what is left of recovery.election.wait.
+	// now skips the rest of recovery.election.wait.
 	Now bool `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2383,20 +2384,21 @@ func (x *ElectAwaitingRequest) GetValidateOnly() bool {
 	return false
 }
 
-// ElectAwaitingResponse judges each partition.
+// ElectAwaitingResponse has one result for each partition.
 type ElectAwaitingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// error of the whole request, absent if each partition was judged.
+	// error is set if the whole request failed.
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	// elections that were made.
 	Elections []*RecoveryElection `protobuf:"bytes,2,rep,name=elections,proto3" json:"elections,omitempty"`
 	// refused partitions, each with its reason.
 	Refused []*ElectLeaderResult `protobuf:"bytes,3,rep,name=refused,proto3" json:"refused,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,4,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// remaining is the number of partitions that were not judged, because one request elects at most 5,000 leaders: ask again.
+	// remaining is the number of partitions left over, because one request elects at most 5,000 leaders. Repeat the
+	// request for them.
 	Remaining int32 `protobuf:"varint,5,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2474,7 +2476,7 @@ func (x *ElectAwaitingResponse) GetRehearsal() *Rehearsal {
 	return nil
 }
 
-// ListStraysRequest asks for the topics and the partitions that are gone and of which brokers hold data.
+// ListStraysRequest asks for deleted topics and partitions that still have data on brokers.
 type ListStraysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
@@ -2520,12 +2522,12 @@ func (x *ListStraysRequest) GetContext() *RequestContext {
 	return nil
 }
 
-// ListStraysResponse lists them.
+// ListStraysResponse lists the topics with stray replicas.
 type ListStraysResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topics by name and id.
 	Topics []*StrayTopic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// missing_brokers are registered and have not reported since the present claim.
+	// missing_brokers lists registered brokers that have not sent this controller an inventory.
 	MissingBrokers []int32 `protobuf:"varint,2,rep,packed,name=missing_brokers,json=missingBrokers,proto3" json:"missing_brokers,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2575,7 +2577,7 @@ func (x *ListStraysResponse) GetMissingBrokers() []int32 {
 	return nil
 }
 
-// StrayTopic is a topic that the metadata does not know, or of which it knows fewer partitions than there were.
+// StrayTopic is a topic with partitions that exist on brokers but not in the metadata.
 type StrayTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the topic.
@@ -2584,9 +2586,9 @@ type StrayTopic struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// num_partitions that the topic had, as far as it is known.
 	NumPartitions int32 `protobuf:"varint,3,opt,name=num_partitions,json=numPartitions,proto3" json:"num_partitions,omitempty"`
-	// replicas that brokers hold of what the metadata does not know.
+	// replicas lists the stray replicas.
 	Replicas []*StrayTopicReplica `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// known_partitions is how many partitions the topic has by the metadata; 0 for a topic that is gone.
+	// known_partitions is the partition count in the metadata, or 0 for a deleted topic.
 	KnownPartitions int32 `protobuf:"varint,5,opt,name=known_partitions,json=knownPartitions,proto3" json:"known_partitions,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2657,7 +2659,7 @@ func (x *StrayTopic) GetKnownPartitions() int32 {
 	return 0
 }
 
-// StrayTopicReplica is one replica of it.
+// StrayTopicReplica is one replica of a StrayTopic.
 type StrayTopicReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// partition_id of the partition.
@@ -2666,7 +2668,7 @@ type StrayTopicReplica struct {
 	Report *ReplicaReport `protobuf:"bytes,2,opt,name=report,proto3" json:"report,omitempty"`
 	// size_bytes of the log.
 	SizeBytes int64 `protobuf:"varint,3,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
-	// since_ms is the time at which the metadata took it away, Unix milliseconds.
+	// since_ms is when the replica became a stray, in Unix milliseconds.
 	SinceMs       int64 `protobuf:"varint,4,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2730,16 +2732,16 @@ func (x *StrayTopicReplica) GetSinceMs() int64 {
 	return 0
 }
 
-// UndeleteTopicRequest asks for a topic back.
+// UndeleteTopicRequest names the topic to recover.
 type UndeleteTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// topic_id of the topic; absent when name is given and belongs to one stray topic only.
+	// topic_id may be absent if name matches exactly one stray topic.
 	TopicId []byte `protobuf:"bytes,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// name that the topic had, or, with topic_id, the name that it shall have.
+	// name is the topic's old name or, if topic_id is set, its new name.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2803,7 +2805,7 @@ func (x *UndeleteTopicRequest) GetValidateOnly() bool {
 	return false
 }
 
-// UndeleteTopicResponse says what came back.
+// UndeleteTopicResponse describes the recovered topic.
 type UndeleteTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// error, absent if the topic is back.
@@ -2814,17 +2816,18 @@ type UndeleteTopicResponse struct {
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// num_partitions of the topic.
 	NumPartitions int32 `protobuf:"varint,4,opt,name=num_partitions,json=numPartitions,proto3" json:"num_partitions,omitempty"`
-	// empty_partitions are those of which no broker reported a replica: they begin empty.
+	// empty_partitions lists the partitions for which no replica was found. They start empty.
 	EmptyPartitions []int32 `protobuf:"varint,5,rep,packed,name=empty_partitions,json=emptyPartitions,proto3" json:"empty_partitions,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,6,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// dropped_configs are keys that the topic had and that this cluster does not accept.
 	DroppedConfigs []string `protobuf:"bytes,7,rep,name=dropped_configs,json=droppedConfigs,proto3" json:"dropped_configs,omitempty"`
 	// replication_factor that the topic had, as far as it is known.
 	ReplicationFactor int32 `protobuf:"varint,8,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
-	// thin_partitions are those that come back with fewer replicas, because too few brokers take any.
+	// thin_partitions lists the partitions that get fewer replicas than before, because too few brokers are
+	// available.
 	ThinPartitions []int32 `protobuf:"varint,9,rep,packed,name=thin_partitions,json=thinPartitions,proto3" json:"thin_partitions,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,15,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2937,7 +2940,7 @@ type AlterConfigsRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// resources to change.
 	Resources []*AlterConfigsResource `protobuf:"bytes,2,rep,name=resources,proto3" json:"resources,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3070,9 +3073,9 @@ func (x *AlterConfigsResource) GetChanges() []*ConfigChange {
 // ConfigChange is one change of one key.
 type ConfigChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// key as Kafka names it.
+	// key is the Kafka config name.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// operation as Kafka numbers it plus 1, so that absent is none: see ConfigOperation.
+	// operation is Kafka's value plus 1, so that 0 means unset. See ConfigOperation.
 	Operation ConfigOperation `protobuf:"varint,2,opt,name=operation,proto3,enum=controller.v1.ConfigOperation" json:"operation,omitempty"`
 	// value; absent only for DELETE.
 	Value         *string `protobuf:"bytes,3,opt,name=value,proto3,oneof" json:"value,omitempty"`
@@ -3131,14 +3134,14 @@ func (x *ConfigChange) GetValue() string {
 	return ""
 }
 
-// AlterConfigsResponse judges each resource.
+// AlterConfigsResponse has one result for each resource.
 type AlterConfigsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// resources in the order of the request; one that the request has twice stands here once.
+	// resources in the order of the request, without duplicates.
 	Resources []*AlterConfigsResult `protobuf:"bytes,1,rep,name=resources,proto3" json:"resources,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3266,7 +3269,7 @@ type CreatePartitionsRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// topics to grow.
 	Topics []*GrowingTopic `protobuf:"bytes,2,rep,name=topics,proto3" json:"topics,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3328,9 +3331,9 @@ type GrowingTopic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the topic.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// count of partitions that it shall have.
+	// count is the new total number of partitions.
 	Count int32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// assigned tells that assignments are given by hand, be it none.
+	// assigned is true if the client sent assignments, even an empty list.
 	Assigned bool `protobuf:"varint,3,opt,name=assigned,proto3" json:"assigned,omitempty"`
 	// assignments of the new partitions, in their order.
 	Assignments   []*v1.BrokerIDs `protobuf:"bytes,4,rep,name=assignments,proto3" json:"assignments,omitempty"`
@@ -3396,16 +3399,16 @@ func (x *GrowingTopic) GetAssignments() []*v1.BrokerIDs {
 	return nil
 }
 
-// CreatePartitionsResponse judges each topic.
+// CreatePartitionsResponse has one result for each topic.
 type CreatePartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topics in the order of the request; one that the request has twice stands here once.
+	// topics in the order of the request, without duplicates.
 	Topics []*CreatePartitionsResult `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
-	// throttle_ms for which the client should not ask for more, by its quota of controller_mutation_rate.
+	// throttle_ms is how long the client should pause because of its controller_mutation_rate quota.
 	ThrottleMs    int32 `protobuf:"varint,4,opt,name=throttle_ms,json=throttleMs,proto3" json:"throttle_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3476,7 +3479,7 @@ type CreatePartitionsResult struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// error is absent when the topic has grown.
 	Error *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// returned are the new partitions of which brokers still held replicas: they come back with their records.
+	// returned lists the new partitions that were recovered from stray replicas, with their records.
 	Returned      []int32 `protobuf:"varint,3,rep,packed,name=returned,proto3" json:"returned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3542,7 +3545,7 @@ type AlterReassignmentsRequest struct {
 	Partitions []*Reassignment `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// keep_replication_factor refuses targets that have more or fewer replicas than there are now.
 	KeepReplicationFactor bool `protobuf:"varint,3,opt,name=keep_replication_factor,json=keepReplicationFactor,proto3" json:"keep_replication_factor,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3606,12 +3609,12 @@ func (x *AlterReassignmentsRequest) GetValidateOnly() bool {
 	return false
 }
 
-// Reassignment is the wish for one partition.
+// Reassignment is the target assignment of one partition.
 type Reassignment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topic is the name.
+	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// replicas in order of preference; absent cancels the running reassignment.
 	Replicas      *v1.BrokerIDs `protobuf:"bytes,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
@@ -3670,14 +3673,14 @@ func (x *Reassignment) GetReplicas() *v1.BrokerIDs {
 	return nil
 }
 
-// AlterReassignmentsResponse judges each partition.
+// AlterReassignmentsResponse has one result for each partition.
 type AlterReassignmentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// partitions in the order of the request.
 	Partitions []*ReassignmentResult `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3737,9 +3740,9 @@ func (x *AlterReassignmentsResponse) GetRehearsal() *Rehearsal {
 // ReassignmentResult is the outcome for one partition.
 type ReassignmentResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topic is the name.
+	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// error is absent when the move began, was completed at once, or was cancelled.
 	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
@@ -3805,7 +3808,7 @@ type AlterClientQuotasRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// entries to change.
 	Entries []*AlterQuotas `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3922,7 +3925,7 @@ type QuotaChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// key of the quota.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// value of the quota; absent takes it away.
+	// value of the quota; absent removes it.
 	Value         *float64 `protobuf:"fixed64,2,opt,name=value,proto3,oneof" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3972,14 +3975,14 @@ func (x *QuotaChange) GetValue() float64 {
 	return 0
 }
 
-// AlterClientQuotasResponse judges each entity.
+// AlterClientQuotasResponse has one result for each entity.
 type AlterClientQuotasResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// entries in the order of the request.
 	Entries []*AlterQuotasResult `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4098,7 +4101,7 @@ type UpdateFeaturesRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// updates of features.
 	Updates []*FeatureUpdate `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4155,14 +4158,14 @@ func (x *UpdateFeaturesRequest) GetValidateOnly() bool {
 	return false
 }
 
-// FeatureUpdate is the wish for one feature.
+// FeatureUpdate is the requested change of one feature.
 type FeatureUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the feature.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// level that it shall have; 0 takes it away.
+	// level is the new level. 0 disables the feature.
 	Level int32 `protobuf:"varint,2,opt,name=level,proto3" json:"level,omitempty"`
-	// type says whether a lower level is meant.
+	// type says whether a downgrade is allowed.
 	Type          FeatureUpdateType `protobuf:"varint,3,opt,name=type,proto3,enum=controller.v1.FeatureUpdateType" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4219,14 +4222,14 @@ func (x *FeatureUpdate) GetType() FeatureUpdateType {
 	return FeatureUpdateType_FEATURE_UPDATE_TYPE_UNSPECIFIED
 }
 
-// UpdateFeaturesResponse judges each feature; an error for one of them means that none was updated.
+// UpdateFeaturesResponse has one result for each feature. If any has an error, no feature was updated.
 type UpdateFeaturesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// features in the order of the request.
 	Features []*FeatureUpdateResult `protobuf:"bytes,1,rep,name=features,proto3" json:"features,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4338,8 +4341,7 @@ func (x *FeatureUpdateResult) GetError() *Error {
 	return nil
 }
 
-// Rehearsal is what a request that was only validated would have done. The same request, made before anything else
-// changes, writes the same records.
+// Rehearsal is the result of a dry run. The real request writes the same records if the metadata has not changed since.
 type Rehearsal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// metadata_offset that the request was decided on.
@@ -4348,17 +4350,17 @@ type Rehearsal struct {
 	Records []*v1.Record `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"`
 	// partitions that would have changed, by topic and partition; at most 1,000 of them.
 	Partitions []*RehearsedPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// partitions_changed is the number of all of them.
+	// partitions_changed is the total number of partitions that would change.
 	PartitionsChanged int32 `protobuf:"varint,4,opt,name=partitions_changed,json=partitionsChanged,proto3" json:"partitions_changed,omitempty"`
 	// brokers whose load would have changed, by broker id.
 	Brokers []*RehearsedBroker `protobuf:"bytes,5,rep,name=brokers,proto3" json:"brokers,omitempty"`
-	// before and after of the cluster.
+	// before is the state of the cluster before the request.
 	Before *RehearsedCluster `protobuf:"bytes,6,opt,name=before,proto3" json:"before,omitempty"`
-	// after of the cluster.
+	// after is the state of the cluster after the request.
 	After *RehearsedCluster `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`
-	// irreversible are sentences that say what no later request brings back.
+	// irreversible describes the effects that cannot be undone.
 	Irreversible []string `protobuf:"bytes,8,rep,name=irreversible,proto3" json:"irreversible,omitempty"`
-	// values of configs, quotas, features and holds that would have been set or taken away, in the order of the records; at most 1,000.
+	// values lists up to 1,000 configs, quotas, features and holds that would change, in record order.
 	Values        []*RehearsedValue `protobuf:"bytes,9,rep,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4457,7 +4459,7 @@ func (x *Rehearsal) GetValues() []*RehearsedValue {
 	return nil
 }
 
-// RehearsedValue is a value before and after, in words.
+// RehearsedValue is a value that a dry run would change, as text.
 type RehearsedValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the value, such as "retention.ms of topic orders".
@@ -4524,9 +4526,9 @@ func (x *RehearsedValue) GetAfter() string {
 // RehearsedPartition is a partition before and after.
 type RehearsedPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// topic is the name.
+	// topic is the topic name.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// before the request; absent when the partition would be new.
 	Before *RehearsedState `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
@@ -4594,7 +4596,7 @@ func (x *RehearsedPartition) GetAfter() *RehearsedState {
 	return nil
 }
 
-// RehearsedState is what clients notice of a partition.
+// RehearsedState is the part of a partition's state that affects clients.
 type RehearsedState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leader of the partition, -1 for none.
@@ -4703,11 +4705,11 @@ type RehearsedBroker struct {
 	Rack string `protobuf:"bytes,2,opt,name=rack,proto3" json:"rack,omitempty"`
 	// leaders_before is the number of partitions that it leads.
 	LeadersBefore int32 `protobuf:"varint,3,opt,name=leaders_before,json=leadersBefore,proto3" json:"leaders_before,omitempty"`
-	// leaders_after is that number after the request.
+	// leaders_after is the number of partitions that the broker would lead.
 	LeadersAfter int32 `protobuf:"varint,4,opt,name=leaders_after,json=leadersAfter,proto3" json:"leaders_after,omitempty"`
 	// replicas_before is the number of replicas that it holds.
 	ReplicasBefore int32 `protobuf:"varint,5,opt,name=replicas_before,json=replicasBefore,proto3" json:"replicas_before,omitempty"`
-	// replicas_after is that number after the request.
+	// replicas_after is the number of replicas that the broker would hold.
 	ReplicasAfter int32 `protobuf:"varint,6,opt,name=replicas_after,json=replicasAfter,proto3" json:"replicas_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4794,11 +4796,11 @@ type RehearsedCluster struct {
 	ActiveBrokers int32 `protobuf:"varint,2,opt,name=active_brokers,json=activeBrokers,proto3" json:"active_brokers,omitempty"`
 	// controllers that are registered.
 	Controllers int32 `protobuf:"varint,3,opt,name=controllers,proto3" json:"controllers,omitempty"`
-	// quorum_margin is how many of them may be lost before nothing can be decided.
+	// quorum_margin is how many quorum nodes can fail without losing the majority.
 	QuorumMargin int32 `protobuf:"varint,4,opt,name=quorum_margin,json=quorumMargin,proto3" json:"quorum_margin,omitempty"`
-	// min_margin is the smallest margin of a changed partition; it means something only when changed_partitions is not 0.
+	// min_margin is the smallest margin of the changed partitions. It is valid only if changed_partitions is not 0.
 	MinMargin int32 `protobuf:"varint,5,opt,name=min_margin,json=minMargin,proto3" json:"min_margin,omitempty"`
-	// changed_partitions are those of the changed partitions that exist in this state.
+	// changed_partitions counts the changed partitions that exist in this state.
 	ChangedPartitions int32 `protobuf:"varint,6,opt,name=changed_partitions,json=changedPartitions,proto3" json:"changed_partitions,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -5007,7 +5009,7 @@ func (x *DiagnoseResponse) GetRefusedAtMs() int64 {
 // LeaderlessPartition describes the replicas that an unclean election can choose from.
 type LeaderlessPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,1,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// logs of the live replicas that have reported, longest first.
 	Logs []*ReplicaReport `protobuf:"bytes,2,rep,name=logs,proto3" json:"logs,omitempty"`

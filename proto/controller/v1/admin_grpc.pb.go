@@ -41,35 +41,36 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AdminService is what operators and clients ask of the active controller. Every request is refused with NOT_CONTROLLER elsewhere.
+// AdminService handles the requests of operators and clients. Only the active controller serves it; other nodes return
+// NOT_CONTROLLER.
 type AdminServiceClient interface {
-	// CreateTopics creates topics; each is judged alone, the good ones take effect together.
+	// CreateTopics creates topics. Each is validated separately, and the valid ones are created together.
 	CreateTopics(ctx context.Context, in *CreateTopicsRequest, opts ...grpc.CallOption) (*CreateTopicsResponse, error)
-	// DeleteTopics deletes topics by name or id; each is judged alone.
+	// DeleteTopics deletes topics by name or id. Each has a separate result.
 	DeleteTopics(ctx context.Context, in *DeleteTopicsRequest, opts ...grpc.CallOption) (*DeleteTopicsResponse, error)
-	// ElectLeaders elects leaders by preference or, at the operator's risk, uncleanly (Kafka's ElectLeaders).
+	// ElectLeaders runs preferred or unclean leader elections (Kafka's ElectLeaders).
 	ElectLeaders(ctx context.Context, in *ElectLeadersRequest, opts ...grpc.CallOption) (*ElectLeadersResponse, error)
-	// UnregisterBroker forgets a broker (Kafka's UnregisterBroker).
+	// UnregisterBroker removes a broker's registration (Kafka's UnregisterBroker).
 	UnregisterBroker(ctx context.Context, in *UnregisterBrokerRequest, opts ...grpc.CallOption) (*UnregisterBrokerResponse, error)
-	// AlterConfigs sets and removes configs (Kafka's IncrementalAlterConfigs and AlterConfigs); each resource is judged alone.
+	// AlterConfigs sets and removes configs (Kafka's IncrementalAlterConfigs and AlterConfigs). Each resource has a separate result.
 	AlterConfigs(ctx context.Context, in *AlterConfigsRequest, opts ...grpc.CallOption) (*AlterConfigsResponse, error)
-	// CreatePartitions adds partitions to topics; each is judged alone.
+	// CreatePartitions adds partitions to topics. Each has a separate result.
 	CreatePartitions(ctx context.Context, in *CreatePartitionsRequest, opts ...grpc.CallOption) (*CreatePartitionsResponse, error)
-	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments); each partition is judged alone.
+	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments). Each partition has a separate result.
 	AlterReassignments(ctx context.Context, in *AlterReassignmentsRequest, opts ...grpc.CallOption) (*AlterReassignmentsResponse, error)
-	// AlterClientQuotas sets and removes quotas; each entity is judged alone.
+	// AlterClientQuotas sets and removes quotas. Each entity has a separate result.
 	AlterClientQuotas(ctx context.Context, in *AlterClientQuotasRequest, opts ...grpc.CallOption) (*AlterClientQuotasResponse, error)
 	// UpdateFeatures changes feature levels, all or none.
 	UpdateFeatures(ctx context.Context, in *UpdateFeaturesRequest, opts ...grpc.CallOption) (*UpdateFeaturesResponse, error)
-	// HoldBroker keeps a broker from leading or from serving until it is resumed.
+	// HoldBroker drains, fences or resumes a broker.
 	HoldBroker(ctx context.Context, in *HoldBrokerRequest, opts ...grpc.CallOption) (*HoldBrokerResponse, error)
-	// ConfirmLineage ends the time in which a restored or recovered cluster refuses its users' changes.
+	// ConfirmLineage ends the read-only phase after a restore.
 	ConfirmLineage(ctx context.Context, in *ConfirmLineageRequest, opts ...grpc.CallOption) (*ConfirmLineageResponse, error)
 	// ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of them.
 	ListAwaiting(ctx context.Context, in *ListAwaitingRequest, opts ...grpc.CallOption) (*ListAwaitingResponse, error)
 	// ElectAwaiting elects leaders without waiting for the inventories that are still missing.
 	ElectAwaiting(ctx context.Context, in *ElectAwaitingRequest, opts ...grpc.CallOption) (*ElectAwaitingResponse, error)
-	// ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
+	// ListStrays lists the topics that have stray replicas on any broker.
 	ListStrays(ctx context.Context, in *ListStraysRequest, opts ...grpc.CallOption) (*ListStraysResponse, error)
 	// Diagnose returns what the active controller holds in memory about a topic or a broker, for `skiff explain`.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
@@ -249,35 +250,36 @@ func (c *adminServiceClient) UndeleteTopic(ctx context.Context, in *UndeleteTopi
 // All implementations must embed UnimplementedAdminServiceServer
 // for forward compatibility.
 //
-// AdminService is what operators and clients ask of the active controller. Every request is refused with NOT_CONTROLLER elsewhere.
+// AdminService handles the requests of operators and clients. Only the active controller serves it; other nodes return
+// NOT_CONTROLLER.
 type AdminServiceServer interface {
-	// CreateTopics creates topics; each is judged alone, the good ones take effect together.
+	// CreateTopics creates topics. Each is validated separately, and the valid ones are created together.
 	CreateTopics(context.Context, *CreateTopicsRequest) (*CreateTopicsResponse, error)
-	// DeleteTopics deletes topics by name or id; each is judged alone.
+	// DeleteTopics deletes topics by name or id. Each has a separate result.
 	DeleteTopics(context.Context, *DeleteTopicsRequest) (*DeleteTopicsResponse, error)
-	// ElectLeaders elects leaders by preference or, at the operator's risk, uncleanly (Kafka's ElectLeaders).
+	// ElectLeaders runs preferred or unclean leader elections (Kafka's ElectLeaders).
 	ElectLeaders(context.Context, *ElectLeadersRequest) (*ElectLeadersResponse, error)
-	// UnregisterBroker forgets a broker (Kafka's UnregisterBroker).
+	// UnregisterBroker removes a broker's registration (Kafka's UnregisterBroker).
 	UnregisterBroker(context.Context, *UnregisterBrokerRequest) (*UnregisterBrokerResponse, error)
-	// AlterConfigs sets and removes configs (Kafka's IncrementalAlterConfigs and AlterConfigs); each resource is judged alone.
+	// AlterConfigs sets and removes configs (Kafka's IncrementalAlterConfigs and AlterConfigs). Each resource has a separate result.
 	AlterConfigs(context.Context, *AlterConfigsRequest) (*AlterConfigsResponse, error)
-	// CreatePartitions adds partitions to topics; each is judged alone.
+	// CreatePartitions adds partitions to topics. Each has a separate result.
 	CreatePartitions(context.Context, *CreatePartitionsRequest) (*CreatePartitionsResponse, error)
-	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments); each partition is judged alone.
+	// AlterReassignments starts and cancels moves of replicas (Kafka's AlterPartitionReassignments). Each partition has a separate result.
 	AlterReassignments(context.Context, *AlterReassignmentsRequest) (*AlterReassignmentsResponse, error)
-	// AlterClientQuotas sets and removes quotas; each entity is judged alone.
+	// AlterClientQuotas sets and removes quotas. Each entity has a separate result.
 	AlterClientQuotas(context.Context, *AlterClientQuotasRequest) (*AlterClientQuotasResponse, error)
 	// UpdateFeatures changes feature levels, all or none.
 	UpdateFeatures(context.Context, *UpdateFeaturesRequest) (*UpdateFeaturesResponse, error)
-	// HoldBroker keeps a broker from leading or from serving until it is resumed.
+	// HoldBroker drains, fences or resumes a broker.
 	HoldBroker(context.Context, *HoldBrokerRequest) (*HoldBrokerResponse, error)
-	// ConfirmLineage ends the time in which a restored or recovered cluster refuses its users' changes.
+	// ConfirmLineage ends the read-only phase after a restore.
 	ConfirmLineage(context.Context, *ConfirmLineageRequest) (*ConfirmLineageResponse, error)
 	// ListAwaiting lists the partitions whose leader waits for inventories, and the elections that were made without all of them.
 	ListAwaiting(context.Context, *ListAwaitingRequest) (*ListAwaitingResponse, error)
 	// ElectAwaiting elects leaders without waiting for the inventories that are still missing.
 	ElectAwaiting(context.Context, *ElectAwaitingRequest) (*ElectAwaitingResponse, error)
-	// ListStrays lists the topics of which brokers hold replicas that the metadata does not know.
+	// ListStrays lists the topics that have stray replicas on any broker.
 	ListStrays(context.Context, *ListStraysRequest) (*ListStraysResponse, error)
 	// Diagnose returns what the active controller holds in memory about a topic or a broker, for `skiff explain`.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)

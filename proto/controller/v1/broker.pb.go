@@ -22,12 +22,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RegisterRequest says who the broker is.
+// RegisterRequest describes the broker.
 type RegisterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// cluster_id that the broker is pinned to; empty before it ever registered.
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// broker_id from 0.
+	// broker_id is 0 or greater.
 	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// incarnation_id is new for each start of the process (16 bytes).
 	IncarnationId []byte `protobuf:"bytes,3,opt,name=incarnation_id,json=incarnationId,proto3" json:"incarnation_id,omitempty"`
@@ -41,10 +41,10 @@ type RegisterRequest struct {
 	Listeners []*v1.Listener `protobuf:"bytes,7,rep,name=listeners,proto3" json:"listeners,omitempty"`
 	// features that the broker supports.
 	Features []*v1.Feature `protobuf:"bytes,8,rep,name=features,proto3" json:"features,omitempty"`
-	// cordoned_directories are those of directories that get no new replicas (KIP-1066).
+	// cordoned_directories lists the directories that accept no new replicas (KIP-1066).
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
-	// intact_since_broker_epoch: the logs have every byte that this broker wrote in this broker epoch and later ones, because the
-	// operating system has run since then. Absent when the broker cannot prove it, for example after a power failure.
+	// intact_since_broker_epoch is the broker epoch since which no write can have been lost, because the machine
+	// has not rebooted. It is absent if the broker cannot prove that, for example after a power failure.
 	IntactSinceBrokerEpoch *int64 `protobuf:"varint,10,opt,name=intact_since_broker_epoch,json=intactSinceBrokerEpoch,proto3,oneof" json:"intact_since_broker_epoch,omitempty"`
 	// min_insync_replicas in the broker's own configuration; 0 from older brokers. The first broker of a new cluster gives the
 	// cluster its value.
@@ -160,7 +160,7 @@ func (x *RegisterRequest) GetMinInsyncReplicas() int32 {
 	return 0
 }
 
-// ReplicaInventory says what a broker holds of a partition.
+// ReplicaInventory describes a broker's log of one partition.
 type ReplicaInventory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the partition (16 bytes).
@@ -173,14 +173,14 @@ type ReplicaInventory struct {
 	LogEndOffset int64 `protobuf:"varint,4,opt,name=log_end_offset,json=logEndOffset,proto3" json:"log_end_offset,omitempty"`
 	// log_start_offset of the log.
 	LogStartOffset int64 `protobuf:"varint,5,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
-	// clean: the log was closed cleanly, or has been written by this process alone.
+	// clean means that the log was closed cleanly, or has been written by this process alone.
 	Clean bool `protobuf:"varint,6,opt,name=clean,proto3" json:"clean,omitempty"`
-	// stray is present for a replica that the broker's metadata does not give it.
+	// stray is set if the replica is not assigned to the broker.
 	Stray *StrayReplica `protobuf:"bytes,7,opt,name=stray,proto3" json:"stray,omitempty"`
-	// unreadable: there is a log and it could not be opened, so nothing is known of its end. It may be the newest.
+	// unreadable is true if the log exists but cannot be opened. It may have the newest records.
 	Unreadable bool `protobuf:"varint,8,opt,name=unreadable,proto3" json:"unreadable,omitempty"`
-	// moved_to is present where the lineage before this one had moved the partition since the snapshot that this one began with:
-	// the replicas that it had last, as far as the broker knows. One of them may have the newest log.
+	// moved_to is set after a restore if the partition was reassigned after the snapshot was taken. It lists the
+	// last replicas that the broker saw. One of them may have the newest log.
 	MovedTo []int32 `protobuf:"varint,9,rep,packed,name=moved_to,json=movedTo,proto3" json:"moved_to,omitempty"`
 	// greatest_leader_epoch that the log knows of. It is above last_leader_epoch when later leaders wrote nothing.
 	GreatestLeaderEpoch int32 `protobuf:"varint,10,opt,name=greatest_leader_epoch,json=greatestLeaderEpoch,proto3" json:"greatest_leader_epoch,omitempty"`
@@ -288,7 +288,7 @@ func (x *ReplicaInventory) GetGreatestLeaderEpoch() int32 {
 	return 0
 }
 
-// StrayReplica is what is known of the topic of a stray replica.
+// StrayReplica holds the saved topic information of a stray replica.
 type StrayReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_name that the topic had; empty when it is not known.
@@ -299,7 +299,7 @@ type StrayReplica struct {
 	ReplicationFactor int32 `protobuf:"varint,3,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
 	// configs that the topic had.
 	Configs []*StrayConfig `protobuf:"bytes,4,rep,name=configs,proto3" json:"configs,omitempty"`
-	// since_ms is the time at which the metadata took the replica away, Unix milliseconds.
+	// since_ms is when the replica became a stray, in Unix milliseconds.
 	SinceMs int64 `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// size_bytes of the log.
 	SizeBytes     int64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
@@ -379,10 +379,10 @@ func (x *StrayReplica) GetSizeBytes() int64 {
 	return 0
 }
 
-// StrayConfig is one key of a topic that is gone.
+// StrayConfig is a config of a stray replica's topic.
 type StrayConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// key as Kafka names it.
+	// key is the Kafka config name.
 	Key string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// value of the key.
 	Value         string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
@@ -434,14 +434,14 @@ func (x *StrayConfig) GetValue() string {
 	return ""
 }
 
-// ReportInventoryRequest is a part of a broker's inventory. The parts of one call are the whole of it.
+// ReportInventoryRequest is one part of an inventory. One call must send all parts.
 type ReportInventoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the broker; the same in every part.
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// broker_epoch of the broker; the same in every part.
 	BrokerEpoch int64 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
-	// metadata_offset next after what the broker had applied when it looked.
+	// metadata_offset is the broker's next metadata offset when it made the inventory.
 	MetadataOffset int64 `protobuf:"varint,3,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// replicas that the broker holds, strays among them; at most 10,000 in a part.
 	Replicas      []*ReplicaInventory `protobuf:"bytes,4,rep,name=replicas,proto3" json:"replicas,omitempty"`
@@ -507,10 +507,10 @@ func (x *ReportInventoryRequest) GetReplicas() []*ReplicaInventory {
 	return nil
 }
 
-// ReportInventoryResponse says that the report is known to the active controller.
+// ReportInventoryResponse acknowledges an inventory.
 type ReportInventoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// replicas that the report held.
+	// replicas is the number of replicas received.
 	Replicas      int32 `protobuf:"varint,1,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -553,7 +553,7 @@ func (x *ReportInventoryResponse) GetReplicas() int32 {
 	return 0
 }
 
-// RegisterResponse tells the broker its epoch.
+// RegisterResponse returns the broker epoch.
 type RegisterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_epoch of the registration.
@@ -635,18 +635,18 @@ type SessionRequest struct {
 	BrokerEpoch int64 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
 	// metadata_offset that the broker has applied, -1 for none.
 	MetadataOffset int64 `protobuf:"varint,3,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// want_fence: not ready to serve.
+	// want_fence is true while the broker is not ready to serve.
 	WantFence bool `protobuf:"varint,4,opt,name=want_fence,json=wantFence,proto3" json:"want_fence,omitempty"`
-	// want_shut_down: controlled shutdown has begun.
+	// want_shut_down means that controlled shutdown has begun.
 	WantShutDown bool `protobuf:"varint,5,opt,name=want_shut_down,json=wantShutDown,proto3" json:"want_shut_down,omitempty"`
 	// goodbye is the last message of a process that stops now; its session ends at once.
 	Goodbye bool `protobuf:"varint,6,opt,name=goodbye,proto3" json:"goodbye,omitempty"`
-	// sequence is echoed in the answer.
+	// sequence is echoed in the response.
 	Sequence int64 `protobuf:"varint,7,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// offline_directories are the uuids of registered log directories that failed (16 bytes each); repeated until the
-	// metadata has no longer got them.
+	// offline_directories lists the failed log directories (16 bytes each). The broker repeats them until its
+	// registration no longer has them.
 	OfflineDirectories [][]byte `protobuf:"bytes,8,rep,name=offline_directories,json=offlineDirectories,proto3" json:"offline_directories,omitempty"`
-	// cordoned_directories are the directories that get no new replicas, whole.
+	// cordoned_directories is the complete list of directories that accept no new replicas.
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -750,13 +750,13 @@ type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// sequence of the heartbeat that is answered.
 	Sequence int64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// error is STALE_BROKER_EPOCH when the registration is no longer the sender's.
+	// error is STALE_BROKER_EPOCH if the sender's registration was replaced or removed.
 	Error *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// is_caught_up: the broker has applied the metadata up to its registration.
+	// is_caught_up means that the broker has applied the metadata up to its registration.
 	IsCaughtUp bool `protobuf:"varint,3,opt,name=is_caught_up,json=isCaughtUp,proto3" json:"is_caught_up,omitempty"`
-	// is_fenced: the broker leads nothing.
+	// is_fenced means that the broker leads nothing.
 	IsFenced bool `protobuf:"varint,4,opt,name=is_fenced,json=isFenced,proto3" json:"is_fenced,omitempty"`
-	// should_shut_down: the controlled shutdown is complete.
+	// should_shut_down means that the controlled shutdown is complete.
 	ShouldShutDown bool `protobuf:"varint,5,opt,name=should_shut_down,json=shouldShutDown,proto3" json:"should_shut_down,omitempty"`
 	// controller_epoch of the controller that answers.
 	ControllerEpoch int64 `protobuf:"varint,6,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
@@ -852,7 +852,7 @@ type AlterPartitionsRequest struct {
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// broker_epoch of the sender.
 	BrokerEpoch int64 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
-	// partitions to change; each is judged alone.
+	// partitions to change. Each has a separate result.
 	Partitions    []*AlterPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -914,7 +914,7 @@ type AlterPartition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the topic (16 bytes).
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// leader_epoch in which the sender leads.
 	LeaderEpoch int32 `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
@@ -1055,12 +1055,12 @@ func (x *ISRMember) GetBrokerEpoch() int64 {
 	return 0
 }
 
-// AlterPartitionsResponse judges each partition.
+// AlterPartitionsResponse has one result for each partition.
 type AlterPartitionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// partitions in the order of the request.
 	Partitions []*AlterPartitionResult `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1110,12 +1110,12 @@ func (x *AlterPartitionsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-// AlterPartitionResult is the partition's state after the change, or the refusal.
+// AlterPartitionResult is the partition's state after the change, or the error.
 type AlterPartitionResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the topic (16 bytes).
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// error is absent when the change was made or nothing had to change.
 	Error *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
@@ -1219,7 +1219,7 @@ func (x *AlterPartitionResult) GetPartitionEpoch() int32 {
 	return 0
 }
 
-// ReserveProducerIDsRequest asks for a block.
+// ReserveProducerIDsRequest asks for a block of producer ids.
 type ReserveProducerIDsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the sender.
@@ -1274,7 +1274,7 @@ func (x *ReserveProducerIDsRequest) GetBrokerEpoch() int64 {
 	return 0
 }
 
-// ReserveProducerIDsResponse is the block.
+// ReserveProducerIDsResponse returns a block of producer ids.
 type ReserveProducerIDsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// first_producer_id of the block.
@@ -1338,14 +1338,14 @@ func (x *ReserveProducerIDsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-// AssignReplicasRequest says where replicas are. At most 2,250 of them.
+// AssignReplicasRequest reports the log directories of up to 2,250 replicas.
 type AssignReplicasRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// broker_id of the sender.
 	BrokerId int32 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// broker_epoch of the sender.
 	BrokerEpoch int64 `protobuf:"varint,2,opt,name=broker_epoch,json=brokerEpoch,proto3" json:"broker_epoch,omitempty"`
-	// replicas of the sender; each is judged alone.
+	// replicas of the sender. Each has a separate result.
 	Replicas      []*ReplicaAssignmentToDirectory `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1402,12 +1402,12 @@ func (x *AssignReplicasRequest) GetReplicas() []*ReplicaAssignmentToDirectory {
 	return nil
 }
 
-// ReplicaAssignmentToDirectory is the place of one replica.
+// ReplicaAssignmentToDirectory names the log directory of one replica.
 type ReplicaAssignmentToDirectory struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the topic (16 bytes).
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	// directory that the replica is in (16 bytes).
 	Directory     []byte `protobuf:"bytes,3,opt,name=directory,proto3" json:"directory,omitempty"`
@@ -1466,12 +1466,12 @@ func (x *ReplicaAssignmentToDirectory) GetDirectory() []byte {
 	return nil
 }
 
-// AssignReplicasResponse judges each replica.
+// AssignReplicasResponse has one result for each replica.
 type AssignReplicasResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// replicas in the order of the request.
 	Replicas []*AssignReplicaResult `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1526,9 +1526,9 @@ type AssignReplicaResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// topic_id of the topic (16 bytes).
 	TopicId []byte `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// partition_id from 0.
+	// partition_id is 0 or greater.
 	PartitionId int32 `protobuf:"varint,2,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
-	// error is absent when the place is recorded.
+	// error is absent on success.
 	Error         *Error `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,19 +31,20 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// BrokerService is what a broker asks of the active controller. Every request is refused with NOT_CONTROLLER elsewhere.
+// BrokerService handles the requests of brokers. Only the active controller serves it; other nodes return
+// NOT_CONTROLLER.
 type BrokerServiceClient interface {
-	// Register makes the caller the holder of a broker id (Kafka's BrokerRegistration).
+	// Register registers the caller under a broker id (Kafka's BrokerRegistration).
 	Register(ctx context.Context, in *RegisterRequest, opts ...grpc.CallOption) (*RegisterResponse, error)
-	// Session carries heartbeats up and the wanted state down, for as long as the broker lives (Kafka's BrokerHeartbeat).
+	// Session is the stream of a broker's heartbeats and the controller's responses (Kafka's BrokerHeartbeat).
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
 	// AlterPartitions proposes ISR changes of partitions that the caller leads (Kafka's AlterPartition).
 	AlterPartitions(ctx context.Context, in *AlterPartitionsRequest, opts ...grpc.CallOption) (*AlterPartitionsResponse, error)
 	// ReserveProducerIDs gives the caller a block of producer ids (Kafka's AllocateProducerIds).
 	ReserveProducerIDs(ctx context.Context, in *ReserveProducerIDsRequest, opts ...grpc.CallOption) (*ReserveProducerIDsResponse, error)
-	// ReportInventory says which logs a broker holds, whole, in parts. A broker reports after it registered, when it sees a
-	// new claim, and when its strays or the partitions that await an inventory change. The report replaces the broker's
-	// earlier one and is soft state of the claim.
+	// ReportInventory streams the complete list of a broker's logs. The controller keeps only the latest report, in
+	// memory. A broker therefore reports after registering, after a controller change, and when its strays or
+	// awaiting partitions change.
 	ReportInventory(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[ReportInventoryRequest, ReportInventoryResponse], error)
 	// AssignReplicas says in which log directories the caller's replicas are (Kafka's AssignReplicasToDirs).
 	AssignReplicas(ctx context.Context, in *AssignReplicasRequest, opts ...grpc.CallOption) (*AssignReplicasResponse, error)
@@ -127,19 +128,20 @@ func (c *brokerServiceClient) AssignReplicas(ctx context.Context, in *AssignRepl
 // All implementations must embed UnimplementedBrokerServiceServer
 // for forward compatibility.
 //
-// BrokerService is what a broker asks of the active controller. Every request is refused with NOT_CONTROLLER elsewhere.
+// BrokerService handles the requests of brokers. Only the active controller serves it; other nodes return
+// NOT_CONTROLLER.
 type BrokerServiceServer interface {
-	// Register makes the caller the holder of a broker id (Kafka's BrokerRegistration).
+	// Register registers the caller under a broker id (Kafka's BrokerRegistration).
 	Register(context.Context, *RegisterRequest) (*RegisterResponse, error)
-	// Session carries heartbeats up and the wanted state down, for as long as the broker lives (Kafka's BrokerHeartbeat).
+	// Session is the stream of a broker's heartbeats and the controller's responses (Kafka's BrokerHeartbeat).
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
 	// AlterPartitions proposes ISR changes of partitions that the caller leads (Kafka's AlterPartition).
 	AlterPartitions(context.Context, *AlterPartitionsRequest) (*AlterPartitionsResponse, error)
 	// ReserveProducerIDs gives the caller a block of producer ids (Kafka's AllocateProducerIds).
 	ReserveProducerIDs(context.Context, *ReserveProducerIDsRequest) (*ReserveProducerIDsResponse, error)
-	// ReportInventory says which logs a broker holds, whole, in parts. A broker reports after it registered, when it sees a
-	// new claim, and when its strays or the partitions that await an inventory change. The report replaces the broker's
-	// earlier one and is soft state of the claim.
+	// ReportInventory streams the complete list of a broker's logs. The controller keeps only the latest report, in
+	// memory. A broker therefore reports after registering, after a controller change, and when its strays or
+	// awaiting partitions change.
 	ReportInventory(grpc.ClientStreamingServer[ReportInventoryRequest, ReportInventoryResponse]) error
 	// AssignReplicas says in which log directories the caller's replicas are (Kafka's AssignReplicasToDirs).
 	AssignReplicas(context.Context, *AssignReplicasRequest) (*AssignReplicasResponse, error)

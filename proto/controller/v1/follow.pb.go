@@ -22,7 +22,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// FollowRequest says where the follower stands.
+// FollowRequest gives the follower's position in the log.
 type FollowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// lineage of the follower, absent if it has none.
@@ -86,7 +86,7 @@ func (x *FollowRequest) GetFollower() string {
 	return ""
 }
 
-// FollowResponse is one of the things that a follower is told.
+// FollowResponse is one message of the stream.
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -193,12 +193,12 @@ type FollowResponse_SnapshotBegin struct {
 }
 
 type FollowResponse_SnapshotBytes struct {
-	// snapshot_bytes is a piece of it.
+	// snapshot_bytes is a piece of the snapshot.
 	SnapshotBytes *SnapshotBytes `protobuf:"bytes,2,opt,name=snapshot_bytes,json=snapshotBytes,proto3,oneof"`
 }
 
 type FollowResponse_SnapshotEnd struct {
-	// snapshot_end completes it.
+	// snapshot_end completes the snapshot.
 	SnapshotEnd *SnapshotEnd `protobuf:"bytes,3,opt,name=snapshot_end,json=snapshotEnd,proto3,oneof"`
 }
 
@@ -208,7 +208,7 @@ type FollowResponse_Entry struct {
 }
 
 type FollowResponse_Beat struct {
-	// beat tells that the source is alive.
+	// beat is a heartbeat.
 	Beat *Beat `protobuf:"bytes,5,opt,name=beat,proto3,oneof"`
 }
 
@@ -369,12 +369,12 @@ func (*SnapshotEnd) Descriptor() ([]byte, []int) {
 	return file_controller_v1_follow_proto_rawDescGZIP(), []int{4}
 }
 
-// EntryApplied is an entry that took effect, with what the guard computed beside it.
+// EntryApplied is an applied entry with its position in the log.
 type EntryApplied struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// first_metadata_offset of the entry's first record.
 	FirstMetadataOffset int64 `protobuf:"varint,1,opt,name=first_metadata_offset,json=firstMetadataOffset,proto3" json:"first_metadata_offset,omitempty"`
-	// controller_epoch that the guard computed.
+	// controller_epoch is the epoch base plus the entry's Raft term.
 	ControllerEpoch int64 `protobuf:"varint,2,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// envelope is the entry's bytes, verbatim (metadata.v1.Envelope).
 	Envelope      []byte `protobuf:"bytes,3,opt,name=envelope,proto3" json:"envelope,omitempty"`
@@ -433,7 +433,7 @@ func (x *EntryApplied) GetEnvelope() []byte {
 	return nil
 }
 
-// Beat tells a follower that its source is alive, and how good it is.
+// Beat is a heartbeat that shows how up to date the quorum node is.
 type Beat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// next_metadata_offset of the source's image.
@@ -442,7 +442,7 @@ type Beat struct {
 	ControllerEpoch int64 `protobuf:"varint,2,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// leader_contact_age_ms since the source last heard from the Raft leader; 0 on the leader itself.
 	LeaderContactAgeMs int64 `protobuf:"varint,3,opt,name=leader_contact_age_ms,json=leaderContactAgeMs,proto3" json:"leader_contact_age_ms,omitempty"`
-	// behind: the follower is ahead of the source in its own lineage, and waits.
+	// behind is true if the quorum node has older metadata than the follower.
 	Behind bool `protobuf:"varint,4,opt,name=behind,proto3" json:"behind,omitempty"`
 	// active_controller is the host:port of the active controller, if the source knows it.
 	ActiveController string `protobuf:"bytes,5,opt,name=active_controller,json=activeController,proto3" json:"active_controller,omitempty"`

@@ -26,9 +26,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// MetadataService tells the metadata to whoever follows it. Every quorum node that has seen a claim in its lineage serves it.
+// MetadataService streams the metadata log. Any quorum node serves it once it has applied a claim of its lineage.
 type MetadataServiceClient interface {
-	// Follow sends a snapshot if one is needed, then every entry that took effect, for ever, with beats between.
+	// Follow sends a snapshot if necessary, and then every applied entry and periodic beats, until the caller
+	// cancels.
 	Follow(ctx context.Context, in *FollowRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowResponse], error)
 }
 
@@ -63,9 +64,10 @@ type MetadataService_FollowClient = grpc.ServerStreamingClient[FollowResponse]
 // All implementations must embed UnimplementedMetadataServiceServer
 // for forward compatibility.
 //
-// MetadataService tells the metadata to whoever follows it. Every quorum node that has seen a claim in its lineage serves it.
+// MetadataService streams the metadata log. Any quorum node serves it once it has applied a claim of its lineage.
 type MetadataServiceServer interface {
-	// Follow sends a snapshot if one is needed, then every entry that took effect, for ever, with beats between.
+	// Follow sends a snapshot if necessary, and then every applied entry and periodic beats, until the caller
+	// cancels.
 	Follow(*FollowRequest, grpc.ServerStreamingServer[FollowResponse]) error
 	mustEmbedUnimplementedMetadataServiceServer()
 }

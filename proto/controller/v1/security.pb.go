@@ -29,7 +29,7 @@ type CreateAclsRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// entries to add, without ids.
 	Entries []*v1.AccessControlEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -86,14 +86,14 @@ func (x *CreateAclsRequest) GetValidateOnly() bool {
 	return false
 }
 
-// CreateAclsResponse judges each entry.
+// CreateAclsResponse has one result for each entry.
 type CreateAclsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// results in the order of the request.
 	Results []*CreateAclResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -153,7 +153,7 @@ func (x *CreateAclsResponse) GetRehearsal() *Rehearsal {
 // CreateAclResult is the outcome for one entry.
 type CreateAclResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// error is absent when the entry is there now; it may have been there before.
+	// error is absent if the entry was created or already existed.
 	Error         *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -196,7 +196,7 @@ func (x *CreateAclResult) GetError() *Error {
 	return nil
 }
 
-// AclFilter says which access control entries are meant. Numbers are those of Kafka's protocol, where 1 is any.
+// AclFilter selects ACLs. The numbers are those of Kafka's protocol, in which 1 means any.
 type AclFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// resource_type, 1 for any.
@@ -301,9 +301,9 @@ type DeleteAclsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// filters, each of which is judged alone.
+	// filters select the ACLs. Each has a separate result.
 	Filters []*AclFilter `protobuf:"bytes,2,rep,name=filters,proto3" json:"filters,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -360,14 +360,14 @@ func (x *DeleteAclsRequest) GetValidateOnly() bool {
 	return false
 }
 
-// DeleteAclsResponse judges each filter.
+// DeleteAclsResponse has one result for each filter.
 type DeleteAclsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// results in the order of the request.
 	Results []*DeleteAclsResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,7 +429,7 @@ type DeleteAclsResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// error is absent when the filter was applied.
 	Error *Error `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	// entries that matched and are gone now. One that two filters match is in both results.
+	// entries lists the deleted ACLs. An ACL that matches two filters appears in both results.
 	Entries       []*v1.AccessControlEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -479,12 +479,12 @@ func (x *DeleteAclsResult) GetEntries() []*v1.AccessControlEntry {
 	return nil
 }
 
-// ListAclsRequest asks which access control entries there are.
+// ListAclsRequest selects the ACLs to list.
 type ListAclsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// filter that they match; absent for all.
+	// filter may be absent to list all ACLs.
 	Filter        *AclFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -539,7 +539,7 @@ type ListAclsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// entries by resource, principal, host and operation.
 	Entries []*v1.AccessControlEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -598,7 +598,7 @@ type AlterScramCredentialsRequest struct {
 	Deletions []*ScramDeletion `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`
 	// upsertions of credentials.
 	Upsertions []*ScramUpsertion `protobuf:"bytes,3,rep,name=upsertions,proto3" json:"upsertions,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -724,11 +724,11 @@ type ScramUpsertion struct {
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
 	Mechanism int32 `protobuf:"varint,2,opt,name=mechanism,proto3" json:"mechanism,omitempty"`
-	// iterations of the salting.
+	// iterations is the PBKDF2 iteration count.
 	Iterations int32 `protobuf:"varint,3,opt,name=iterations,proto3" json:"iterations,omitempty"`
 	// salt of the password.
 	Salt []byte `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
-	// salted_password is RFC 5802's; it is not kept.
+	// salted_password is the SaltedPassword of RFC 5802. It is not stored.
 	SaltedPassword []byte `protobuf:"bytes,5,opt,name=salted_password,json=saltedPassword,proto3" json:"salted_password,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -799,14 +799,14 @@ func (x *ScramUpsertion) GetSaltedPassword() []byte {
 	return nil
 }
 
-// AlterScramCredentialsResponse judges each user.
+// AlterScramCredentialsResponse has one result for each user.
 type AlterScramCredentialsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// results, one for each user, by name.
 	Results []*ScramResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -868,7 +868,7 @@ type ScramResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the user.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// error is absent when the credentials are as asked for.
+	// error is absent on success.
 	Error         *Error `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -978,7 +978,7 @@ type ListScramCredentialsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// credentials by user and mechanism.
 	Credentials []*ScramCredentialInfo `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1028,14 +1028,14 @@ func (x *ListScramCredentialsResponse) GetMetadataOffset() int64 {
 	return 0
 }
 
-// ScramCredentialInfo is what may be told of a credential.
+// ScramCredentialInfo is a credential without its secrets.
 type ScramCredentialInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// name of the user.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// mechanism: 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
 	Mechanism int32 `protobuf:"varint,2,opt,name=mechanism,proto3" json:"mechanism,omitempty"`
-	// iterations of the salting.
+	// iterations is the PBKDF2 iteration count.
 	Iterations    int32 `protobuf:"varint,3,opt,name=iterations,proto3" json:"iterations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1092,18 +1092,18 @@ func (x *ScramCredentialInfo) GetIterations() int32 {
 	return 0
 }
 
-// CreateDelegationTokenRequest asks for a token. Who asks is in the context.
+// CreateDelegationTokenRequest asks for a token. The requester is the principal in the context.
 type CreateDelegationTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
-	// owner is the principal that the token stands for; empty for who asks.
+	// owner is the principal that the token authenticates. Empty means the requester.
 	Owner string `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
-	// renewers are principals that may renew the token besides.
+	// renewers are principals that may also renew the token.
 	Renewers []string `protobuf:"bytes,3,rep,name=renewers,proto3" json:"renewers,omitempty"`
 	// max_lifetime_ms of the token, 0 or less for the most that is allowed.
 	MaxLifetimeMs int64 `protobuf:"varint,4,opt,name=max_lifetime_ms,json=maxLifetimeMs,proto3" json:"max_lifetime_ms,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1179,11 +1179,11 @@ type CreateDelegationTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// token as it is kept.
 	Token *v1.DelegationToken `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// hmac proves the possession of the token. It is in no record: whoever has the secret key computes it again.
+	// hmac is the token's secret. It is not stored, but computed from the token id and the secret key.
 	Hmac []byte `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,3,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,4,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1247,18 +1247,18 @@ func (x *CreateDelegationTokenResponse) GetRehearsal() *Rehearsal {
 	return nil
 }
 
-// RenewDelegationTokenRequest asks for more time.
+// RenewDelegationTokenRequest names the token to renew.
 type RenewDelegationTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// hmac of the token; empty when token_id names it.
 	Hmac []byte `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"`
-	// token_id of the token, where the caller is an operator.
+	// token_id lets an operator name the token without its HMAC.
 	TokenId string `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	// renew_period_ms from now; negative for the default.
 	RenewPeriodMs int64 `protobuf:"varint,4,opt,name=renew_period_ms,json=renewPeriodMs,proto3" json:"renew_period_ms,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1334,9 +1334,9 @@ type RenewDelegationTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// expiry_time_ms in milliseconds since 1970 UTC.
 	ExpiryTimeMs int64 `protobuf:"varint,1,opt,name=expiry_time_ms,json=expiryTimeMs,proto3" json:"expiry_time_ms,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1400,11 +1400,11 @@ type ExpireDelegationTokenRequest struct {
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// hmac of the token; empty when token_id names it.
 	Hmac []byte `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"`
-	// token_id of the token, where the caller is an operator.
+	// token_id lets an operator name the token without its HMAC.
 	TokenId string `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	// expiry_period_ms from now; negative for at once.
 	ExpiryPeriodMs int64 `protobuf:"varint,4,opt,name=expiry_period_ms,json=expiryPeriodMs,proto3" json:"expiry_period_ms,omitempty"`
-	// validate_only decides and answers, and changes nothing.
+	// validate_only requests a dry run.
 	ValidateOnly  bool `protobuf:"varint,5,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1480,9 +1480,9 @@ type ExpireDelegationTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// expiry_time_ms in milliseconds since 1970 UTC.
 	ExpiryTimeMs int64 `protobuf:"varint,1,opt,name=expiry_time_ms,json=expiryTimeMs,proto3" json:"expiry_time_ms,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	// rehearsal is what the request would have done; only with validate_only.
+	// rehearsal is the result of the dry run. It is set only with validate_only.
 	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1539,7 +1539,7 @@ func (x *ExpireDelegationTokenResponse) GetRehearsal() *Rehearsal {
 	return nil
 }
 
-// ListDelegationTokensRequest asks which tokens there are.
+// ListDelegationTokensRequest selects the tokens to list.
 type ListDelegationTokensRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// context of the request.
@@ -1599,7 +1599,7 @@ type ListDelegationTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// tokens by id.
 	Tokens []*v1.DelegationToken `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// metadata_offset at which the answer is true.
+	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache

@@ -34,26 +34,27 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SecurityService is what operators and clients ask of the active controller about who may do what, and how they prove
-// who they are. Every request is refused with NOT_CONTROLLER elsewhere.
+// SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
+// nodes return NOT_CONTROLLER.
 type SecurityServiceClient interface {
-	// CreateAcls adds access control entries (Kafka's CreateAcls); each is judged alone. They are kept, and nobody obeys them yet.
+	// CreateAcls adds ACLs (Kafka's CreateAcls). They are stored, but not enforced yet.
 	CreateAcls(ctx context.Context, in *CreateAclsRequest, opts ...grpc.CallOption) (*CreateAclsResponse, error)
 	// DeleteAcls removes the access control entries that match filters (Kafka's DeleteAcls).
 	DeleteAcls(ctx context.Context, in *DeleteAclsRequest, opts ...grpc.CallOption) (*DeleteAclsResponse, error)
 	// ListAcls lists the access control entries that match a filter.
 	ListAcls(ctx context.Context, in *ListAclsRequest, opts ...grpc.CallOption) (*ListAclsResponse, error)
-	// AlterScramCredentials sets and removes what passwords are verified by (Kafka's AlterUserScramCredentials); each user is judged alone.
+	// AlterScramCredentials sets and removes credentials (Kafka's AlterUserScramCredentials). Each user has a
+	// separate result.
 	AlterScramCredentials(ctx context.Context, in *AlterScramCredentialsRequest, opts ...grpc.CallOption) (*AlterScramCredentialsResponse, error)
-	// ListScramCredentials lists who has which credentials, without what they are.
+	// ListScramCredentials lists credentials without their secrets.
 	ListScramCredentials(ctx context.Context, in *ListScramCredentialsRequest, opts ...grpc.CallOption) (*ListScramCredentialsResponse, error)
 	// CreateDelegationToken makes a token (Kafka's CreateDelegationToken).
 	CreateDelegationToken(ctx context.Context, in *CreateDelegationTokenRequest, opts ...grpc.CallOption) (*CreateDelegationTokenResponse, error)
-	// RenewDelegationToken makes a token valid for longer (Kafka's RenewDelegationToken).
+	// RenewDelegationToken extends a token's expiry time (Kafka's RenewDelegationToken).
 	RenewDelegationToken(ctx context.Context, in *RenewDelegationTokenRequest, opts ...grpc.CallOption) (*RenewDelegationTokenResponse, error)
-	// ExpireDelegationToken changes when a token ends, or ends it at once (Kafka's ExpireDelegationToken).
+	// ExpireDelegationToken changes a token's expiry time or removes the token (Kafka's ExpireDelegationToken).
 	ExpireDelegationToken(ctx context.Context, in *ExpireDelegationTokenRequest, opts ...grpc.CallOption) (*ExpireDelegationTokenResponse, error)
-	// ListDelegationTokens lists tokens, without what proves their possession.
+	// ListDelegationTokens lists tokens without their HMACs.
 	ListDelegationTokens(ctx context.Context, in *ListDelegationTokensRequest, opts ...grpc.CallOption) (*ListDelegationTokensResponse, error)
 }
 
@@ -159,26 +160,27 @@ func (c *securityServiceClient) ListDelegationTokens(ctx context.Context, in *Li
 // All implementations must embed UnimplementedSecurityServiceServer
 // for forward compatibility.
 //
-// SecurityService is what operators and clients ask of the active controller about who may do what, and how they prove
-// who they are. Every request is refused with NOT_CONTROLLER elsewhere.
+// SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
+// nodes return NOT_CONTROLLER.
 type SecurityServiceServer interface {
-	// CreateAcls adds access control entries (Kafka's CreateAcls); each is judged alone. They are kept, and nobody obeys them yet.
+	// CreateAcls adds ACLs (Kafka's CreateAcls). They are stored, but not enforced yet.
 	CreateAcls(context.Context, *CreateAclsRequest) (*CreateAclsResponse, error)
 	// DeleteAcls removes the access control entries that match filters (Kafka's DeleteAcls).
 	DeleteAcls(context.Context, *DeleteAclsRequest) (*DeleteAclsResponse, error)
 	// ListAcls lists the access control entries that match a filter.
 	ListAcls(context.Context, *ListAclsRequest) (*ListAclsResponse, error)
-	// AlterScramCredentials sets and removes what passwords are verified by (Kafka's AlterUserScramCredentials); each user is judged alone.
+	// AlterScramCredentials sets and removes credentials (Kafka's AlterUserScramCredentials). Each user has a
+	// separate result.
 	AlterScramCredentials(context.Context, *AlterScramCredentialsRequest) (*AlterScramCredentialsResponse, error)
-	// ListScramCredentials lists who has which credentials, without what they are.
+	// ListScramCredentials lists credentials without their secrets.
 	ListScramCredentials(context.Context, *ListScramCredentialsRequest) (*ListScramCredentialsResponse, error)
 	// CreateDelegationToken makes a token (Kafka's CreateDelegationToken).
 	CreateDelegationToken(context.Context, *CreateDelegationTokenRequest) (*CreateDelegationTokenResponse, error)
-	// RenewDelegationToken makes a token valid for longer (Kafka's RenewDelegationToken).
+	// RenewDelegationToken extends a token's expiry time (Kafka's RenewDelegationToken).
 	RenewDelegationToken(context.Context, *RenewDelegationTokenRequest) (*RenewDelegationTokenResponse, error)
-	// ExpireDelegationToken changes when a token ends, or ends it at once (Kafka's ExpireDelegationToken).
+	// ExpireDelegationToken changes a token's expiry time or removes the token (Kafka's ExpireDelegationToken).
 	ExpireDelegationToken(context.Context, *ExpireDelegationTokenRequest) (*ExpireDelegationTokenResponse, error)
-	// ListDelegationTokens lists tokens, without what proves their possession.
+	// ListDelegationTokens lists tokens without their HMACs.
 	ListDelegationTokens(context.Context, *ListDelegationTokensRequest) (*ListDelegationTokensResponse, error)
 	mustEmbedUnimplementedSecurityServiceServer()
 }

@@ -21,10 +21,10 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SnapshotHeader opens a snapshot: the guard's state of the image that follows.
+// SnapshotHeader is the first frame of a snapshot. It holds the image's ids, offsets and epochs.
 type SnapshotHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// format of the stream; a reader that does not know it refuses. Now 1.
+	// format is 1. Readers must reject unknown formats.
 	Format uint32 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
 	// cluster_id of the cluster.
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -46,7 +46,7 @@ type SnapshotHeader struct {
 	FeatureLevel int32 `protobuf:"varint,10,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// claim is the last claim, absent before the first.
 	Claim *ControllerClaimed `protobuf:"bytes,11,opt,name=claim,proto3,oneof" json:"claim,omitempty"`
-	// unconfirmed: users' changes are refused until the lineage is confirmed.
+	// unconfirmed means that users' changes are refused until the lineage is confirmed.
 	Unconfirmed bool `protobuf:"varint,12,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// digest_version says how the partitions are hashed for the digest: 0 by SHA-256, 1 by XXH3.
 	DigestVersion int32 `protobuf:"varint,13,opt,name=digest_version,json=digestVersion,proto3" json:"digest_version,omitempty"`
@@ -221,7 +221,7 @@ func (x *SnapshotChunk) GetRecords() []*Record {
 	return nil
 }
 
-// SnapshotTrailer closes a snapshot: what must have been read.
+// SnapshotTrailer is the last frame of a snapshot. Readers compare it with the records that they have read.
 type SnapshotTrailer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// counts of the records, one entry for each kind that occurs, by kind.

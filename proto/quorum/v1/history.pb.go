@@ -24,7 +24,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AsOf is a moment of the metadata.
+// AsOf is a point in the metadata history.
 type AsOf struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// moment as an offset or as a time.
@@ -98,12 +98,12 @@ type isAsOf_Moment interface {
 }
 
 type AsOf_MetadataOffset struct {
-	// metadata_offset of the last record that counts.
+	// metadata_offset is the last included record.
 	MetadataOffset int64 `protobuf:"varint,1,opt,name=metadata_offset,json=metadataOffset,proto3,oneof"`
 }
 
 type AsOf_TimeMs struct {
-	// time_ms after which nothing counts, Unix milliseconds.
+	// time_ms is the last included time, in Unix milliseconds.
 	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3,oneof"`
 }
 
@@ -111,7 +111,7 @@ func (*AsOf_MetadataOffset) isAsOf_Moment() {}
 
 func (*AsOf_TimeMs) isAsOf_Moment() {}
 
-// HistoryRequest asks for events. What is not given is not looked at.
+// HistoryRequest selects events. Unset fields match everything.
 type HistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// from is the first moment.
@@ -120,15 +120,15 @@ type HistoryRequest struct {
 	Until *AsOf `protobuf:"bytes,2,opt,name=until,proto3,oneof" json:"until,omitempty"`
 	// topic name, as it was at the event.
 	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
-	// partition_id with a topic.
+	// partition_id requires topic.
 	PartitionId *int32 `protobuf:"varint,4,opt,name=partition_id,json=partitionId,proto3,oneof" json:"partition_id,omitempty"`
-	// broker_id: what happened to its registration, and to the partitions that it led or replicates.
+	// broker_id selects changes to a broker's registration and to its partitions.
 	BrokerId *int32 `protobuf:"varint,5,opt,name=broker_id,json=brokerId,proto3,oneof" json:"broker_id,omitempty"`
-	// newest is how many events are sent at most, the newest ones; 0 is the server's bound.
+	// newest limits the result to this many of the newest events. 0 means the server's limit.
 	Newest int32 `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`
-	// broker_ids besides broker_id: what happened to any of them, told in one walk through the history.
+	// broker_ids selects additional brokers.
 	BrokerIds []int32 `protobuf:"varint,7,rep,packed,name=broker_ids,json=brokerIds,proto3" json:"broker_ids,omitempty"`
-	// registrations only of the brokers, not their partitions and configs.
+	// registrations excludes the selected brokers' partitions and configs.
 	Registrations bool `protobuf:"varint,8,opt,name=registrations,proto3" json:"registrations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -220,7 +220,7 @@ func (x *HistoryRequest) GetRegistrations() bool {
 	return false
 }
 
-// HistoryResponse is a part of the answer.
+// HistoryResponse is a part of the response.
 type HistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// kind of the part.
@@ -309,12 +309,12 @@ type HistoryResponse_Event struct {
 }
 
 type HistoryResponse_Gap struct {
-	// gap in which the node knows no event.
+	// gap is a range that is missing from the node's history.
 	Gap *HistoryGap `protobuf:"bytes,2,opt,name=gap,proto3,oneof"`
 }
 
 type HistoryResponse_End struct {
-	// end of the answer; an answer without it is incomplete.
+	// end is the last message. A stream without it is incomplete.
 	End *HistoryEnd `protobuf:"bytes,3,opt,name=end,proto3,oneof"`
 }
 
@@ -324,14 +324,14 @@ func (*HistoryResponse_Gap) isHistoryResponse_Kind() {}
 
 func (*HistoryResponse_End) isHistoryResponse_Kind() {}
 
-// HistoryGap is a part of the metadata of which the node has no entries.
+// HistoryGap is a range of metadata offsets that is missing from the node's history.
 type HistoryGap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// from is the first metadata offset that is missing.
 	From int64 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	// next is the metadata offset at which the history goes on.
+	// next is the first metadata offset after the gap.
 	Next int64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// reason why they are missing, and what became of the attempts to have them from other nodes.
+	// reason explains the gap and the attempts to fill it from other nodes.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -388,24 +388,25 @@ func (x *HistoryGap) GetReason() string {
 	return ""
 }
 
-// HistoryEnd says how far the answer reaches.
+// HistoryEnd describes the range that was searched.
 type HistoryEnd struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// node_id of the node that answered.
 	NodeId int32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// first_metadata_offset that the node's history has.
 	FirstMetadataOffset int64 `protobuf:"varint,2,opt,name=first_metadata_offset,json=firstMetadataOffset,proto3" json:"first_metadata_offset,omitempty"`
-	// next_metadata_offset after the last one that was looked at.
+	// next_metadata_offset is the exclusive end of the searched range.
 	NextMetadataOffset int64 `protobuf:"varint,3,opt,name=next_metadata_offset,json=nextMetadataOffset,proto3" json:"next_metadata_offset,omitempty"`
-	// left_out is the number of older events beyond what was asked for.
+	// left_out is the number of older events that were omitted because of the limit.
 	LeftOut int64 `protobuf:"varint,4,opt,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
-	// from_metadata_offset is the first one that was looked at: what the request asks for, or later if the history begins later.
+	// from_metadata_offset is the start of the searched range. It is later than requested if the history starts
+	// later.
 	FromMetadataOffset int64 `protobuf:"varint,5,opt,name=from_metadata_offset,json=fromMetadataOffset,proto3" json:"from_metadata_offset,omitempty"`
-	// from_time_ms and next_time_ms are the times of the last batches before both ends of what was looked at, Unix milliseconds.
+	// from_time_ms is the time of the last batch before the searched range, in Unix milliseconds.
 	FromTimeMs int64 `protobuf:"varint,6,opt,name=from_time_ms,json=fromTimeMs,proto3" json:"from_time_ms,omitempty"`
-	// next_time_ms: see from_time_ms.
+	// next_time_ms is the time of the last batch before next_metadata_offset.
 	NextTimeMs int64 `protobuf:"varint,7,opt,name=next_time_ms,json=nextTimeMs,proto3" json:"next_time_ms,omitempty"`
-	// known: the topic, partition or broker of the request is or was there at an end of what was looked at, or changed between.
+	// known is true if the requested topic, partition or broker existed at some point in the searched range.
 	Known         bool `protobuf:"varint,8,opt,name=known,proto3" json:"known,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -512,7 +513,7 @@ type HistoryEvent struct {
 	Cause *v1.Cause `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`
 	// reason of the decision.
 	Reason *v1.Reason `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// changes, of those that the request asks for.
+	// changes lists the changes that match the request.
 	Changes []*HistoryChange `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
 	// changes_left_out is the number of changes beyond the server's bound of one event.
 	ChangesLeftOut int32 `protobuf:"varint,8,opt,name=changes_left_out,json=changesLeftOut,proto3" json:"changes_left_out,omitempty"`
@@ -606,16 +607,16 @@ func (x *HistoryEvent) GetChangesLeftOut() int32 {
 	return 0
 }
 
-// HistoryChange is one change of one thing.
+// HistoryChange is a change to one object.
 type HistoryChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// kind of thing: partition, topic, broker, config, controller, claim, producer ids, lineage.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// subject is the name of the thing.
+	// subject is the object's name.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// before is the thing's state before, empty if it was not there.
+	// before is the old state. It is empty for a new object.
 	Before string `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
-	// after is the thing's state after, empty if it is gone.
+	// after is the new state. It is empty for a removed object.
 	After string `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// text says what changed.
 	Text          string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
@@ -695,7 +696,7 @@ type EntriesRequest struct {
 	Lineage *v1.LineageID `protobuf:"bytes,1,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// from is the metadata offset of the first entry.
 	From int64 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
-	// next is the metadata offset behind the last entry.
+	// next is the exclusive end of the range.
 	Next          int64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -752,10 +753,11 @@ func (x *EntriesRequest) GetNext() int64 {
 	return 0
 }
 
-// EntriesResponse is a piece of the answer. An answer that ends before the span does is all that the node has.
+// EntriesResponse carries one block of entries. The stream ends early if the node has no more.
 type EntriesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// frame of a block of entries, with its checksum (docs/formats/history.md). A block may begin before the span and end behind it.
+	// frame is an encoded block with its checksum (docs/formats/history.md). It may extend beyond the requested
+	// range.
 	Frame         []byte `protobuf:"bytes,1,opt,name=frame,proto3" json:"frame,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

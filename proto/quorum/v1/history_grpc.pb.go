@@ -29,12 +29,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// HistoryService tells what was so, and why it changed. Every formatted quorum node serves it from its own history.
+// HistoryService returns past metadata changes and their reasons. Every formatted quorum node serves its own history.
 type HistoryServiceClient interface {
 	// History sends the events that a request asks for, oldest first, and the gaps between them.
 	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HistoryResponse], error)
-	// Entries sends the entries of a span to a quorum node whose own history has a hole there, as far as this node has them
-	// without a gap.
+	// Entries sends a range of entries to a quorum node that is missing them. It stops at the first gap in this
+	// node's history.
 	Entries(ctx context.Context, in *EntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[EntriesResponse], error)
 }
 
@@ -88,12 +88,12 @@ type HistoryService_EntriesClient = grpc.ServerStreamingClient[EntriesResponse]
 // All implementations must embed UnimplementedHistoryServiceServer
 // for forward compatibility.
 //
-// HistoryService tells what was so, and why it changed. Every formatted quorum node serves it from its own history.
+// HistoryService returns past metadata changes and their reasons. Every formatted quorum node serves its own history.
 type HistoryServiceServer interface {
 	// History sends the events that a request asks for, oldest first, and the gaps between them.
 	History(*HistoryRequest, grpc.ServerStreamingServer[HistoryResponse]) error
-	// Entries sends the entries of a span to a quorum node whose own history has a hole there, as far as this node has them
-	// without a gap.
+	// Entries sends a range of entries to a quorum node that is missing them. It stops at the first gap in this
+	// node's history.
 	Entries(*EntriesRequest, grpc.ServerStreamingServer[EntriesResponse]) error
 	mustEmbedUnimplementedHistoryServiceServer()
 }
