@@ -2,6 +2,7 @@ package brokerd
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -91,7 +92,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
 	}
 	cfg.logMemory()
-	b := &Broker{cfg: cfg, logger: cfg.Logger, incarnation: newUUID(), killed: make(chan struct{})}
+	b := &Broker{cfg: cfg, logger: cfg.Logger, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{})}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, b.release())

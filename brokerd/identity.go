@@ -121,7 +121,7 @@ func (m *meta) create(dir string, nodeID int32) (*meta, error) {
 			}
 		}
 	}
-	m.NodeID, m.directory = nodeID, newUUID()
+	m.NodeID, m.directory = nodeID, fsm.RandomUUID(rand.Reader)
 	return m, m.save()
 }
 
@@ -196,9 +196,4 @@ func writeCleanStop(dir string, epoch int64) error {
 		return fmt.Errorf("write the clean stop marker: %w", err)
 	}
 	return nil
-}
-
-func newUUID() (u fsm.UUID) {
-	_, _ = rand.Read(u[:]) // never returns an error
-	return u
 }

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -80,7 +81,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 	}
 	n := &Node{
 		cfg: cfg, logger: cfg.Logger, identity: id,
-		incarnation: identity.NewUUID(),
+		incarnation: fsm.RandomUUID(rand.Reader),
 		mux:         transport.NewMux(listener, cfg.Logger.Named("mux")),
 		book:        &transport.AddressBook{Overrides: cfg.Peers, Bootstrap: cfg.Bootstrap},
 		change:      make(chan struct{}, 1),

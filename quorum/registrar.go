@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -18,7 +19,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
-	"github.com/skiffmq/skiff/quorum/identity"
 )
 
 const (
@@ -232,7 +232,7 @@ func (r *registrar) recordOwn() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, registerTimeout)
 	defer cancel()
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController"}
-	_, offset, err := active.DoAllowStale(ctx, r.m.loop, controller.RegisterController, r.own(), cause, identity.NewUUID())
+	_, offset, err := active.DoAllowStale(ctx, r.m.loop, controller.RegisterController, r.own(), cause, fsm.RandomUUID(rand.Reader))
 	if err == nil {
 		r.recordedAt = offset
 	}

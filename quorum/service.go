@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -184,7 +185,7 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 		return nil, err
 	}
 	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController", ClientAddress: callerOf(ctx)}
-	_, offset, err := active.DoAllowStale(ctx, m.loop, controller.RegisterController, registration, cause, identity.NewUUID())
+	_, offset, err := active.DoAllowStale(ctx, m.loop, controller.RegisterController, registration, cause, fsm.RandomUUID(rand.Reader))
 	if err != nil {
 		return nil, m.refusalOf(err)
 	}

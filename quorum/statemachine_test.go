@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"bytes"
+	"crypto/rand"
 	"io"
 	"strings"
 	"testing"
@@ -12,7 +13,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
-	"github.com/skiffmq/skiff/quorum/identity"
 )
 
 // machineUnderTest is a state machine that counts its callbacks.
@@ -24,7 +24,7 @@ type machineUnderTest struct {
 
 func newTestMachine(t testing.TB) *machineUnderTest {
 	t.Helper()
-	clusterID, lineage := identity.NewUUID().String(), fsm.LineageID{Number: 1, UUID: identity.NewUUID()}
+	clusterID, lineage := fsm.RandomUUID(rand.Reader).String(), fsm.LineageID{Number: 1, UUID: fsm.RandomUUID(rand.Reader)}
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{ClusterId: clusterID, Lineage: lineage.Proto(), NextMetadataOffset: 1})
 	if err != nil {
 		t.Fatal(err)

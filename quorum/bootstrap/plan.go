@@ -231,12 +231,12 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 	case f.restore != nil && f.restore.Replace:
 		clusterID = f.restore.Image.ClusterID()
 	default:
-		clusterID = newUUID().String()
+		clusterID = fsm.RandomUUID(rand.Reader).String()
 	}
 	plan := &quorumv1.Plan{
-		PlanId:    newUUID().Bytes(),
+		PlanId:    fsm.RandomUUID(rand.Reader).Bytes(),
 		ClusterId: clusterID,
-		Lineage:   &metadatav1.LineageID{Number: 1, Uuid: newUUID().Bytes()},
+		Lineage:   &metadatav1.LineageID{Number: 1, Uuid: fsm.RandomUUID(rand.Reader).Bytes()},
 		Voters:    f.wantedVoters(),
 	}
 	if f.restore == nil {
@@ -250,18 +250,6 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 	}
 	plan.Snapshot = f.restore.snapshot
 	return plan, nil
-}
-
-// newUUID returns a random UUID whose text does not start with a dash, which a command line would parse as a flag.
-func newUUID() (u fsm.UUID) {
-	for {
-		rand.Read(u[:]) // crypto/rand never returns an error
-		u[6] = u[6]&0x0f | 0x40
-		u[8] = u[8]&0x3f | 0x80
-		if u.String()[0] != '-' {
-			return u
-		}
-	}
 }
 
 func uuidText(raw []byte) string {

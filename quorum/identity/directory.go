@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/privatefiles"
 	"github.com/skiffmq/skiff/quorum/exit"
@@ -88,7 +90,7 @@ func (d *Directory) load() error {
 
 // firstStart assigns the directory id.
 func (d *Directory) firstStart() error {
-	d.meta = meta{NodeID: d.cfg.NodeID, Directory: NewUUID()}
+	d.meta = meta{NodeID: d.cfg.NodeID, Directory: fsm.RandomUUID(rand.Reader)}
 	return d.meta.save(d.cfg.DataDir)
 }
 
@@ -196,7 +198,7 @@ func (d *Directory) verifyStaged() error {
 
 // complete creates the Raft store, writes the meta file, and deletes the plan file. It can be repeated after a crash.
 func (d *Directory) complete() error {
-	pin := raftstore.Pin{Kind: d.cfg.LogStore, UUID: NewUUID(), Format: raftstore.Format}
+	pin := raftstore.Pin{Kind: d.cfg.LogStore, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 	if err := d.meta.checkVoter(&d.plan.Plan); err != nil {
 		return exit.Refused("mount the volume that belongs to this node", "plan %s: %w", d.plan.Plan.ID, err)
 	}

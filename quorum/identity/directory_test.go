@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 )
@@ -68,16 +70,16 @@ func TestCommitIsCompletedFromEveryCrashPoint(t *testing.T) {
 			return errors.Join(os.MkdirAll(id.raftDir(), 0o755), os.WriteFile(filepath.Join(id.raftDir(), "raft.db"), []byte("torn"), 0o600))
 		},
 		"store made": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			return errors.Join(id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()),
 				os.RemoveAll(filepath.Join(id.raftDir(), "snapshots")))
 		},
 		"snapshot made": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			return id.plan.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger())
 		},
 		"meta written": func(id *Directory) error {
-			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: NewUUID(), Format: raftstore.Format}
+			pin := raftstore.Pin{Kind: raftstore.Bolt, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 			m := id.meta
 			m.Plan, m.Store = &id.plan.Plan, pin
 			return errors.Join(m.Plan.createStore(id.cfg.DataDir, pin, hclog.NewNullLogger()), m.save(id.cfg.DataDir))
@@ -147,7 +149,7 @@ func TestPreparedPlanGivesWayAndCommittedOneDoesNot(t *testing.T) {
 func TestPlanForAnotherDirectoryIsRefused(t *testing.T) {
 	id := openIdentityIn(t, t.TempDir())
 	p := planFor(id)
-	p.Voters[0].DirectoryID = NewUUID().String()
+	p.Voters[0].DirectoryID = fsm.RandomUUID(rand.Reader).String()
 	if refusal, err := id.Prepare(p); !strings.Contains(refusal, id.meta.Directory.String()) || err != nil {
 		t.Errorf("%q, %v", refusal, err)
 	}
@@ -158,7 +160,7 @@ func TestPlanForAnotherDirectoryIsRefused(t *testing.T) {
 
 // The error must have exit code 78, the file, both values and a next step.
 func TestWrongDirectoryIsRefusedWithBothValues(t *testing.T) {
-	other := NewUUID().String()
+	other := fsm.RandomUUID(rand.Reader).String()
 	cases := map[string]struct {
 		change func(t *testing.T, cfg *Config)
 		says   []string
@@ -230,10 +232,10 @@ func (d *Directory) raftDir() string {
 }
 
 func testPlan() *Plan {
-	directory := NewUUID()
+	directory := fsm.RandomUUID(rand.Reader)
 	return &Plan{
-		ID: NewUUID().String(), ClusterID: NewUUID().String(),
-		Lineage: Lineage{Number: 1, UUID: NewUUID().String()},
+		ID: fsm.RandomUUID(rand.Reader).String(), ClusterID: fsm.RandomUUID(rand.Reader).String(),
+		Lineage: Lineage{Number: 1, UUID: fsm.RandomUUID(rand.Reader).String()},
 		Voters:  []Voter{{NodeID: 101, DirectoryID: directory.String(), Address: "a:9093"}},
 	}
 }

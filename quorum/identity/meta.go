@@ -2,7 +2,6 @@ package identity
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -172,12 +171,4 @@ func writeJSON(path, magic string, version uint32, from any) error {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
 	return disk.WriteSealed(path, magic, version, append(payload, '\n'))
-}
-
-// NewUUID returns a random UUID (RFC 9562 version 4).
-func NewUUID() (u fsm.UUID) {
-	rand.Read(u[:]) // crypto/rand never returns an error
-	u[6] = u[6]&0x0f | 0x40
-	u[8] = u[8]&0x3f | 0x80
-	return u
 }
