@@ -91,6 +91,8 @@ func apply(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch) Resul
 	return res
 }
 
+// checkAndFold implements Apply and Follow, which differ only in check. The digest is compared last, because a stale
+// entry is expected to have a different digest and must not raise an alarm.
 func checkAndFold(img *Image, e Entry, check func(*Image, Entry, bool) *Mismatch) Result {
 	if err := checkEnvelope(e.Envelope); err != nil {
 		return Result{Outcome: Broken, Image: img, Err: err}
@@ -138,6 +140,8 @@ func Advance(img *Image, batches []*metadatav1.Batch, controllerEpoch int64) (*I
 	return next, nil
 }
 
+// foldDecided folds batches without a guard. It applies the limits of DecodeEnvelope to each batch, so an oversized
+// decision fails here and not on the nodes that read it.
 func foldDecided(img *Image, batches []*metadatav1.Batch, controllerEpoch int64) (*fold, error) {
 	f := newFold(img, controllerEpoch)
 	for i, b := range batches {

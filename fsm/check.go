@@ -63,6 +63,8 @@ func (g *guard) check() *Violation {
 	return nil
 }
 
+// checkRegistrations converts each registration to a record and back, so that an image is validated by the same code as
+// the log.
 func checkRegistrations(img *Image) *Violation {
 	for it := img.brokers.Iterator(); !it.Done(); {
 		id, b, _ := it.Next()
@@ -85,6 +87,8 @@ func checkRegistrations(img *Image) *Violation {
 	return nil
 }
 
+// checkBrokerEpoch checks that the epoch is a past metadata offset. A future one could be given to another incarnation,
+// and the controller could not distinguish the two (I19).
 func checkBrokerEpoch(img *Image, b *Broker) *Violation {
 	if b.Epoch == VoidEpoch && (!b.Fenced || len(img.lineage.Ancestors) == 0) {
 		return violation(19, brokerName(b.ID), "broker epoch -1 is valid only for a fenced broker after a restore")
@@ -168,6 +172,7 @@ func checkConfigs(img *Image) *Violation {
 	return nil
 }
 
+// checkResource checks the configs of one resource. The keys must be sorted, because lookups use binary search.
 func checkResource(img *Image, r ConfigResource, entries []ConfigEntry) *Violation {
 	object := "config of " + r.String()
 	if err := r.check(); err != nil {

@@ -57,6 +57,8 @@ func Diff(old, now *Image) *Delta {
 	return d
 }
 
+// diffTopics matches topics by id. If a topic was deleted and created again between the images, brokers must drop the
+// old logs, and a comparison by name would hide that (KIP-516).
 func (d *Delta) diffTopics(old, now *Image) {
 	for id, a := range old.topics.all() {
 		b, _ := now.topics.get(id)

@@ -60,6 +60,8 @@ type touchedPartition struct {
 	partition int32
 }
 
+// newFold starts a fold on a shallow copy of base. That is enough, because writing to a persistent map does not affect
+// other copies of it.
 func newFold(base *Image, controllerEpoch int64) *fold {
 	img, e := *base, &edition{}
 	return &fold{
@@ -77,6 +79,8 @@ func (f *fold) batches(batches []*metadatav1.Batch) error {
 	return nil
 }
 
+// batch folds the records of one batch. While a record is folded, f.img.nextOffset is that record's own metadata
+// offset. Broker epochs and claim offsets are derived from it.
 func (f *fold) batch(b *metadatav1.Batch) error {
 	f.touched = batchTouched{}
 	for i, r := range b.GetRecords() {
@@ -194,6 +198,9 @@ func (f *fold) fillDelta(d *Delta) {
 	d.sort()
 }
 
+// add and remove update the digest. Every change to an object must remove its old hash and add its new one. A missed
+// call is not visible between nodes, which all make the same mistake, but the next snapshot would fail verification.
+// assertSampled catches this in tests.
 func (f *fold) add(s sum) { f.img.objects = f.img.objects.add(s) }
 
 func (f *fold) remove(s sum) { f.img.objects = f.img.objects.sub(s) }

@@ -33,6 +33,8 @@ func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 	return nil
 }
 
+// unregisterBroker removes a registration. As in Kafka, the broker stays in replica lists, so a replacement with the
+// same id takes over its partitions.
 func (f *fold) unregisterBroker(r *metadatav1.UnregisterBroker) error {
 	// Allow VoidEpoch here, because a broker may never return after a restore.
 	if b, ok := f.img.brokers.Get(r.GetBrokerId()); !ok || b.Epoch != r.GetBrokerEpoch() || b.Epoch != VoidEpoch {
@@ -44,6 +46,8 @@ func (f *fold) unregisterBroker(r *metadatav1.UnregisterBroker) error {
 	return nil
 }
 
+// brokerRegistrationChange updates the fields that r sets. Fencing a broker does not change any partition by itself.
+// The controller must write those changes too, and checkBatchEnd verifies that it did (I7).
 func (f *fold) brokerRegistrationChange(r *metadatav1.BrokerRegistrationChange) error {
 	old, err := f.registered(r.GetBrokerId(), r.GetBrokerEpoch())
 	if err != nil {
@@ -130,6 +134,7 @@ func (f *fold) setBroker(id int32, b *Broker) {
 	f.img.brokers = f.img.brokers.Set(id, b)
 }
 
+// controllerRegistered replaces a quorum node's registration. It does not change Raft's set of voters.
 func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 	n, err := controllerFromRecord(r)
 	if err != nil {

@@ -52,6 +52,7 @@ func (f *fold) checkFenced(broker int32) error {
 	return nil
 }
 
+// checkFencedIn checks the partitions of t that have broker in their ISR. Those include all that it leads (I8).
 func (f *fold) checkFencedIn(broker int32, t *Topic) error {
 	if t == nil {
 		return nil

@@ -67,6 +67,8 @@ func (f *fold) newEdit(id UUID, before, after *Topic) *topicEdit {
 	return e
 }
 
+// topic creates a topic without partitions. It also rejects an id that the same entry has removed, because a Delta has
+// only one element for each id and brokers would miss the deletion.
 func (f *fold) topic(r *metadatav1.Topic) error {
 	id, err := requireUUID("topic id", r.GetTopicId())
 	if err != nil {
@@ -137,6 +139,8 @@ func (f *fold) partition(r *metadatav1.Partition) error {
 	return nil
 }
 
+// partitionChange is the hot path of the fold: a broker failure produces one such record for each of the broker's
+// partitions. It therefore unpacks the partition into f.buf instead of allocating.
 func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	e, err := f.edit(r.GetTopicId())
 	if err != nil {

@@ -171,6 +171,8 @@ func (x *indexEdit) enter(topic UUID) {
 	x.topic = topic
 }
 
+// leave writes the pending changes of the current topic. Changes that cancel out, such as two brokers swapping
+// leaderships, do not copy any node.
 func (x *indexEdit) leave() {
 	for broker, by := range x.hosted {
 		if by != (hosted{}) {
@@ -222,6 +224,7 @@ func (x *indexEdit) finish() {
 	}
 }
 
+// addCount adds to a topic's count. It removes a zero count, so that queries on a healthy cluster have nothing to scan.
 func addCount(m *topicMap[int32], e *edition, topic UUID, by int32) {
 	if by == 0 {
 		return

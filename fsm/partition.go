@@ -182,6 +182,8 @@ func (p *Partition) checkEligible(object partitionName) *Violation {
 	return nil
 }
 
+// checkISR checks the leader against the ISR (I8). An empty ISR needs another source of candidates: the ELR, the last
+// known leader or inventories. Without one, no record would be left of which replica has the data.
 func (p *Partition) checkISR(object partitionName) *Violation {
 	if p.Leader != NoLeader && !slices.Contains(p.ISR, p.Leader) {
 		return violation(8, object.String(), "leader %d is not in ISR %v", p.Leader, p.ISR)

@@ -189,6 +189,7 @@ func (m *repairer) topic(a *imageBuilder, img *Image, t *Topic) {
 	}
 }
 
+// partition repairs p in place. The ISR comes last, because removing replicas or brokers can make it invalid.
 func (m *repairer) partition(img *Image, p *Partition, object partitionName) {
 	if v := p.checkEpochs(object); v != nil && m.apply(RepairEpochs, v) {
 		p.LeaderEpoch, p.PartitionEpoch = max(p.LeaderEpoch, 0), max(p.PartitionEpoch, 0)

@@ -62,6 +62,8 @@ func unmarshalKnown(payload []byte, m proto.Message) error {
 	return refuseUnknown(m.ProtoReflect())
 }
 
+// header decodes the header frame. It checks the versions before it rejects unknown fields. A snapshot of a newer build
+// is therefore reported as too new and not as damaged.
 func (s *snapshotStream) header(payload []byte) error {
 	h := &metadatav1.SnapshotHeader{}
 	if err := proto.Unmarshal(payload, h); err != nil {
@@ -169,6 +171,8 @@ func (s *snapshotStream) record(r *metadatav1.Record) error {
 	return s.load(&o)
 }
 
+// trailer compares the counts and the digest with the records that were read. Frame checksums alone would not detect a
+// missing frame, or a writer that forgot a kind of object.
 func (s *snapshotStream) trailer(payload []byte) error {
 	t := &metadatav1.SnapshotTrailer{}
 	if err := unmarshalKnown(payload, t); err != nil {

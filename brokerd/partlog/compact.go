@@ -189,6 +189,9 @@ type compaction struct {
 	done       Cleaned
 }
 
+// run performs the compaction. It collects keys only from the dirty part, but rewrites from the start of the log,
+// because a new record can replace one that an earlier compaction kept. It advances CleanedOffset last, so an
+// interrupted compaction is repeated.
 func (c *compaction) run() error {
 	end, err := c.l.cleanable(c.v, c.p)
 	from := max(c.l.cleaned.Load(), c.v.start)

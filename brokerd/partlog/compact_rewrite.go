@@ -141,6 +141,7 @@ func (r *segmentWriter) writePlaceholder() error {
 	return r.append(batch)
 }
 
+// keep writes a batch, after the placeholder for any removed batches before it.
 func (r *segmentWriter) keep(batch []byte) error {
 	if err := r.writePlaceholder(); err != nil {
 		return err
@@ -148,6 +149,7 @@ func (r *segmentWriter) keep(batch []byte) error {
 	return r.append(batch)
 }
 
+// append buffers a batch and indexes it. It verifies the batch first, because the original is about to be deleted.
 func (r *segmentWriter) append(batch []byte) error {
 	h, err := parseWhole(batch)
 	if err != nil {

@@ -60,6 +60,8 @@ type contents struct {
 	segments []*segment
 }
 
+// load opens the segments, with recovery unless the clean mark is valid. Recovery may have shortened the log, so it
+// then lowers the compacted offset to match.
 func (l *Log) load(names []string) error {
 	c, err := l.readContents(names)
 	switch {

@@ -74,6 +74,7 @@ type evictedFile struct {
 	file File
 }
 
+// close closes the file. It runs without the budget's lock, because closing can block on the disk.
 func (e evictedFile) close() {
 	if err := e.file.Close(); err != nil {
 		e.from.mu.Lock()
@@ -170,6 +171,8 @@ func (h *handle) install(opened File) (File, error) {
 	return file, err
 }
 
+// release ends a use of the file. If the segment was deleted in the meantime, the last user closes it. Retention
+// therefore needs no delay like Kafka's file.delete.delay.ms.
 func (h *handle) release() {
 	h.mu.Lock()
 	h.refs--

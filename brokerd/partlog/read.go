@@ -151,6 +151,9 @@ func (l *Log) readError(err error) error {
 	return err
 }
 
+// readFrom is one attempt of a read. It does not verify checksums: as in Kafka, consumers and followers do that. The
+// first batch may start before the requested offset, because splitting it would require decompression. Consumers skip
+// the extra records.
 func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	info := ReadInfo{FirstOffset: r.Offset, NextOffset: r.Offset}
 	if l.closed.Load() {

@@ -48,6 +48,8 @@ func envelopeChecksum(file []byte) uint32 {
 	return crc32.Update(sum, castagnoli, file[envelopeBytes:])
 }
 
+// openEnvelope verifies a file and returns its body. It checks the version after the checksum, so that a flipped bit in
+// the version counts as damage and not as a newer format.
 func openEnvelope(magic string, file []byte) ([]byte, error) {
 	be := binary.BigEndian
 	switch {

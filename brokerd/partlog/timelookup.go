@@ -52,6 +52,8 @@ func (l *Log) MaxTimestampOffset() (offset, timestamp int64, epoch int32, ok boo
 	return hit.result(err)
 }
 
+// firstAtOrAfter implements OffsetForTimestamp. Producers choose the timestamps, so segments are not sorted by time and
+// a binary search could miss the first match. It checks the highest timestamp of each segment in order instead.
 func (l *Log) firstAtOrAfter(v *view, end, ts int64) (found, error) {
 	if l.closed.Load() {
 		return nothingFound, ErrClosed
