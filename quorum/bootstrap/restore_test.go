@@ -286,7 +286,10 @@ func TestInitDoesNotEndARestore(t *testing.T) {
 func TestRestoreSparesARunningQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
-		c.AwaitSame()
+		// The restore finds the running nodes through their addresses in the snapshot.
+		c.Await("all nodes to register", func() bool {
+			return len(slices.Collect(c.Active().Image().Controllers())) == len(c.Nodes)
+		})
 		img := c.Active().Image()
 		lost := c.Nodes[2]
 		c.Crash(lost)
