@@ -136,7 +136,7 @@ func (s *Sim) whileProposing(rnd *rand.Rand, _ time.Duration) bool {
 	b := h.b
 	b.slowAsk = func() time.Duration {
 		b.slowAsk = nil
-		s.tracef("fault: a wish of %s stands at the controller", b.name)
+		s.tracef("fault: an ISR proposal of %s is delayed at the controller", b.name)
 		for _, id := range t.replicas {
 			if other := s.brokerByID(id); other != b && !slices.Contains(t.isr, id) {
 				s.later(askTimeout+time.Second, func() { s.net.cutWay(&b.proc, &other.proc, 1) })

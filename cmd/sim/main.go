@@ -117,6 +117,6 @@ func (f *flags) one(seed uint64) bool {
 // Summary returns the statistics of a run in one line.
 func (s *Sim) Summary() string {
 	st := s.stats
-	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, dropped %v, fenced %v, %d probes, judged %d (%d undecided), trace %x",
+	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
 		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.dropped, st.fencings, st.probes, st.judged, st.undecided, s.trace.hash.Sum64())
 }
