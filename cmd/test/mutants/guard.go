@@ -32,9 +32,9 @@ var realRaft = Suite{
 	},
 }
 
-// node tests the atomic vote and fast failover.
-var node = Suite{
-	Name: "node", Package: "./quorum",
+// store tests the atomic vote.
+var store = Suite{
+	Name: "store", Package: "./quorum/raftstore",
 	Edits: []Edit{
 		{
 			File: "quorum/raftstore/vote.go",
@@ -42,6 +42,16 @@ var node = Suite{
 			New: "\tv.held, v.holding = term, true\n\tif mutated(\"vote\") {\n\t\t_, candidate, _ := v.read()\n" +
 				"\t\t_ = v.store(voteKey, append(binary.BigEndian.AppendUint64(nil, term), candidate...))\n\t}\n",
 		},
+	},
+	Mutants: []Mutant{
+		{Name: "a vote in two writes", Switches: []string{"vote"}, Test: "TestVoteIsAtomic"},
+	},
+}
+
+// node tests fast failover.
+var node = Suite{
+	Name: "node", Package: "./quorum",
+	Edits: []Edit{
 		{
 			File: "quorum/fastfailover.go",
 			Old:  "(s.unchanged(o) || s.refused(o))",
@@ -49,7 +59,6 @@ var node = Suite{
 		},
 	},
 	Mutants: []Mutant{
-		{Name: "a vote in two writes", Switches: []string{"vote"}, Test: "TestVoteIsAtomic"},
 		{Name: "a refused vote is no reason to suspect", Switches: []string{"refusal"}, Test: "TestSecondTakesOverWhenTheFirstIsBehindAndQuicker"},
 	},
 }

@@ -25,7 +25,9 @@ func main() {
 	}
 }
 
-func suites() []*Suite { return []*Suite{&guard, &realRaft, &node, &simulatedQuick, &simulated} }
+func suites() []*Suite {
+	return []*Suite{&guard, &realRaft, &store, &node, &simulatedQuick, &simulated}
+}
 
 func runAll(ctx context.Context, only, mutant string) error {
 	root, err := moduleRoot(ctx)
