@@ -58,7 +58,7 @@ endef
 
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/\1\t\2/' | while IFS=$$'\t' read -r name text; do printf '  %-12s %s\n' "$$name" "$$text"; done
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/\1\t\2/' | while IFS=$$'\t' read -r name text; do printf '  %-20s %s\n' "$$name" "$$text"; done
 
 .PHONY: build
 build: ## build skiff, quorumd and brokerd into bin/, static
@@ -96,7 +96,7 @@ verify: ## kill, pause and starve real nodes for a minute while records flow, th
 	$(call TORTURE,60)
 
 .PHONY: torture
-torture: ## the same for SECONDS=900 (SEED=42 OUT=report.md)
+torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md)
 	$(call TORTURE,$(SECONDS))
 
 MISTAKES ?= 200
@@ -106,15 +106,15 @@ mistakes: ## make random operator mistakes on a real cluster and check each reco
 	go test -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
 
 .PHONY: mutants
-mutants: ## take one line of defence after another out of the sources, and see that a test notices (ARGS="-suite guard")
+mutants: ## disable one safety check at a time and verify that a test fails (ARGS="-suite guard")
 	go run ./cmd/test/mutants $(ARGS)
 
 .PHONY: matrix
-matrix: ## kill processes at every write, sync, rename and removal of a file, and judge what is left (RUN narrows it)
+matrix: ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN narrows it)
 	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
 
 .PHONY: moves
-moves: ## restart every node and reassign 100 partitions under load, and judge the history (OUT=report.md)
+moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: streams
@@ -126,7 +126,7 @@ fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)
 	@.ci/fuzz '$(FUZZTIME)' '$(RUN)' '$(PKG)'
 
 .PHONY: rewrite
-rewrite: ## write the expectations of script tests anew; read the diff
+rewrite: ## update the expected output of script tests; read the diff
 	go test -run '$(RUN)' $$(grep -rlE --include='*_test.go' '"github.com/cockroachdb/datadriven"' . | xargs -n1 dirname | sort -u) -rewrite
 
 .PHONY: bench
@@ -147,7 +147,7 @@ bench-brokers: ## compare produce, consume and latency with Apache Kafka, six mi
 	cmd/skiff/bench/brokers-vs-kafka.sh $(ROUNDS)
 
 .PHONY: check
-check: lint breaking race clean-tree ## what CI asks, but for fuzzing
+check: lint breaking race clean-tree ## run the checks of CI, except fuzzing
 
 .PHONY: lint
 lint: tools ## run golangci-lint and buf lint
@@ -169,11 +169,11 @@ proto: tools ## lint the schema and generate Go from it
 	buf generate --template proto/buf.gen.yaml
 
 .PHONY: breaking
-breaking: tools ## refuse a schema that breaks what logs and snapshots hold already
+breaking: tools ## check that the schema can still read existing logs and snapshots
 	buf breaking --against proto/baseline.binpb
 
 .PHONY: baseline
-baseline: tools ## make the present schema the one that later ones must not break
+baseline: tools ## save the current schema as the baseline for `make breaking`
 	buf breaking --against proto/baseline.binpb
 	buf build --as-file-descriptor-set -o proto/baseline.binpb
 

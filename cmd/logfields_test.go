@@ -4,8 +4,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"io/fs"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -57,20 +55,12 @@ func TestLogFieldsHaveUnderscores(t *testing.T) {
 	if err != nil || !slices.Equal(wrongLogFields(planted), []string{`"bad-one"`}) {
 		t.Fatalf("a wrong field is not found: %v, %v", wrongLogFields(planted), err)
 	}
-	err = filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".pb.go") {
-			return err
+	for _, s := range parseSources(t) {
+		if strings.HasSuffix(s.path, "_test.go") {
+			continue
 		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
+		for _, field := range wrongLogFields(s.file) {
+			t.Errorf("%s: the log field %s must match %s", s.path, field, logField)
 		}
-		for _, field := range wrongLogFields(file) {
-			t.Errorf("%s: the log field %s must match %s", path, field, logField)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -29,7 +29,7 @@ func TestAssertionsFireOnAWrongResult(t *testing.T) {
 }
 
 func TestAssertionsFireOnABrokenImage(t *testing.T) {
-	for _, c := range brokenImages() {
+	for _, c := range brokenImages {
 		img := *soundImage(t)
 		c.breakIt(&img)
 		invariants.Expect(t, c.invariant, func() { assertImage(&img) })

@@ -12,7 +12,7 @@ import (
 // For every broken image, the planned rules must be both sufficient and necessary.
 func TestRepairFixesBrokenImages(t *testing.T) {
 	mended := make(map[RepairRule]int)
-	for _, c := range brokenImages() {
+	for _, c := range brokenImages {
 		img := *soundImage(t)
 		c.breakIt(&img)
 		if !writable(&img) {
