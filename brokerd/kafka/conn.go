@@ -50,6 +50,8 @@ type conn struct {
 	br *bufio.Reader
 	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
+	// reached is set once the client has sent more than bootstrap requests; see unreachableHint.
+	reached bool
 	// appliedOffset is the broker's metadata offset from before the next request arrived, or -1 if the server was not
 	// open.
 	appliedOffset int64
@@ -228,6 +230,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if c.appliedOffset < 0 { // the request arrived before the server was open
 		c.appliedOffset = c.server.applied()
 	}
+	c.checkReachable(body)
 	begun := time.Now()
 	defer func() { req.api.counters.observe(time.Since(begun)) }()
 	return req.api.handle(ctx, c.server, &call{

@@ -43,6 +43,7 @@ type Server struct {
 	buffers                          buffers
 	autoCreate                       *autoCreator
 	producerIDs                      *producerIDs
+	unreachable                      unreachableHint
 
 	// decoding is a semaphore for decoding large requests; see decode.
 	decoding chan struct{}
