@@ -60,13 +60,45 @@ endef
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/\1\t\2/' | while IFS=$$'\t' read -r name text; do printf '  %-20s %s\n' "$$name" "$$text"; done
 
+# go build -v prints a line for each package. The loop counts these lines and passes all others on.
+define go_build
+@echo 'building $(notdir $(1)); the first build takes a few minutes'
+@export CGO_ENABLED=0; total=$$(go list -deps $(1) | wc -l); count=0; \
+go build -v -trimpath -ldflags '-X github.com/skiffmq/skiff/cmd/daemon.release=$(RELEASE)' -o bin/ $(1) 2>&1 | while IFS= read -r line; do \
+	if [[ $$line == *[[:space:]]* ]]; then echo "$$line" >&2; \
+	elif ((++count % 20 == 0)); then echo "  compiled $$count of at most $$((total)) packages"; fi; \
+done
+endef
+
 .PHONY: build
 build: ## build skiff, quorumd and brokerd into bin/, static
-	CGO_ENABLED=0 go build -trimpath -ldflags '-X github.com/skiffmq/skiff/cmd/daemon.release=$(RELEASE)' -o bin/ ./cmd/skiff $(wildcard ./cmd/quorumd ./cmd/brokerd)
+	$(call go_build,./cmd/skiff ./cmd/quorumd ./cmd/brokerd)
 
 .PHONY: up
-up: build ## run three quorum nodes and three brokers on this machine until Ctrl-C (ARGS="--brokers 1")
+up: ## run three quorum nodes and three brokers on this machine until Ctrl-C (ARGS="--brokers 1")
+	$(call go_build,./cmd/skiff)
 	@exec bin/skiff up $(ARGS)
+
+# packaging/go.mod pins nfpm and the other libraries of the release tool.
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 946684800)
+RELEASE_TOOL = CGO_ENABLED=0 go run -C packaging -trimpath ./release -version '$(RELEASE)' -time '$(SOURCE_DATE_EPOCH)'
+
+.PHONY: image
+image: ## build the container image for amd64 and arm64 into dist/skiff-image.tar
+	$(RELEASE_TOOL) -image
+
+.PHONY: release
+release: ## build binaries, deb and rpm packages, the image, SBOMs and checksums into dist/
+	rm -rf dist
+	$(RELEASE_TOOL)
+
+.PHONY: test-image
+test-image: image ## test the image (needs root, podman, docker-compose, kcat, a JDK, mvn and port 9092)
+	go test -C packaging -count=1 -v -timeout $(TIMEOUT) -run '$(RUN)' -skip '^TestRelease' ./test
+
+.PHONY: test-release
+test-release: release ## install the packages under systemd, and compare two builds (needs root, podman, debootstrap and kcat)
+	RELEASE='$(RELEASE)' SOURCE_DATE_EPOCH='$(SOURCE_DATE_EPOCH)' go test -C packaging -count=1 -v -timeout $(TIMEOUT) -run '^TestRelease' ./test
 
 .PHONY: test
 test: ## run every test, under the race detector where there is a C compiler (PKG, RUN narrow it)
@@ -203,5 +235,5 @@ $(eval $(call tool,golangci-lint,github.com/golangci/golangci-lint/v2/cmd/golang
 $(eval $(call tool,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(GOVULNCHECK_VERSION)))
 
 .PHONY: clean
-clean: ## remove bin/
-	rm -rf bin
+clean: ## remove bin/ and dist/
+	rm -rf bin dist
