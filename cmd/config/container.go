@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// CombinedVariable is set in the environment of the processes of a container that runs both roles.
+const CombinedVariable = "SKIFF_COMBINED"
+
 // Container is the configuration of the container image: a quorum node, a broker, or both (ADR 0054).
 type Container struct {
 	// Quorum and Broker are nil if process.roles does not include the role.

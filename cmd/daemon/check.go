@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +37,8 @@ func CheckQuorum(ctx context.Context, cfg *config.Broker) (unreachable, conflict
 			switch status, err := c.QuorumStatus(ctx, address); {
 			case err != nil:
 				unreachable[i] = fmt.Sprintf("cannot reach a quorum node at %s (%s); start it, or correct controller.quorum.bootstrap.servers", address, client.Reason(err))
+			case os.Getenv(config.CombinedVariable) != "":
+				// Both roles of a container share one id, as in Kafka's combined mode.
 			case status.GetNodeId() == cfg.NodeID || slices.ContainsFunc(status.GetVoters(), hasOurID):
 				conflicts[i] = fmt.Sprintf("node.id=%d is also the id of a quorum node, which makes logs and per-node configs ambiguous; give new brokers ids of their own", cfg.NodeID)
 			}

@@ -109,6 +109,9 @@ func (c *Container) start(role string, node config.Node) error {
 	cmd := exec.Command(c.Executable, daemonName(role))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = append(childEnvironment(os.Environ()), node.Values.Environ()...)
+	if len(c.Config.Nodes()) > 1 {
+		cmd.Env = append(cmd.Env, config.CombinedVariable+"=1")
+	}
 	if c.memoryLimit != math.MaxInt64 {
 		cmd.Env = append(cmd.Env, fmt.Sprintf("GOMEMLIMIT=%d", c.memoryShare(role)))
 	}
