@@ -31,13 +31,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
 // offline.
 func (m *Manager) checkpoint() error {
-	highs := map[*directory]map[string]int64{}
+	highs := map[*directory]map[fsm.PartitionID]int64{}
 	for _, p := range m.openPartitions() {
 		if highs[p.dir] == nil {
-			highs[p.dir] = map[string]int64{}
+			highs[p.dir] = map[fsm.PartitionID]int64{}
 		}
 		p.mu.Lock()
-		highs[p.dir][stray.PartitionName(p.id)] = p.highWatermark()
+		highs[p.dir][p.id] = p.highWatermark()
 		p.mu.Unlock()
 	}
 	var failed error
@@ -51,11 +51,15 @@ func (m *Manager) checkpoint() error {
 }
 
 // checkpoint replaces the file only if a value changed, so an idle broker does not write to disk.
-func (d *directory) checkpoint(highs map[string]int64) error {
+func (d *directory) checkpoint(highs map[fsm.PartitionID]int64) error {
 	if maps.Equal(highs, d.written) {
 		return nil
 	}
-	if err := disk.WriteFileAtomic(filepath.Join(d.Path, highWatermarksFile), encodeHighWatermarks(highs), 0o600); err != nil {
+	byName := make(map[string]int64, len(highs))
+	for id, high := range highs {
+		byName[stray.PartitionName(id)] = high
+	}
+	if err := disk.WriteFileAtomic(filepath.Join(d.Path, highWatermarksFile), encodeHighWatermarks(byName), 0o600); err != nil {
 		return fmt.Errorf("write high watermarks: %w", err)
 	}
 	d.written = highs

@@ -48,7 +48,7 @@ type directory struct {
 	diskSpace func(dir string) (free, total int64, err error)
 
 	// written is the content of the checkpoint file. runMaintenance owns it, and Close after that has returned.
-	written map[string]int64
+	written map[fsm.PartitionID]int64
 	// replicas counts the logs that are open or being opened here. Manager.mu guards it.
 	replicas int
 }
