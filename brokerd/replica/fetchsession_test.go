@@ -136,3 +136,25 @@ func TestAFollowerSendsOnlyChangedPositions(t *testing.T) {
 		exchange("removed", 0, 1, 1)
 	})
 }
+
+func TestBusyPartitionsTakeTurnsInASession(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		second := fsm.PartitionID{Topic: s.p.id.Topic, Partition: 1}
+		s.write(&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: &metadatav1.Partition{
+			TopicId: second.Topic.Bytes(), PartitionId: 1, Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Leader: 1,
+		}}})
+		s.session.update(FetchPartition{ID: second, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		s.append(s.p.id)
+		s.append(second)
+		b, _ := s.img.Broker(2)
+		served := map[fsm.PartitionID]int{}
+		for range 4 {
+			for _, res := range s.session.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MinBytes: 1, MaxBytes: 1}) {
+				served[res.ID] += min(len(res.Records), 1)
+			}
+		}
+		if served[s.p.id] != 2 || served[second] != 2 {
+			t.Errorf("responses with records: %v, want 2 for each partition", served)
+		}
+	})
+}
