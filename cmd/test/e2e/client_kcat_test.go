@@ -69,7 +69,7 @@ func TestKcatListsThreeBrokers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	out := runKcat(ctx, t, "", "-L", "-b", cluster.BootstrapServers()[0])
-	brokers := regexp.MustCompile(`(?m)^  broker ([123]) at (127\.0\.0\.1:\d+)`).FindAllStringSubmatch(out, -1)
+	brokers := regexp.MustCompile(`(?m)^  broker ([123]) at (localhost:\d+)`).FindAllStringSubmatch(out, -1)
 	if len(brokers) != 3 {
 		t.Fatalf("kcat -L shows %d brokers, want 3:\n%s", len(brokers), out)
 	}
