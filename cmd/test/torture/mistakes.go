@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
@@ -16,7 +18,7 @@ const (
 	// writableWithin is the promise under test: metadata can be written this soon after a mistake is corrected.
 	writableWithin = 10 * time.Second
 	// mistakeRecordsPerSecond is a light load. It only has to show that no mistake loses records.
-	mistakeRecordsPerSecond = 20
+	mistakeRecordsPerSecond = 200
 )
 
 // MistakeOptions configures RunMistakes.
@@ -148,7 +150,8 @@ func (r *mistakeRun) awaitWrite() error {
 func (r *mistakeRun) startLoad() (check func()) {
 	// Without this, a broker whose clock is behind would correctly reject records as coming from the future.
 	r.must(r.skiff(r.t.Context(), "config", "set", "topic", topicName, "message.timestamp.after.max.ms=864000000"))
-	work, err := newWorkload(serviceAddresses(r.brokers), topicName, partitions, mistakeRecordsPerSecond)
+	// By default franz-go gives up if a broker stops during the first request on a connection, assuming that SASL is missing.
+	work, err := newWorkload(serviceAddresses(r.brokers), topicName, partitions, mistakeRecordsPerSecond, kgo.AlwaysRetryEOF())
 	r.must(err)
 	r.t.Cleanup(work.close)
 	working, stopWorking := context.WithCancel(r.t.Context())

@@ -175,19 +175,23 @@ func (s scene) initAgain() func() {
 	return func() {}
 }
 
-// initEmptied turns a voter into a cluster of its own, at an address that the brokers use. A restart of the other
-// voters then makes the brokers try that address.
+// initEmptied stops the quorum and turns one voter into a cluster of its own. It is then the only quorum node that the
+// brokers can reach, and they must wait for the others instead of exiting.
 func (s scene) initEmptied() func() {
-	s.node.stop(syscall.SIGTERM)
-	correct := s.removeDirectory()
+	for _, voter := range s.voters {
+		voter.stop(syscall.SIGTERM)
+	}
+	restoreNode := s.removeDirectory()
 	s.node.restart()
 	s.must(s.init(s.t.Context(), s.node))
-	for _, voter := range s.voters {
-		if voter != s.node {
-			voter.restart()
+	return func() {
+		for _, voter := range s.voters {
+			if voter != s.node {
+				voter.restart()
+			}
 		}
+		restoreNode()
 	}
-	return correct
 }
 
 func (s scene) mustReject(err error) {

@@ -35,12 +35,12 @@ type workload struct {
 }
 
 // newWorkload prepares producers that together send perSecond records a second, and consumers.
-func newWorkload(seeds []string, topic string, partitions, perSecond int) (*workload, error) {
+func newWorkload(seeds []string, topic string, partitions, perSecond int, producerOptions ...kgo.Opt) (*workload, error) {
 	w := &workload{partitions: partitions}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond / producers, ValueBytes: valueBytes,
-			Client: []kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])},
+			Client: append([]kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])}, producerOptions...),
 		})
 		if err != nil {
 			return nil, err
