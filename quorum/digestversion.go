@@ -34,7 +34,7 @@ func (m *member) negotiateDigestVersion() fsm.DigestVersion {
 		if supported, err := m.newestDigestOf(ctx, peer); supported < version {
 			version = supported
 			m.logger.Warn("using an older metadata checksum: a voter is unreachable or runs an older version",
-				"node", peer.NodeID, "digest_version", version, "error", err)
+				"voter", peer.NodeID, "digest_version", version, "error", err)
 		}
 	}
 	return version

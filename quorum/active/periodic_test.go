@@ -219,7 +219,7 @@ func TestPeriodicTasksRunOnlyDuringAClaim(t *testing.T) {
 	}
 	n.run(22 * time.Second)
 	if *runs != 3 {
-		t.Fatalf("%d runs in 31 s of a duty every 10 s, want 3", *runs)
+		t.Fatalf("%d runs in 31 s of a task that runs every 10 s, want 3", *runs)
 	}
 	n.step(LeadershipHint{Term: 2})
 	n.anotherClaims(2)

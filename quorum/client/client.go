@@ -55,7 +55,7 @@ type Client struct {
 	active string
 	// known holds the configured addresses, followed by the discovered ones.
 	known []string
-	// searching is the search in progress, nil if there is none.
+	// searching is the search in progress, or nil.
 	searching *search
 	// reasons records for each address why it is not the active controller. setReason bounds its size.
 	reasons map[string]string

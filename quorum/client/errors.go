@@ -27,7 +27,7 @@ type Error struct {
 // Error returns code and message.
 func (e *Error) Error() string { return fmt.Sprintf("%s: %s", e.Code, e.Message) }
 
-// CodeOf returns the code of an *Error in err's chain, ERROR_CODE_UNSPECIFIED if there is none.
+// CodeOf returns the code of an *Error in err's chain, or ERROR_CODE_UNSPECIFIED.
 func CodeOf(err error) controllerv1.ErrorCode {
 	var e *Error
 	if errors.As(err, &e) {

@@ -36,7 +36,7 @@ func fencedBroker(t *testing.T) (*fsm.Image, int64) {
 
 func TestAGoodbyeWaitsBehindTheHeartbeatThatIsBeingDecided(t *testing.T) {
 	img, epoch := fencedBroker(t)
-	desk := rpc.NewHeartbeatCoalescer[string]()
+	coalescer := rpc.NewHeartbeatCoalescer[string]()
 	var first, second rpc.BrokerSession
 	ready := &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, MetadataOffset: epoch}
 	goodbye := &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch, Goodbye: true}
@@ -51,20 +51,20 @@ func TestAGoodbyeWaitsBehindTheHeartbeatThatIsBeingDecided(t *testing.T) {
 		{&second, goodbye, rpc.Wait, false},
 		{&second, goodbye, rpc.Respond, false}, // a goodbye is already waiting
 	} {
-		if h := desk.Accept(c.session, img, c.req, "goodbye"); h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
+		if h := coalescer.Accept(c.session, img, c.req, "goodbye"); h.Action != c.want || h.RenewsSession != c.heard || (h.Response != nil) != (c.want == rpc.Respond) {
 			t.Fatalf("heartbeat %d: %+v", i, h)
 		}
 	}
-	if call, ok := desk.Decided(1); !ok || call != "goodbye" {
+	if call, ok := coalescer.Decided(1); !ok || call != "goodbye" {
 		t.Fatalf("the goodbye is lost: %q, %v", call, ok)
 	}
-	if h := desk.Accept(&first, img, ready, "late"); h.Action != rpc.Respond {
+	if h := coalescer.Accept(&first, img, ready, "late"); h.Action != rpc.Respond {
 		t.Fatalf("a heartbeat beside the goodbye: %+v", h)
 	}
-	if call, ok := desk.Decided(1); ok {
+	if call, ok := coalescer.Decided(1); ok {
 		t.Fatalf("%q is decided twice", call)
 	}
-	if h := desk.Accept(&first, img, ready, ""); h.Action != rpc.Decide {
+	if h := coalescer.Accept(&first, img, ready, ""); h.Action != rpc.Decide {
 		t.Fatalf("nothing is decided any more: %+v", h)
 	}
 }
@@ -87,16 +87,16 @@ func TestOnlyTheLastSessionThatItsBrokerEndedWithoutAGoodbyeSaysSomething(t *tes
 		{"it has another one", beat(epoch, false), 1, true, false},
 		{"of an earlier incarnation", beat(epoch-1, false), 0, true, false},
 	} {
-		desk := rpc.NewHeartbeatCoalescer[string]()
+		coalescer := rpc.NewHeartbeatCoalescer[string]()
 		for range c.others {
-			desk.Accept(&rpc.BrokerSession{}, img, beat(epoch, false), "")
+			coalescer.Accept(&rpc.BrokerSession{}, img, beat(epoch, false), "")
 		}
 		var s rpc.BrokerSession
-		desk.Accept(&s, img, c.last, "")
-		if broker, at, gone := desk.End(&s, img, c.byPeer); gone != c.want || gone && (broker != 1 || at != epoch) {
+		coalescer.Accept(&s, img, c.last, "")
+		if broker, at, gone := coalescer.End(&s, img, c.byPeer); gone != c.want || gone && (broker != 1 || at != epoch) {
 			t.Errorf("%s: broker %d in epoch %d, gone %v", c.name, broker, at, gone)
 		}
-		if _, _, gone := desk.End(&s, img, true); gone {
+		if _, _, gone := coalescer.End(&s, img, true); gone {
 			t.Errorf("%s: it ended twice", c.name)
 		}
 	}
@@ -108,10 +108,10 @@ func TestOnlyTheLastSessionThatItsBrokerEndedWithoutAGoodbyeSaysSomething(t *tes
 
 func TestASessionIsOfOneBroker(t *testing.T) {
 	img, epoch := fencedBroker(t)
-	desk := rpc.NewHeartbeatCoalescer[string]()
+	coalescer := rpc.NewHeartbeatCoalescer[string]()
 	var s rpc.BrokerSession
-	desk.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch}, "")
-	if h := desk.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, ""); h.Action != rpc.Reject || h.Refusal == nil || h.RenewsSession {
+	coalescer.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 1, BrokerEpoch: epoch}, "")
+	if h := coalescer.Accept(&s, img, &controllerv1.SessionRequest{BrokerId: 2}, ""); h.Action != rpc.Reject || h.Refusal == nil || h.RenewsSession {
 		t.Fatalf("a heartbeat of another broker: %+v", h)
 	}
 }

@@ -53,5 +53,5 @@ func (n *Network) observeVote(rpc raft.RPC) raft.RPC {
 // Refusals signals that this node has rejected a candidate. RefusedTerm returns the term.
 func (n *Network) Refusals() <-chan struct{} { return n.votes.refusals }
 
-// RefusedTerm is the newest term in which this node considered a candidate and refused its vote; 0 if there is none.
+// RefusedTerm is the newest term in which this node considered a candidate and refused its vote, or 0.
 func (n *Network) RefusedTerm() uint64 { return n.votes.refusedTerm.Load() }

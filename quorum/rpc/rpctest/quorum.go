@@ -163,7 +163,7 @@ func (q *Quorum) Lead(i int) {
 	}
 }
 
-// Leader returns the node that leads, nil if there is none.
+// Leader returns the node that leads, or nil.
 func (q *Quorum) Leader() *Node {
 	q.mu.Lock()
 	defer q.mu.Unlock()
