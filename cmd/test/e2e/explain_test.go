@@ -71,7 +71,7 @@ func TestExplainSaysWhyAndAsOfShowsBothStates(t *testing.T) {
 		t.Errorf("the story of %s ends with %q", led, story)
 	}
 	awaitExplained(t, c, "it has no leader: only replicas [2] can lead without losing records", alone)
-	awaitExplained(t, c, "creating it is refused: INVALID_REPLICATION_FACTOR", "larger", "--partitions", "1", "--replication-factor", "4")
+	awaitExplained(t, c, "it cannot be created: INVALID_REPLICATION_FACTOR", "larger", "--partitions", "1", "--replication-factor", "4")
 	after := offsetOf(t, c)
 	wantAsOf(t, c, before, "active", "broker", "2")
 	wantAsOf(t, c, after, "fenced", "broker", "2")
