@@ -20,9 +20,10 @@ func containerCommand() *cobra.Command {
 		Long: `Runs a quorum node, a broker or both, configured by KAFKA_*, KAFKA_CFG_* and SKIFF_* variables and by
 /mnt/shared/config/server.properties. Without configuration it runs a single-node cluster on port 9092.
 
-A new quorum is initialised as soon as all voters are running. See docs/install.md.`,
-		Example: "  docker run -p 9092:9092 localhost/skiff",
-		Args:    noArgs,
+A new quorum is initialised as soon as all voters are running. See docs/install.md.
+
+To start the image: docker run -p 9092:9092 localhost/skiff`,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			ctx, abort, stop := untilSignal(cmd.Context())
 			defer stop()

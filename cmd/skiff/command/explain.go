@@ -175,7 +175,7 @@ func (f *finder) explainMissing(ctx context.Context, img *fsm.Image, topic strin
 				e.Needs = append(e.Needs, fmt.Sprintf("it can be created with %d partitions and %d replicas: skiff topic create %s", a.NumPartitions, a.ReplicationFactor, topic))
 				continue
 			}
-			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %v: %s", a.Err, a.ErrMessage))
+			e.Because = append(e.Because, fmt.Sprintf("it cannot be created: %s", kafkaError(a.Err, a.ErrMessage)))
 		}
 		return nil
 	})
