@@ -154,16 +154,19 @@ func (s *segment) visit(position int64, visitor func(file File, h recordbatch.He
 }
 
 // firstInBatch finds the first record in a batch with offset >= from and timestamp >= ts.
+//
+// If the records cannot be decoded, it returns the start of the batch, so a consumer that seeks there misses nothing.
+// Any client can produce such a batch, and an error here would take the log directory offline.
 func (l *Log) firstInBatch(file File, h recordbatch.Header, position, from, ts int64) (found, error) {
-	hit := found{offset: from, timestamp: h.MaxTimestamp, epoch: h.LeaderEpoch, ok: true}
+	start := found{offset: from, timestamp: h.MaxTimestamp, epoch: h.LeaderEpoch, ok: true}
 	if l.opts.Timestamps == nil || h.Size() > math.MaxInt32 {
-		return hit, nil
+		return start, nil
 	}
 	batch := make([]byte, h.Size())
 	if err := readFull(file, batch, position); err != nil {
 		return nothingFound, err
 	}
-	hit = nothingFound
+	hit := nothingFound
 	err := l.opts.Timestamps(batch, func(offset, timestampMs int64) bool {
 		if offset < from || timestampMs < ts {
 			return true
@@ -171,5 +174,8 @@ func (l *Log) firstInBatch(file File, h recordbatch.Header, position, from, ts i
 		hit = found{offset, timestampMs, h.LeaderEpoch, true}
 		return false
 	})
-	return hit, err
+	if err != nil {
+		hit = start
+	}
+	return hit, nil
 }

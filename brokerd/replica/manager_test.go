@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -78,7 +79,9 @@ func newTestManagerWith(t *testing.T, directories int) *testManager {
 func (s *testManager) start() {
 	s.t.Helper()
 	m, err := Open(Config{
-		NodeID: 1, Directories: slices.Clone(s.dirs), Log: partlog.Options{FS: s.disk}, BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return s.trusted },
+		NodeID: 1, Directories: slices.Clone(s.dirs),
+		Log:         partlog.Options{FS: s.disk, Timestamps: recordbatch.Timestamps(1 << 20)},
+		BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return s.trusted },
 		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() { s.notifications.Add(1) }, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
 		Alter: func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return nil, errors.New("no controller")
