@@ -86,7 +86,7 @@ func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, re
 
 // readAll reads every partition once. first is true for the first pass of a request.
 func (m *Manager) readAll(req FetchRequest, first bool) readPass {
-	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first}
+	caller := reader{replicaID: req.ReplicaID, replicaEpoch: req.ReplicaEpoch, firstPass: first && m.knowsBrokerEpoch(req)}
 	pass := readPass{results: make([]FetchResult, 0, len(req.Partitions))}
 	total, refused, short := 0, 0, false
 	limit := readLimit{bytes: req.MaxBytes, atLeastOne: true, buffer: func(least, most int) []byte {
@@ -112,6 +112,18 @@ func (m *Manager) readAll(req FetchRequest, first bool) readPass {
 	}
 	pass.complete = pass.complete || total >= min(req.MinBytes, req.MaxBytes) || short && total > 0
 	return pass
+}
+
+// knowsBrokerEpoch reports whether the metadata has reached the broker epoch of a follower's fetch. Until then, the
+// position is not recorded. The leader rejects epochs below the highest one it has recorded, so a single forged epoch
+// would lock the real follower out until the next election.
+func (m *Manager) knowsBrokerEpoch(req FetchRequest) bool {
+	img := m.image.Load()
+	if img == nil {
+		return false
+	}
+	b, ok := img.Broker(req.ReplicaID)
+	return ok && req.ReplicaEpoch <= b.Epoch
 }
 
 // readOne reads one partition. A throttled follower gets no records, but its position is still recorded.

@@ -116,10 +116,15 @@ func (s *FetchSession) update(f FetchPartition) {
 	}
 	// A follower that has truncated or changed its leader epoch needs the high watermark again.
 	e.position, e.sentHigh = f, -1
-	if p, err := s.m.partition(f.ID); err == nil { // otherwise the read returns the error
+	s.watchIfOpen(e)
+	s.activate(e)
+}
+
+// watchIfOpen subscribes e to its partition, if this broker has opened it.
+func (s *FetchSession) watchIfOpen(e *sessionEntry) {
+	if p, err := s.m.partition(e.position.ID); err == nil { // otherwise the read returns the error
 		e.watch(p)
 	}
-	s.activate(e)
 }
 
 // maybeSweep periodically activates every partition, so that the leader records that the follower is still caught up.
@@ -166,6 +171,10 @@ func (s *FetchSession) read(req FetchRequest, first bool) readPass {
 	n := 0
 	for i, e := range s.active {
 		res := &pass.results[i]
+		if e.watched == nil && res.Err == nil { // the partition was opened after update
+			s.watchIfOpen(e)
+			e.notify(true)
+		}
 		if e.active = !res.inSync || res.HighWatermark != e.sentHigh; e.active {
 			s.active[n], pass.results[n] = e, *res
 			n++

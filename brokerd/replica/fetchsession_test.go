@@ -158,3 +158,31 @@ func TestBusyPartitionsTakeTurnsInASession(t *testing.T) {
 		}
 	})
 }
+
+func TestASessionWatchesAPartitionThatOpensDuringTheFetch(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		id := fsm.PartitionID{Topic: fsm.UUID{15: 2}}
+		s.session.update(FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20})
+		partition := &metadatav1.Partition{TopicId: id.Topic.Bytes(), Replicas: []int32{1, 2}, Isr: []int32{1, 2}, Leader: 1}
+		s.write(
+			&metadatav1.Record{Kind: &metadatav1.Record_Topic{Topic: &metadatav1.Topic{Name: "late", TopicId: id.Topic.Bytes()}}},
+			&metadatav1.Record{Kind: &metadatav1.Record_Partition{Partition: partition}},
+		)
+		s.fetch()
+		s.append(id)
+		if got := s.fetch(); len(got) != 1 || len(got[0].Records) == 0 {
+			t.Fatalf("got %+v, want the new records", got)
+		}
+	})
+}
+
+func TestAForgedBrokerEpochDoesNotLockOutTheFollower(t *testing.T) {
+	runSessionTest(t, func(t *testing.T, s sessionTest) {
+		s.append(s.p.id)
+		forged := FetchPartition{ID: s.p.id, Offset: 3, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
+		s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: 1 << 62, Partitions: []FetchPartition{forged}})
+		if got := s.fetch(); len(got) != 1 || got[0].Err != nil || got[0].HighWatermark != 0 {
+			t.Fatalf("got %+v, want no error and high watermark 0", got)
+		}
+	})
+}
