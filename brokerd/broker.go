@@ -220,15 +220,16 @@ func (b *Broker) assemble() (err error) {
 }
 
 func (b *Broker) replicaConfig() replica.Config {
+	plainBytesMax := plainBytesFor(b.cfg.MemoryLimit)
 	return replica.Config{
 		NodeID: b.cfg.NodeID, Directories: b.replicaDirectories(), BrokerEpoch: b.session.epoch, Listener: b.cfg.InterBroker, Dial: b.cfg.Dial,
 		Alter: b.client.AlterPartitions, Trusted: b.metadata.Trusted, LagMax: b.cfg.LagMax, FetchWaitMax: b.cfg.FetchWaitMax,
 		CheckpointInterval: b.cfg.CheckpointInterval, RetentionInterval: b.cfg.RetentionInterval, Static: b.cfg.Topics,
-		FetchMemory:   BudgetsFor(b.cfg.MemoryLimit).Replication,
+		FetchMemory: BudgetsFor(b.cfg.MemoryLimit).Replication, PlainBytesMax: plainBytesMax,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Misplaced: b.assigner.nudge,
-		Log:       partlog.Options{Timestamps: timestamps, Files: b.cfg.Files, FS: b.cfg.LogFS},
+		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS},
 		Logger:    b.logger.Named("replica"),
 	}
 }
@@ -261,14 +262,6 @@ func (b *Broker) releasePast() *fsm.Image {
 	past := b.past
 	b.past = nil
 	return past
-}
-
-// timestampsBytesMax bounds the decompressed size of a batch during a lookup by timestamp.
-const timestampsBytesMax = 128 << 20
-
-// timestamps iterates over the record timestamps of a batch for partlog, which cannot decompress.
-func timestamps(batch []byte, visit func(offset, timestampMs int64) bool) error {
-	return recordbatch.Iterate(batch, timestampsBytesMax, func(r recordbatch.Record) bool { return visit(r.Offset, r.TimestampMs) })
 }
 
 func (b *Broker) newSession() *session {

@@ -64,6 +64,12 @@ func connectionsFor(memory int64, files int) int {
 	return max(most, 1)
 }
 
+// plainBytesFor returns the size to which one batch may be decompressed for a client. A growing buffer briefly needs
+// up to four times as much.
+func plainBytesFor(memory int64) int {
+	return int(BudgetsFor(memory).Requests / 2)
+}
+
 // logMemory logs the budgets, which explain why a broker with little memory delays or rejects large requests.
 func (c *Config) logMemory() {
 	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "answers", c.Limits.AnswerBytesMax,

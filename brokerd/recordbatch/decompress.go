@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
@@ -21,7 +22,35 @@ const (
 	plainBytesMax = 1 << 30
 	// snappyExpansionMax is an upper bound on snappy's compression ratio. Its densest element turns 3 bytes into 64.
 	snappyExpansionMax = 64
+	// smallPlainBytes is the decompressed size up to which batches are processed in parallel.
+	smallPlainBytes = 2 << 20
 )
+
+// smallSlots and largeSlot are semaphores for the decompressed batches in this process.
+var smallSlots, largeSlot = make(chan struct{}, runtime.GOMAXPROCS(0)), make(chan struct{}, 1)
+
+// withPlain passes the uncompressed records to use, which must not block or decompress another batch.
+//
+// A request of 4 KiB can expand to maxBytes, so the request budget does not bound this memory (I20). Instead, only one
+// large batch is decompressed at a time, and small batches do not wait for it.
+func withPlain(codec Codec, body []byte, maxBytes int, use func(plain []byte) error) error {
+	attempt := func(slots chan struct{}, limit int) error {
+		if codec != CodecNone {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+		}
+		plain, err := decompress(codec, body, limit)
+		if err != nil {
+			return err
+		}
+		return use(plain)
+	}
+	err := attempt(smallSlots, min(maxBytes, smallPlainBytes))
+	if maxBytes > smallPlainBytes && errors.Is(err, ErrExpansion) {
+		return attempt(largeSlot, maxBytes)
+	}
+	return err
+}
 
 // decompress returns the uncompressed records of a batch, or ErrExpansion if they exceed maxBytes. It trusts a length
 // in the input only if the input is large enough to expand to it, so a tiny request cannot cause a huge allocation.

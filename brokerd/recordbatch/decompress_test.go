@@ -8,6 +8,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -134,5 +136,34 @@ func TestClaimedSizesAreNotAllocated(t *testing.T) {
 				t.Fatalf("err %v, spent %d bytes", err, spent)
 			}
 		})
+	}
+}
+
+func TestLargeBatchesAreDecompressedOneAtATime(t *testing.T) {
+	b := mustBuild(t, []Record{{Value: make([]byte, 3<<20)}}, BuildOptions{Codec: CodecZstd})
+	var inMemory atomic.Int32
+	var readers sync.WaitGroup
+	for range 16 {
+		readers.Go(func() {
+			err := Iterate(b, 128<<20, func(Record) bool {
+				defer inMemory.Add(-1)
+				if n := inMemory.Add(1); n > 1 {
+					t.Errorf("%d large batches are in memory", n)
+				}
+				runtime.Gosched()
+				return true
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	readers.Wait()
+}
+
+func TestTheHeadersOfARecordAreLimited(t *testing.T) {
+	b := mustBuild(t, []Record{{Headers: make([]RecordHeader, 100_000)}}, BuildOptions{})
+	if err := Iterate(b, 1<<20, func(Record) bool { return true }); !errors.Is(err, ErrInvalidRecord) {
+		t.Fatalf("got %v, want %v", err, ErrInvalidRecord)
 	}
 }

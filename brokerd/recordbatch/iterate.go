@@ -7,6 +7,7 @@ import (
 
 // Iterate calls visit for each record of the first batch in b, until visit returns false. It returns ErrExpansion if
 // the batch decompresses to more than maxBytes. A record's slices are valid only during the call of visit.
+// visit must not block or call Iterate.
 func Iterate(b []byte, maxBytes int, visit func(Record) bool) error {
 	h, err := Parse(b)
 	if err != nil {
@@ -15,11 +16,7 @@ func Iterate(b []byte, maxBytes int, visit func(Record) bool) error {
 	if h.Size() > int64(len(b)) {
 		return fmt.Errorf("%w: only %d of %d bytes are present", ErrCorrupt, len(b), h.Size())
 	}
-	plain, err := decompress(h.Codec(), b[HeaderBytes:h.Size()], maxBytes)
-	if err != nil {
-		return err
-	}
-	return iteratePlain(h, plain, visit)
+	return withPlain(h.Codec(), b[HeaderBytes:h.Size()], maxBytes, func(plain []byte) error { return iteratePlain(h, plain, visit) })
 }
 
 func iteratePlain(h Header, plain []byte, visit func(Record) bool) error {

@@ -30,6 +30,9 @@ type rawRecord struct {
 // minHeaderBytes is the smallest encoding of a record header: two lengths.
 const minHeaderBytes = 2
 
+// headersMax limits the headers of one record, because a header of 2 bytes decodes to 48.
+const headersMax = 1 << 16
+
 // scanner decodes records. After the first error, err is set and all methods return zero values.
 type scanner struct {
 	rest []byte
@@ -95,7 +98,7 @@ func (s *scanner) record(headers []RecordHeader) rawRecord {
 	body.byte() // attributes: none are defined
 	r := rawRecord{timestampDelta: body.varlong(), offsetDelta: body.varint(), key: body.bytes(true), value: body.bytes(true)}
 	n := body.varint()
-	if n < 0 || int64(n)*minHeaderBytes > int64(len(body.rest)) {
+	if n < 0 || n > headersMax || int64(n)*minHeaderBytes > int64(len(body.rest)) {
 		body.fail("%d headers in %d bytes", n, len(body.rest))
 		n = 0
 	}

@@ -55,15 +55,21 @@ func CheckRecords(b []byte, h Header, rules Rules) (newest int64, err error) {
 	if h.Size() != int64(len(b)) || len(b) < HeaderBytes {
 		return 0, fmt.Errorf("%w: length says %d bytes, got %d", ErrCorrupt, h.Size(), len(b))
 	}
-	plain := b[HeaderBytes:]
-	if h.Codec() != CodecNone {
-		if !rules.KeysRequired && (rules.LogAppendTime || h.timesAreCredible(rules)) {
-			return h.MaxTimestamp, nil
-		}
-		if plain, err = decompress(h.Codec(), plain, rules.MaxPlainBytes); err != nil {
-			return 0, err
-		}
+	if h.Codec() == CodecNone {
+		return h.checkPlain(b[HeaderBytes:], rules)
 	}
+	if !rules.KeysRequired && (rules.LogAppendTime || h.timesAreCredible(rules)) {
+		return h.MaxTimestamp, nil
+	}
+	err = withPlain(h.Codec(), b[HeaderBytes:], rules.MaxPlainBytes, func(plain []byte) (err error) {
+		newest, err = h.checkPlain(plain, rules)
+		return err
+	})
+	return newest, err
+}
+
+// checkPlain is CheckRecords for uncompressed records.
+func (h Header) checkPlain(plain []byte, rules Rules) (int64, error) {
 	if !rules.KeysRequired {
 		oldest, newest, err := h.timesOf(plain)
 		if err != nil || rules.allows(oldest, newest) {

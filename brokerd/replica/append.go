@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -92,7 +93,7 @@ func (p *Partition) validate(records []byte, ac appendContext) error {
 	newest, err := recordbatch.CheckRecords(records, h, recordbatch.Rules{
 		KeysRequired: s.Compact, LogAppendTime: s.LogAppendTime,
 		NowMs: ac.now.UnixMilli(), MaxAfterMs: boundMs(s.TimestampAfterMax), MaxBeforeMs: boundMs(s.TimestampBeforeMax),
-		MaxPlainBytes: plainBytesMax,
+		MaxPlainBytes: cmp.Or(p.plainBytesMax, plainBytesMax),
 	})
 	if err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)

@@ -57,6 +57,8 @@ type Config struct {
 	FetchWaitMax time.Duration
 	// FetchMemory limits the bytes that all fetchers together request at a time. Zero means 10 MiB for each fetcher.
 	FetchMemory int64
+	// PlainBytesMax limits the size to which Append decompresses a batch. Zero means 128 MiB.
+	PlainBytesMax int
 	// CheckpointInterval is how often high watermarks are written to disk.
 	CheckpointInterval time.Duration
 	// RetentionInterval is how often expired segments are deleted.

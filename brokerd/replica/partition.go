@@ -28,6 +28,8 @@ type Partition struct {
 	directoryOnline func(broker int32, directory fsm.UUID) bool
 	// flusher syncs each append if there is no other replica.
 	flusher flusher
+	// plainBytesMax is Config.PlainBytesMax.
+	plainBytesMax int
 
 	// roleLock serializes role changes, a follower's writes and DeleteRecords. Receive from it to lock, and send to
 	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
