@@ -55,6 +55,7 @@ linters:
           allow:
             - $gostd
             - github.com/skiffmq/skiff/brokerd/partlog
+            - golang.org/x/sys/unix # for syncfs(2), which package syscall lacks
             - github.com/skiffmq/skiff/brokerd/recordbatch
             - github.com/skiffmq/skiff/fsm/invariants
         groups:

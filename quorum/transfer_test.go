@@ -105,7 +105,8 @@ func TestLeaderWithAStuckTransferExits(t *testing.T) {
 			t.Fatal("the transfer succeeded")
 		}
 		broker++
-		return register(t.Context(), leader.Loop(), broker) != nil && register(t.Context(), leader.Loop(), broker) != nil
+		failed := register(t.Context(), leader.Loop(), broker) != nil
+		return failed && register(t.Context(), leader.Loop(), broker) != nil
 	})
 	if err := c.Ended(leader); err == nil || !strings.Contains(err.Error(), "transfer is stuck") {
 		t.Fatalf("the leader exited with %v", err)

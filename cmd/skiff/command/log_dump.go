@@ -142,14 +142,14 @@ func (d *dump) raftEntry(e raftstore.LogEntry) error {
 	if len(e.Data) > 0 && e.Kind == "LogCommand" {
 		out.decode(e.Data)
 	}
-	return d.print(out)
+	return d.printEntry(out)
 }
 
 func (d *dump) brokerEntry(_ string, e *controllerv1.EntryApplied) error {
 	out := dumped{Kind: "applied"}
 	out.decode(e.GetEnvelope())
 	out.ControllerEpoch, out.FirstOffset = e.GetControllerEpoch(), e.GetFirstMetadataOffset()
-	return d.print(out)
+	return d.printEntry(out)
 }
 
 // decode parses an envelope. It records errors in the entry instead of failing, because damaged logs are the main
@@ -180,7 +180,7 @@ func (o *dumped) last() int64 {
 	return o.FirstOffset + int64(records) - 1
 }
 
-func (d *dump) print(o dumped) error {
+func (d *dump) printEntry(o dumped) error {
 	switch {
 	case d.topic != nil && !d.topic.concerns(o.batches):
 		return nil

@@ -127,9 +127,9 @@ func TestOutputOutsideTablesIsEscaped(t *testing.T) {
 	var out bytes.Buffer
 	entry := dumped{batches: []*metadatav1.Batch{{Cause: &metadatav1.Cause{Principal: name}}}, Trouble: name}
 	err := errors.Join(
-		(&dump{w: &out}).print(entry),
-		(&dump{w: &out, json: true}).print(entry),
-		diffed{Changes: []diffChange{{Kind: "quota", Name: name, B: name}}}.print(&out, output.Table))
+		(&dump{w: &out}).printEntry(entry),
+		(&dump{w: &out, json: true}).printEntry(entry),
+		diffed{Changes: []diffChange{{Kind: "quota", Name: name, B: name}}}.printChanges(&out, output.Table))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -114,7 +114,7 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 	}
 	result := diffed{A: sideA, B: sideB, Changes: differences(a, b)}
 	result.Equal = len(result.Changes) == 0
-	if err := result.print(w, f.format); err != nil {
+	if err := result.printChanges(w, f.format); err != nil {
 		return err
 	}
 	if result.Equal {
@@ -123,7 +123,7 @@ func (f *finder) diff(ctx context.Context, w, progress io.Writer, args []string,
 	return config.Failed("", "%s and %s differ in %s", sideA.Source, sideB.Source, result.summary())
 }
 
-func (d diffed) print(w io.Writer, format output.Format) error {
+func (d diffed) printChanges(w io.Writer, format output.Format) error {
 	if format != output.Table {
 		return output.Print(w, format, d, output.Rows{})
 	}
