@@ -2,7 +2,7 @@ version: "2"
 
 run:
   timeout: 15m
-  allow-parallel-runners: true # the planted breaches are linted by a test, perhaps while the tree is
+  allow-parallel-runners: true # a test also runs the linter, possibly at the same time
 
 linters:
   default: none
@@ -13,7 +13,7 @@ linters:
     - errcheck
     - errorlint
     - exhaustive
-    - forbidigo # no clock, no randomness, no I/O where decisions are made
+    - forbidigo # no clock, randomness or I/O in the pure packages
     - funlen
     - godot
     - govet
@@ -25,7 +25,7 @@ linters:
     - unparam
     - unused
     - usetesting
-  # nilerr is left out: "answer the error through the op and return nil" is our normal shape.
+  # nilerr is disabled, because handlers often put an error into the response and return nil.
 
   settings:
     depguard:
@@ -66,13 +66,13 @@ linters:
             - github.com/twmb/franz-go/pkg/kerr
             - github.com/twmb/franz-go/pkg/kmsg
     errcheck:
-      exclude-functions: # output for a reader that may have closed its end
+      exclude-functions: # printing fails if the reader has closed the pipe, which is harmless
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
     exhaustive:
       default-signifies-exhaustive: false
-      # Enums of many values of which a switch names the few that it treats apart; that every error code is mapped is a test's.
+      # Switches on these large enums handle only a few values. A test checks that every error code is mapped.
       ignore-enum-types: ^(github\.com/twmb/franz-go/.*|github\.com/skiffmq/skiff/proto/controller/v1\.ErrorCode)$
     forbidigo:
       analyze-types: true
@@ -117,7 +117,7 @@ linters:
         - name: superfluous-else
         - name: unreachable-code
     staticcheck:
-      checks: [all, -QF*, -ST1000, -ST1003, -ST1020, -ST1021, -ST1022] # comments are revive's; Kafka's names keep their spelling
+      checks: [all, -QF*, -ST1000, -ST1003, -ST1020, -ST1021, -ST1022] # revive checks the comments; Kafka's names keep their spelling
     usetesting:
       os-temp-dir: true
 
@@ -134,14 +134,14 @@ linters:
         text: pure package
       - linters: [exhaustive, funlen, unparam]
         path: _test\.go$
-      # Exported methods of test harnesses and option constructors need no sentence each.
+      # Exported methods of test harnesses and option constructors need no doc comment.
       - linters: [revive]
         path: _test\.go$
 
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0
-  uniq-by-line: false # a layering breach must not hide behind another finding on its line
+  uniq-by-line: false # report all findings on a line, so that a forbidden import is never hidden
 
 formatters:
   enable: [gci, gofmt]

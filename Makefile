@@ -1,4 +1,4 @@
-# make alone lists the targets. Everything is run from here by people and by .ci/run alike.
+# Run make without arguments to list the targets. Developers and .ci/run use the same targets.
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -15,7 +15,7 @@ BENCHSTAT_VERSION := v0.0.0-20260908200009-22c9c6c9d4da
 TOOLS ?= $(CURDIR)/bin/tools
 export PATH := $(TOOLS):$(PATH)
 
-# What is tested: PKG and RUN narrow it.
+# PKG and RUN select the packages and the tests.
 PKG ?= ./...
 RUN ?= .
 COUNT ?= 100
@@ -26,19 +26,19 @@ TIMEOUT ?= 20m
 ARGS ?=
 # Build tags of tests and of the simulator. "invariants" turns on run-time checks; releases and benchmarks never have it.
 TAGS ?= invariants
-# What is simulated: SEED runs one run, SEEDS that many fresh ones; STEPS bounds each.
+# Simulator settings: SEED repeats one run, SEEDS is the number of random runs, and STEPS limits each run.
 SEED ?= 0
 SEEDS ?= 100
 STEPS ?= 0
 RELEASE ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 
-# The race detector needs cgo, and cgo a C compiler.
+# The race detector needs cgo, which needs a C compiler.
 HAVE_CC := $(shell [ "$$(go env CGO_ENABLED)" = 1 ] && command -v $$(go env CC) >/dev/null 2>&1 && echo yes)
 RACE := $(if $(HAVE_CC),-race,)
 
-# Packages whose tests run clusters of real processes go one after the other, after the rest: two clusters at a time on a small machine
-# measure each other. The simulator runs beside the rest: it has one goroutine, so the race detector could find nothing in it and only
-# let it see fewer seeds. Every part runs even when another one failed.
+# Packages that start real clusters run last and one at a time, because two clusters on a small machine slow each other down.
+# The simulator runs in parallel with the other packages. It has one goroutine, so the race detector would only slow it down.
+# Every part runs even if another one has failed.
 PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e))$$
 SIMULATOR := /cmd/sim$$
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
@@ -118,7 +118,7 @@ stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
 sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one (SEED=42 STEPS=20000)
 	go run -tags '$(TAGS)' ./cmd/sim -seed '$(SEED)' -seeds '$(SEEDS)' -steps '$(STEPS)' $(ARGS)
 
-# Faults on a cluster of real processes: SECONDS of them, and OUT for the report; a SEED repeats schedule and workload.
+# Fault injection on a real cluster. SECONDS is the duration, OUT the report file, and SEED repeats an earlier run.
 SECONDS ?= 900
 OUT ?=
 TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
@@ -217,7 +217,7 @@ tidy: ## go mod tidy
 clean-tree: proto fmt tidy ## generate, format and tidy must change nothing
 	git diff --exit-code
 
-# Each tool has a stamp with its version in the name, so that a new pin installs it again.
+# Each tool has a stamp file named after its version, so changing the version reinstalls the tool.
 define tool
 $(TOOLS)/.$(1)@$(3):
 	@mkdir -p $(TOOLS)

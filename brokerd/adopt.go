@@ -307,7 +307,7 @@ func (a *Adoption) moveToStray(p PutReplica) error {
 		err = log.Close()
 	}
 	if err != nil && a.cfg.Logger != nil {
-		a.cfg.Logger.Warn("cannot open log; moving it to stray/ unchanged", "replica", stray.PartitionName(p.ID), "error", err)
+		a.cfg.Logger.Warn("cannot open log; moving it to stray/ unchanged", "partition", stray.PartitionName(p.ID), "error", err)
 	}
 	_, err = p.strays.Put(p.ID, stray.Removal{Lineage: a.cfg.Theirs.Lineage().ID, Offset: a.cfg.Theirs.AppliedOffset(), At: time.Now(), Topic: p.Topic})
 	return err

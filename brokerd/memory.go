@@ -72,7 +72,7 @@ func plainBytesFor(memory int64) int {
 
 // logMemory logs the budgets, which explain why a broker with little memory delays or rejects large requests.
 func (c *Config) logMemory() {
-	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "answers", c.Limits.AnswerBytesMax,
+	c.Logger.Info("memory budgets", "limit", c.MemoryLimit, "requests", c.Limits.InFlightBytesMax, "responses", c.Limits.AnswerBytesMax,
 		"groups", BudgetsFor(c.MemoryLimit).Groups, "compaction", c.CleanMemory, "largest_request", c.Limits.RequestBytesMax, "connections", c.Limits.ConnectionsMax)
 }
 

@@ -28,7 +28,7 @@ func Correct(logger hclog.Logger, dir string, patterns ...string) {
 		logger.Info("files were readable by other users; removed their permissions", "dir", dir, "changed", changed)
 	}
 	if err != nil {
-		logger.Warn("cannot make files private", "dir", dir, "error", err, "hint", "change the owner of the directory, or run chmod -R go-rwx as its owner")
+		logger.Warn("cannot make files private", "dir", dir, "error", err, "fix", "change the owner of the directory, or run chmod -R go-rwx as its owner")
 	}
 }
 

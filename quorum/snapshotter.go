@@ -109,7 +109,7 @@ func (s *snapshotter) snapshot() error {
 	reload := s.m.raft.ReloadableConfig()
 	reload.TrailingLogs = s.m.store.TrailingEntries(uint64(s.m.cfg.TrailingBytes))
 	if err := s.m.raft.ReloadConfig(reload); err != nil {
-		return fmt.Errorf("set the trailing logs: %w", err)
+		return fmt.Errorf("set the number of Raft entries to keep after a snapshot: %w", err)
 	}
 	err := s.m.raft.Snapshot().Error()
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {

@@ -219,7 +219,7 @@ func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
 	case id < 0:
 		return nil
 	case !slices.Contains(s.config.FollowerListeners, c.listener):
-		s.limited.Warn("follower fetch rejected on a client listener", "broker", id, "peer", c.peer, "listener", c.listener,
+		s.limited.Warn("follower fetch rejected on a client listener", "broker", id, "client", c.peer, "listener", c.listener,
 			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
 		return kerr.ClusterAuthorizationFailed
 	case brokerEpoch < 0:

@@ -80,7 +80,7 @@ func (a *autoCreator) create(req *controllerv1.CreateTopicsRequest) {
 	defer cancel()
 	resp, err := a.server.config.Controller.CreateTopics(ctx, req)
 	if err != nil {
-		a.server.limited.Warn("cannot auto-create topics", "topics", len(req.Topics), "first", req.Topics[0].Name, "error", err)
+		a.server.limited.Warn("cannot auto-create topics", "topics", len(req.Topics), "first_topic", req.Topics[0].Name, "error", err)
 		return
 	}
 	a.server.awaitMetadata(ctx, resp.GetMetadataOffset())

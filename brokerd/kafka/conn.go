@@ -46,14 +46,14 @@ type conn struct {
 	// address is the client's IP address, if it has one. origin is its key in budgets; see originOf.
 	address netip.Addr
 	origin  netip.Prefix
-	// br belongs to the watcher while a handler runs; see watch.
+	// br buffers reads from the connection. While a handler runs, only the goroutine started by watch may use it.
 	br *bufio.Reader
 	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
 	// reached is set once the client has sent more than bootstrap requests; see unreachableHint.
 	reached bool
-	// appliedOffset is the broker's metadata offset from before the next request arrived, or -1 if the server was not
-	// open.
+	// appliedOffset is the broker's metadata offset, read before the next request arrives. It is -1 if the server was
+	// not open at that time.
 	appliedOffset int64
 	// requestsRead and requestsHandled are used to check I18.
 	requestsRead, requestsHandled uint64

@@ -203,7 +203,7 @@ func (s *Server) start(nc net.Conn, listener string) {
 	if err := s.addConn(c); err != nil {
 		if s.draining.Err() == nil {
 			s.counters.refused.Add(1)
-			s.limited.Warn("connection refused", "peer", c.peer(), "reason", err)
+			s.limited.Warn("connection refused", "client", c.peer(), "reason", err)
 		}
 		_ = nc.Close()
 		return
@@ -261,7 +261,7 @@ const (
 // logEnd logs why a connection ended.
 func (s *Server) logEnd(c *conn, err error) {
 	if errors.Is(err, errGone) {
-		s.logger.Trace("connection ended", "peer", c.peer(), "reason", err)
+		s.logger.Trace("connection ended", "client", c.peer(), "reason", err)
 		return
 	}
 	s.counters.broken.Add(1)
@@ -270,22 +270,22 @@ func (s *Server) logEnd(c *conn, err error) {
 	var slow *slowFrameError
 	switch {
 	case errors.As(err, &slow):
-		s.limited.Warn("connection closed: a request arrived too slowly", "peer", c.peer(), "arrived", slow.arrived, "size", slow.size)
+		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer(), "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
-		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "peer", c.peer(), "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer(), "listener", c.listener,
 			"fix", "set security.protocol=PLAINTEXT in the client")
 	case errors.As(err, &size) && size.Size == httpGetPrefix:
-		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "peer", c.peer(), "listener", c.listener,
+		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer(), "listener", c.listener,
 			"fix", "use the admin port for health checks and metrics")
 	case errors.As(err, &size):
-		s.limited.Warn("connection closed: bad frame size", "peer", c.peer(), "size", size.Size, "limit", size.Limit)
+		s.limited.Warn("connection closed: bad frame size", "client", c.peer(), "size", size.Size, "limit", size.Limit)
 	case errors.As(err, &unsupported):
 		h := unsupported.header
-		s.limited.Warn("connection closed: API or version is not supported", "peer", c.peer(), "client", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
+		s.limited.Warn("connection closed: API or version is not supported", "client", c.peer(), "client_id", h.ClientID, "key", h.Key, "version", h.Version, "error", err)
 	case errors.Is(err, wire.ErrMalformed):
-		s.limited.Warn("connection closed: malformed request", "peer", c.peer(), "error", err)
+		s.limited.Warn("connection closed: malformed request", "client", c.peer(), "error", err)
 	default:
-		s.limited.Warn("connection closed", "peer", c.peer(), "error", err)
+		s.limited.Warn("connection closed", "client", c.peer(), "error", err)
 	}
 }
 

@@ -72,7 +72,7 @@ func (c *conn) checkReachable(request kmsg.Request) {
 		time.AfterFunc(unreachableAfter, func() {
 			if s.draining.Err() == nil && s.unreachable.shouldLog(c.address) {
 				s.logger.Warn("a client may be unable to reach the advertised address", "client", c.address, "address", advertised,
-					"hint", "set advertised.listeners (KAFKA_ADVERTISED_LISTENERS) to the host and port that the client connects to")
+					"fix", "set advertised.listeners (KAFKA_ADVERTISED_LISTENERS) to the host and port that the client connects to")
 			}
 		})
 	default:

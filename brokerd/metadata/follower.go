@@ -180,7 +180,7 @@ func EmptyLike(img *fsm.Image) (*fsm.Image, error) {
 	}
 	empty, err := fsm.Genesis(born)
 	if err != nil {
-		return nil, fmt.Errorf("make an empty image: %w", err)
+		return nil, fmt.Errorf("create an empty image: %w", err)
 	}
 	return empty, nil
 }

@@ -160,7 +160,7 @@ func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 		return info, ErrClosed
 	}
 	if r.Offset < v.start || r.Offset > end {
-		return info, fmt.Errorf("%w: %d, the log holds %d to %d", ErrOffsetOutOfRange, r.Offset, v.start, end)
+		return info, fmt.Errorf("%w: requested offset %d, valid range is %d to %d", ErrOffsetOutOfRange, r.Offset, v.start, end)
 	}
 	upTo := min(r.UpTo, end)
 	if r.Offset >= upTo {

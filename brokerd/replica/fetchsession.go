@@ -13,7 +13,7 @@ const (
 	// sessionsPerFollowerMax limits the open sessions of one follower (I20). A follower uses one, but it may reconnect
 	// before the leader notices that the old connection is closed.
 	sessionsPerFollowerMax = 4
-	// sweepsPerLagMax is how often in replica.lag.time.max.ms both sides of a session check every partition.
+	// sweepsPerLagMax is the number of sweeps per replica.lag.time.max.ms. A sweep checks every partition of a session.
 	sweepsPerLagMax = 10
 )
 

@@ -137,8 +137,8 @@ func (m *Manager) InventoryState() InventoryState {
 	return InventoryState{Image: img, Generation: m.generation(changes), Awaiting: waiting, Strays: m.anyStrays()}
 }
 
-// generation adds the stray changes and the failures of all directories to changes. No term ever decreases, so every
-// event increases the sum.
+// generation returns the sum of changes, the changes to strays, and the directory failures. These counters never
+// decrease, so every event increases the sum.
 func (m *Manager) generation(changes uint64) uint64 {
 	for _, d := range m.dirs {
 		if d.strays != nil {
@@ -220,7 +220,8 @@ func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
 	return ok && p.Leader == noLeader
 }
 
-// maybeSaveLate saves a follower's log state before truncation, if the leader was elected without this broker's report.
+// maybeSaveLate handles a leader that was elected before this broker sent its inventory. It saves the log's offsets
+// before the follower truncates, so that the controller can show how many records were lost.
 func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
 	e, ok := img.RecoveryElection(p.id)
 	if ok && LateIn(e, m.cfg.NodeID) {

@@ -166,7 +166,7 @@ type Manager struct {
 	firstDelta bool
 	// unconfirmed is true from a restore until its confirmation has been handled.
 	unconfirmed bool
-	// paused lists the followers that must not fetch until then; see maybePause.
+	// paused lists the followers that must not fetch until the restore is confirmed; see maybePause.
 	paused []*Partition
 	// notifiedGeneration is the inventory generation at the last call of notifyInventory.
 	notifiedGeneration uint64

@@ -105,6 +105,6 @@ func (s *Store) forget(n Name) {
 	delete(s.topics, n.String())
 	s.mu.Unlock()
 	if err := s.do.remove(filepath.Join(s.PartitionDir(n.ID), infoFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.logger.Debug("could not remove the info file of a former stray replica", "stray", n, "error", err)
+		s.logger.Debug("replica is back in use, but its info file in stray/ could not be removed", "stray", n, "error", err)
 	}
 }

@@ -237,7 +237,7 @@ func (v *Values) advertisedHost(key string, l Listener) (string, error) {
 	}
 	name, err := v.hostname()
 	if err == nil && name == "" {
-		err = errors.New("the machine has no name")
+		err = errors.New("the host name is empty")
 	}
 	if err != nil {
 		return "", v.problem(key, "set advertised.listeners", "no host is configured, and the host name is unavailable: %v", err)

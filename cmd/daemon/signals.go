@@ -23,7 +23,7 @@ func Signals(logger hclog.Logger) (ctx context.Context, stop func()) {
 		for {
 			select {
 			case <-hangups:
-				logger.Info("SIGHUP ignored", "hint", "the log goes to stderr; rotate its file with copytruncate, and restart the process to read its configuration again")
+				logger.Info("SIGHUP ignored", "fix", "the log goes to stderr; rotate its file with copytruncate, and restart the process to read its configuration again")
 			case <-done:
 				return
 			}

@@ -28,7 +28,7 @@ func (c *Container) maybeInitialise(ctx context.Context) {
 		voters = append(voters, bootstrap.Voter{NodeID: id, Address: c.Config.Voters[id]})
 	}
 	if len(voters) == 0 {
-		c.Logger.Info("no voters configured", "hint", "to create a new quorum, set controller.quorum.voters or run `skiff quorum init`")
+		c.Logger.Info("no voters configured", "fix", "to create a new quorum, set controller.quorum.voters or run `skiff quorum init`")
 		return
 	}
 	if c.NoInit || voters[0].NodeID != c.Config.Quorum.NodeID {
@@ -55,7 +55,7 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter)
 	switch {
 	case ctx.Err() != nil || result.AlreadyInitialised:
 	case errors.As(err, &refused):
-		c.Logger.Warn("quorum initialisation skipped", "reason", refused.Cause, "hint", refused.Fix)
+		c.Logger.Warn("quorum initialisation skipped", "reason", refused.Cause, "fix", refused.Fix)
 	case err != nil:
 		c.Logger.Warn("could not confirm that all voters are initialised, retrying", "error", err)
 		return false

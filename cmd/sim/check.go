@@ -66,7 +66,7 @@ func newChecker(s *Sim, genesis *fsm.Image) *checker {
 func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result) {
 	switch {
 	case res.Outcome == fsm.Broken:
-		c.s.fail(3, "%s: an entry passed the guard and does not fold: %v", n.name, res.Err)
+		c.s.fail(3, "%s: an entry passed the guard but failed to fold: %v", n.name, res.Err)
 		return
 	case res.Outcome == fsm.Dropped:
 		c.s.stats.dropped[res.Mismatch.Check]++
@@ -76,7 +76,7 @@ func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result
 		c.s.tracef("%s drops an entry at %d: %v", n.name, before.AppliedOffset(), res.Mismatch)
 		return
 	case res.Alarm != nil:
-		c.s.fail(1, "%s: the image is not the one that the entry was decided on: %v", n.name, res.Alarm)
+		c.s.fail(1, "%s: the image differs from the one that the controller used for this entry: %v", n.name, res.Alarm)
 		return
 	case e.forge:
 		c.s.fail(19, "%s: an entry of another lineage took effect", n.name)
@@ -99,7 +99,7 @@ func (c *checker) folded(n *node, before *fsm.Image, e *logEntry, res fsm.Result
 // grew checks that the offset and epoch of an image never decrease (I6).
 func (c *checker) grew(who string, before, after *fsm.Image) {
 	if before.Lineage().ID != after.Lineage().ID || after.NextOffset() < before.NextOffset() || after.ControllerEpoch() < before.ControllerEpoch() {
-		c.s.fail(6, "%s: from %s %d in controller epoch %d to %s %d in %d", who, before.Lineage().ID, before.NextOffset(),
+		c.s.fail(6, "%s: invalid transition from %s %d (controller epoch %d) to %s %d (controller epoch %d)", who, before.Lineage().ID, before.NextOffset(),
 			before.ControllerEpoch(), after.Lineage().ID, after.NextOffset(), after.ControllerEpoch())
 	}
 }
@@ -118,9 +118,9 @@ func (c *checker) same(who string, img *fsm.Image) {
 func (c *checker) followed(b *broker, before *fsm.Image, e *fed, res fsm.Result) {
 	switch {
 	case res.Outcome != fsm.Applied:
-		c.s.fail(1, "%s cannot follow the entry at metadata offset %d: %s, %v, %v", b.name, e.first, res.Outcome, res.Mismatch, res.Err)
+		c.s.fail(1, "%s cannot apply the entry at metadata offset %d: %s, %v, %v", b.name, e.first, res.Outcome, res.Mismatch, res.Err)
 	case res.Alarm != nil:
-		c.s.fail(1, "%s: the image is not the one that the entry was decided on: %v", b.name, res.Alarm)
+		c.s.fail(1, "%s: the image differs from the one that the controller used for this entry: %v", b.name, res.Alarm)
 	default:
 		c.grew(b.name, before, res.Image)
 		c.same(b.name, res.Image)
@@ -172,7 +172,7 @@ func (c *checker) record(r *metadatav1.Record, b *metadatav1.Batch) {
 	case r.GetTopic() != nil:
 		id, _ := fsm.UUIDFromBytes(r.GetTopic().GetTopicId())
 		if was, twice := c.topicNames[id]; twice {
-			c.s.fail(10, "topic id %s named %s and names %s", id, was, r.GetTopic().GetName())
+			c.s.fail(10, "topic id %s was reused: first for %s, now for %s", id, was, r.GetTopic().GetName())
 		}
 		c.topicNames[id], c.topics[r.GetTopic().GetName()] = r.GetTopic().GetName(), id
 	case r.GetPartition() != nil:

@@ -19,7 +19,7 @@ func (c *checker) stepped(n *node) {
 	case st.InFlight > c.s.opt.Depth:
 		c.s.fail(20, "%s has %d entries in flight, %d are allowed", n.name, st.InFlight, c.s.opt.Depth)
 	case st.Phase == active.Open && n.img.ClaimOffset() > st.ClaimOffset:
-		c.s.fail(21, "%s decides in its claim at %d, and has applied the one at %d", n.name, st.ClaimOffset, n.img.ClaimOffset())
+		c.s.fail(21, "%s decides under the claim at offset %d, but has applied the claim at offset %d", n.name, st.ClaimOffset, n.img.ClaimOffset())
 	}
 }
 
@@ -35,7 +35,7 @@ func (c *checker) proposed(n *node, e active.Propose, env *metadatav1.Envelope) 
 		for _, id := range fencedBy(b) {
 			silent := time.Duration(c.s.agenda.now - max(n.heard[id], n.openedAt))
 			if silent < c.s.opt.Session {
-				c.s.fail(7, "%s fences broker %d, which it has not heard of for %s; a session lasts %s", n.name, id, silent, c.s.opt.Session)
+				c.s.fail(7, "%s fenced broker %d after %s without a heartbeat, but the session timeout is %s", n.name, id, silent, c.s.opt.Session)
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func (c *checker) moved(b *metadatav1.Batch) {
 		}
 		switch {
 		case ch.GetFenced() && b.GetReason().GetCode() == "probe_refused":
-			c.s.fail(7, "%s is fenced because its port refuses, and it lives", broker.name)
+			c.s.fail(7, "%s was fenced by a port probe, but it is running", broker.name)
 		case !ch.GetFenced() && (broker.img == nil || broker.img.AppliedOffset() < epoch):
 			c.s.fail(7, "%s is unfenced before it has applied its registration at metadata offset %d", broker.name, epoch)
 		}
@@ -85,7 +85,7 @@ func (c *checker) saidGoodbye(n *node, id int32, epoch int64) {
 		st := n.core.Status()
 		lasted := n.life == life && st.Counts.Claims == claims && st.Phase == active.Open && st.InFlight == 0 && st.Queued == 0
 		if lasted && ok && reg.Epoch == epoch && !reg.Fenced && n == c.s.raft.leader {
-			c.s.fail(7, "broker %d said goodbye to %s and is in service %s later", id, n.name, fencingSlack)
+			c.s.fail(7, "broker %d sent its final heartbeat to %s, but is still in service %s later", id, n.name, fencingSlack)
 		}
 	})
 }
@@ -98,7 +98,7 @@ func (c *checker) followerEpochs(h *hosted, st replica.DriverState) {
 	for _, id := range sortedInts(st.Followers) {
 		epoch := st.Followers[id].BrokerEpoch
 		if was, ok := h.known[id]; ok && epoch < was {
-			c.s.fail(19, "%s counts broker %d by a fetch of broker epoch %d, after one of %d", h, id, epoch, was)
+			c.s.fail(19, "%s accepted a fetch from broker %d with broker epoch %d, after one with epoch %d", h, id, epoch, was)
 		}
 		h.known[id] = epoch
 	}
@@ -107,7 +107,7 @@ func (c *checker) followerEpochs(h *hosted, st replica.DriverState) {
 // putAway checks that a broker never drops a replica that is assigned to it (I22).
 func (c *checker) putAway(b *broker, id fsm.PartitionID) {
 	if p, ok := b.img.Partition(id); ok && slices.Contains(p.Replicas, b.id) {
-		c.s.fail(22, "%s drops its replica of %s, and is one of %v", b.name, c.name(id), p.Replicas)
+		c.s.fail(22, "%s dropped its replica of %s, but is still in the replica list %v", b.name, c.name(id), p.Replicas)
 	}
 }
 
@@ -123,9 +123,9 @@ func (c *checker) roles(b *broker, d *fsm.Delta) {
 			p, ok := b.img.Partition(id)
 			switch st := h.solo.State(); {
 			case !ok || !slices.Contains(p.Replicas, b.id):
-				c.s.fail(14, "%s goes on with %s, whose replicas are %v", b.name, c.name(id), p.Replicas)
+				c.s.fail(14, "%s kept its replica of %s, but is not in the replica list %v", b.name, c.name(id), p.Replicas)
 			case st.Leader && p.Leader != b.id:
-				c.s.fail(14, "%s goes on to lead %s, which broker %d leads", b.name, c.name(id), p.Leader)
+				c.s.fail(14, "%s still leads %s, but the leader is broker %d", b.name, c.name(id), p.Leader)
 			}
 		}
 	}
@@ -203,6 +203,6 @@ func (c *checker) heardOf(b *broker, d *fsm.Delta) {
 		return
 	}
 	if where := b.fromDeltas.differs(b.img); where != "" {
-		c.s.fail(5, "%s at metadata offset %d: what the deltas say is not the image: %s", b.name, b.img.AppliedOffset(), where)
+		c.s.fail(5, "%s at metadata offset %d: the state built from deltas differs from the image: %s", b.name, b.img.AppliedOffset(), where)
 	}
 }

@@ -103,7 +103,7 @@ func (c configs) unclean(topic string) bool { return c.value(topic, 0, keyUnclea
 func (c *checker) minISR(h *hosted, t *partitionModel, st replica.DriverState) int {
 	n, err := strconv.Atoi(c.settings.at(h.b.img.NextOffset()).value(h.topic, h.b.id, keyMinISR, staticMinISR))
 	if err != nil {
-		c.s.fail(0, "min.insync.replicas of %s is no number: %v", h.topic, err)
+		c.s.fail(0, "min.insync.replicas of %s is not a number: %v", h.topic, err)
 	}
 	return max(1, min(n, t.factorAt[st.PartitionEpoch]))
 }

@@ -33,7 +33,7 @@ func (t *partitionModel) dirOf(broker int32) fsm.UUID {
 func (c *checker) registeredDirs(broker int32, dirs []fsm.UUID, failed bool) {
 	for _, gone := range c.brokerDirs[broker] {
 		if failed && !slices.Contains(dirs, gone) && !c.hasFailed(broker, gone) {
-			c.s.fail(7, "directory %s of broker %d is taken out of its registration and has not failed", gone, broker)
+			c.s.fail(7, "directory %s of broker %d was removed from its registration, but has not failed", gone, broker)
 		}
 	}
 	c.brokerDirs[broker] = dirs
@@ -77,7 +77,7 @@ func (c *checker) placesServed(id fsm.PartitionID, was, t *partitionModel, b *me
 		dir, all := was.dirOf(broker), c.brokerDirs[broker]
 		touched := c.hasFailed(broker, dir) || !slices.ContainsFunc(all, func(d fsm.UUID) bool { return !c.hasFailed(broker, d) })
 		if !touched && len(t.isr) > 0 && !t.recovering {
-			c.s.fail(7, "%s loses broker %d by a directory that failed, and its replica is in %s: %s", c.name(id), broker, dir, was)
+			c.s.fail(7, "%s lost broker %d in a directory failure, but the replica is in another directory, %s: %s", c.name(id), broker, dir, was)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func (c *checker) watchDirectories(n *node) {
 			b.unheard = 0
 		}
 		if b.unheard > unreportedChecksMax {
-			c.s.fail(7, "%s lost a directory long ago, and it is still in its registration: %v", b.name, reg.Directories)
+			c.s.fail(7, "%s still has a directory in its registration that failed long ago: %v", b.name, reg.Directories)
 		}
 	}
 }

@@ -98,19 +98,19 @@ func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 func (c *checker) moves(id fsm.PartitionID, was, t *partitionModel, asked bool) {
 	switch {
 	case t.leader >= 0 && !slices.Contains(t.replicas, t.leader):
-		c.s.fail(8, "%s is led by broker %d, which is no replica: %s", c.name(id), t.leader, t)
+		c.s.fail(8, "%s is led by broker %d, which is not a replica: %s", c.name(id), t.leader, t)
 	case t.moving() && !slices.Contains(was.isr, t.leader) && slices.Equal(t.isr, []int32{t.leader}): // the next change ends the move
 	case t.moving() && !t.recovering && complete(t.replicas, t.isr, t.adding, t.removing):
-		c.s.fail(8, "%s is where it was to be and is still moving: %s", c.name(id), t)
+		c.s.fail(8, "%s has reached its target replicas, but the reassignment has not completed: %s", c.name(id), t)
 	case !was.moving() || asked: // move.plan has checked this request
 	case t.moving():
 		if !slices.Equal(was.replicas, t.replicas) {
-			c.s.fail(8, "%s changed its replicas on the way: %s; was %s", c.name(id), t, was)
+			c.s.fail(8, "%s changed its replicas during a reassignment: %s; was %s", c.name(id), t, was)
 		}
 	case !slices.Equal(t.replicas, minus(was.replicas, was.removing)):
-		c.s.fail(8, "%s was to move from %s and ended as %s", c.name(id), was, t)
+		c.s.fail(8, "the reassignment of %s started as %s and ended in the wrong state %s", c.name(id), was, t)
 	case !complete(was.replicas, t.isr, was.adding, was.removing):
-		c.s.fail(17, "%s ended its move without all replicas: %s; was %s", c.name(id), t, was)
+		c.s.fail(17, "%s completed its reassignment without all replicas: %s; was %s", c.name(id), t, was)
 	}
 }
 
@@ -125,7 +125,7 @@ func (c *checker) keepsPromises(id fsm.PartitionID, was, t *partitionModel) {
 			return
 		}
 	}
-	c.s.fail(17, "%s has no replica left with all that was promised: %s; was %s", c.name(id), t, was)
+	c.s.fail(17, "%s has no replica left with all acknowledged records: %s; was %s", c.name(id), t, was)
 }
 
 // holdsAll reports whether a log has all acknowledged records.

@@ -217,7 +217,7 @@ func (c *checker) cut(h *hosted, to int64) {
 	}
 	for offset := to; offset < int64(len(t.promised)); offset++ {
 		if t.promised[offset] != 0 {
-			c.s.fail(17, "%s is in the ISR and cut the record at %d", h, offset)
+			c.s.fail(17, "%s is in the ISR, but truncated the record at offset %d", h, offset)
 			return
 		}
 	}
@@ -226,7 +226,7 @@ func (c *checker) cut(h *hosted, to int64) {
 // cutBelowHigh is called when a follower cut below its high watermark: only an unclean election may lead to that.
 func (c *checker) cutBelowHigh(h *hosted) {
 	if t := c.parts[h.id]; t != nil && !t.excused && !t.damaged[h.b.id] {
-		c.s.fail(17, "%s was cut below its high watermark", h)
+		c.s.fail(17, "%s was truncated below its high watermark", h)
 	}
 }
 
@@ -260,12 +260,12 @@ func (c *checker) partition(h *hosted) {
 // leader checks a leader's high watermark and ISR (I12, I15).
 func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 	if t.leaderAt[st.LeaderEpoch] != h.b.id || st.LeaderEpoch > t.leaderEpoch {
-		c.s.fail(14, "%s leads in leader epoch %d, which is broker %d's", h, st.LeaderEpoch, t.leaderAt[st.LeaderEpoch])
+		c.s.fail(14, "%s leads in leader epoch %d, which belongs to broker %d", h, st.LeaderEpoch, t.leaderAt[st.LeaderEpoch])
 		return
 	}
 	isr, known := t.isrAt[st.PartitionEpoch]
 	if !known || !slices.Equal(isr, st.ISR) {
-		c.s.fail(15, "%s believes in ISR %v at partition epoch %d; committed is %v", h, st.ISR, st.PartitionEpoch, isr)
+		c.s.fail(15, "%s has ISR %v at partition epoch %d, but the committed ISR is %v", h, st.ISR, st.PartitionEpoch, isr)
 		return
 	}
 	if st.LeaderEpoch != t.leaderEpoch {
@@ -282,7 +282,7 @@ func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 // appended checks that one broker appends in one leader epoch (I14).
 func (c *checker) appended(h *hosted, a replica.Appended) {
 	if t := c.parts[h.id]; t != nil && t.leaderAt[a.LeaderEpoch] != h.b.id {
-		c.s.fail(14, "%s appended in leader epoch %d, which is broker %d's", h, a.LeaderEpoch, t.leaderAt[a.LeaderEpoch])
+		c.s.fail(14, "%s appended in leader epoch %d, which belongs to broker %d", h, a.LeaderEpoch, t.leaderAt[a.LeaderEpoch])
 	}
 }
 
@@ -327,17 +327,17 @@ func (c *checker) promise(id fsm.PartitionID, t *partitionModel, offset int64, v
 	case was == value:
 		return
 	case was != 0:
-		c.s.fail(17, "%s: the record at %d was %d and is %d", c.name(id), offset, was, value)
+		c.s.fail(17, "%s: the record at offset %d changed from %d to %d", c.name(id), offset, was, value)
 		return
 	}
 	if was, twice := t.offsets[value]; twice {
-		c.s.fail(17, "%s: record %d is at %d and at %d", c.name(id), value, was, offset)
+		c.s.fail(17, "%s: record %d is duplicated at offsets %d and %d", c.name(id), value, was, offset)
 		return
 	}
 	t.promised[offset], t.offsets[value] = value, offset
 	for _, broker := range t.isr {
 		if !t.damaged[broker] && !t.safe(c.shadow(broker, id), offset) {
-			c.s.fail(13, "%s: a client was told of record %d at %d, and broker %d of ISR %v does not have it", c.name(id), value, offset, broker, t.isr)
+			c.s.fail(13, "%s: a client saw record %d at offset %d, but broker %d of ISR %v does not have it", c.name(id), value, offset, broker, t.isr)
 			return
 		}
 	}

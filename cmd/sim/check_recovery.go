@@ -37,7 +37,7 @@ func (s *Sim) unhealthyReason() string {
 			return fmt.Sprintf("%s has %s", s.check.name(id), t)
 		}
 		if broker := s.check.misplaced(id, t); broker > 0 {
-			return fmt.Sprintf("the replica of %s on broker %d is not where the metadata has it: %s", s.check.name(id), broker, t)
+			return fmt.Sprintf("the replica of %s on broker %d is not in its assigned directory: %s", s.check.name(id), broker, t)
 		}
 	}
 	return ""
@@ -69,7 +69,7 @@ func (s *Sim) audit() {
 			}
 		}
 		if h := s.brokerByID(t.leader).replicas[id]; h == nil || h.solo.State().High != int64(len(first)) {
-			s.fail(12, "in the end the high watermark of %s is not its end %d", s.check.name(id), len(first))
+			s.fail(12, "after recovery, the high watermark of %s differs from its log end offset %d", s.check.name(id), len(first))
 			return
 		}
 	}
@@ -121,7 +121,7 @@ func (s *Sim) watchSessions() {
 		}
 		silent := time.Duration(s.agenda.now - max(n.heard[b.id], n.openedAt, n.thawedAt))
 		if silent > s.opt.Session+s.opt.Session/8+fencingSlack {
-			s.fail(7, "%s was not heard of for %s and is not fenced; its session lasts %s", b.name, silent, s.opt.Session)
+			s.fail(7, "%s sent no heartbeat for %s but is not fenced; the session timeout is %s", b.name, silent, s.opt.Session)
 			return
 		}
 	}

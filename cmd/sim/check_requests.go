@@ -77,7 +77,7 @@ func (c *checker) tookEffect(b *metadatav1.Batch) (after func()) {
 	fate := c.requests[id]
 	switch {
 	case fate.notDone:
-		c.s.fail(21, "request %s was answered as not done and took effect", id)
+		c.s.fail(21, "request %s was reported as failed, but took effect", id)
 		return nothing
 	case fate.kept:
 		c.s.fail(21, "request %s took effect twice", id)
@@ -90,7 +90,7 @@ func (c *checker) tookEffect(b *metadatav1.Batch) (after func()) {
 	wrong := fate.what.plan(c)
 	return func() {
 		if why := wrong(); why != "" {
-			c.s.fail(0, "request %s did not do what it was asked for: %s", id, why)
+			c.s.fail(0, "request %s had the wrong effect: %s", id, why)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (c *checker) answeredOp(n *node, id fsm.UUID, out active.Outcome) {
 	if answer == "" || fate.due[answer] {
 		return
 	}
-	c.s.fail(21, "%s answers %T with %q; the model's answers since it was sent: %q", n.name, fate.what, answer, slices.Sorted(maps.Keys(fate.due)))
+	c.s.fail(21, "%s responded to %T with %q, but the model allows only %q", n.name, fate.what, answer, slices.Sorted(maps.Keys(fate.due)))
 }
 
 // notDone checks a response that says the request had no effect.
@@ -118,7 +118,7 @@ func (c *checker) notDone(n *node, id fsm.UUID, fate *requestState, err error) {
 		return
 	}
 	if fate.applied {
-		c.s.fail(21, "%s answers that request %s was not done, and it took effect: %v", n.name, id, err)
+		c.s.fail(21, "%s reported that request %s failed, but it took effect: %v", n.name, id, err)
 	}
 	fate.notDone = true
 }

@@ -197,7 +197,7 @@ func (m *move) plan(c *checker) func() string {
 	return func() string {
 		for _, g := range goals {
 			if g.differs(g.t) || !slices.Equal(g.isr, g.t.isr) && !g.t.recovering && !slices.Equal(g.t.isr, []int32{g.t.leader}) {
-				return fmt.Sprintf("%s, is %s, and should be %+v", g.what, g.t, g.aim)
+				return fmt.Sprintf("%s: got %s, want %+v", g.what, g.t, g.aim)
 			}
 		}
 		return ""

@@ -112,7 +112,7 @@ func (p *producer) answered(b *sending, base int64, err error) {
 	s := p.s
 	if err != nil {
 		if errors.Is(err, partlog.ErrOutOfOrderSequence) && !s.check.excused(b.id) {
-			s.fail(17, "%s cannot go on with %s: %v", p.name, s.check.name(b.id), err)
+			s.fail(17, "%s cannot continue with %s: %v", p.name, s.check.name(b.id), err)
 		}
 		return
 	}
@@ -253,7 +253,7 @@ func (b *broker) consume(id fsm.PartitionID, offset int64) ([]at, int64, error) 
 	}
 	records, err := parse(res.Records)
 	if err != nil {
-		b.s.fail(16, "%s serves what cannot be read: %v", h, err)
+		b.s.fail(16, "%s returned unreadable records: %v", h, err)
 		return nil, 0, err
 	}
 	records = slices.DeleteFunc(records, func(r at) bool { return r.offset < offset })

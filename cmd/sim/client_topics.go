@@ -310,7 +310,7 @@ func (s *Sim) checkLinearizable() {
 	for _, h := range append(s.retired, s.names...) {
 		switch porcupine.CheckOperationsTimeout(topicModel, h.ops, linearizeTimeout) {
 		case porcupine.Illegal:
-			s.fail(4, "the history of topic %s has no order that explains it:\n%s", h.name, describeHistory(h.ops))
+			s.fail(4, "the history of topic %s is not linearizable:\n%s", h.name, describeHistory(h.ops))
 			return
 		case porcupine.Unknown:
 			s.stats.undecided++

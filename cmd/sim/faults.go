@@ -203,7 +203,7 @@ func (s *Sim) later(d time.Duration, fn func()) { s.agenda.after(d, nil, fn) }
 
 // heal ends all faults: it starts every process and repairs the network.
 func (s *Sim) heal() {
-	s.tracef("everything is put right")
+	s.tracef("all faults are healed")
 	s.raft.unruly = false
 	s.healed = true
 	s.net.lossy, s.net.slow = 0, 1

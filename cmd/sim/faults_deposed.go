@@ -41,7 +41,7 @@ func (s *Sim) makeStale(n, by *node) {
 
 // sendStaleRequests sends n the requests that are valid now, but invalid in its stale image.
 func (s *Sim) sendStaleRequests(n *node) {
-	s.tracef("fault: a crowd stands at the port of %s", n.name)
+	s.tracef("fault: many requests are queued at the port of %s", n.name)
 	for _, h := range s.names {
 		_, knows := n.img.TopicByName(h.name)
 		_, there := s.check.topics[h.name]

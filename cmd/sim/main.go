@@ -46,7 +46,7 @@ func (f *flags) run() bool {
 			return false
 		}
 	}
-	f.say("%d seeds held in %s", held, time.Since(began).Round(time.Second))
+	f.say("%d seeds passed in %s", held, time.Since(began).Round(time.Second))
 	return true
 }
 
@@ -69,16 +69,16 @@ type flags struct {
 
 func (f *flags) parse() {
 	flag.Uint64Var(&f.seed, "seed", 0, "run only this seed")
-	flag.Uint64Var(&f.start, "start", 0, "first of the seeds; 0 draws one")
+	flag.Uint64Var(&f.start, "start", 0, "first seed; 0 picks a random one")
 	flag.IntVar(&f.seeds, "seeds", 20, "number of seeds")
-	flag.IntVar(&f.seconds, "seconds", 0, "stop after so many seconds of real time; 0 runs all seeds")
-	flag.IntVar(&f.steps, "steps", 0, "events before everything is put right; 0 for 90 s of virtual time")
-	flag.DurationVar(&f.duration, "duration", 0, "virtual time before everything is put right")
-	flag.StringVar(&f.plant, "plant", "", "fault to plant in the system")
-	flag.StringVar(&f.without, "without", "", "what does not happen, with commas between: faults by number, and moves, configs, directories")
-	flag.BoolVar(&f.verbose, "v", false, "print what each run did")
-	flag.BoolVar(&f.trace, "trace", false, "print everything that happens")
-	flag.BoolVar(&f.noSmall, "no-shrink", false, "do not make a failing run smaller")
+	flag.IntVar(&f.seconds, "seconds", 0, "stop after this many seconds of real time; 0 runs all seeds")
+	flag.IntVar(&f.steps, "steps", 0, "number of events before all faults are healed; 0 means 90 s of virtual time")
+	flag.DurationVar(&f.duration, "duration", 0, "virtual time before all faults are healed")
+	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
+	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories")
+	flag.BoolVar(&f.verbose, "v", false, "print a summary of each run")
+	flag.BoolVar(&f.trace, "trace", false, "print every event")
+	flag.BoolVar(&f.noSmall, "no-shrink", false, "do not shrink a failing run")
 	flag.Parse()
 }
 

@@ -174,7 +174,7 @@ func (n *node) respond(e active.Respond) {
 	}
 	delete(n.waiting, e.Op)
 	if e.Outcome.Err == nil && e.Outcome.MetadataOffset > n.img.AppliedOffset() {
-		n.s.fail(4, "%s answers at metadata offset %d and has applied %d", n.name, e.Outcome.MetadataOffset, n.img.AppliedOffset())
+		n.s.fail(4, "%s responded with metadata offset %d, but has applied only %d", n.name, e.Outcome.MetadataOffset, n.img.AppliedOffset())
 	}
 	done(e.Outcome)
 }
@@ -193,7 +193,7 @@ func (n *node) submit(op *active.Op, patience time.Duration, done func(active.Ou
 	n.step(active.Submitted{Op: op})
 }
 
-var errPatience = errors.New("the caller's patience is over")
+var errPatience = errors.New("the caller timed out")
 
 // hint notifies the Core of a leadership change after a delay. A newer hint replaces a pending one.
 func (n *node) hint(leading bool, term uint64, in time.Duration) {
@@ -348,11 +348,11 @@ func (s *Sim) roundTrip(img *fsm.Image) *fsm.Image {
 		return nil
 	}
 	if read.Digest() != img.Digest() || read.NextOffset() != img.NextOffset() {
-		s.fail(5, "a snapshot of %s at %d reads as %s at %d", img.Digest(), img.NextOffset(), read.Digest(), read.NextOffset())
+		s.fail(5, "the snapshot of %s at %d was read back as %s at %d", img.Digest(), img.NextOffset(), read.Digest(), read.NextOffset())
 		return nil
 	}
 	if s.rnd.IntN(4) == 0 && img.NumPartitions() <= checkFullBelow && fsm.Describe(read) != fsm.Describe(img) {
-		s.fail(5, "a snapshot at %d reads as another image:\n%s\n%s", img.NextOffset(), fsm.Describe(img), fsm.Describe(read))
+		s.fail(5, "the snapshot at %d was read back as a different image:\n%s\n%s", img.NextOffset(), fsm.Describe(img), fsm.Describe(read))
 		return nil
 	}
 	return read

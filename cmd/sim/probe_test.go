@@ -41,7 +41,7 @@ func TestABrokerWithoutPowerIsFencedByItsSession(t *testing.T) {
 	b.die(true)
 	s.runFor(s.opt.Session * 3 / 4)
 	if s.fenced(b) {
-		t.Fatal("it was fenced before its session was over")
+		t.Fatal("the broker was fenced before its session expired")
 	}
 	s.runFor(s.opt.Session)
 	if !s.fenced(b) || s.stats.fencings["session_expired"] != 1 {

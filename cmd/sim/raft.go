@@ -66,7 +66,7 @@ func (p *proposal) answer(a active.Answer) {
 func (r *raft) propose(n *node, e active.Propose) {
 	env, err := fsm.DecodeEnvelope(e.Entry)
 	if err != nil {
-		r.s.fail(3, "%s proposes what cannot be decoded: %v", n.name, err)
+		r.s.fail(3, "%s proposed an entry that cannot be decoded: %v", n.name, err)
 		return
 	}
 	r.s.check.proposed(n, e, env)

@@ -124,7 +124,7 @@ func TestThePlantedFaultsAreFound(t *testing.T) {
 	}
 }
 
-// TestAFailureIsMadeSmaller: the smaller run breaks the same invariant with fewer faults.
+// TestAFailureIsMadeSmaller: the shrunk run violates the same invariant with fewer faults.
 func TestAFailureIsMadeSmaller(t *testing.T) {
 	var o Options
 	var v *Violation
@@ -139,13 +139,13 @@ func TestAFailureIsMadeSmaller(t *testing.T) {
 	small, last := Shrink(o, v)
 	again := New(small).Run()
 	if again == nil || again.String() != last.String() {
-		t.Fatalf("the smaller run breaks %v, shrinking saw %v", again, last)
+		t.Fatalf("the shrunk run violates %v, but it violated %v during shrinking", again, last)
 	}
 	if again := parseWithout(formatWithout(small.Without)); formatWithout(again) != formatWithout(small.Without) {
-		t.Fatalf("left out %v, read again %v", small.Without, again)
+		t.Fatalf("disabled %v, but parsed it back as %v", small.Without, again)
 	}
 	if len(small.Without) == 0 || last.Invariant != v.Invariant {
-		t.Fatalf("left out %d faults; breaks %s, at first %s", len(small.Without), last, v)
+		t.Fatalf("with %d faults disabled, the run violates %s, want %s", len(small.Without), last, v)
 	}
 }
 

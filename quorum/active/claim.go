@@ -29,7 +29,8 @@ type claimAttempt struct {
 	// renews is the tip of the claim that is being renewed, or nil for a new claim. It has no staged or in-flight
 	// batches.
 	renews *tip
-	// barriers arrived before the claim was proposed. They receive the image after the claim.
+	// barriers holds the linearizable reads that arrived before the claim was proposed. They complete when it is
+	// applied.
 	barriers []*Op
 }
 

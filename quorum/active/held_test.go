@@ -122,7 +122,7 @@ func TestADeposedControllerRefusesNothing(t *testing.T) {
 	})
 }
 
-// The result of the renewal arrives before the Core has observed the other claim.
+// Another node's claim is committed before the renewal, but the Core receives the renewal's result first.
 func TestARenewalThatLandsBehindAnotherClaimIsANewClaim(t *testing.T) {
 	n := withKey(t, "a")
 	b := n.registerBroker(1)

@@ -74,7 +74,7 @@ func (m *modelLog) fold(data []byte) fsm.Result {
 	return res
 }
 
-// inLoop runs a test with a loop that leads in term 1, in a bubble.
+// inLoop runs a test in a synctest bubble, with a Loop that is the leader in term 1.
 func inLoop(t *testing.T, mutate func(*Config), test func(t *testing.T, l *Loop, m *modelLog)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestCallersReturnByTheirDeadlineWhateverTheLogDoes(t *testing.T) {
 			t.Fatalf("callers returned after %s", took)
 		}
 		m.setHang(false)
-		// The loop times out on its own and claims again.
+		// The log never responds. The Loop must time out by itself and propose a new claim.
 		time.Sleep(DefaultProposeTimeout + 2*answerGrace)
 		if _, _, err := Do(t.Context(), l, put, "b", nil, fsm.UUID{}); err != nil {
 			t.Fatal(err)

@@ -98,7 +98,7 @@ func (n *node) lead(term uint64) {
 	n.step(LeadershipHint{Leading: true, Term: term})
 }
 
-// claimed makes the Core lead, and commits its claim.
+// claimed makes the node the leader and commits its claim.
 func (n *node) claimed(term uint64) {
 	n.t.Helper()
 	n.lead(term)

@@ -39,7 +39,7 @@ func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time 
 	return at
 }
 
-// Closed records that a registered broker has closed its last session without a goodbye heartbeat.
+// Closed records that a registered broker has closed its last session without a final ("goodbye") heartbeat.
 func (s *Sessions) Closed(id int32, brokerEpoch int64) {
 	at := s.now()
 	s.mu.Lock()

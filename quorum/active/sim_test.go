@@ -351,7 +351,7 @@ func (n *simNode) applyNext() {
 	}
 }
 
-// hear gives the node its next hint.
+// hear delivers the next leadership hint to the node.
 func (n *simNode) hear() {
 	if len(n.hints) == 0 {
 		return

@@ -59,7 +59,7 @@ type Core struct {
 	// queue holds the requests that are not decided yet, in the order of their arrival.
 	queue       []*Op
 	queuedBytes int
-	// barriers wait for an entry that is proposed after their arrival.
+	// barriers holds the pending linearizable reads. Each waits for an entry that is proposed after it arrived.
 	barriers []*Op
 	// inDoubt holds the proposals of ended claims whose outcome is not known yet.
 	inDoubt []*proposal

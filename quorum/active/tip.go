@@ -22,7 +22,7 @@ type tip struct {
 	// inFlight holds the proposed entries without an outcome, oldest first.
 	inFlight      []*proposal
 	inFlightBytes int
-	// held receives decisions only while nothing is staged; see hold.
+	// held contains the decisions that wait for a leadership proof. It grows only while nothing is staged; see hold.
 	held held
 }
 
@@ -70,7 +70,7 @@ type proposal struct {
 	// owners whose final batch it contains, and decisions that wrote nothing.
 	owners  []*decided
 	waiters []*decided
-	// barriers receive the image after the entry.
+	// barriers holds the linearizable reads that complete when this entry is applied.
 	barriers []*Op
 }
 

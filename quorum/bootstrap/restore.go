@@ -164,7 +164,7 @@ func (r *restoreState) adopt(plan *quorumv1.Plan) (bool, error) {
 	}
 	replaced, err := fsm.AncestorsFromProto(s.GetReplaced())
 	if err != nil {
-		return false, fmt.Errorf("the lineages that the plan replaces: %w", err)
+		return false, fmt.Errorf("read the list of replaced lineages: %w", err)
 	}
 	params := fsm.LineageParams{
 		ClusterID: plan.GetClusterId(), UUID: lineage.UUID, Number: lineage.Number,

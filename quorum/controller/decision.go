@@ -96,7 +96,8 @@ func (e *Env) batches(img *fsm.Image, why *metadatav1.Reason, records []*metadat
 	return e.splitBatches(img, why, slices.Values(records))
 }
 
-// splitBatches is batches for a sequence. It avoids a second pass over the records of a large fencing.
+// splitBatches is like batches, but reads from an iterator. That saves a second pass when a broker with many partitions
+// is fenced.
 func (e *Env) splitBatches(img *fsm.Image, why *metadatav1.Reason, records iter.Seq[*metadatav1.Record]) []*metadatav1.Batch {
 	var out []*metadatav1.Batch
 	var last *metadatav1.Batch

@@ -97,7 +97,7 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 	}
 }
 
-// The cases are turning compaction on and deleting __consumer_offsets.
+// A dry run must warn before compaction is turned on, and before __consumer_offsets is deleted.
 func TestDryRunsWarnOfPermanentLoss(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)

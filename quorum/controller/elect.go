@@ -16,13 +16,14 @@ func active(img *fsm.Image) func(int32) bool {
 	}
 }
 
-// activeWithout is active for a decision that takes the brokers in gone out of service.
+// activeWithout is like active, but treats the given brokers as inactive. Decisions that remove brokers from service
+// use it.
 func activeWithout(img *fsm.Image, gone []int32) func(int32) bool {
 	now := active(img)
 	return func(id int32) bool { return !slices.Contains(gone, id) && now(id) }
 }
 
-// activeWith is active for a decision that unfences the broker back.
+// activeWith is like active, but treats the given broker as active. The decision that unfences a broker uses it.
 func activeWith(img *fsm.Image, back int32) func(int32) bool {
 	now := active(img)
 	return func(id int32) bool { return id == back || now(id) }

@@ -31,7 +31,8 @@ type electionWait struct {
 	leaderEpoch int32
 	// since is when this controller first saw a live replica.
 	since time.Time
-	// unreportedSince is when it first missed the report of a live replica. It is zero if all have reported.
+	// unreportedSince is when this controller began to wait for a live replica's report. It is zero if all have
+	// reported.
 	unreportedSince time.Time
 }
 
@@ -129,9 +130,9 @@ func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 	return max(0, e.Limits.UncleanRecoveryTimeout-e.Now.Sub(l.wait.since)), true
 }
 
-// isExpectedBack reports whether a missing replica is known not to be on a lost machine. Its broker is still starting,
-// was taken out of service on purpose, or runs with the complete log in an offline directory. No timeout gives up its
-// records.
+// isExpectedBack reports whether a missing replica will probably return: its broker is still starting, was taken out of
+// service on purpose, or has the complete log in an offline directory. Unclean recovery waits for such a replica
+// without a timeout.
 func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 	b, ok := img.Broker(id)
 	if !ok {
@@ -193,7 +194,8 @@ func IsUncleanElection(before *fsm.Image, c *metadatav1.PartitionChange) bool {
 	if c.GetRecovering() {
 		return true
 	}
-	// A record omits Recovering if the previous leader had not finished its own recovery.
+	// Records contain only changed fields. If the partition was already recovering, Recovering is absent, so check the
+	// ISR instead.
 	if len(c.GetIsr().GetIds()) != 1 || c.Leader == nil || c.GetLeader() == noLeader {
 		return false
 	}

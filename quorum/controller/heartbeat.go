@@ -228,7 +228,7 @@ func (e *Env) fence(img *fsm.Image, brokers []*fsm.Broker) iter.Seq[*metadatav1.
 	}
 }
 
-// fencings returns only the registration changes of fence.
+// fencings returns the records that mark the brokers as fenced, without the partition changes.
 func fencings(brokers []*fsm.Broker) []*metadatav1.Record {
 	records := make([]*metadatav1.Record, len(brokers))
 	for i, b := range brokers {

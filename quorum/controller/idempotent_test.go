@@ -45,7 +45,7 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	}
 }
 
-// The request still takes effect, and its retry is decided again (I20).
+// A response that is too large is not stored (I20). The request still takes effect, and its retry is decided again.
 func TestAnOversizedResponseIsNotStored(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)

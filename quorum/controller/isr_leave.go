@@ -14,7 +14,7 @@ func (e *Env) leaveISRs(img *fsm.Image, gone []int32) []*metadatav1.Record {
 	return slices.Collect(e.leave(img, gone, nil))
 }
 
-// leave is leaveISRs as a sequence. It also removes the broker in lost, if any, from the ELRs.
+// leave is like leaveISRs, but returns an iterator. If lost is not nil, it also removes that broker from the ELRs.
 func (e *Env) leave(img *fsm.Image, gone []int32, lost *logLoss) iter.Seq[*metadatav1.Record] {
 	return func(yield func(*metadatav1.Record) bool) {
 		for i := range gone {
@@ -29,7 +29,7 @@ func (e *Env) departure(img *fsm.Image, gone []int32, lost *logLoss, i int) *dep
 	return &departure{env: e, img: img, broker: gone[i], before: gone[:i], gone: gone, lost: lost, decided: map[topicRules]map[fsm.PartitionState]*metadatav1.PartitionChange{}}
 }
 
-// records yields the changes. It returns false if yield did.
+// records yields the partition changes. It returns false if the caller stopped the iteration.
 func (d *departure) records(yield func(*metadatav1.Record) bool) bool {
 	for id := range d.img.PartitionsOf(d.broker) {
 		d.enter(id.Topic)
@@ -62,7 +62,8 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 type departure struct {
 	env *Env
 	img *fsm.Image
-	// broker is one of gone. Partitions that it shares with the brokers in before are already done.
+	// broker is the departing broker that is being processed. The brokers in before are done, so their partitions are
+	// skipped.
 	broker       int32
 	before, gone []int32
 	lost         *logLoss

@@ -25,8 +25,8 @@ func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 	}
 }
 
-// checkNotLate refuses a request if, since it reached the forwarding broker, that broker was fenced or a topic in the
-// request was recreated.
+// checkNotLate refuses a request that waited too long in the forwarding broker. That is the case if the broker was
+// fenced in the meantime, or if a topic in the request was recreated.
 func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
 	if by := rc.GetForwardedBy(); by != nil {
 		b, ok := img.Broker(by.GetBrokerId())

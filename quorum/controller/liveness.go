@@ -210,8 +210,8 @@ func (l *Liveness) Overdue(b *fsm.Broker, now time.Time) time.Duration {
 	return now.Sub(last) - l.sessionTimeout
 }
 
-// CaughtUp reports whether a broker has sent a heartbeat in the last half session, and lags the offset applied by at
-// most maxMetadataLag. A session granted by a failover does not count.
+// CaughtUp reports whether a broker's metadata is current. The broker must have sent a heartbeat within half a session
+// timeout, and be at most maxMetadataLag behind the given offset. A session granted by a failover does not count.
 func (l *Liveness) CaughtUp(b *fsm.Broker, applied int64, now time.Time) bool {
 	c, ok := l.brokers[b.ID]
 	return ok && c.brokerEpoch == b.Epoch && !c.granted && now.Sub(c.last) <= l.sessionTimeout/2 &&

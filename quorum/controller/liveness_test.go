@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A clock that goes back must not expire a session either.
+// A session expires only after its timeout has passed. Setting the clock back must not expire it.
 func TestSessionsExpireStrictlyAfterTheTimeout(t *testing.T) {
 	w := newWorld(t)
 	b := w.up(1)
@@ -29,7 +29,7 @@ func TestSessionsExpireStrictlyAfterTheTimeout(t *testing.T) {
 	}
 }
 
-// A new controller also forgets the metadata offsets that brokers have reported.
+// A new controller gives every unfenced broker a full session, and discards the metadata offsets that they reported.
 func TestAClaimGrantsEveryBrokerASession(t *testing.T) {
 	w := newWorld(t)
 	w.up(1)
@@ -78,7 +78,7 @@ func TestABrokerNeverHeardExpiresASessionAfterTheClaim(t *testing.T) {
 	}
 }
 
-// The offset stays until the broker is fenced or restarts.
+// The offset that a controlled shutdown waits for is fixed until the broker is fenced or restarts.
 func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	l := NewLiveness(time.Second)
 	now := time.Unix(0, 0)
@@ -103,7 +103,7 @@ func TestControlledShutdownOffsetIsSetOnce(t *testing.T) {
 	}
 }
 
-// Brokers that are fenced or shutting down do not count.
+// LowestActiveOffset ignores brokers that are fenced or shutting down.
 func TestLowestActiveOffsetLooksAtActiveBrokersOnly(t *testing.T) {
 	w := newWorld(t)
 	if got := w.liveness.LowestActiveOffset(w.img); got != math.MaxInt64 {

@@ -154,7 +154,7 @@ func (h *history) begin(t *rapid.T) {
 
 func (h *history) anyBroker(t *rapid.T) int32 { return int32(rapid.IntRange(1, 4).Draw(t, "broker")) }
 
-// registered draws a broker; the step does nothing if the one drawn is not registered.
+// registered picks a random broker. If it is not registered, the step does nothing.
 func (h *history) registered(t *rapid.T) (*fsm.Broker, bool) { return h.img.Broker(h.anyBroker(t)) }
 
 func (h *history) register(t *rapid.T) {

@@ -76,7 +76,7 @@ func TestNothingChangedWritesNothing(t *testing.T) {
 	}
 }
 
-// The ISR of such a partition is unknown, so even an unclean election must leave it alone.
+// A partition that awaits inventories has an unknown ISR, so even an unclean election must not change it.
 func TestPartitionsThatAwaitInventoryAreNotElectedIn(t *testing.T) {
 	was := fsm.Partition{Replicas: []int32{1, 2}, Leader: noLeader, AwaitingInventory: true}
 	for _, kind := range []election{electOnline, electPreferred, electUnclean} {
@@ -88,7 +88,8 @@ func TestPartitionsThatAwaitInventoryAreNotElectedIn(t *testing.T) {
 	}
 }
 
-// With ELR off, the leader stays in the ISR, or else the first member in replica order (I7, I8).
+// With ELR off, the ISR must never become empty (I7, I8). If all members leave, the leader stays. If there is no
+// leader, the first member in replica order stays.
 func TestOneMemberStaysWhenAWholeISRGoes(t *testing.T) {
 	for _, row := range []struct {
 		was  fsm.Partition

@@ -93,7 +93,7 @@ func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 	if err := m.checkTarget(c.was, target); err != nil {
 		return err
 	}
-	// If this replaces a running reassignment, replicas that both add must still catch up.
+	// This may replace a running reassignment. A replica that both reassignments add must still catch up.
 	adding := without(target, without(c.was.Replicas, c.was.Adding...)...)
 	c.removing = without(c.was.Replicas, target...)
 	slices.Sort(adding)

@@ -68,7 +68,7 @@ func (e *Env) checkOthersHeard(img *fsm.Image, req *controllerv1.RegisterRequest
 	return nil
 }
 
-// checkNotAlive refuses a process with other directories while the broker id has a session.
+// checkNotAlive refuses a registration with different log directories while the registered broker's session is valid.
 //
 // Kafka makes every restarted broker wait for its old session to expire. Skiff skips the wait if the directories are
 // the same, because the directory lock shows that the old process has exited. See checkNotACopy for the exception.

@@ -36,7 +36,7 @@ func words(line string) map[string]string {
 	return m
 }
 
-// number parses an enum value, by name or by number.
+// aclNumber parses an enum value, by name or by number.
 func (w *world) aclNumber(m map[string]string, key, enumeration string, otherwise int32) int32 {
 	text, ok := m[key]
 	if !ok {

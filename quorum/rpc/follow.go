@@ -28,7 +28,7 @@ const (
 type metadataService struct {
 	controllerv1.UnimplementedMetadataServiceServer
 	Deps
-	// slots and historyReaders are semaphores for all followers and for those that are served from the history.
+	// slots limits the number of followers. historyReaders limits how many of them are served from the history.
 	slots, historyReaders chan struct{}
 }
 

@@ -54,7 +54,8 @@ const (
 	Respond Action = iota
 	// Decide means that the caller submits the heartbeat to the controller and then calls Decided.
 	Decide
-	// Wait means that the heartbeat is a goodbye that a later call of Decided will return.
+	// Wait means that the caller does nothing yet. This is the broker's final heartbeat, and an earlier one is still
+	// being decided. Decided returns the final one when its turn comes.
 	Wait
 	// Reject means that the caller closes the session with Handling.Refusal.
 	Reject

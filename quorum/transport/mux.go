@@ -86,7 +86,7 @@ func (m *Mux) Serve() error {
 				return fmt.Errorf("accept on %s: %w", m.listener.Addr(), err)
 			}
 			pause = min(max(2*pause, 5*time.Millisecond), acceptRetryMax)
-			m.logger.Error("cannot accept a connection", "error", err, "retry", pause.String())
+			m.logger.Error("cannot accept a connection", "error", err, "retry_in", pause.String())
 			if !m.wait(pause) {
 				return nil
 			}
@@ -171,7 +171,7 @@ func (m *Mux) routeRaft(conn *muxConn) {
 		conn.use()
 	case errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF):
 	case errors.As(err, &refused):
-		m.limited.WarnKind(refused.Result.String(), "refused a Raft connection", "from", refused.Peer.String(),
+		m.limited.WarnKind(refused.Result.String(), "refused a Raft connection", "peer", refused.Peer.String(),
 			"address", conn.RemoteAddr(), "result", refused.Result.String(), "reason", refused.Reason)
 	default:
 		m.limited.Warn("a Raft handshake failed", "error", err, "address", conn.RemoteAddr().String())

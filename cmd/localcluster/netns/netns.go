@@ -110,7 +110,7 @@ func (n Network) link(node string) string      { return fmt.Sprintf("sk%d-%s", n
 func (n Network) mac(id int32) string          { return fmt.Sprintf("02:53:4b:00:%02x:%02x", n.number, id) }
 
 // errTaken is returned when another process has just created a network with the same number.
-var errTaken = errors.New("the number is taken")
+var errTaken = errors.New("the network number is in use")
 
 // unusedMAC is a MAC address that no interface uses.
 const unusedMAC = "02:53:4b:ff:ff:ff"

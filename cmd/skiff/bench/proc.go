@@ -44,7 +44,7 @@ func parseStat(stat string) (Usage, error) {
 	for _, field := range fields[11:13] {
 		n, err := strconv.ParseInt(field, 10, 64)
 		if err != nil {
-			return Usage{}, fmt.Errorf("stat time %q: %w", field, err)
+			return Usage{}, fmt.Errorf("invalid CPU time %q in the stat line: %w", field, err)
 		}
 		ticks += n
 	}

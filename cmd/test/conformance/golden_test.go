@@ -18,7 +18,7 @@ import (
 )
 
 // record is the address of the Kafka cluster from which the golden responses are recorded.
-var record = flag.String("record", "", "bootstrap server of the Kafka cluster whose answers to record")
+var record = flag.String("record", "", "bootstrap server of the Kafka cluster to record responses from")
 
 const (
 	goldenFile     = "testdata/kafka-4.1.1.json"
@@ -105,7 +105,7 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 	for _, our := range ours {
 		kafka, known := kafkas[our.Name]
 		if !known {
-			faults = append(faults, fmt.Sprintf("%q was never asked of Kafka: record again", our.Name))
+			faults = append(faults, fmt.Sprintf("%q has no recorded Kafka response: record again", our.Name))
 			continue
 		}
 		same := our.Version == kafka.Version && text(our.Answer) == text(kafka.Answer)
@@ -116,11 +116,11 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 			faults = append(faults, fmt.Sprintf("%q: Kafka answered (version %d)\n  %s\nwe (version %d)\n  %s",
 				our.Name, kafka.Version, text(kafka.Answer), our.Version, text(our.Answer)))
 		case same && explained:
-			faults = append(faults, fmt.Sprintf("%q: docs/divergence.md gives a reason for a difference that is none", our.Name))
+			faults = append(faults, fmt.Sprintf("%q: docs/divergence.md lists a difference, but the responses are equal", our.Name))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(unused)) {
-		faults = append(faults, fmt.Sprintf("%q: docs/divergence.md gives a reason for a step that is none", name))
+		faults = append(faults, fmt.Sprintf("%q: docs/divergence.md lists a step that does not exist", name))
 	}
 	return faults
 }
@@ -133,7 +133,7 @@ func TestAdminAnswersEqualKafkas(t *testing.T) {
 	for _, fault := range faults {
 		t.Error(fault)
 	}
-	t.Logf("%d requests, %d of them with a divergence that has a reason, %d faults", len(ours), len(reasons), len(faults))
+	t.Logf("%d requests, %d documented differences, %d failures", len(ours), len(reasons), len(faults))
 }
 
 // The comparison must find a changed code, an undocumented difference and an outdated one.

@@ -210,10 +210,10 @@ func TestFollowerIsWholeWhereverItIsKilledInASnapshot(t *testing.T) {
 				t.Errorf("the history of the follower: %+v", h)
 			}
 			if at == (crash.Cut{}) && node.Status().SnapshotIndex <= 1 {
-				t.Error("the follower was given no snapshot: the scenario shows nothing")
+				t.Error("the follower received no snapshot, so the scenario tests nothing")
 			}
 			if at == (crash.Cut{}) {
-				q.await("the history has what the snapshot left out", func() bool {
+				q.await("the history contains the entries that the snapshot skipped", func() bool {
 					h, whole := node.Status().History, q.leader().Status().History
 					return len(h.Holes) == 0 && h.First == 1 && h.Next == whole.Next
 				})

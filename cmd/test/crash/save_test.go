@@ -58,7 +58,7 @@ func TestSavedFileIsWholeWhereverTheToolIsKilled(t *testing.T) {
 			got, err := os.ReadFile(saved(dir))
 			isOld, isNew := bytes.Equal(got, streams[0].Bytes()), bytes.Equal(got, streams[1].Bytes())
 			if err != nil || !isOld && !isNew || at == (crash.Cut{}) && !isNew {
-				t.Errorf("%d bytes are under the name, old %t, new %t: %v", len(got), isOld, isNew, err)
+				t.Errorf("the file has %d bytes (old content: %t, new content: %t): %v", len(got), isOld, isNew, err)
 			}
 			var said bytes.Buffer
 			if err := saveFrom(dir, &said); err != nil {

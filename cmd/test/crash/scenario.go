@@ -155,7 +155,7 @@ func (s Scenario) process(t *testing.T, dir string, c call, n int) (killed bool)
 	case s.Drive != nil && last.status.Signaled() || last.status.Exited() && last.status.ExitStatus() == 0:
 		return false
 	default:
-		t.Fatalf("the process ended with %#x (within %s):\n%s", last.status, patience, text)
+		t.Fatalf("the process exited with status %#x (timeout %s):\n%s", last.status, patience, text)
 	}
 	return false
 }

@@ -86,7 +86,7 @@ func (t *tracer) follow() (syscall.WaitStatus, error) {
 	for tid := t.pid; ; {
 		deliver := t.stopped(tid, status)
 		if err := syscall.PtraceSyscall(tid, int(deliver)); err != nil && !errors.Is(err, syscall.ESRCH) { // killed meanwhile
-			return status, fmt.Errorf("let thread %d go on: %w", tid, err)
+			return status, fmt.Errorf("resume thread %d: %w", tid, err)
 		}
 		for {
 			var err error
@@ -155,7 +155,7 @@ func Available() error {
 		return err
 	}
 	if !status.Exited() || status.ExitStatus() != 0 {
-		return fmt.Errorf("a process that does nothing ended with %#x under trace", status)
+		return fmt.Errorf("the trial process exited with status %#x under ptrace", status)
 	}
 	return nil
 }

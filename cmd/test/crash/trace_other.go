@@ -20,7 +20,7 @@ type tracer struct {
 	killed bool
 }
 
-var errNoTrace = errors.New("processes are traced on Linux on amd64 only")
+var errNoTrace = errors.New("tracing requires Linux on amd64")
 
 func (*tracer) trace(context.Context, *exec.Cmd) (syscall.WaitStatus, error) { return 0, errNoTrace }
 

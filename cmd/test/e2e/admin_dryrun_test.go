@@ -28,9 +28,9 @@ func dryRunMatches(t *testing.T, a *administration) {
 	defer cancel()
 	admin := a.admin(t)
 	attempt := 0
-	a.eventually(t, "a rehearsal is followed by nothing but its request", func() error {
+	a.eventually(t, "no other change happens between the dry run and the real request", func() error {
 		attempt++
-		name := fmt.Sprint("rehearsed-", attempt)
+		name := fmt.Sprint("previewed-", attempt)
 		view := dryRunCreate(t, a, name)
 		before := a.AwaitAgreement(patience)
 		createTopic(t, a.Cluster, name, 5, 3)
@@ -38,7 +38,7 @@ func dryRunMatches(t *testing.T, a *administration) {
 		after := a.AwaitAgreement(patience)
 		const answer = 1 // a dry run omits the record that stores the response
 		if before.MetadataOffset != view.MetadataOffset || after.MetadataOffset != view.MetadataOffset+int64(len(view.Records))+answer {
-			return fmt.Errorf("rehearsed at %d, created from %d to %d", view.MetadataOffset, before.MetadataOffset, after.MetadataOffset)
+			return fmt.Errorf("dry run at offset %d, created between offsets %d and %d", view.MetadataOffset, before.MetadataOffset, after.MetadataOffset)
 		}
 		detail, err := topicDetail(ctx, admin, name)
 		if err != nil {
@@ -46,17 +46,17 @@ func dryRunMatches(t *testing.T, a *administration) {
 		}
 		for _, p := range view.Partitions {
 			if got := detail.Partitions[p.Partition].Replicas; !slices.Equal(got, p.After.Replicas) {
-				t.Errorf("partition %d is on %v, the rehearsal said %v", p.Partition, got, p.After.Replicas)
+				t.Errorf("partition %d is on %v, but the dry run showed %v", p.Partition, got, p.After.Replicas)
 			}
 		}
 		return nil
 	})
-	out, err := a.Skiff("topic", "delete", "rehearsed-1", "--dry-run")
-	if err != nil || !strings.Contains(out, "cannot be undone") || !strings.Contains(out, "topic rehearsed-1 and its 5 partitions are deleted") {
+	out, err := a.Skiff("topic", "delete", "previewed-1", "--dry-run")
+	if err != nil || !strings.Contains(out, "cannot be undone") || !strings.Contains(out, "topic previewed-1 and its 5 partitions are deleted") {
 		t.Errorf("%v\n%s", err, out)
 	}
-	if _, err := topicDetail(ctx, admin, "rehearsed-1"); err != nil {
-		t.Errorf("a rehearsal deleted the topic: %v", err)
+	if _, err := topicDetail(ctx, admin, "previewed-1"); err != nil {
+		t.Errorf("a dry run deleted the topic: %v", err)
 	}
 }
 
@@ -90,7 +90,7 @@ func planIsApplied(t *testing.T, a *administration) {
 	if out, err := a.Skiff("reassign", "apply", file); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	a.eventually(t, "broker 4 is empty of the topic", func() error {
+	a.eventually(t, "broker 4 has no replica of the topic", func() error {
 		detail, err := topicDetail(ctx, admin, "planned")
 		if err != nil {
 			return err

@@ -241,7 +241,7 @@ func replicasMove(t *testing.T, a *administration) {
 	if answers, err = admin.AlterPartitionAssignments(ctx, stuck); err != nil || answers["moved"][1].Err != nil {
 		t.Fatalf("%+v, %v", answers, err)
 	}
-	a.eventually(t, "the tool says what the move waits for", func() error {
+	a.eventually(t, "skiff shows what the reassignment is waiting for", func() error {
 		if out, err := a.Skiff("reassign", "list"); err != nil || !strings.Contains(out, "was fenced") {
 			return fmt.Errorf("%w\n%s", err, out)
 		}
@@ -305,7 +305,7 @@ func restIsDescribed(t *testing.T, a *administration) {
 	replicas := 0
 	dirs.Each(func(d kadm.DescribedLogDir) { replicas += len(d.Topics["described"]) })
 	if replicas != 6 {
-		t.Errorf("%d replicas of two partitions with three each", replicas)
+		t.Errorf("got %d replicas, want 6", replicas)
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(a.BootstrapServers()...))
 	if err != nil {

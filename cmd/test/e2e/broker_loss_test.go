@@ -32,7 +32,7 @@ func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 			if id == victim.ID {
 				continue
 			}
-			harness.Eventually(t, lossMax, fmt.Sprintf("broker %d knows leaders for what %s led", id, victim.Name), func() error {
+			harness.Eventually(t, lossMax, fmt.Sprintf("broker %d has new leaders for the partitions that %s led", id, victim.Name), func() error {
 				return notLedBy(t, view, topic, victim.ID)
 			})
 		}

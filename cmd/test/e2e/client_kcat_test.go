@@ -22,7 +22,7 @@ func requireKcat(t *testing.T) {
 		return
 	}
 	if os.Getenv("SKIFF_CI") != "" {
-		t.Fatal("kcat is not installed, and SKIFF_CI asks for it")
+		t.Fatal("kcat is not installed, but SKIFF_CI requires it")
 	}
 	t.Skip("kcat is not installed; the other clients run without it")
 }
@@ -75,7 +75,7 @@ func TestKcatListsThreeBrokers(t *testing.T) {
 	}
 	for i, b := range brokers {
 		if b[2] != cluster.BootstrapServers()[i] {
-			t.Errorf("broker %s is offered at %s, want %s", b[1], b[2], cluster.BootstrapServers()[i])
+			t.Errorf("broker %s is advertised at %s, want %s", b[1], b[2], cluster.BootstrapServers()[i])
 		}
 	}
 }

@@ -45,7 +45,7 @@ func needMounts(t *testing.T) {
 	if os.Getenv("SKIFF_CI") == "1" && os.Geteuid() == 0 {
 		t.Fatalf("mount namespaces are not permitted here: %v: %s", err, out)
 	}
-	t.Skipf("a disk of a process's own needs root and unshare: %v: %s", err, out)
+	t.Skipf("a private mount requires root and unshare: %v: %s", err, out)
 }
 
 // diskBroker is a broker whose second log directory is a small disk that only it sees.
@@ -193,7 +193,7 @@ func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	awaitProgress(t, producer)
 	endSpan()
 	if err := <-produced; err != nil {
-		t.Errorf("the producer was told of errors: %v", err)
+		t.Errorf("the producer received errors: %v", err)
 	}
 	for id, now := range partitionsOf(t, view, topic) {
 		was := before[id]
@@ -213,7 +213,7 @@ func (b *diskBroker) checkGoesOn(t *testing.T, admin *kadm.Client, topic string)
 	}
 	const metric = "kafka_log_logmanager_offlinelogdirectorycount 1"
 	if text, err := b.get("/metrics"); err != nil || !strings.Contains(text, metric) {
-		t.Errorf("the metrics do not say %s: %v", metric, err)
+		t.Errorf("the metrics do not contain %s: %v", metric, err)
 	}
 	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 	}
 	<-span.Done() // the rest of the span is quiet
 	if err := <-produced; err != nil {
-		t.Errorf("the producer was told of errors: %v", err)
+		t.Errorf("the producer received errors: %v", err)
 	}
 	awaitFullISR(t, cluster, topic)
 	checkKept(t, cluster, topic, producer.Acked())

@@ -49,7 +49,7 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 		awaitCommits(t, commits)
 		name := coordinatorOf(t, cluster, admin, group)
 		end(name)
-		t.Logf("%s, which coordinated, has ended; members commit again after %s", name, awaitCommits(t, commits))
+		t.Logf("coordinator %s exited; members committed again after %s", name, awaitCommits(t, commits))
 		cluster.Restart(name)
 	}
 	stop()
@@ -68,7 +68,7 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	for _, v := range commits.Violations() {
 		t.Error(v)
 	}
-	t.Logf("%d commits were answered, the last offsets are %v", commits.Count(), told)
+	t.Logf("%d commits were acknowledged, the last offsets are %v", commits.Count(), told)
 }
 
 func newMember(t *testing.T, cluster *harness.Cluster, topic, group string) *kgo.Client {

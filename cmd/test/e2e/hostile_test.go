@@ -109,7 +109,7 @@ func TestHostileBytesOnEveryPortHaveNoEffect(t *testing.T) {
 	awaitFootprints(t, cluster, before)
 	stop()
 	if err := <-produced; err != nil {
-		t.Errorf("the producer was told of errors: %v", err)
+		t.Errorf("the producer received errors: %v", err)
 	}
 	checkKept(t, cluster, "undisturbed", producer.Acked())
 }
@@ -223,12 +223,12 @@ func footprints(t *testing.T, cluster *harness.Cluster) map[string]footprint {
 func awaitFootprints(t *testing.T, cluster *harness.Cluster, before map[string]footprint) {
 	t.Helper()
 	const slack = 10 // the producer's and the brokers' own connections come and go
-	harness.Eventually(t, patience, "memory and descriptors are given back", func() error {
+	harness.Eventually(t, patience, "memory and file descriptors are released", func() error {
 		for name, now := range footprints(t, cluster) {
 			was := before[name]
 			switch {
 			case now.pid != was.pid:
-				return fmt.Errorf("%s runs as pid %d, and was %d: it ended", name, now.pid, was.pid)
+				return fmt.Errorf("%s restarted: its pid is %d, was %d", name, now.pid, was.pid)
 			case now.descriptors > was.descriptors+slack:
 				return fmt.Errorf("%s holds %d descriptors, and held %d", name, now.descriptors, was.descriptors)
 			case now.resident > was.resident+hostileGrowth:

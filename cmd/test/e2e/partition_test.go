@@ -135,7 +135,7 @@ func awaitOtherLeaders(t *testing.T, cluster *harness.Cluster, topic, broker str
 			continue
 		}
 		view := viewOf(t, n.Addresses[0])
-		harness.Eventually(t, patience, "others lead in the eyes of "+n.Name, func() error {
+		harness.Eventually(t, patience, "other brokers lead, according to "+n.Name, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 			defer cancel()
 			told, err := view.Topic(ctx, topic)
@@ -156,11 +156,11 @@ func awaitOtherLeaders(t *testing.T, cluster *harness.Cluster, topic, broker str
 func awaitProgressEverywhere(t *testing.T, producer *records.Producer, partitions int32) {
 	t.Helper()
 	before := producer.Reached()
-	harness.Eventually(t, patience, "every partition takes records", func() error {
+	harness.Eventually(t, patience, "every partition accepts records", func() error {
 		now := producer.Reached()
 		for p := range partitions {
 			if now[p] <= before[p] {
-				return fmt.Errorf("partition %d has acknowledged %d and no more", p, now[p])
+				return fmt.Errorf("partition %d is stuck at %d acknowledged records", p, now[p])
 			}
 		}
 		return nil
@@ -219,9 +219,9 @@ func TestACutOffControllerAndLeaderAreReplacedAndComeBack(t *testing.T) {
 	second := awaitSuccessor(t, cluster, controller, first.ControllerEpoch)
 	t.Logf("%s is active %v after %s was cut off", second, time.Since(cut).Round(time.Millisecond), controller)
 	awaitOtherLeaders(t, cluster, topic, leader)
-	t.Logf("%s leads nothing in the eyes of the others after %v", leader, time.Since(cut).Round(time.Millisecond))
+	t.Logf("the other brokers stopped listing %s as a leader after %v", leader, time.Since(cut).Round(time.Millisecond))
 	awaitProgressEverywhere(t, producer, 6)
-	t.Logf("every partition takes records after %v", time.Since(cut).Round(time.Millisecond))
+	t.Logf("every partition accepts records after %v", time.Since(cut).Round(time.Millisecond))
 	createThrough(t, cluster, others(cluster, leader), "meanwhile")
 
 	cluster.Heal(controller)
@@ -229,12 +229,12 @@ func TestACutOffControllerAndLeaderAreReplacedAndComeBack(t *testing.T) {
 	healed := time.Now()
 	cluster.AwaitReady(controller)
 	cluster.AwaitReady(leader)
-	t.Logf("both are ready %v after the wires were healed", time.Since(healed).Round(time.Millisecond))
+	t.Logf("both are ready %v after the network was healed", time.Since(healed).Round(time.Millisecond))
 	awaitProgressEverywhere(t, producer, 6)
-	t.Logf("every partition takes records %v after the wires were healed", time.Since(healed).Round(time.Millisecond))
+	t.Logf("every partition accepts records %v after the network was healed", time.Since(healed).Round(time.Millisecond))
 	endSending()
 	if err := <-produced; err != nil {
-		t.Errorf("the producer was told of errors: %v", err)
+		t.Errorf("the producer received errors: %v", err)
 	}
 	watch.check(t)
 	awaitFullISR(t, cluster, topic)

@@ -41,7 +41,7 @@ func TestPausedControllerRespondsCorrectly(t *testing.T) {
 	queue := newQueue(t, cluster.Node(first).Addresses[0])
 
 	queue.ask("racing", racingCalls)
-	harness.Eventually(t, patience, "the first of those who race with the pause are answered", func() error {
+	harness.Eventually(t, patience, "the first requests that race with the pause get a response", func() error {
 		if queue.answered() == 0 {
 			return errors.New("none is")
 		}
@@ -79,9 +79,9 @@ func TestPausedControllerRespondsCorrectly(t *testing.T) {
 		told[op.Outcome]++
 		history = append(history, find(t, view, op.Name))
 	}
-	t.Logf("%s was paused, %s led: the %d callers of the first were told %v", first, second, racingCalls+queuedCalls, told)
+	t.Logf("%s was paused and %s took over; the paused node's %d callers received %v", first, second, racingCalls+queuedCalls, told)
 	if told[records.Unknown] > racingCalls+queuedCalls/2 {
-		t.Errorf("callers whose requests were not even read were told nothing: %v", told)
+		t.Errorf("callers with unread requests received no result: %v", told)
 	}
 	for _, v := range records.CheckTopics(history, patience) {
 		t.Error(v)

@@ -93,7 +93,7 @@ func TestABrokerIDThatIsAliveElsewhereIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after.BrokerEpoch != before.BrokerEpoch || after.Fenced {
-		t.Errorf("the living broker has epoch %d, fenced %v, and had epoch %d", after.BrokerEpoch, after.Fenced, before.BrokerEpoch)
+		t.Errorf("the running broker has epoch %d (fenced: %v), want epoch %d", after.BrokerEpoch, after.Fenced, before.BrokerEpoch)
 	}
 }
 
@@ -149,7 +149,7 @@ func mountReadOnly(t *testing.T, dir string) {
 		return
 	}
 	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "ro,size=64k", "tmpfs", dir).CombinedOutput(); err != nil {
-		t.Skipf("root writes everywhere and may not mount here: %v: %s", err, out)
+		t.Skipf("cannot make a read-only directory: root ignores permissions, and mount failed: %v: %s", err, out)
 	}
 	t.Cleanup(func() {
 		if out, err := exec.Command("umount", dir).CombinedOutput(); err != nil {

@@ -105,16 +105,16 @@ func TestRestartedBrokerServesNoStaleMetadata(t *testing.T) {
 	cluster.Kill(name)
 	cluster.StartNode(name)
 	if got := firstAnswer(t, address, "led", 3*time.Second); got != nil {
-		t.Errorf("without a quorum %s, just started, says %+v", name, got)
+		t.Errorf("without a quorum, the restarted broker %s returned %+v", name, got)
 	}
 	if leader := leaderOf(t, other, "led"); leader < 0 {
-		t.Errorf("without a quorum a broker that went on running names leader %d", leader)
+		t.Errorf("without a quorum, a broker that kept running reports leader %d", leader)
 	}
 	for _, c := range controllers {
 		cluster.Resume(c)
 	}
 	if got := firstAnswer(t, address, "led", patience); got == nil || got.ErrorCode != 0 {
-		t.Errorf("with the quorum back %s says %+v", name, got)
+		t.Errorf("after the quorum recovered, %s returned %+v", name, got)
 	}
 }
 

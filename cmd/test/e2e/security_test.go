@@ -71,7 +71,7 @@ func justBefore(t *testing.T, a *administration, change string) string {
 func aclsAreKept(t *testing.T, a *administration) {
 	create := []string{"acl", "create", "--resource", "topic", "--name", "orders", "--principal", "User:ann", "--operation", "read,write"}
 	if out := a.must(t, append(create, "--dry-run")...); !strings.Contains(out, "not enforced") || strings.Contains(a.must(t, "acl", "list"), "orders") {
-		t.Errorf("a rehearsal says\n%s", out)
+		t.Errorf("the dry run printed\n%s", out)
 	}
 	if out := a.must(t, create...); !strings.Contains(out, "stored, not enforced") {
 		t.Errorf("no warning that this is not enforced:\n%s", out)
@@ -92,7 +92,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 		t.Error(err)
 	}
 	if out := a.must(t, "history"); !strings.Contains(out, "access control entry added: "+read) {
-		t.Errorf("the history does not tell of the entry:\n%s", out)
+		t.Errorf("the history does not contain the ACL:\n%s", out)
 	}
 }
 

@@ -200,7 +200,7 @@ func measure(t *testing.T, node *quorumd, args ...string) {
 	}
 	usage, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage)
 	if !ok {
-		t.Fatal("the system does not say what a process used")
+		t.Fatal("this system does not report the resource use of a process")
 	}
 	resident := usage.Maxrss << 10
 	lines := strings.Count(stderr.String(), "\n")

@@ -61,7 +61,7 @@ func wantNoFencing(t *testing.T, c *harness.Cluster, topic string, before map[in
 	t.Helper()
 	c.AwaitAgreement(patience)
 	if after := leaderEpochs(t, c, topic); !maps.Equal(before, after) {
-		t.Errorf("leader epochs were %v and are %v: a broker that lived was fenced", before, after)
+		t.Errorf("leader epochs changed from %v to %v: a healthy broker was fenced", before, after)
 	}
 }
 
@@ -114,7 +114,7 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	strace, err := exec.LookPath("strace")
 	if err != nil {
 		if os.Getenv("SKIFF_CI") != "" {
-			t.Fatal("strace is not installed, and SKIFF_CI asks for it")
+			t.Fatal("strace is not installed, but SKIFF_CI requires it")
 		}
 		t.Skip("strace is not installed")
 	}

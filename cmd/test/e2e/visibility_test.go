@@ -38,7 +38,7 @@ func TestACreatedTopicIsVisibleWhereItWasAskedForWhenTheAnswerArrives(t *testing
 		}
 	}
 	slices.Sort(delays)
-	t.Logf("from the answer to the other brokers having the offset, %d times: median %v, worst %v; each poll takes some ms",
+	t.Logf("time from the response until the other brokers reach its offset, %d samples: median %v, worst %v; polling adds a few ms",
 		len(delays), delays[len(delays)/2], delays[len(delays)-1])
 }
 
@@ -60,7 +60,7 @@ func visibleElsewhere(ctx context.Context, t *testing.T, cluster *harness.Cluste
 		})
 		delays = append(delays, time.Since(answered))
 		if _, err := viewOf(t, seed).Topic(ctx, topic); err != nil {
-			t.Fatalf("%s has reached metadata offset %d, and does not tell of %s: %v", name, offset, topic, err)
+			t.Fatalf("%s has reached metadata offset %d, but does not list %s: %v", name, offset, topic, err)
 		}
 	}
 	return delays

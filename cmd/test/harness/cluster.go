@@ -154,7 +154,7 @@ func (c *Cluster) awaitReady(file string) {
 	Eventually(c.t, readyTimeout+stopTimeout, "the cluster is ready", func() error {
 		select {
 		case <-c.exited:
-			c.t.Fatalf("skiff up ended (%v):\n%s", c.cmd.ProcessState, c.output.String())
+			c.t.Fatalf("skiff up exited (%v):\n%s", c.cmd.ProcessState, c.output.String())
 		default:
 		}
 		data, err := os.ReadFile(file)
@@ -177,11 +177,11 @@ func (c *Cluster) Stop() {
 	select {
 	case <-c.exited:
 	case <-time.After(stopTimeout):
-		c.t.Errorf("skiff up did not stop within %v; it is killed", stopTimeout)
+		c.t.Errorf("skiff up did not stop within %v; killing it", stopTimeout)
 		c.kill()
 	}
 	if !c.cmd.ProcessState.Success() {
-		c.t.Errorf("skiff up ended with %v:\n%s", c.cmd.ProcessState, c.output.String())
+		c.t.Errorf("skiff up exited with %v:\n%s", c.cmd.ProcessState, c.output.String())
 	}
 	c.cmd = nil
 }

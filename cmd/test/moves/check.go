@@ -76,7 +76,7 @@ func CheckHistory(lines []Line, known Known) Result {
 	}
 	for _, name := range slices.Sorted(maps.Keys(known.States)) {
 		if stories[name] == nil {
-			v.found(Untold, "%s exists, and the history has nothing of it", name)
+			v.found(Untold, "%s exists, but is missing from the history", name)
 		}
 	}
 	v.Partitions = len(stories)
@@ -94,7 +94,7 @@ func (v *Result) checkPartition(name string, story []Line, known Known) {
 	var alone *Interval // the present time without a leader
 	for _, l := range story {
 		if l.Before != state {
-			v.found(Untold, "%s at %d: the history goes on with %q after %q", name, l.MetadataOffset, l.Before, state)
+			v.found(Untold, "%s at %d: the history continues with %q after %q", name, l.MetadataOffset, l.Before, state)
 		}
 		state = l.After
 		was, is, err := v.change(l)
@@ -139,7 +139,7 @@ func (v *Result) change(l Line) (was, is leadership, err error) {
 		return was, is, err
 	}
 	if l.Before != "" && was.leader != is.leader && is.epoch != was.epoch+1 {
-		err = fmt.Errorf("leader %d in leader epoch %d after %d in %d: leaders between them are not told", is.leader, is.epoch, was.leader, was.epoch)
+		err = fmt.Errorf("leader %d in leader epoch %d follows leader %d in epoch %d: the history omits the leaders in between", is.leader, is.epoch, was.leader, was.epoch)
 	}
 	return was, is, err
 }

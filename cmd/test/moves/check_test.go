@@ -130,9 +130,9 @@ func TestALostRecordIsFound(t *testing.T) {
 
 func TestOutputThatIsNoHistoryIsRefused(t *testing.T) {
 	if _, err := ReadLines("nothing"); err == nil {
-		t.Error("taken")
+		t.Error("invalid input was accepted")
 	}
 	if _, err := readLeadership("gone"); err == nil {
-		t.Error("taken")
+		t.Error("invalid input was accepted")
 	}
 }

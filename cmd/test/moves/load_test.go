@@ -80,7 +80,7 @@ func (l *load) awaitProgress(t *testing.T) {
 		now := l.reached()
 		for partition := range int32(l.partitions) {
 			if now[partition] <= before[partition] {
-				return fmt.Errorf("partition %d has acknowledged %d records and no more", partition, now[partition])
+				return fmt.Errorf("partition %d is stuck at %d acknowledged records", partition, now[partition])
 			}
 		}
 		return nil
@@ -98,7 +98,7 @@ func (l *load) end(t *testing.T, seeds []string, r *report) {
 				t.Error(err)
 			}
 		case <-time.After(patience):
-			t.Fatalf("records of %s are not answered", l.topic)
+			t.Fatalf("records of %s got no response", l.topic)
 		}
 	}
 	var acked []records.Acked

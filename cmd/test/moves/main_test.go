@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	full = flag.Bool("full", false, "the full size: 300 partitions on 6 brokers in 3 racks, and 100 that move")
+	full = flag.Bool("full", false, "run at full size: 300 partitions on 6 brokers in 3 racks, with 100 reassignments")
 	out  = flag.String("out", "", "file for the report in Markdown")
 )
 
@@ -178,7 +178,7 @@ func (m *moves) checkHistory(t *testing.T, topic string) {
 		t.Error(violation)
 	}
 	if v.LeaderChanges == 0 {
-		t.Errorf("no leader of %s moved, so that nothing is shown", topic)
+		t.Errorf("no leader of %s moved, so the test proves nothing", topic)
 	}
 	m.report.note("%s: %d lines of history; %d of %d partitions had another leader, %d changes of leader: %v", topic, len(lines), v.Moved, v.Partitions, v.LeaderChanges, v.ByCause)
 	m.report.note("%s: %d times without a leader, the longest %v", topic, len(v.Leaderless), v.Longest())

@@ -38,7 +38,7 @@ func observe(t *testing.T, controllers []string) *observer {
 		}
 		c.Close()
 	})
-	o.await(t, "the quorum tells its metadata", func(*fsm.Image) error { return nil })
+	o.await(t, "the quorum returns its metadata", func(*fsm.Image) error { return nil })
 	return o
 }
 

@@ -90,7 +90,7 @@ func (s *stuck) plan(t *testing.T) {
 	for _, p := range list {
 		s.target[p.Partition] = p.To
 		if slices.ContainsFunc(p.To, func(id int32) bool { return slices.Contains(s.size.leave, id) }) || !distinct(p.To, racks) {
-			t.Errorf("partition %d is planned on %v, which is not apart from %v in racks of their own", p.Partition, p.To, s.size.leave)
+			t.Errorf("partition %d is planned on %v; want different racks and no broker of %v", p.Partition, p.To, s.size.leave)
 		}
 	}
 	if len(s.target) != s.size.moved {
@@ -166,7 +166,7 @@ func (s *stuck) led(t *testing.T) {
 	img := s.seen.image.Load()
 	if err := s.each(img, func(_ int, p fsm.Partition) error {
 		if b, ok := img.Broker(p.Leader); !ok || !b.Active() {
-			return fmt.Errorf("its leader does not live")
+			return fmt.Errorf("its leader is not running")
 		}
 		return nil
 	}); err != nil {

@@ -31,9 +31,9 @@ func (r *report) write(t *testing.T, path string) error {
 	if path == "" {
 		return nil
 	}
-	verdict := "held"
+	verdict := "passed"
 	if t.Failed() {
-		verdict = "BROKEN"
+		verdict = "FAILED"
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Everything moves, %s: %s\n\n", r.began.UTC().Format("2006-01-02 15:04"), verdict)

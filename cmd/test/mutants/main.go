@@ -13,8 +13,8 @@ import (
 )
 
 func main() {
-	only := flag.String("suite", "", "run this suite alone")
-	mutant := flag.String("mutant", "", "try only the mutants whose names contain this")
+	only := flag.String("suite", "", "run only this suite")
+	mutant := flag.String("mutant", "", "run only the mutants whose names contain this text")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := runAll(ctx, *only, *mutant)
@@ -43,7 +43,7 @@ func runAll(ctx context.Context, only, mutant string) error {
 		}
 	}
 	if !found {
-		return fmt.Errorf("no suite is called %q", only)
+		return fmt.Errorf("unknown suite %q", only)
 	}
 	return errors.Join(failures...)
 }

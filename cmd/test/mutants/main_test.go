@@ -69,7 +69,7 @@ func TestASurvivorIsReported(t *testing.T) {
 	}{
 		"noticed":        {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestX (0.00s)"; exit 1; }`, ""},
 		"a panic":        {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "panic: I7"; exit 2; }`, ""},
-		"not noticed":    {`echo "--- PASS: TestX (0.00s)"`, "passes all the same"},
+		"not noticed":    {`echo "--- PASS: TestX (0.00s)"`, "passes despite the mutant"},
 		"never passes":   {`echo "--- FAIL: TestX (0.00s)"; exit 1`, "does not pass without"},
 		"no such test":   {`echo "testing: warning: no tests to run"; echo PASS`, "neither passed nor failed"},
 		"another's fail": {`[ -z "$SKIFF_MUTANT" ] && echo "--- PASS: TestX (0.00s)" || { echo "--- FAIL: TestXY (0.00s)"; exit 1; }`, "neither passed nor failed"},

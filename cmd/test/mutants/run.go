@@ -68,7 +68,7 @@ func (b *binary) try(ctx context.Context, m *Mutant) error {
 		return err
 	}
 	if passed {
-		return fmt.Errorf("%s passes all the same:\n%s", m.Test, said)
+		return fmt.Errorf("%s passes despite the mutant:\n%s", m.Test, said)
 	}
 	b.broke = brokenSeed(said)
 	return nil

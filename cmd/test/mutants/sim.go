@@ -30,7 +30,7 @@ func seedsNotice(lists ...[]string) []Mutant {
 			if together[name] != nil {
 				m.Switches = together[name]
 			}
-			if name == "a herd is no herd" {
+			if name == "mass disconnects are not detected" {
 				m.Test = "TestAHerdIsLeftToItsSessions"
 			}
 			all = append(all, m)
@@ -75,17 +75,17 @@ var leaderEdits = []Edit{
 			"\t\ts.phase == isrPendingShrink && mutated(\"a leaver does not count until it has left\") {",
 	},
 	unless("brokerd/replica/watermark.go", "if %s {", "l.underMinISR(v)", "high watermark without enough in sync"),
-	unless(partFile, "if p.leader == nil || %s {", "leaderEpoch != p.leaderEpoch || partitionEpoch < p.partitionEpoch", "an old answer to a wish"),
-	unless(partFile, "return %s", "r.LeaderEpoch < p.leaderEpoch || r.PartitionEpoch < p.partitionEpoch", "old metadata makes a role"),
-	unless(readFile, "if %s {", "epoch < f.LastFetchedEpoch || end < f.Offset", "logs that part are not seen"),
+	unless(partFile, "if p.leader == nil || %s {", "leaderEpoch != p.leaderEpoch || partitionEpoch < p.partitionEpoch", "a stale response to an ISR proposal is applied"),
+	unless(partFile, "return %s", "r.LeaderEpoch < p.leaderEpoch || r.PartitionEpoch < p.partitionEpoch", "stale metadata changes the role"),
+	unless(readFile, "if %s {", "epoch < f.LastFetchedEpoch || end < f.Offset", "diverging logs are not detected"),
 	{File: readFile, Old: "return nil, p.leader.high, nil", New: "if mutated(\"consumers read to the end\") {\n\t\t\treturn nil, end, nil\n\t\t}\n\t\treturn nil, p.leader.high, nil"},
 }
 
 var simulatedLeaders = []string{
 	"fetch of an earlier incarnation", "joiner below the high watermark", "joiner below the start of the leader epoch",
 	"a joiner does not count before it has joined", "a leaver does not count until it has left", "high watermark without enough in sync",
-	"an old answer to a wish", "old metadata makes a role",
-	"logs that part are not seen", "consumers read to the end",
+	"a stale response to an ISR proposal is applied", "stale metadata changes the role",
+	"diverging logs are not detected", "consumers read to the end",
 }
 
 const proposalFile = "quorum/controller/isr.go"
@@ -111,7 +111,7 @@ var controllerEdits = []Edit{
 	{
 		File: "quorum/controller/liveness.go",
 		Old:  "brokerEpoch: b.Epoch, last: now, granted: true,",
-		New:  "brokerEpoch: b.Epoch, last: map[bool]time.Time{false: now}[mutated(\"a new claim grants nothing\")], granted: true,",
+		New:  "brokerEpoch: b.Epoch, last: map[bool]time.Time{false: now}[mutated(\"a new claim grants no sessions\")], granted: true,",
 	},
 	{
 		File: "quorum/controller/sessions.go",
@@ -121,15 +121,15 @@ var controllerEdits = []Edit{
 	{
 		File: "quorum/controller/probe.go",
 		Old:  "known && result == ProbeRefused",
-		New:  "known && (result == ProbeRefused || result == ProbeTimedOut && mutated(\"a host that says nothing is a dead broker\"))",
+		New:  "known && (result == ProbeRefused || result == ProbeTimedOut && mutated(\"a probe timeout counts as a dead broker\"))",
 	},
-	either("quorum/controller/probe.go", "if %s {", "len(w.closings) <= w.disconnectLimit(img)", "a herd is no herd"),
+	either("quorum/controller/probe.go", "if %s {", "len(w.closings) <= w.disconnectLimit(img)", "mass disconnects are not detected"),
 }
 
 var simulatedController = []string{
 	"epochs of a proposal", "partition epoch of a proposal", "a fenced broker may join", "a joiner may be another incarnation than the leader saw",
-	"an expired broker may lead", "a fenced broker may lead", "unfenced before it has caught up", "a new claim grants nothing",
-	"sessions never end", "a host that says nothing is a dead broker", "a herd is no herd",
+	"an expired broker may lead", "a fenced broker may lead", "unfenced before it has caught up", "a new claim grants no sessions",
+	"sessions never end", "a probe timeout counts as a dead broker", "mass disconnects are not detected",
 }
 
 const claimFile = "quorum/active/claim.go"
@@ -145,17 +145,17 @@ var activeEdits = []Edit{
 	{
 		File: claimFile,
 		Old:  "c.respondUnknown(f, \"the image was replaced by a snapshot\")",
-		New:  "if mutated(\"a restored image says that nothing was done\") {\n\t\t\tc.resolve(f, false)\n\t\t\tcontinue\n\t\t}\n\t\tc.respondUnknown(f, \"the image was replaced by a snapshot\")",
+		New:  "if mutated(\"a restored image reports pending entries as failed\") {\n\t\t\tc.resolve(f, false)\n\t\t\tcontinue\n\t\t}\n\t\tc.respondUnknown(f, \"the image was replaced by a snapshot\")",
 	},
 	{
 		File: claimFile,
 		Old:  "\tc.inDoubt = append(c.inDoubt, f)\n}",
-		New:  "\tc.inDoubt = append(c.inDoubt, f)\n\tif mutated(\"what a lost claim proposed was not done\") {\n\t\tc.resolve(f, false)\n\t}\n}",
+		New:  "\tc.inDoubt = append(c.inDoubt, f)\n\tif mutated(\"entries of a lost claim are reported as failed\") {\n\t\tc.resolve(f, false)\n\t}\n}",
 	},
 	{
 		File: claimFile,
 		Old:  "a.renews != nil && claimOffset == a.renews.image.NextOffset()",
-		New:  "a.renews != nil && (claimOffset == a.renews.image.NextOffset() || mutated(\"a renewal goes on whatever came between\"))",
+		New:  "a.renews != nil && (claimOffset == a.renews.image.NextOffset() || mutated(\"a renewal ignores intervening entries\"))",
 	},
 	{File: "quorum/active/decide.go", Old: "case op.internal || op.allowStale:", New: "case op.internal || op.allowStale || mutated(\"a refusal needs no entry\"):"},
 	{
@@ -166,7 +166,7 @@ var activeEdits = []Edit{
 	{
 		File: "quorum/active/decide.go",
 		Old:  "case a.Result.Outcome == fsm.Dropped:\n\t\treturn false, true\n",
-		New:  "case a.Result.Outcome == fsm.Dropped:\n\t\treturn mutated(\"a dropped entry was done\"), true\n",
+		New:  "case a.Result.Outcome == fsm.Dropped:\n\t\treturn mutated(\"a dropped entry is reported as applied\"), true\n",
 	},
 	{
 		File: "quorum/active/step.go",
@@ -177,7 +177,7 @@ var activeEdits = []Edit{
 }
 
 var simulatedActive = []string{
-	"another claim does not end ours", "a restored image does not end the claim", "a restored image says that nothing was done",
-	"what a lost claim proposed was not done", "a renewal goes on whatever came between", "a refusal needs no entry", "a refusal waits for the entry in flight",
-	"a dropped entry was done", "one answer is enough for all in flight", "a goodbye behind a heartbeat is lost",
+	"another claim does not end ours", "a restored image does not end the claim", "a restored image reports pending entries as failed",
+	"entries of a lost claim are reported as failed", "a renewal ignores intervening entries", "a refusal needs no entry", "a refusal waits for the entry in flight",
+	"a dropped entry is reported as applied", "one answer is enough for all in flight", "a goodbye behind a heartbeat is lost",
 }

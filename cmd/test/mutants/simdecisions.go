@@ -23,7 +23,7 @@ var moveEdits = []Edit{
 		File: moveFile,
 		Old:  "adding := without(target, without(c.was.Replicas, c.was.Adding...)...)",
 		New: "adding := without(target, without(c.was.Replicas, c.was.Adding...)...)\n" +
-			"\tif mutated(\"who still arrives is waited for\") {\n\t\tadding = without(target, c.was.Replicas...)\n\t}",
+			"\tif mutated(\"a replaced reassignment waits for replicas that are being added\") {\n\t\tadding = without(target, c.was.Replicas...)\n\t}",
 	},
 	unless(moveFile, "m.keepFactor && %s {", "len(target) != have", "the replication factor is kept when asked for"),
 	unless(changeFile, "now.Leader != c.was.Leader || %s {", "c.dropsReplicas(now)", "a new leader epoch when replicas leave"),
@@ -33,7 +33,7 @@ var moveEdits = []Edit{
 
 var simulatedMoves = []string{
 	"a move waits for its new replicas", "fewer replicas wait for all that stay", "a cancelled move goes back",
-	"a move is cancelled uncleanly where that is allowed", "who still arrives is waited for", "the replication factor is kept when asked for",
+	"a move is cancelled uncleanly where that is allowed", "a replaced reassignment waits for replicas that are being added", "the replication factor is kept when asked for",
 	"a new leader epoch when replicas leave", "a leader hears of new replicas", "a retry is not decided again",
 }
 
@@ -41,7 +41,7 @@ var simulatedMoves = []string{
 var configEdits = []Edit{
 	unless(configFile, "if err := check(key, value); %s {", "err != nil", "bad values are refused"),
 	unless(configFile, "now[topicconfig.MinInSyncReplicas]; %s {", "had && !has", "the cluster keeps its min ISR while leaders depend on it"),
-	unless(configFile, "key == topicconfig.MinInSyncReplicas && %s {\n\t\t\tc.records", "c.img.FeatureLevel(fsm.FeatureELR) > 0", "eligible replicas end with the min ISR they were found by"),
+	unless(configFile, "key == topicconfig.MinInSyncReplicas && %s {\n\t\t\tc.records", "c.img.FeatureLevel(fsm.FeatureELR) > 0", "changing min ISR clears the ELR"),
 	unless(eligibleFile, "!slices.Contains(c.isr, id) && %s {", "!c.lost.affects(id)", "a restart without a clean stop ends eligibility"),
 	unless(eligibleFile, "c.was.AwaitingInventory || %s {", "c.enough(c.isr)", "eligibility ends with a large ISR"),
 	{
@@ -58,7 +58,7 @@ var configEdits = []Edit{
 }
 
 var simulatedConfigs = []string{
-	"bad values are refused", "the cluster keeps its min ISR while leaders depend on it", "eligible replicas end with the min ISR they were found by",
+	"bad values are refused", "the cluster keeps its min ISR while leaders depend on it", "changing min ISR clears the ELR",
 	"a restart without a clean stop ends eligibility", "eligibility ends with a large ISR", "unclean elections only where they are allowed",
 	"a downgrade waits for empty ISRs", "a leader hears of new configs",
 }

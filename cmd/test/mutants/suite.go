@@ -131,7 +131,7 @@ func (s *Suite) overlay(root, dir string) (string, error) {
 // apply makes the edit.
 func (e *Edit) apply(text string) (string, error) {
 	if n := strings.Count(text, e.Old); n != 1 {
-		return "", fmt.Errorf("%s has %d times, and should have once: %s", e.File, n, e.Old)
+		return "", fmt.Errorf("%s contains this text %d times, want once: %s", e.File, n, e.Old)
 	}
 	return strings.Replace(text, e.Old, e.New, 1), nil
 }

@@ -125,7 +125,7 @@ func checkAcked(a Acked, found map[ID]place) (Violation, bool) {
 	case !kept:
 		return Violation{Lost, fmt.Sprintf("record %v, acknowledged at partition %d offset %d", a.ID, a.Partition, a.Offset)}, true
 	case at != place{a.Partition, a.Offset}:
-		return Violation{Moved, fmt.Sprintf("record %v, acknowledged at partition %d offset %d, stands at partition %d offset %d",
+		return Violation{Moved, fmt.Sprintf("record %v, acknowledged at partition %d offset %d, is now at partition %d offset %d",
 			a.ID, a.Partition, a.Offset, at.partition, at.offset)}, true
 	default:
 		return Violation{}, false

@@ -131,7 +131,7 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	}
 	output, _ := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"), "--data", filepath.Join(old, back.Name))
 	if want := fmt.Sprintf("this directory ends at %d)", disk.Image.AppliedOffset()); !strings.Contains(output, want) || disk.Image.AppliedOffset() <= saved.AppliedOffset() {
-		t.Errorf("the worth of the directory as a witness: want %q in\n%s", want, output)
+		t.Errorf("the message must describe the directory as a witness: want %q in\n%s", want, output)
 	}
 	c.Restart("c3")
 	c.AwaitAgreement(patience)

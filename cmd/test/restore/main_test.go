@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-var topicsFlag = flag.Int("topics", 20, "topics of the large test; 200 is what was promised")
+var topicsFlag = flag.Int("topics", 20, "number of topics in the large test; the acceptance criterion is 200")
 
 func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }
 

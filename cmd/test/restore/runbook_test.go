@@ -37,7 +37,7 @@ func readRunbook(t *testing.T) []block {
 			blocks = append(blocks, block{kind: strings.TrimSpace(strings.TrimPrefix(line, "```sh")), line: i + 1})
 			open = i
 		case open < 0 && strings.HasPrefix(line, "```"):
-			t.Fatalf("%s:%d: a block that is not sh is not run", runbookFile, i+1)
+			t.Fatalf("%s:%d: only sh blocks can be run", runbookFile, i+1)
 		case open >= 0 && line == "```":
 			open = -1
 		case open >= 0:
@@ -158,7 +158,7 @@ func (s *shell) prepare(t *testing.T, c *harness.Cluster, file string, blocks []
 	}
 	for _, name := range list {
 		if values[name] == "" {
-			t.Fatalf("the runbook sets %s, of which the test knows nothing", name)
+			t.Fatalf("the runbook sets the unknown variable %s", name)
 		}
 		s.set(name, values[name])
 	}

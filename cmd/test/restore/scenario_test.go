@@ -170,7 +170,7 @@ func (d *disaster) end(l *load) {
 		}
 		l.done <- nil // it may be ended again
 	case <-time.After(patience):
-		d.t.Fatalf("producer of %s: records are not answered: %d of %d acknowledged", l.topic, len(l.producer.Acked()), l.producer.Sent())
+		d.t.Fatalf("producer of %s timed out: %d of %d records acknowledged", l.topic, len(l.producer.Acked()), l.producer.Sent())
 	}
 }
 
@@ -342,7 +342,7 @@ func (d *disaster) checkUndelete() {
 func (d *disaster) checkGrown() {
 	d.t.Helper()
 	if list := skiff(d.t, d.c, "topic", "undelete", "--list"); !strings.Contains(list, grownTopic) {
-		d.t.Errorf("the list of what can be brought back is without %s:\n%s", grownTopic, list)
+		d.t.Errorf("the list of recoverable topics lacks %s:\n%s", grownTopic, list)
 	}
 	skiff(d.t, d.c, "topic", "alter", grownTopic, "--partitions", "4")
 	d.c.AwaitAgreement(patience) // clients may ask any broker
@@ -380,7 +380,7 @@ func checkTopics(t *testing.T, old, now *fsm.Image) {
 	if fresh, ok := now.TopicByName("after"); !ok {
 		t.Error("the new topic is missing")
 	} else if _, twice := old.Topic(fresh.ID()); twice {
-		t.Errorf("topic id %s is given out twice", fresh.ID())
+		t.Errorf("topic id %s was issued twice", fresh.ID())
 	}
 	for topic := range old.Topics() {
 		is, ok := now.Topic(topic.ID())
@@ -423,7 +423,7 @@ func (d *disaster) takeProducerIDs(seed string, n int) (last int64) {
 			d.t.Fatal(err)
 		}
 		if last = answer.ProducerID; d.ids[last] {
-			d.t.Fatalf("producer id %d is given out twice", last)
+			d.t.Fatalf("producer id %d was issued twice", last)
 		}
 		d.ids[last] = true
 	}

@@ -119,7 +119,7 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	case KillAtSyscall:
 		var killed bool
 		if killed, err = n.killAtSyscall(ctx, name, f); !killed {
-			what = "calls that a node did not come to"
+			what = "system calls not reached"
 		}
 	case Strand:
 		err = n.strand(ctx, name, f)
@@ -171,7 +171,7 @@ func (n *nemesis) killAtSyscall(ctx context.Context, name string, f Fault) (kill
 		return killed, err
 	}
 	if !killed {
-		n.log("    %s did not come to call number %d of %s within %v", name, f.Nth, f.Calls, syscallPatience)
+		n.log("    %s did not reach call number %d of %s within %v", name, f.Nth, f.Calls, syscallPatience)
 		return false, n.system.awaitReady(ctx, name)
 	}
 	rest(ctx, f.For)

@@ -138,7 +138,7 @@ func (r *Report) Shown() string {
 
 // WriteMarkdown writes the report for people: the summary, the violations, and what was done when.
 func (r *Report) WriteMarkdown(path string) error {
-	verdict := "nothing acknowledged was lost, doubled, swapped or changed; no violation"
+	verdict := "no acknowledged record was lost, duplicated, reordered or changed; no violation"
 	if !r.OK() {
 		verdict = "VIOLATIONS"
 	}

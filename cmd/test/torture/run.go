@@ -107,12 +107,12 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 	}
 	for _, k := range kinds {
 		if !slices.Contains(everyKind, k) {
-			r.t.Fatalf("there is no kind of fault %q; there are %q", k, everyKind)
+			r.t.Fatalf("unknown fault kind %q; valid kinds are %q", k, everyKind)
 		}
 	}
 	if slices.Contains(kinds, KillAtSyscall) {
 		if err := straceWorks(); err != nil && strict() {
-			r.t.Fatalf("no fault of the kind %q: %v", KillAtSyscall, err)
+			r.t.Fatalf("cannot inject faults of kind %q: %v", KillAtSyscall, err)
 		} else if err != nil {
 			kinds = r.without(kinds, KillAtSyscall, err)
 		}
@@ -122,7 +122,7 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 			continue
 		}
 		if err := netns.Possible(); err != nil && strict() && os.Geteuid() == 0 {
-			r.t.Fatalf("no fault of the kind %q: %v", kind, err)
+			r.t.Fatalf("cannot inject faults of kind %q: %v", kind, err)
 		} else if err != nil {
 			kinds = r.without(kinds, kind, err)
 		}
@@ -140,7 +140,7 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 // without leaves a kind out and says so.
 func (r *run) without(kinds []Kind, kind Kind, err error) []Kind {
 	r.t.Helper()
-	r.t.Logf("no fault of the kind %q: %v", kind, err)
+	r.t.Logf("cannot inject faults of kind %q: %v", kind, err)
 	r.report.LeftOut = append(r.report.LeftOut, fmt.Sprintf("%s: %v", kind, err))
 	return slices.DeleteFunc(slices.Clone(kinds), func(k Kind) bool { return k == kind })
 }

@@ -26,10 +26,10 @@ func TestASeedRepeatsItsScheduleAndAnotherDoesNot(t *testing.T) {
 	}
 	first := words(deal(7, 200, everyKind...))
 	if !slices.Equal(first, words(deal(7, 200, everyKind...))) {
-		t.Error("one seed dealt two schedules")
+		t.Error("the same seed produced different schedules")
 	}
 	if slices.Equal(first, words(deal(8, 200, everyKind...))) {
-		t.Error("two seeds dealt one schedule")
+		t.Error("different seeds produced the same schedule")
 	}
 }
 
@@ -54,7 +54,7 @@ func TestEveryKindIsDealtSoonAndOnlyThoseAskedFor(t *testing.T) {
 		seen[step.Faults[0].Kind] = true
 	}
 	if len(seen) != len(everyKind) {
-		t.Errorf("one deck dealt %v, want all of %v", seen, everyKind)
+		t.Errorf("one round contains %v, want all of %v", seen, everyKind)
 	}
 	for _, step := range deal(5, 100, Kill, Pause) {
 		for _, f := range step.Faults {

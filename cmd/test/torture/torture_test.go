@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	seconds = flag.Int("seconds", 0, "how long faults go on; 0 means 60 where everything must run (SKIFF_CI=1), else 20")
-	seed    = flag.Uint64("seed", 0, "seed of schedule and workload; 0 draws one")
-	kinds   = flag.String("kinds", "", "kinds of fault, separated by commas, for example \"kill at syscall\"; empty for all that this machine can do")
+	seconds = flag.Int("seconds", 0, "seconds of fault injection; 0 means 20, or 60 with SKIFF_CI=1")
+	seed    = flag.Uint64("seed", 0, "seed of the schedule and the workload; 0 picks a random one")
+	kinds   = flag.String("kinds", "", "comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
 	out     = flag.String("out", "", "file for the report in Markdown")
 )
 
@@ -81,6 +81,6 @@ func TestAPlantedEarlyAcknowledgementIsFound(t *testing.T) {
 	})
 	t.Logf("summary: %s", report.Summary())
 	if report.Violations["lost"] == 0 {
-		t.Errorf("a leader that acknowledges too early lost nothing: %s", report.Shown())
+		t.Errorf("the planted early acknowledgement caused no detected loss: %s", report.Shown())
 	}
 }

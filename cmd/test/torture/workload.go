@@ -104,7 +104,7 @@ func (w *workload) reached() map[int32]int {
 // awaitProgress waits until every partition has acknowledged more records.
 func (w *workload) awaitProgress(ctx context.Context) error {
 	before := w.reached()
-	return await(ctx, "every partition takes records again", func(context.Context) error {
+	return await(ctx, "every partition accepts records again", func(context.Context) error {
 		now := w.reached()
 		for partition := range int32(w.partitions) {
 			if now[partition] <= before[partition] {
@@ -131,7 +131,7 @@ func (w *workload) awaitAcked(ctx context.Context, least int) error {
 
 // awaitRead waits until every consumer was given the given number of records.
 func (w *workload) awaitRead(ctx context.Context, records int) error {
-	return await(ctx, "every consumer has read what there is", func(context.Context) error {
+	return await(ctx, "every consumer has read all records", func(context.Context) error {
 		for i, t := range w.tails {
 			if n := t.Count(); n < records {
 				return fmt.Errorf("consumer %d has read %d records of %d", i, n, records)
