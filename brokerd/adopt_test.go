@@ -77,7 +77,7 @@ func unfencedImage(t *testing.T) *fsm.Image {
 	return img
 }
 
-func rebirth(t *testing.T, img *fsm.Image, cluster string, number byte) *fsm.Image {
+func restoredImage(t *testing.T, img *fsm.Image, cluster string, number byte) *fsm.Image {
 	t.Helper()
 	reborn, err := fsm.StartLineage(img, fsm.LineageParams{ClusterID: cluster, UUID: fsm.UUID{number}})
 	if err != nil {
@@ -90,8 +90,8 @@ func rebirth(t *testing.T, img *fsm.Image, cluster string, number byte) *fsm.Ima
 // cluster id unchanged.
 func TestAKilledAdoptionIsFinishedByTheNext(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
-	ours := withTopic(t, withTopic(t, rebirth(t, base, base.ClusterID(), 0x21), 2), 3)
-	theirs := rebirth(t, base, fsm.UUID{7}.String(), 0x22)
+	ours := withTopic(t, withTopic(t, restoredImage(t, base, base.ClusterID(), 0x21), 2), 3)
+	theirs := restoredImage(t, base, fsm.UUID{7}.String(), 0x22)
 	for steps := range 4 {
 		dir := left(t, ours)
 		cfg := AdoptConfig{Dirs: []string{dir}, Theirs: theirs, ClusterID: theirs.ClusterID()}
@@ -166,9 +166,9 @@ func adopted(t *testing.T, dir string, theirs *fsm.Image, steps int) {
 // No adoption is needed for the same lineage, a descendant lineage, or a broker without metadata.
 func TestWhatNeedsNoAdoption(t *testing.T) {
 	ours := withTopic(t, unfencedImage(t), 1)
-	other := rebirth(t, ours, ours.ClusterID(), 0x31)
+	other := restoredImage(t, ours, ours.ClusterID(), 0x31)
 	dir := left(t, ours)
-	for name, theirs := range map[string]*fsm.Image{"the same": withTopic(t, ours, 2), "a descendant": other, "a descendant's descendant": rebirth(t, other, ours.ClusterID(), 0x32)} {
+	for name, theirs := range map[string]*fsm.Image{"the same": withTopic(t, ours, 2), "a descendant": other, "a descendant's descendant": restoredImage(t, other, ours.ClusterID(), 0x32)} {
 		a := plan(t, AdoptConfig{Dirs: []string{dir}, Theirs: theirs})
 		if a.NotNeeded == "" || len(a.Put) != 0 {
 			t.Errorf("%s: %+v", name, a)
@@ -208,7 +208,7 @@ func TestADivergedLogBecomesAStray(t *testing.T) {
 	if why := strayReason(theirs, id, 2); !strings.Contains(why, "not assigned to this broker") {
 		t.Errorf("%q", why)
 	}
-	if why := strayReason(rebirth(t, theirs, theirs.ClusterID(), 0x41), id, 1); why != "" {
+	if why := strayReason(restoredImage(t, theirs, theirs.ClusterID(), 0x41), id, 1); why != "" {
 		t.Errorf("%q", why)
 	}
 }
@@ -216,8 +216,8 @@ func TestADivergedLogBecomesAStray(t *testing.T) {
 // Omitting a directory is an error.
 func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
-	ours := withTopic(t, rebirth(t, base, base.ClusterID(), 0x21), 2)
-	theirs := rebirth(t, base, fsm.UUID{7}.String(), 0x22)
+	ours := withTopic(t, restoredImage(t, base, base.ClusterID(), 0x21), 2)
+	theirs := restoredImage(t, base, fsm.UUID{7}.String(), 0x22)
 	first := left(t, ours)
 	second := filepath.Join(t.TempDir(), "second")
 	m, _, err := openMeta(second, 1)
@@ -262,7 +262,7 @@ func TestAnAdoptionCoversEveryDirectory(t *testing.T) {
 // After the kill, only one of two directories has the new cluster id.
 func TestAnAdoptionKilledBetweenDirectoriesIsFinished(t *testing.T) {
 	base := withTopic(t, unfencedImage(t), 1)
-	theirs := rebirth(t, base, fsm.UUID{7}.String(), 0x22)
+	theirs := restoredImage(t, base, fsm.UUID{7}.String(), 0x22)
 	for done := range 2 {
 		dirs := []string{left(t, base), left(t, base)}
 		if err := errors.Join(os.RemoveAll(filepath.Join(dirs[0], MetadataName)), os.RemoveAll(filepath.Join(dirs[1], MetadataName))); err != nil {

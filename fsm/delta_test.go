@@ -47,7 +47,7 @@ func TestDeltaShows(t *testing.T) {
 		w.addBroker(2)
 		w.addTopic("t", uuid(10), []int32{1, 2})
 		if kind == "LineageConfirmed" {
-			w.rebirth(2)
+			w.restore(2)
 			w.claim(101, w.img.EpochBase()+1)
 		}
 		if kind != "ControllerClaimed" {
@@ -235,7 +235,7 @@ func TestChunksAreCopiedOnce(t *testing.T) {
 	}
 	for _, c := range after.chunks {
 		if cap(c.slots) > chunkPartitions {
-			t.Errorf("a chunk keeps room for %d", cap(c.slots))
+			t.Errorf("a chunk has capacity %d", cap(c.slots))
 		}
 	}
 }

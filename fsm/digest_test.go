@@ -230,11 +230,11 @@ func TestGenesisRefuses(t *testing.T) {
 		r := good()
 		spoil(r)
 		if _, err := Genesis(r); err == nil {
-			t.Errorf("a birth with a wrong %s was accepted", what)
+			t.Errorf("a restore with a wrong %s was accepted", what)
 		}
 	}
 	if _, err := Genesis(nil); err == nil {
-		t.Error("a birth of nothing was accepted")
+		t.Error("a restore of nothing was accepted")
 	}
 }
 

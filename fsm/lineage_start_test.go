@@ -30,7 +30,7 @@ func mustOnlyGrow(tb reporter, old, born *Image) {
 	}
 	mustKeep(tb, old, born)
 	if born.NumBrokers() != old.NumBrokers() || born.NumTopics() != old.NumTopics() || born.NumPartitions() != old.NumPartitions() {
-		tb.Fatalf("the birth lost or made up an object")
+		tb.Fatalf("the restore lost or made up an object")
 	}
 	if born.FirstEpoch() < old.FirstEpoch()+partitionEpochs {
 		tb.Fatalf("I9: new partitions begin with epoch %d after %d", born.FirstEpoch(), old.FirstEpoch())
@@ -65,7 +65,7 @@ func mustKeep(tb reporter, old, born *Image) {
 		return s
 	}
 	if got, want := kept(stateOf(born)).String(), kept(stateOf(old)).String(); got != want {
-		tb.Fatalf("the birth kept\n%s\nof\n%s", got, want)
+		tb.Fatalf("the restore kept\n%s\nof\n%s", got, want)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestStartLineageOfAnyImage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t)
 		h := newHistory(w, rapidChooser{t})
-		for number := range rapid.IntRange(1, 3).Draw(t, "births") {
+		for number := range rapid.IntRange(1, 3).Draw(t, "restores") {
 			for range rapid.IntRange(0, 25).Draw(t, "entries") {
 				w.apply(h.entry())
 			}
@@ -84,7 +84,7 @@ func TestStartLineageOfAnyImage(t *testing.T) {
 			if number > 0 && old.Confirmed() {
 				confirmed++
 			}
-			w.rebirth(number + 2)
+			w.restore(number + 2)
 			mustBeSound(t, w.img)
 			mustOnlyGrow(t, old, w.img)
 			d := Diff(old, w.img)
@@ -93,7 +93,7 @@ func TestStartLineageOfAnyImage(t *testing.T) {
 			}
 			for _, id := range []int32{1, 2, 3} {
 				if n := len(d.Local(id).Led); n != 0 {
-					t.Fatalf("broker %d leads %d partitions after a birth", id, n)
+					t.Fatalf("broker %d leads %d partitions after a restore", id, n)
 				}
 			}
 		}
@@ -129,8 +129,8 @@ func TestNextEpochGoesOnInANewLineage(t *testing.T) {
 		img = born
 	}
 	img.nextOffset += 1 << 40
-	if got, room := img.NextEpoch(), int32(math.MaxInt32/2); got < 1<<29 || got > room {
-		t.Errorf("after 2^40 records the next epoch is %d, which leaves no room", got)
+	if got, limit := img.NextEpoch(), int32(math.MaxInt32/2); got < 1<<29 || got > limit {
+		t.Errorf("after 2^40 records the next epoch is %d, which is out of range", got)
 	}
 }
 
@@ -169,18 +169,18 @@ func TestStartLineageCountsOnWitnesses(t *testing.T) {
 func TestStartLineageRefuses(t *testing.T) {
 	sound := soundImage(t)
 	for what, c := range map[string]struct {
-		spoil func(*Image)
-		birth func(*LineageParams)
+		spoil  func(*Image)
+		params func(*LineageParams)
 	}{
-		"no cluster":              {birth: func(b *LineageParams) { b.ClusterID = "" }},
-		"no uuid":                 {birth: func(b *LineageParams) { b.UUID = UUID{} }},
-		"the uuid of now":         {birth: func(b *LineageParams) { b.UUID = sound.Lineage().ID.UUID }},
+		"no cluster":              {params: func(b *LineageParams) { b.ClusterID = "" }},
+		"no uuid":                 {params: func(b *LineageParams) { b.UUID = UUID{} }},
+		"the uuid of now":         {params: func(b *LineageParams) { b.UUID = sound.Lineage().ID.UUID }},
 		"an ancestor's uuid":      {spoil: func(i *Image) { i.lineage.Ancestors = []Ancestor{{UUID: uuid(8)}} }},
-		"the number of now":       {birth: func(b *LineageParams) { b.Number = 1 }},
-		"a number too far off":    {birth: func(b *LineageParams) { b.Number = 1 << 15 }},
-		"a number without end":    {birth: func(b *LineageParams) { b.Number = maxLineageNumber + 1 }},
-		"offsets without end":     {birth: func(b *LineageParams) { b.KnownNextOffset = math.MaxInt64 }},
-		"epochs without end":      {birth: func(b *LineageParams) { b.KnownEpoch = math.MaxInt64 }},
+		"the number of now":       {params: func(b *LineageParams) { b.Number = 1 }},
+		"a number too far off":    {params: func(b *LineageParams) { b.Number = 1 << 15 }},
+		"a number without end":    {params: func(b *LineageParams) { b.Number = maxLineageNumber + 1 }},
+		"offsets without end":     {params: func(b *LineageParams) { b.KnownNextOffset = math.MaxInt64 }},
+		"epochs without end":      {params: func(b *LineageParams) { b.KnownEpoch = math.MaxInt64 }},
 		"producers without end":   {spoil: func(i *Image) { i.nextProducerID = math.MaxInt64 }},
 		"ancestors without end":   {spoil: func(i *Image) { i.lineage.Ancestors = make([]Ancestor, maxAncestors) }},
 		"a leader epoch's end":    {spoil: breakPartition(func(p *Partition) { p.LeaderEpoch = math.MaxInt32 - 2*partitionEpochs + 1 })},
@@ -190,8 +190,8 @@ func TestStartLineageRefuses(t *testing.T) {
 		if c.spoil != nil {
 			c.spoil(&img)
 		}
-		if c.birth != nil {
-			c.birth(&b)
+		if c.params != nil {
+			c.params(&b)
 		}
 		if _, err := StartLineage(&img, b); err == nil {
 			t.Errorf("%s: a lineage was born", what)

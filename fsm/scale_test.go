@@ -40,7 +40,7 @@ var scaleSteps = []struct {
 	}},
 	{"read", func(file string) error { _, err := scaleRead(file); return err }},
 	{"write", scaleWrite},
-	{"rebirth", scaleRebirth},
+	{"restore", scaleRestore},
 	{"plan of repair", func(file string) error {
 		img, err := scaleRead(file)
 		if err != nil {
@@ -179,8 +179,8 @@ func scaleWrite(file string) error {
 	return writeFile(file+".again", img)
 }
 
-// scaleRebirth does the work of a restore: it reads the snapshot, starts a lineage and writes the result.
-func scaleRebirth(file string) error {
+// scaleRestore does the work of a restore: it reads the snapshot, starts a lineage and writes the result.
+func scaleRestore(file string) error {
 	img, err := scaleRead(file)
 	if err != nil {
 		return err

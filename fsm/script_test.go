@@ -41,8 +41,8 @@ func (s *story) run(d *datadriven.TestData) string {
 		return s.entryCommand(d)
 	case "tip":
 		return s.tipCommand(d)
-	case "rebirth":
-		return s.rebirthCommand(argsOf(d))
+	case "restore":
+		return s.restoreCommand(argsOf(d))
 	case "show":
 		return Describe(s.img)
 	case "list":
@@ -83,8 +83,8 @@ func (s *story) entryCommand(d *datadriven.TestData) string {
 	return s.take(e)
 }
 
-// rebirthCommand starts a new lineage, as a restore does, and gives the new image to the follower.
-func (s *story) rebirthCommand(a fields) string {
+// restoreCommand starts a new lineage, as a restore does, and gives the new image to the follower.
+func (s *story) restoreCommand(a fields) string {
 	born, err := StartLineage(s.img, LineageParams{
 		ClusterID: a.text("cluster", s.img.ClusterID()), UUID: uuid(a.int("uuid", 0)), Number: uint64(a.int64("number", 0)),
 		KnownNextOffset: a.int64("known-next", 0), KnownEpoch: a.int64("known-epoch", 0),

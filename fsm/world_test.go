@@ -114,8 +114,8 @@ func (w *world) fold(records ...record) {
 	}
 }
 
-// rebirth begins a new lineage from the image.
-func (w *world) rebirth(number int) {
+// restore begins a new lineage from the image.
+func (w *world) restore(number int) {
 	w.tb.Helper()
 	born, err := StartLineage(w.img, LineageParams{ClusterID: w.img.ClusterID(), UUID: uuid(number), Number: uint64(number)})
 	if err != nil {

@@ -45,7 +45,7 @@ func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, free := newWithFreeSpace(t)
 		leader := c.Active()
-		full, roomy := c.Others(leader)[0], c.Others(leader)[1]
+		full, withSpace := c.Others(leader)[0], c.Others(leader)[1]
 		free[full.ID].Store(nearly)
 		time.Sleep(3 * time.Second)
 		if c.Active() != leader {
@@ -54,8 +54,8 @@ func TestLeaderOnAFullDiskHandsOver(t *testing.T) {
 		start := time.Now()
 		free[leader.ID].Store(nearly)
 		c.Await("another claim", func() bool { a := c.Active(); return a != nil && a != leader })
-		if took := time.Since(start); c.Active() != roomy || took > 5*time.Second {
-			t.Errorf("%s leads after %s, want %s", c.Active().Name, took, roomy.Name)
+		if took := time.Since(start); c.Active() != withSpace || took > 5*time.Second {
+			t.Errorf("%s leads after %s, want %s", c.Active().Name, took, withSpace.Name)
 		}
 		mustRegister(t, c, 1)
 		if !hasReserve(leader) {

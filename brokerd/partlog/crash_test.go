@@ -32,7 +32,7 @@ type story struct {
 	seq  int32
 }
 
-func (s *story) settled() {
+func (s *story) finishStep() {
 	s.h.before, s.h.start = s.h.after, s.h.nextStart
 	s.h.done++
 }
@@ -48,7 +48,7 @@ func (s *story) append(n int, epoch int32) error {
 	if s.opts.Flush == partlog.FlushBatch {
 		s.h.flushed = s.h.end
 	}
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -57,7 +57,7 @@ func (s *story) flush() error {
 		return err
 	}
 	s.h.flushed = s.h.end
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (s *story) truncate(offset int64) error {
 		last := s.h.after[keep-1]
 		s.seq = int32(binary.BigEndian.Uint32(last[53:])) + int32(binary.BigEndian.Uint32(last[57:]))
 	}
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (s *story) startOver(offset int64) error {
 		return err
 	}
 	s.h.end, s.h.flushed = offset, offset
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -99,7 +99,7 @@ func (s *story) moveStart(offset int64) error {
 	if err := s.l.SetStartOffset(offset); err != nil {
 		return err
 	}
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (s *story) retain(bytes int64) error {
 		return err
 	}
 	s.h.nextStart = s.l.StartOffset()
-	s.settled()
+	s.finishStep()
 	return nil
 }
 
@@ -137,7 +137,7 @@ func (s *story) reopen() error {
 	if got := l.Recovered(); got.Unclean {
 		return fmt.Errorf("closed cleanly, found: %s", got)
 	}
-	s.settled()
+	s.finishStep()
 	return nil
 }
 

@@ -46,12 +46,12 @@ type broker struct {
 	// claimEpoch is the controller epoch of the last claim in the metadata.
 	claimEpoch int64
 	// ctrl is the presumed active controller.
-	ctrl     *node
-	talk     sessionState
-	replicas map[fsm.PartitionID]*hosted
-	fetchers map[int32]*fetcher
-	wishes   map[fsm.PartitionID]*replica.ISRProposal
-	asking   bool
+	ctrl         *node
+	talk         sessionState
+	replicas     map[fsm.PartitionID]*hosted
+	fetchers     map[int32]*fetcher
+	isrProposals map[fsm.PartitionID]*replica.ISRProposal
+	asking       bool
 	// misplaced holds the replicas whose directory is wrong in the metadata. telling is set while a report is in
 	// flight.
 	misplaced map[fsm.PartitionID]fsm.UUID
@@ -100,7 +100,7 @@ func (b *broker) boot() {
 	b.claimEpoch = 0
 	b.talk, b.ctrl, b.asking, b.poweredOff = sessionState{}, nil, false, false
 	b.replicas, b.fetchers = map[fsm.PartitionID]*hosted{}, map[int32]*fetcher{}
-	b.wishes = map[fsm.PartitionID]*replica.ISRProposal{}
+	b.isrProposals = map[fsm.PartitionID]*replica.ISRProposal{}
 	b.misplaced, b.telling, b.unheard = map[fsm.PartitionID]fsm.UUID{}, false, 0
 	b.fromDeltas = newDeltaImage()
 	if b.img != nil {
@@ -139,7 +139,7 @@ func (b *broker) die(power bool) {
 	if power {
 		b.logged, b.intactSince = b.durable, -1
 	}
-	b.replicas, b.fetchers, b.wishes = nil, nil, nil
+	b.replicas, b.fetchers, b.isrProposals = nil, nil, nil
 	for _, dir := range b.online() {
 		for _, id := range sortedKeys(dir.disks) {
 			b.crash(id, dir.disks[id], power)

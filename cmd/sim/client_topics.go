@@ -315,7 +315,7 @@ func (s *Sim) checkLinearizable() {
 		case porcupine.Unknown:
 			s.stats.undecided++
 		case porcupine.Ok:
-			s.stats.judged++
+			s.stats.historiesChecked++
 		}
 	}
 }

@@ -207,7 +207,7 @@ func (b *broker) failDir(d *logDir) {
 func (b *broker) takeOffline(h *hosted) {
 	b.release(h.id)
 	delete(b.replicas, h.id)
-	delete(b.wishes, h.id)
+	delete(b.isrProposals, h.id)
 	if err := h.solo.Close(); err != nil && !errors.Is(err, partlog.ErrClosed) {
 		b.s.fail(17, "%s cannot close the log of %s: %v", b.name, b.s.check.name(h.id), err)
 	}

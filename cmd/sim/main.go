@@ -118,5 +118,5 @@ func (f *flags) one(seed uint64) bool {
 func (s *Sim) Summary() string {
 	st := s.stats
 	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
-		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.dropped, st.fencings, st.probes, st.judged, st.undecided, s.trace.hash.Sum64())
+		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
 }

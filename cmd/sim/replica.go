@@ -202,14 +202,14 @@ func (b *broker) queueProposal(h *hosted, w *replica.ISRProposal, grows bool) {
 	if b.s.plant.alone(h, w, grows) {
 		return
 	}
-	b.wishes[h.id] = w
+	b.isrProposals[h.id] = w
 	b.propose()
 }
 
 // propose sends the queued ISR proposals, one request at a time, and retries until each has a final result.
 func (b *broker) propose() {
-	if b.asking || len(b.wishes) == 0 || b.life.Epoch < 0 {
-		if !b.asking && len(b.wishes) > 0 {
+	if b.asking || len(b.isrProposals) == 0 || b.life.Epoch < 0 {
+		if !b.asking && len(b.isrProposals) > 0 {
 			b.retryProposals()
 		}
 		return
@@ -217,10 +217,10 @@ func (b *broker) propose() {
 	var ids []fsm.PartitionID
 	req := &controllerv1.AlterPartitionsRequest{BrokerId: b.id, BrokerEpoch: b.life.Epoch}
 	asked := map[fsm.PartitionID]*replica.ISRProposal{}
-	for _, id := range sortedKeys(b.wishes) {
-		h, w := b.replicas[id], b.wishes[id]
+	for _, id := range sortedKeys(b.isrProposals) {
+		h, w := b.replicas[id], b.isrProposals[id]
 		if h == nil || !h.solo.ProposalPending(w) {
-			delete(b.wishes, id)
+			delete(b.isrProposals, id)
 			continue
 		}
 		ids = append(ids, id)
@@ -237,11 +237,11 @@ func (b *broker) propose() {
 			b.retryProposals()
 			return
 		}
-		settled := true
+		allHandled := true
 		for i, r := range resp.GetPartitions() {
-			settled = b.handleProposalResult(ids[i], asked[ids[i]], r, resp.GetMetadataOffset()) && settled
+			allHandled = b.handleProposalResult(ids[i], asked[ids[i]], r, resp.GetMetadataOffset()) && allHandled
 		}
-		if settled {
+		if allHandled {
 			b.propose()
 		} else {
 			b.retryProposals()
@@ -275,8 +275,8 @@ func (b *broker) handleProposalResult(id fsm.PartitionID, w *replica.ISRProposal
 	default:
 		return false
 	}
-	if b.wishes[id] == w {
-		delete(b.wishes, id)
+	if b.isrProposals[id] == w {
+		delete(b.isrProposals, id)
 	}
 	if h != nil {
 		h.changed()

@@ -134,14 +134,14 @@ type Sim struct {
 
 // Stats count the activity of a run, so that tests can reject a run that exercised too little.
 type Stats struct {
-	Steps                      int
-	entries, faults            int
-	directories, twins         int
-	produced, acked, consumed  int
-	judged, undecided, excused int
-	truncations, probes        int
-	fencings                   map[string]int
-	adminOps                   map[result]int
+	Steps                                int
+	entries, faults                      int
+	directories, twins                   int
+	produced, acked, consumed            int
+	historiesChecked, undecided, excused int
+	truncations, probes                  int
+	fencings                             map[string]int
+	adminOps                             map[result]int
 	// petitions counts the requests of operators that were answered, and those that were not.
 	petitions map[bool]int
 	dropped   map[string]int

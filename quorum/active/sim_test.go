@@ -255,15 +255,15 @@ func (n *simNode) step(events ...Event) {
 			}
 			n.verified = append(n.verified, result)
 		case Respond:
-			n.settled(e)
+			n.recordResponse(e)
 		case Halt:
 			n.s.t.Errorf("halted: %v", e.Err)
 		}
 	}
 }
 
-// settled records a response and checks it against the node's image.
-func (n *simNode) settled(e Respond) {
+// recordResponse records a response and checks it against the node's image.
+func (n *simNode) recordResponse(e Respond) {
 	i := slices.IndexFunc(n.s.ops, func(o *simOp) bool { return o.op == e.Op })
 	o := n.s.ops[i]
 	if o.out != nil {

@@ -105,7 +105,7 @@ func (s *rolling) begin(brokers int32, racks, partitions int) {
 }
 
 // beat sends a heartbeat. A lagging broker reports an old metadata offset.
-func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionRequest)) *controllerv1.SessionResponse {
+func (s *rolling) beat(id int32, lag bool, customize func(*controllerv1.SessionRequest)) *controllerv1.SessionResponse {
 	b, ok := s.img.Broker(id)
 	if !ok {
 		return nil
@@ -114,7 +114,7 @@ func (s *rolling) beat(id int32, lag bool, wish func(*controllerv1.SessionReques
 	if lag {
 		req.MetadataOffset = max(b.Epoch, req.GetMetadataOffset()-maxMetadataLag-1)
 	}
-	wish(req)
+	customize(req)
 	s.liveness.Touch(id, b.Epoch, req.GetMetadataOffset(), s.env.Now)
 	s.reported[id], s.heard[id] = max(s.reported[id], req.GetMetadataOffset()), s.env.Now // offsets never decrease
 	d := Heartbeat(s.img, s.env, req)
@@ -201,7 +201,7 @@ func (s *rolling) run() bool {
 	for _, b := range d.Batches {
 		for _, r := range b.GetRecords() {
 			moved++
-			s.judge(before, r.GetPartitionChange())
+			s.checkMove(before, r.GetPartitionChange())
 		}
 	}
 	if limit := s.env.Limits.MaxElectionsPerRun; moved > limit {
@@ -211,7 +211,7 @@ func (s *rolling) run() bool {
 	return d.Reply
 }
 
-func (s *rolling) judge(img *fsm.Image, c *metadatav1.PartitionChange) {
+func (s *rolling) checkMove(img *fsm.Image, c *metadatav1.PartitionChange) {
 	topic, _ := fsm.UUIDFromBytes(c.GetTopicId())
 	id := fsm.PartitionID{Topic: topic, Partition: c.GetPartitionId()}
 	p, _ := img.Partition(id)

@@ -91,8 +91,8 @@ func TestSizeEstimateIsAnUpperBound(t *testing.T) {
 			c.Isr = &metadatav1.BrokerIDs{Ids: slices.Repeat([]int32{math.MaxInt32}, members)}
 		}
 		r := changeRecord(c)
-		if is, room := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), maxEncodedSize(r); is > room || room > 2*is {
-			t.Errorf("with an ISR of %d: %d bytes, and %d are kept for it", members, is, room)
+		if is, estimate := proto.Size(&metadatav1.Batch{Records: []*metadatav1.Record{r}}), maxEncodedSize(r); is > estimate || estimate > 2*is {
+			t.Errorf("with an ISR of %d: %d bytes, and %d are kept for it", members, is, estimate)
 		}
 	}
 }

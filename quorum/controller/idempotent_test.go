@@ -40,8 +40,8 @@ func TestARetryGetsTheFirstAnswer(t *testing.T) {
 	}
 	trial := proto.Clone(req).(*controllerv1.CreateTopicsRequest)
 	trial.ValidateOnly = true
-	if rehearsal := create(w.img, w.env, trial); rehearsal.Reply.GetTopics()[0].GetError() == nil {
-		t.Errorf("a dry run with a used request id returned %v", rehearsal.Reply)
+	if preview := create(w.img, w.env, trial); preview.Reply.GetTopics()[0].GetError() == nil {
+		t.Errorf("a dry run with a used request id returned %v", preview.Reply)
 	}
 }
 

@@ -303,20 +303,20 @@ func (m *recoveryModel) register(broker int32, same bool) {
 	commit(m.world, RegisterBroker(m.img, m.env, req), nil)
 }
 
-func (m *recoveryModel) beat(broker int32, wish func(*controllerv1.SessionRequest)) {
+func (m *recoveryModel) beat(broker int32, customize func(*controllerv1.SessionRequest)) {
 	b, ok := m.img.Broker(broker)
 	if !ok {
 		return
 	}
 	req := &controllerv1.SessionRequest{BrokerId: broker, BrokerEpoch: b.Epoch, MetadataOffset: m.img.AppliedOffset()}
-	wish(req)
+	customize(req)
 	m.heartbeat(req)
 }
 
-// reborn restores the cluster. Most brokers register immediately.
-func (m *recoveryModel) reborn(pick func(int) int) {
-	m.rebirths++
-	img, err := fsm.StartLineage(m.img, fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.rebirths}})
+// restoreCluster restores the cluster. Most brokers register immediately.
+func (m *recoveryModel) restoreCluster(pick func(int) int) {
+	m.restores++
+	img, err := fsm.StartLineage(m.img, fsm.LineageParams{ClusterID: m.img.ClusterID(), UUID: fsm.UUID{0xaa, 3, 15: m.restores}})
 	if err != nil {
 		m.t.Fatalf("%v", err)
 	}
@@ -361,7 +361,7 @@ func TestElectionsFromInventoriesLikeTheModel(t *testing.T) {
 		}
 		create := &controllerv1.CreateTopicsRequest{Topics: []*controllerv1.CreatableTopic{{Name: "t", NumPartitions: 3, ReplicationFactor: int32(1 + pick(modelBrokers-1))}}}
 		commit(m.world, CreateTopics(m.img, m.env, create), nil)
-		m.reborn(pick)
+		m.restoreCluster(pick)
 		for range rapid.IntRange(10, 80).Draw(t, "steps") {
 			m.step(pick, int32(1+pick(modelBrokers)))
 		}
@@ -389,7 +389,7 @@ func (m *recoveryModel) step(pick func(int) int, broker int32) {
 		m.elect(true)
 	case 10:
 		if pick(3) == 0 {
-			m.reborn(pick)
+			m.restoreCluster(pick)
 			return
 		}
 		m.claimed()

@@ -42,7 +42,7 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true,
 	}
 	w := newWorld(t)
-	w.cmdRebirth(nil)
+	w.cmdRestore(nil)
 	for _, m := range slices.Concat(controllerv1.AdminService_ServiceDesc.Methods, controllerv1.SecurityService_ServiceDesc.Methods) {
 		request, known := requests[m.MethodName]
 		if !known {

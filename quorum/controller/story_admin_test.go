@@ -25,21 +25,21 @@ func mutate[Req, Resp proto.Message](w *world, decide func(*fsm.Image, *Env, Req
 	trial := proto.Clone(req)
 	trial.ProtoReflect().Set(trial.ProtoReflect().Descriptor().Fields().ByName("validate_only"), validateOnly)
 	before := w.img.Digest()
-	rehearsed := WithDryRun(decide)(w.img, w.env, trial.(Req))
+	preview := WithDryRun(decide)(w.img, w.env, trial.(Req))
 	d := WithDryRun(decide)(w.img, w.env, req)
 	if proto.Equal(trial, req) {
 		return d // the script itself requested a dry run
 	}
-	if len(rehearsed.Batches) > 0 || rehearsed.Update != nil || w.img.Digest() != before {
+	if len(preview.Batches) > 0 || preview.Update != nil || w.img.Digest() != before {
 		w.t.Errorf("the dry run changed the state")
 	}
-	if (d.Refused == nil) != (rehearsed.Refused == nil) {
-		w.t.Errorf("refused %v, in the dry run %v", d.Refused, rehearsed.Refused)
+	if (d.Refused == nil) != (preview.Refused == nil) {
+		w.t.Errorf("refused %v, in the dry run %v", d.Refused, preview.Refused)
 	}
 	if d.Refused != nil {
 		return d
 	}
-	shown := dryRunOf(rehearsed.Reply)
+	shown := dryRunOf(preview.Reply)
 	var written []*metadatav1.Record
 	for _, b := range d.Batches {
 		written = append(written, b.GetRecords()...)

@@ -12,12 +12,12 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// cmdRebirth restores the cluster from its current image, with a new lineage and no soft state.
-func (w *world) cmdRebirth(d *datadriven.TestData) string {
-	w.rebirths++
-	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.rebirths}})
+// cmdRestore restores the cluster from its current image, with a new lineage and no soft state.
+func (w *world) cmdRestore(d *datadriven.TestData) string {
+	w.restores++
+	born, err := fsm.StartLineage(w.img, fsm.LineageParams{ClusterID: w.img.ClusterID(), UUID: fsm.UUID{0xaa, 2, 15: w.restores}})
 	if err != nil {
-		w.t.Fatalf("rebirth: %v", err)
+		w.t.Fatalf("restore: %v", err)
 	}
 	w.img = born
 	w.cmdFailover(d)

@@ -57,9 +57,9 @@ type world struct {
 	incarnations map[int32]byte
 	stopped      map[int32]bool
 	racks        map[int32]string
-	// gone maps the names of past topics to their ids. rebirths counts the restores.
+	// gone maps the names of past topics to their ids. restores counts the restores.
 	gone     map[string]fsm.UUID
-	rebirths byte
+	restores byte
 }
 
 func newWorld(t tester) *world {
@@ -97,7 +97,7 @@ func (w *world) run(d *datadriven.TestData) string {
 		"create": w.cmdCreate, "delete": w.cmdDelete, "config": w.cmdConfig,
 		"alter": w.cmdAlter, "elect": w.cmdElect, "balance": w.cmdBalance, "elect-leaderless": w.cmdElectLeaderless,
 		"producer-ids": w.cmdProducerIDs, "register-controller": w.cmdRegisterController,
-		"rebirth": w.cmdRebirth, "report": w.cmdReport, "elect-inventories": w.cmdElectInventories, "elect-awaiting": w.cmdElectAwaiting,
+		"restore": w.cmdRestore, "report": w.cmdReport, "elect-inventories": w.cmdElectInventories, "elect-awaiting": w.cmdElectAwaiting,
 		"awaiting": w.cmdAwaiting, "confirm": w.cmdConfirm, "strays": w.cmdStrays, "undelete": w.cmdUndelete,
 		"alter-config": w.cmdAlterConfig, "grow": w.cmdGrow, "reassign": w.cmdReassign, "quota": w.cmdQuota, "feature": w.cmdFeature,
 		"assign-replicas": w.cmdAssignReplicas, "hold": w.cmdHold, "show": w.cmdShow,

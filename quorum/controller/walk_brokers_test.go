@@ -332,7 +332,7 @@ func (w *brokerWalk) violation() string {
 	for topic := range w.img.Topics() {
 		for i, p := range topic.Partitions() {
 			id := fsm.PartitionID{Topic: topic.ID(), Partition: i}
-			if wrong := w.judgePartition(id, &p); wrong != "" {
+			if wrong := w.partitionViolation(id, &p); wrong != "" {
 				return fmt.Sprintf("%s-%d: %s: %v", topic.Name(), i, wrong, p)
 			}
 		}
@@ -340,7 +340,7 @@ func (w *brokerWalk) violation() string {
 	return ""
 }
 
-func (w *brokerWalk) judgePartition(id fsm.PartitionID, p *fsm.Partition) string {
+func (w *brokerWalk) partitionViolation(id fsm.PartitionID, p *fsm.Partition) string {
 	able := func(id int32) bool {
 		b, ok := w.img.Broker(id)
 		return ok && b.Active() && b.Online(p.DirectoryOf(id)) && len(b.Directories) > 0

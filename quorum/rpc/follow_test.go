@@ -20,15 +20,15 @@ func TestCourseByPosition(t *testing.T) {
 		at   position
 		want followMode
 	}{
-		"no lineage yet":           {position{}, modeSnapshot},
-		"behind":                   {position{own, 7}, modeStream},
-		"caught up":                {position{own, 100}, modeStream},
-		"ahead":                    {position{own, 101}, modeWait},
-		"of an ancestor":           {position{ancestor, 40}, modeSnapshot},
-		"of an ancestor, far":      {position{ancestor, 4000}, modeSnapshot},
-		"of a stranger":            {position{fsm.LineageID{Number: 2, UUID: fsm.UUID{2}}, 7}, modeReject},
-		"of a descendant":          {position{fsm.LineageID{Number: 4, UUID: fsm.UUID{4}}, 7}, modeReject},
-		"same number, other birth": {position{fsm.LineageID{Number: 3, UUID: fsm.UUID{4}}, 7}, modeReject},
+		"no lineage yet":             {position{}, modeSnapshot},
+		"behind":                     {position{own, 7}, modeStream},
+		"caught up":                  {position{own, 100}, modeStream},
+		"ahead":                      {position{own, 101}, modeWait},
+		"of an ancestor":             {position{ancestor, 40}, modeSnapshot},
+		"of an ancestor, far":        {position{ancestor, 4000}, modeSnapshot},
+		"of a stranger":              {position{fsm.LineageID{Number: 2, UUID: fsm.UUID{2}}, 7}, modeReject},
+		"of a descendant":            {position{fsm.LineageID{Number: 4, UUID: fsm.UUID{4}}, 7}, modeReject},
+		"same number, other restore": {position{fsm.LineageID{Number: 3, UUID: fsm.UUID{4}}, 7}, modeReject},
 	} {
 		if got := chooseMode(img, tc.at); got != tc.want {
 			t.Errorf("%s: course %d, want %d", name, got, tc.want)

@@ -10,7 +10,7 @@ import (
 )
 
 func (f *benchFlags) idle() *cobra.Command {
-	var settle, span time.Duration
+	var warmup, span time.Duration
 	cmd := &cobra.Command{
 		Use: "idle", Short: "Measure the CPU and memory use of each idle process", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -22,24 +22,24 @@ func (f *benchFlags) idle() *cobra.Command {
 				return err
 			}
 			for range f.runs {
-				if err := idleOnce(cmd, cluster, settle, span); err != nil {
+				if err := idleOnce(cmd, cluster, warmup, span); err != nil {
 					return err
 				}
 			}
 			return nil
 		},
 	}
-	cmd.Flags().DurationVar(&settle, "settle", 30*time.Second, "how long to wait before measuring")
+	cmd.Flags().DurationVar(&warmup, "settle", 30*time.Second, "how long to wait before measuring")
 	cmd.Flags().DurationVar(&span, "span", time.Minute, "how long to measure")
 	return cmd
 }
 
-func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, settle, span time.Duration) error {
+func idleOnce(cmd *cobra.Command, cluster *bench.Cluster, warmup, span time.Duration) error {
 	processes, err := cluster.Processes(cmd.Context())
 	if err != nil {
 		return config.Failed("start the stopped nodes with `skiff node restart NAME`", "%v", err)
 	}
-	figures, err := bench.Idle(cmd.Context(), processes, settle, span)
+	figures, err := bench.Idle(cmd.Context(), processes, warmup, span)
 	if err != nil {
 		return config.Failed("`skiff node list` shows which processes are running", "%v", err)
 	}

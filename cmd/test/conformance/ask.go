@@ -31,7 +31,7 @@ type Answer struct {
 type Waiter func(ctx context.Context) error
 
 // Ask sends the request of every step and returns the responses in order.
-func Ask(ctx context.Context, seeds []string, settle Waiter) ([]Answer, error) {
+func Ask(ctx context.Context, seeds []string, waitForBrokers Waiter) ([]Answer, error) {
 	versions := kversion.V4_1_0()
 	for _, key := range []int16{kmsg.OffsetCommit.Int16(), kmsg.OffsetFetch.Int16()} {
 		versions.SetMaxKeyVersion(key, 8) // later versions belong to KIP-848
@@ -43,7 +43,7 @@ func Ask(ctx context.Context, seeds []string, settle Waiter) ([]Answer, error) {
 	defer client.Close()
 	ids := make(map[string][16]byte)
 	answers := make([]Answer, 0, len(Steps()))
-	if err := settle(ctx); err != nil {
+	if err := waitForBrokers(ctx); err != nil {
 		return nil, fmt.Errorf("wait for %d brokers: %w", Brokers, err)
 	}
 	for _, step := range Steps() {
@@ -53,7 +53,7 @@ func Ask(ctx context.Context, seeds []string, settle Waiter) ([]Answer, error) {
 			return nil, fmt.Errorf("%s: %w", step.Name, err)
 		}
 		answers = append(answers, Answer{Name: step.Name, Version: request.GetVersion(), Answer: answer})
-		if err := settle(ctx); err != nil {
+		if err := waitForBrokers(ctx); err != nil {
 			return nil, fmt.Errorf("after %q: %w", step.Name, err)
 		}
 	}

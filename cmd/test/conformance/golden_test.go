@@ -32,12 +32,12 @@ func ask(t *testing.T, seeds []string) []conformance.Answer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	settle, end, err := conformance.NewWaiter(seeds)
+	waitForBrokers, end, err := conformance.NewWaiter(seeds)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer end()
-	answers, err := conformance.Ask(ctx, seeds, settle)
+	answers, err := conformance.Ask(ctx, seeds, waitForBrokers)
 	if err != nil {
 		t.Fatal(err)
 	}

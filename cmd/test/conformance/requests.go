@@ -11,9 +11,9 @@ const timeoutMillis = 10_000
 
 func long(n int) string { return strings.Repeat("x", n) }
 
-func create(rehearse bool, topics ...kmsg.CreateTopicsRequestTopic) kmsg.Request {
+func create(validateOnly bool, topics ...kmsg.CreateTopicsRequestTopic) kmsg.Request {
 	r := kmsg.NewPtrCreateTopicsRequest()
-	r.Topics, r.TimeoutMillis, r.ValidateOnly = topics, timeoutMillis, rehearse
+	r.Topics, r.TimeoutMillis, r.ValidateOnly = topics, timeoutMillis, validateOnly
 	return r
 }
 
@@ -81,11 +81,11 @@ func describeConfig(kind kmsg.ConfigResourceType, name string, keys ...string) k
 	return r
 }
 
-func incremental(rehearse bool, kind kmsg.ConfigResourceType, name string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) kmsg.Request {
+func incremental(validateOnly bool, kind kmsg.ConfigResourceType, name string, changes ...kmsg.IncrementalAlterConfigsRequestResourceConfig) kmsg.Request {
 	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	resource := kmsg.NewIncrementalAlterConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName, resource.Configs = kind, name, changes
-	r.Resources, r.ValidateOnly = append(r.Resources, resource), rehearse
+	r.Resources, r.ValidateOnly = append(r.Resources, resource), validateOnly
 	return r
 }
 
@@ -101,20 +101,20 @@ func change(key string, op kmsg.IncrementalAlterConfigOp, value string) kmsg.Inc
 	return c
 }
 
-func replace(rehearse bool, name, key, value string) kmsg.Request {
+func replace(validateOnly bool, name, key, value string) kmsg.Request {
 	r := kmsg.NewPtrAlterConfigsRequest()
 	resource := kmsg.NewAlterConfigsRequestResource()
 	resource.ResourceType, resource.ResourceName = kmsg.ConfigResourceTypeTopic, name
 	c := kmsg.NewAlterConfigsRequestResourceConfig()
 	c.Name, c.Value = key, &value
 	resource.Configs = append(resource.Configs, c)
-	r.Resources, r.ValidateOnly = append(r.Resources, resource), rehearse
+	r.Resources, r.ValidateOnly = append(r.Resources, resource), validateOnly
 	return r
 }
 
-func grow(rehearse bool, topics ...kmsg.CreatePartitionsRequestTopic) kmsg.Request {
+func grow(validateOnly bool, topics ...kmsg.CreatePartitionsRequestTopic) kmsg.Request {
 	r := kmsg.NewPtrCreatePartitionsRequest()
-	r.Topics, r.TimeoutMillis, r.ValidateOnly = topics, timeoutMillis, rehearse
+	r.Topics, r.TimeoutMillis, r.ValidateOnly = topics, timeoutMillis, validateOnly
 	return r
 }
 
@@ -160,7 +160,7 @@ func reassignments(name string) kmsg.Request {
 	return r
 }
 
-func quota(rehearse bool, kind, name, key string, value float64) kmsg.Request {
+func quota(validateOnly bool, kind, name, key string, value float64) kmsg.Request {
 	r := kmsg.NewPtrAlterClientQuotasRequest()
 	entity := kmsg.NewAlterClientQuotasRequestEntryEntity()
 	entity.Type, entity.Name = kind, &name
@@ -168,7 +168,7 @@ func quota(rehearse bool, kind, name, key string, value float64) kmsg.Request {
 	op.Key, op.Value = key, value
 	entry := kmsg.NewAlterClientQuotasRequestEntry()
 	entry.Entity, entry.Ops = append(entry.Entity, entity), append(entry.Ops, op)
-	r.Entries, r.ValidateOnly = append(r.Entries, entry), rehearse
+	r.Entries, r.ValidateOnly = append(r.Entries, entry), validateOnly
 	return r
 }
 

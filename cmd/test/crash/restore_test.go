@@ -94,13 +94,13 @@ func startNode(t testing.TB, dir, name string) *quorum.Node {
 	}
 }
 
-// birth is an init or a restore during which node n1 is killed.
-type birth struct {
+// quorumCreation is an init or a restore during which node n1 is killed.
+type quorumCreation struct {
 	nodes   int
 	restore bool
 }
 
-func (b birth) voters() (list []bootstrap.Voter) {
+func (b quorumCreation) voters() (list []bootstrap.Voter) {
 	for i := range b.nodes {
 		list = append(list, bootstrap.Voter{NodeID: int32(101 + i), Address: fmt.Sprintf("n%d:9093", i+1)})
 	}
@@ -108,7 +108,7 @@ func (b birth) voters() (list []bootstrap.Voter) {
 }
 
 // make runs init or restore.
-func (b birth) make(ctx context.Context, dir string) (bootstrap.Result, error) {
+func (b quorumCreation) make(ctx context.Context, dir string) (bootstrap.Result, error) {
 	opts := bootstrap.Options{Dial: dialNodes(dir)}
 	if !b.restore {
 		return bootstrap.Init(ctx, b.voters(), opts)
@@ -121,10 +121,10 @@ func (b birth) make(ctx context.Context, dir string) (bootstrap.Result, error) {
 	return done.Result, err
 }
 
-// birthPatience is the timeout of an init or restore. It allows for a busy machine.
-const birthPatience = 60 * time.Second
+// creationTimeout is the timeout of an init or restore. It allows for a busy machine.
+const creationTimeout = 60 * time.Second
 
-func (b birth) scenario() crash.Scenario {
+func (b quorumCreation) scenario() crash.Scenario {
 	return crash.Scenario{
 		Prepare: func(t testing.TB, dir string) {
 			for i := 1; i < b.nodes; i++ {
@@ -132,7 +132,7 @@ func (b birth) scenario() crash.Scenario {
 			}
 		},
 		Command:  func(dir string) *exec.Cmd { return process("node", dir, "n1") },
-		Patience: birthPatience,
+		Patience: creationTimeout,
 		Drive: func(ctx context.Context, t testing.TB, dir string) {
 			if _, err := b.make(ctx, dir); err != nil && ctx.Err() == nil && !strings.Contains(err.Error(), "repeat the command") {
 				t.Errorf("the first attempt: %v", err)
@@ -145,9 +145,9 @@ func (b birth) scenario() crash.Scenario {
 }
 
 // check repeats the command. The quorum must then have a leader, and all nodes the same plan.
-func (b birth) check(t testing.TB, dir string, _ crash.Cut) {
+func (b quorumCreation) check(t testing.TB, dir string, _ crash.Cut) {
 	node := startNode(t, dir, "n1")
-	ctx, cancel := context.WithTimeout(context.Background(), birthPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
 	defer cancel()
 	done, err := b.make(ctx, dir)
 	if err != nil {
@@ -190,19 +190,19 @@ func awaitClaim(ctx context.Context, t testing.TB, node *quorum.Node, done boots
 
 // The killed node is the only voter.
 func TestRestoreEndsWhereverItsNodeIsKilled(t *testing.T) {
-	birth{nodes: 1, restore: true}.scenario().Run(t)
+	quorumCreation{nodes: 1, restore: true}.scenario().Run(t)
 }
 
 // The killed node is the only voter.
 func TestInitEndsWhereverItsNodeIsKilled(t *testing.T) {
 	onlyWhenAll(t)
-	birth{nodes: 1}.scenario().Run(t)
+	quorumCreation{nodes: 1}.scenario().Run(t)
 }
 
 // TestRestoreEndsWhereverOneOfThreeIsKilled: the other two may have committed by then, or not.
 func TestRestoreEndsWhereverOneOfThreeIsKilled(t *testing.T) {
 	onlyWhenAll(t)
-	birth{nodes: 3, restore: true}.scenario().Run(t)
+	quorumCreation{nodes: 3, restore: true}.scenario().Run(t)
 }
 
 // onlyWhenAll leaves a long matrix out of the usual run.

@@ -46,11 +46,11 @@ func (s *Suite) run(ctx context.Context, root string, out io.Writer) error {
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s, %s: %w", s.Name, m.Name, err))
 		}
-		verdict := "noticed by"
+		conclusion := "noticed by"
 		if err != nil {
-			verdict = "NOT noticed by"
+			conclusion = "NOT noticed by"
 		}
-		if _, err := fmt.Fprintf(out, "%s: %s: %s %s (%s)%s\n", s.Name, m.Name, verdict, m.Test, time.Since(began).Round(10*time.Millisecond), b.broke); err != nil {
+		if _, err := fmt.Fprintf(out, "%s: %s: %s %s (%s)%s\n", s.Name, m.Name, conclusion, m.Test, time.Since(began).Round(10*time.Millisecond), b.broke); err != nil {
 			return err
 		}
 	}

@@ -71,7 +71,7 @@ func (n *nemesis) carryOut(ctx context.Context, step Step) error {
 	if err := await(ctx, "a controller is active", func(context.Context) error { _, err := n.system.active(); return err }); err != nil {
 		return err
 	}
-	if step.Settle {
+	if step.AwaitFullISRs {
 		if err := n.system.awaitFullISR(ctx); err != nil {
 			return err
 		}

@@ -138,12 +138,12 @@ func (r *Report) Shown() string {
 
 // WriteMarkdown writes the report for people: the summary, the violations, and what was done when.
 func (r *Report) WriteMarkdown(path string) error {
-	verdict := "no acknowledged record was lost, duplicated, reordered or changed; no violation"
+	conclusion := "no acknowledged record was lost, duplicated, reordered or changed; no violation"
 	if !r.OK() {
-		verdict = "VIOLATIONS"
+		conclusion = "VIOLATIONS"
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Torture, seed %d, %.0f s: %s\n\n", r.Seed, r.Seconds, verdict)
+	fmt.Fprintf(&b, "# Torture, seed %d, %.0f s: %s\n\n", r.Seed, r.Seconds, conclusion)
 	fmt.Fprintf(&b, "`make torture SECONDS=%.0f SEED=%d%s`, %s, skiff %s, %d CPUs.\n\n", r.Seconds, r.Seed, r.asked, r.began.UTC().Format(time.RFC3339), r.Version, r.CPUs)
 	fmt.Fprintf(&b, "```json\n%s\n```\n\n", r.Summary())
 	if !r.OK() {

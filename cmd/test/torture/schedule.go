@@ -104,8 +104,8 @@ func (f Fault) String() string {
 type Step struct {
 	Number int
 	Faults []Fault
-	// Settle makes the next step wait for full ISRs. Otherwise it waits only for progress on every partition.
-	Settle bool
+	// AwaitFullISRs makes the next step wait for full ISRs. Otherwise it waits only for progress on every partition.
+	AwaitFullISRs bool
 	// Rest is how long nothing is done after recovery.
 	Rest time.Duration
 }
@@ -117,7 +117,7 @@ func (s Step) String() string {
 		words = append(words, f.String())
 	}
 	until := "progress"
-	if s.Settle {
+	if s.AwaitFullISRs {
 		until = "full ISRs"
 	}
 	return fmt.Sprintf("step %d: %s; until %s, rest %v", s.Number, strings.Join(words, " + "), until, s.Rest)
@@ -125,17 +125,17 @@ func (s Step) String() string {
 
 // Limits of what a schedule draws.
 const (
-	pickMax      = 3 // nodes of a role
-	nthInTurn    = 16
-	nthMax       = 400
-	downMost     = 5 * time.Second
-	pauseMost    = 8 * time.Second
-	cutMost      = 8 * time.Second
-	othersMax    = 5 // nodes besides one
-	strandFor    = time.Second
-	restMost     = time.Second
-	overlapOneIn = 3
-	settleOneIn  = 2
+	pickMax       = 3 // nodes of a role
+	nthInTurn     = 16
+	nthMax        = 400
+	downMost      = 5 * time.Second
+	pauseMost     = 8 * time.Second
+	cutMost       = 8 * time.Second
+	othersMax     = 5 // nodes besides one
+	strandFor     = time.Second
+	restMost      = time.Second
+	overlapOneIn  = 3
+	fullISRsOneIn = 2
 )
 
 // syscallSets groups equivalent system calls for KillAtSyscall.
@@ -189,7 +189,7 @@ func (s *Schedule) Next() Step {
 			step.Faults = append(step.Faults, s.fault(second))
 		}
 	}
-	step.Settle = s.rng.IntN(settleOneIn) == 0
+	step.AwaitFullISRs = s.rng.IntN(fullISRsOneIn) == 0
 	step.Rest = s.upTo(0, restMost)
 	return step
 }
