@@ -44,7 +44,7 @@ func parseSources(t *testing.T) []source {
 	t.Helper()
 	var sources []source
 	set := token.NewFileSet()
-	for _, layer := range layers {
+	for _, layer := range append([]string{"packaging/release", "packaging/test"}, layers...) { // packaging is a separate module
 		paths, err := filepath.Glob(filepath.Join("..", layer, "*.go"))
 		if err != nil || len(paths) == 0 {
 			t.Fatalf("package %s has no Go files: %v", layer, err)

@@ -192,7 +192,7 @@ func TestDropAffectsOnlyOnePair(t *testing.T) {
 	}
 	eventually(t, "c reaches b after the healing", func() bool { return reaches(n, "c", b) })
 	eventually(t, "a reaches b after the healing", func() bool { return reaches(n, "a", b) })
-	if err := n.Drop("a", "nobody"); err == nil {
+	if err := n.Drop("a", "unknown"); err == nil {
 		t.Error("no error for an unknown node")
 	}
 }
@@ -200,7 +200,7 @@ func TestDropAffectsOnlyOnePair(t *testing.T) {
 // Only the owner of a network can recreate it.
 func TestANetworkBelongsToItsOwner(t *testing.T) {
 	n := newNetwork(t)
-	if err := n.Recreate("somebody else"); err == nil || !strings.Contains(err.Error(), t.Name()) {
+	if err := n.Recreate("another owner"); err == nil || !strings.Contains(err.Error(), t.Name()) {
 		t.Errorf("%v: want an error that names the owner", err)
 	}
 	if err := n.Recreate(t.Name()); err != nil {
