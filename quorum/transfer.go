@@ -15,7 +15,7 @@ import (
 
 // hashicorp/raft rejects every proposal while a leadership transfer is in progress. It does not check that the target is
 // alive, not even when it picks the target itself. A second transfer to an unreachable target blocks on a full channel,
-// and if the leader steps down at that moment, the transfer stays in progress for ever (hashicorp/raft#696).
+// and if the leader steps down at that moment, the transfer stays in progress forever (hashicorp/raft#696).
 //
 // So this node always names the target, checks it first, and tries once. If the transfer gets stuck anyway, the process
 // exits, because only a restart resets that state. See ADR 0045.

@@ -52,7 +52,7 @@ type write struct {
 	answer   func(err error)
 }
 
-// loop writes for ever.
+// loop writes forever.
 func (p *producer) loop() {
 	if p.s.quiet {
 		return

@@ -27,7 +27,7 @@ type modelLog struct {
 	mu   sync.Mutex
 	img  *fsm.Image
 	term uint64
-	// hang makes proposals wait for ever.
+	// hang makes proposals wait forever.
 	hang bool
 }
 

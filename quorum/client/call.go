@@ -11,7 +11,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// maxHops limits consecutive redirects. Two nodes with stale state could otherwise redirect to each other for ever.
+// maxHops limits consecutive redirects. Two nodes with stale state could otherwise redirect to each other forever.
 const maxHops = 2
 
 // attemptTimeout bounds one attempt of a repeatable request, because a paused or unreachable node never responds. Other

@@ -134,7 +134,7 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 	if e.ActiveController != "" {
 		f.client.addAddress(e.ActiveController)
 	}
-	// Both errors make a broker exit for good. One misconfigured quorum node must not stop all brokers, so every node has to agree.
+	// Both errors make a broker exit permanently. One misconfigured quorum node must not stop all brokers, so every node has to agree.
 	if e.Code != controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND && e.Code != controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID {
 		return nil
 	}

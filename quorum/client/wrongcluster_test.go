@@ -50,7 +50,7 @@ func withForeignNode(t *testing.T, test func(t *testing.T, q *rpctest.Quorum, c 
 	})
 }
 
-// A broker exits for good on INCONSISTENT_CLUSTER_ID, so one wrong node must not cause that error.
+// A broker exits permanently on INCONSISTENT_CLUSTER_ID, so one wrong node must not cause that error.
 func TestOneNodeOfAnotherClusterIsSkipped(t *testing.T) {
 	withForeignNode(t, func(t *testing.T, q *rpctest.Quorum, c *client.Client, _ func()) {
 		q.Lead(1)

@@ -21,7 +21,7 @@ const (
 	timeoutNowWait = time.Second
 	// poolMax is the number of idle connections kept for each peer.
 	poolMax = 3
-	// rpcsInFlight is 1 to disable pipelining, which can block a follower for ever (hashicorp/raft#612).
+	// rpcsInFlight is 1 to disable pipelining, which can block a follower forever (hashicorp/raft#612).
 	rpcsInFlight = 1
 	// protocolVersion is the Raft protocol version of the messages that this package creates.
 	protocolVersion raft.ProtocolVersion = 3
@@ -177,7 +177,7 @@ func (n *Network) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *
 //
 // This happens when the peer's log has conflicting entries after the snapshot. hashicorp/raft then looks for the
 // previous entry of each append in the log only, not in the snapshot. So the peer rejects every append, and the leader
-// resends the snapshot for ever. A newer snapshot breaks the loop.
+// resends the snapshot forever. A newer snapshot breaks the loop.
 func (n *Network) OnStuck(f func()) { n.stuck = f }
 
 // InstallSnapshot sends the snapshot and remembers what the peer acknowledged.

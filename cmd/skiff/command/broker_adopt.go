@@ -49,7 +49,7 @@ func (f *finder) brokerAdopt() *cobra.Command {
 	a := &adopting{f: f}
 	cmd := &cobra.Command{
 		Use:   "adopt --data-dir DIR --controllers HOST:PORT,...",
-		Short: "Attach a stopped broker to a restored quorum that it refuses to join",
+		Short: "Attach a stopped broker to a restored quorum, if it does not join automatically",
 		Long: `Attach a stopped broker to a restored quorum. Brokers normally join a restored quorum automatically.
 This command is needed if the broker has already joined a different restore of the same snapshot.
 

@@ -17,7 +17,7 @@ func containerCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "container",
 		Short: "Run the roles of a container (the image's default command)",
-		Long: `Runs a quorum node, a broker or both, configured by KAFKA_*, KAFKA_CFG_* and SKIFF_* variables and by
+		Long: `Run a quorum node, a broker or both, configured by KAFKA_*, KAFKA_CFG_* and SKIFF_* variables and by
 /mnt/shared/config/server.properties. Without configuration it runs a single-node cluster on port 9092.
 
 A new quorum is initialised as soon as all voters are running. See docs/install.md.

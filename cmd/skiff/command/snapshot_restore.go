@@ -44,7 +44,7 @@ docs/restore.md for the full procedure.
 Without --replace, the result is a separate cluster with a new id. Use that to test a backup.
 
 With --replace, the new quorum takes over the original cluster. Its brokers join automatically, and
-old quorum nodes stop permanently when they reach the new ones. This is rejected while a majority of
+old quorum nodes stop permanently when they reach the new ones. The restore fails while a majority of
 the old quorum is running. If only one node has lost its disk, see "Replace a quorum node" in
 docs/restore.md.
 

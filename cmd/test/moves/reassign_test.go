@@ -132,7 +132,7 @@ func (s *stuck) begin(t *testing.T) {
 	s.report.note("%d partitions move, and wait only for %s after %s", s.size.moved, s.destination, since(began))
 }
 
-// each looks at every partition.
+// each inspects every partition.
 func (s *stuck) each(img *fsm.Image, check func(int, fsm.Partition) error) error {
 	partitions, err := partitionsOf(img, movedTopic)
 	if err != nil {
@@ -160,7 +160,7 @@ func (s *stuck) kill(t *testing.T) {
 	s.led(t)
 }
 
-// led checks that every partition has a leader that lives.
+// led checks that every partition has a live leader.
 func (s *stuck) led(t *testing.T) {
 	t.Helper()
 	img := s.seen.image.Load()

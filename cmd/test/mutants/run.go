@@ -20,7 +20,7 @@ type binary struct {
 	path string
 	dir  string // where its tests expect to run
 	args []string
-	// timeout of one test: a mutant may well make it wait for ever.
+	// timeout of one test: a mutant may well make it wait forever.
 	timeout time.Duration
 	// sound holds the tests that passed without a mutant.
 	sound map[string]bool

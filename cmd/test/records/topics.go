@@ -20,7 +20,7 @@ const (
 	IDTwice Kind = "id twice"
 )
 
-// TopicID names one topic for ever.
+// TopicID names one topic forever.
 type TopicID [16]byte
 
 // Verb is the kind of an operation on a topic name.

@@ -34,7 +34,7 @@ const (
 type Options struct {
 	// Seed of schedule and workload.
 	Seed uint64
-	// For is how long faults go on.
+	// For is how long faults are injected.
 	For time.Duration
 	// AckedLeast is how many records must have been acknowledged before the run ends.
 	AckedLeast int

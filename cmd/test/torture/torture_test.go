@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	os.Exit(harness.Main(m))
 }
 
-// duration is how long faults go on.
+// duration is how long faults are injected.
 func duration() time.Duration {
 	switch {
 	case *seconds > 0:
