@@ -43,6 +43,7 @@ func (c *Config) shareMemory() {
 	bound(&c.CleanMemory, b.Cleaner, b.Cleaner)
 	if c.Limits.ConnectionsMax <= 0 {
 		c.Limits.ConnectionsMax = connectionsFor(c.MemoryLimit, partlog.ProcessFileLimit())
+		c.Limits.ConnectionsReserved = c.Limits.ConnectionsMax / 16
 	}
 	// One request, and four responses, must fit into their budgets.
 	bound(&c.Limits.RequestBytesMax, defaultRequestBytes, int(b.Requests))

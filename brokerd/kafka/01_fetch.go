@@ -128,6 +128,8 @@ type fetchSlot struct {
 
 // prepareFetchResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
+	// Topics without partitions would hold memory outside any budget while the fetch waits.
+	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
 	var slots []fetchSlot
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i := range req.Topics {

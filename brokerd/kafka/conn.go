@@ -231,6 +231,11 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		c.appliedOffset = c.server.applied()
 	}
 	c.checkReachable(body)
+	endTurn, err := c.server.awaitTurn(ctx, req, body)
+	if err != nil {
+		return nil, err
+	}
+	defer endTurn()
 	begun := time.Now()
 	defer func() { req.api.counters.observe(time.Since(begun)) }()
 	return req.api.handle(ctx, c.server, &call{

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,6 +22,8 @@ const (
 	requestItemsMax = 200_000
 	// repeatsMax is the number of duplicate items per list that get their own entry in the response.
 	repeatsMax = 8
+	// Requests with more than manyItems list items take turns of at most turnMax; see awaitTurn.
+	manyItems, turnMax = 4096, 100 * time.Millisecond
 )
 
 var errTooManyItems = fmt.Errorf("%w: more than %d list items, or a string longer than %d bytes", wire.ErrMalformed, requestItemsMax, math.MaxInt16)
@@ -50,6 +54,23 @@ func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) erro
 		return errTooManyItems
 	}
 	return nil
+}
+
+// awaitTurn makes requests with many items run one at a time, so that their half-built responses do not add up. The
+// caller must call done after the handler. A turn also ends after turnMax, because the handler may be waiting for the
+// controller. Produce and Fetch do not take turns, because they routinely wait.
+func (s *Server) awaitTurn(ctx context.Context, req request, body kmsg.Request) (done func(), err error) {
+	if s.budgetOf(req.api) == s.dataBudget || len(req.frame.body) <= manyItems || countItems(reflect.ValueOf(body)) <= manyItems {
+		return func() {}, nil
+	}
+	select {
+	case s.expanding <- struct{}{}:
+	case <-ctx.Done():
+		return nil, errGone
+	}
+	done = sync.OnceFunc(func() { <-s.expanding })
+	time.AfterFunc(turnMax, done)
+	return done, nil
 }
 
 // countItems returns the number of list items and unknown tags in a decoded request, or some number above

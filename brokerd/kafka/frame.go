@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
@@ -21,6 +20,9 @@ const (
 	// A peer must transfer paceBytes, or the rest of the frame, within each paceWindow.
 	paceWindow = 10 * time.Second
 	paceBytes  = slowestBytesPerSecond * int(paceWindow/time.Second)
+	// slackMax is how far a large frame may fall behind the minimum speed while others wait for its memory. slackMin is
+	// what remains after the frame itself has waited: a live client has filled the socket's buffer by then.
+	slackMin, slackMax = 100 * time.Millisecond, time.Second
 )
 
 // frame holds the raw bytes of one request. The connection's goroutine owns it.
@@ -30,6 +32,8 @@ type frame struct {
 	body []byte
 	// lease is nil as long as the frame is small.
 	lease *lease
+	// slack is how much longer the client may stall while others wait for the budget; see readPaced.
+	slack time.Duration
 	// buffers is the pool that the bytes return to. It is nil if the handler may retain parts of them.
 	buffers *buffers
 }
@@ -59,7 +63,7 @@ func (f *frame) release() {
 // readFrame reads a frame of size bytes. The buffer grows as data arrives, so announcing a large frame costs little
 // memory.
 func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame, err error) {
-	f := &frame{}
+	f := &frame{slack: slackMax}
 	if api.api != nil && api.carriesRecords {
 		f.buffers = &c.server.buffers
 	}
@@ -119,16 +123,19 @@ func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) er
 // acquireBudget acquires n more bytes for a frame, waiting at most TransferTimeout. It first waits for more data from
 // the client, so that stalled clients time out in parallel instead of queuing for the budget.
 func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) error {
-	if err := c.expectBytes(paceWindow); err != nil {
+	err := c.readPaced(f, size, paceWindow, func() (bool, error) {
+		_, err := c.br.Peek(1)
+		return err == nil, err
+	})
+	if err != nil {
 		return err
-	}
-	if _, err := c.br.Peek(1); err != nil {
-		return c.slowOr(err, f, size)
 	}
 	within := c.server.limits.TransferTimeout
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	err := f.lease.grow(ctx, n)
+	begun := time.Now()
+	err = f.lease.grow(ctx, n)
+	f.slack = max(f.slack-time.Since(begun), slackMin)
 	switch {
 	case err == nil:
 		return nil
@@ -139,30 +146,47 @@ func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) e
 	}
 }
 
-// slowOr converts a read timeout within a frame to a slowFrameError, and passes other errors to readError.
-func (c *conn) slowOr(err error, f *frame, size int) error {
-	if isTimeout(err) && c.server.draining.Err() == nil {
-		return &slowFrameError{arrived: len(f.bytes), size: size}
-	}
-	return readError(err)
-}
-
 // readPiece reads the next part of a frame. Each part has its own timeout, which enforces a minimum speed throughout.
 // deadline, if not zero, limits the whole frame.
 func (c *conn) readPiece(f *frame, size int, deadline time.Time) error {
-	begin := len(f.bytes)
-	end := min(size, cap(f.bytes), begin+paceBytes)
+	end := min(size, cap(f.bytes), len(f.bytes)+paceBytes)
 	within := paceWindow
 	if !deadline.IsZero() {
-		within = min(within, max(time.Until(deadline), 0)) // a negative duration would mean no deadline
+		within = min(within, time.Until(deadline))
 	}
-	if err := c.expectBytes(within); err != nil {
-		return err
+	return c.readPaced(f, size, within, func() (bool, error) {
+		n, err := c.br.Read(f.bytes[len(f.bytes):end])
+		f.bytes = f.bytes[:len(f.bytes)+n]
+		return len(f.bytes) == end, err
+	})
+}
+
+// readPaced calls read until it reports done or the time is up. It gives up earlier if the frame has used up its slack
+// while other frames wait for the budget. Otherwise each stalled client in the queue would hold memory for a whole
+// paceWindow, and a few hundred of them would block all large requests.
+func (c *conn) readPaced(f *frame, size int, within time.Duration, read func() (done bool, err error)) error {
+	for within > 0 {
+		wait, begun, before := within, time.Now(), len(f.bytes)
+		if f.lease != nil {
+			wait = min(wait, max(f.slack, slackMin))
+		}
+		if err := c.expectBytes(wait); err != nil {
+			return err
+		}
+		done, err := read()
+		elapsed, earned := time.Since(begun), time.Duration(len(f.bytes)-before)*time.Second/slowestBytesPerSecond
+		within, f.slack = within-elapsed, min(max(f.slack-elapsed+earned, 0), slackMax)
+		if done {
+			return nil
+		}
+		if err != nil && !isTimeout(err) {
+			return readError(err)
+		}
+		if f.lease != nil && f.slack == 0 {
+			if _, waiting := f.lease.budget.waitCount(); waiting {
+				break
+			}
+		}
 	}
-	n, err := io.ReadFull(c.br, f.bytes[begin:end])
-	f.bytes = f.bytes[:begin+n]
-	if err != nil {
-		return c.slowOr(err, f, size)
-	}
-	return nil
+	return &slowFrameError{arrived: len(f.bytes), size: size}
 }

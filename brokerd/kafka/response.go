@@ -3,6 +3,8 @@ package kafka
 import (
 	"fmt"
 	"net"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +17,13 @@ func (c *conn) write(resp kmsg.Response, correlationID int32) error {
 	buf := c.server.buffers.get(wire.ResponseSizeHint(resp))
 	defer c.server.buffers.put(buf)
 	parts, size := wire.EncodeResponse(buf, resp, correlationID)
+	if unbudgeted := max(cap(buf), size-c.records.used); unbudgeted > freeResponseBytes {
+		defer c.server.unsent.remove(c)
+		for _, oldest := range c.server.unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
+			c.server.limited.Warn("connection closed: client has not read a large response and memory is short", "address", oldest.peer())
+			_ = oldest.nc.Close() // its blocked write returns the error
+		}
+	}
 	if err := c.nc.SetWriteDeadline(time.Now().Add(c.server.limits.transferTime(size))); err != nil {
 		return errGone
 	}
@@ -68,4 +77,43 @@ func splitBuffers(parts net.Buffers, n int) (head, tail net.Buffers) {
 		n -= len(part)
 	}
 	return parts, nil
+}
+
+// unsentPart is the fraction (1/n) of Limits.AnswerBytesMax that limits unsentResponses.
+const unsentPart = 4
+
+// unsentResponses limits the large responses that are being written, not counting fetched records (I20). Their size is
+// known only after they are built, so they cannot wait for a budget. The oldest ones are dropped instead.
+type unsentResponses struct {
+	// mu guards the following. list is sorted by age, oldest first.
+	mu    sync.Mutex
+	list  []unsentResponse
+	bytes int64
+}
+
+type unsentResponse struct {
+	conn  *conn
+	bytes int64
+}
+
+// add counts the response of c, and returns the other connections that the caller must close to stay within limit.
+func (u *unsentResponses) add(c *conn, bytes, limit int64) (dropped []*conn) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for u.bytes += bytes; u.bytes > limit && len(u.list) > 0; u.list = slices.Delete(u.list, 0, 1) {
+		dropped = append(dropped, u.list[0].conn)
+		u.bytes -= u.list[0].bytes
+	}
+	u.list = append(u.list, unsentResponse{c, bytes})
+	return dropped
+}
+
+// remove undoes add, unless the response was dropped.
+func (u *unsentResponses) remove(c *conn) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if i := slices.IndexFunc(u.list, func(r unsentResponse) bool { return r.conn == c }); i >= 0 {
+		u.bytes -= u.list[i].bytes
+		u.list = slices.Delete(u.list, i, i+1)
+	}
 }

@@ -40,6 +40,7 @@ type Server struct {
 	dataBudget, adminBudget *budget
 	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
 	consumerRecords, followerRecords *budget
+	unsent                           unsentResponses
 	buffers                          buffers
 	autoCreate                       *autoCreator
 	producerIDs                      *producerIDs
@@ -47,6 +48,8 @@ type Server struct {
 
 	// decoding is a semaphore for decoding large requests; see decode.
 	decoding chan struct{}
+	// expanding is a semaphore for handling requests with many items; see awaitTurn.
+	expanding chan struct{}
 	// opened is closed by Open.
 	opened chan struct{}
 
@@ -82,6 +85,7 @@ func New(config Config) (*Server, error) {
 		conns:     map[*conn]struct{}{},
 		byAddress: map[netip.Addr]int{},
 		decoding:  make(chan struct{}, 1),
+		expanding: make(chan struct{}, 1),
 		opened:    make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
@@ -215,11 +219,14 @@ func (s *Server) start(nc net.Conn, listener string) {
 func (s *Server) addConn(c *conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	reserved := s.limits.ConnectionsReserved
 	switch {
 	case s.draining.Err() != nil:
 		return ErrServerClosed
 	case len(s.conns) >= s.limits.ConnectionsMax:
 		return fmt.Errorf("reached max.connections (%d)", len(s.conns))
+	case len(s.conns) >= s.limits.ConnectionsMax-reserved && s.byAddress[c.address] > reserved:
+		return fmt.Errorf("nearly reached max.connections (%d), and this address already has %d", s.limits.ConnectionsMax, s.byAddress[c.address])
 	case c.address.IsValid() && s.byAddress[c.address] >= s.limits.ConnectionsPerAddressMax:
 		return fmt.Errorf("reached max.connections.per.ip (%d)", s.byAddress[c.address])
 	}
