@@ -52,3 +52,6 @@ func (n *Node) TransferUnchecked(nodeID int32) error {
 
 // HideDigestVersion makes a node report its status like a build that knows only digest version 0.
 func HideDigestVersion(cfg *Config) { cfg.hideDigestVersion = true }
+
+// Campaign starts an election without a pre-vote, as the target of a leadership transfer does.
+func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campaignOnce() }

@@ -129,3 +129,26 @@ func TestReturningFollowerGetsEntriesAtOnce(t *testing.T) {
 		mustWriteWithin(t, c, 1, electionTimeout)
 	})
 }
+
+// The target of a transfer raises its term and dies before it can request a vote. After its restart it rejects the
+// leader's heartbeats, but these responses still renew the leader's lease.
+func TestFollowerThatReturnsWithAHigherTermRejoins(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		awaitRegistered(c)
+		others := c.Others(c.Active())
+		c.Isolate(others[0])
+		if err := others[0].Campaign(); err != nil {
+			t.Fatal(err)
+		}
+		c.Await("a higher term", func() bool { return others[0].Status().Term > others[1].Status().Term })
+		c.Crash(others[0])
+		time.Sleep(15 * time.Second) // its vote requests and the leader's append time out
+		c.Heal(others[0])
+		mustRegister(t, c, 1)
+		c.Start(others[0])
+		c.AwaitSame()
+		c.Crash(others[1])
+		mustWriteWithin(t, c, 2, 10*electionTimeout)
+	})
+}

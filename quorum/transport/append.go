@@ -31,7 +31,7 @@ func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 		if accepted {
 			n.acked.recordAppend(id, args)
 		}
-		n.progress.record(id, number, args, accepted)
+		n.progress.record(id, number, args, err == nil, accepted)
 		if err == nil || isHeartbeat(args) || !n.awaitReturn(id, args.Term, number) {
 			return err
 		}
@@ -40,13 +40,15 @@ func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 	}
 }
 
-// awaitReturn waits until the peer has accepted a request that was sent after the failed one. It returns false if this
-// node stops replicating to the peer first.
+// awaitReturn waits until the peer has responded to a request that was sent after the failed one. It returns false if
+// this node stops replicating to the peer first.
+//
+// A rejection counts too. A peer with a higher term rejects every heartbeat, but hashicorp/raft ignores the term in
+// those responses. The leader steps down only when the peer rejects an append.
 func (n *Network) awaitReturn(id raft.ServerID, term, failed uint64) bool {
 	replicating := n.replicating.Load()
 	for replicating != nil && (*replicating)(id, term) {
-		followers, _ := n.progress.since(term, failed)
-		if _, back := followers[id]; back {
+		if n.progress.respondedSince(id, failed) {
 			return true
 		}
 		select {

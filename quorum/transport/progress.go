@@ -29,6 +29,8 @@ type progress struct {
 // followerProgress is the state of one follower in one term.
 type followerProgress struct {
 	term uint64
+	// responded is the number of the newest request that the follower accepted or rejected.
+	responded uint64
 	// accepted is the number of the newest request that the follower accepted.
 	accepted uint64
 	// match is described at Followers.
@@ -44,7 +46,7 @@ func (p *progress) next() uint64 {
 }
 
 // record stores the result of the request with the given number.
-func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntriesRequest, accepted bool) {
+func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntriesRequest, responded, accepted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.followers[id]
@@ -53,6 +55,9 @@ func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntri
 	}
 	if req.Term > f.term {
 		f = followerProgress{term: req.Term}
+	}
+	if responded {
+		f.responded = max(f.responded, number)
 	}
 	if accepted {
 		f.accepted = max(f.accepted, number)
@@ -89,6 +94,13 @@ func (p *progress) since(term, mark uint64) (Followers, <-chan struct{}) {
 		p.changed = make(chan struct{})
 	}
 	return found, p.changed
+}
+
+// respondedSince reports whether the follower has responded to a request with a number above mark.
+func (p *progress) respondedSince(id raft.ServerID, mark uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.followers[id].responded > mark
 }
 
 // isHeartbeat reports whether req comes from Raft's heartbeat goroutine, which sets only the term and the leader.
