@@ -178,7 +178,7 @@ func (s *session) left() bool {
 
 // register retries until the registration succeeds or fails permanently. It logs a repeated error only once.
 func (s *session) register(ctx context.Context) error {
-	deadline := time.Now().Add(s.registrationTimeout)
+	var deadline time.Time
 	said := ""
 	for {
 		resp, err := s.tryRegister(ctx)
@@ -188,6 +188,12 @@ func (s *session) register(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 			return nil
+		}
+		// Time without a controller does not count, because a new controller gives dead brokers a full session.
+		if client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION {
+			deadline = time.Time{}
+		} else if deadline.IsZero() {
+			deadline = time.Now().Add(s.registrationTimeout)
 		}
 		final, retry := s.classifyError(err, deadline)
 		if !retry {

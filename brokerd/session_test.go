@@ -294,3 +294,23 @@ func TestHeartbeatsSayWhichDirectoriesFailed(t *testing.T) {
 		}
 	})
 }
+
+// A whole cluster restarts, two brokers have swapped addresses, and the quorum starts last.
+func TestAConflictAfterAQuorumOutageIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		elected := time.Now().Add(time.Minute)
+		d := &fakeController{register: func(int64) (*controllerv1.RegisterResponse, error) {
+			switch active := time.Since(elected); {
+			case active < 0:
+				return nil, &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT}
+			case active < 6*time.Second:
+				return nil, &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION}
+			}
+			return &controllerv1.RegisterResponse{BrokerEpoch: 7, SessionTimeoutMs: 6000}, nil
+		}}
+		var epoch int64
+		if err := converse(t, d, func(s *session) { time.Sleep(2 * time.Minute); epoch = s.epoch() }); err != nil || epoch != 7 {
+			t.Fatalf("broker epoch %d, error %v", epoch, err)
+		}
+	})
+}
