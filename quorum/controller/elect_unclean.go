@@ -29,7 +29,8 @@ const logReportTimeout = 5 * time.Second
 type electionWait struct {
 	// leaderEpoch identifies the outage. A partition that loses its leader again starts new timers.
 	leaderEpoch int32
-	// since is when this controller first saw a live replica.
+	// since is when this controller first saw a live member of the last known ELR. Other replicas do not start the
+	// timeout: it could expire during the power failure, and the first broker to return would win.
 	since time.Time
 	// unreportedSince is when this controller began to wait for a live replica's report. It is zero if all have
 	// reported.
@@ -54,7 +55,12 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 	if p.Leader != noLeader || p.AwaitingInventory || !slices.ContainsFunc(p.Replicas, isLive) {
 		return nil
 	}
-	l := &liveLogs{id: id, p: p, wait: e.Inventories.electionWait(id, p.LeaderEpoch, e.Now)}
+	l := &liveLogs{id: id, p: p, wait: e.Inventories.electionWait(id, p.LeaderEpoch)}
+	if slices.ContainsFunc(p.LastKnownELR, isLive) {
+		l.wait.since = cmp.Or(l.wait.since, e.Now)
+	} else {
+		l.wait.since = time.Time{}
+	}
 	for _, broker := range p.Replicas {
 		log, ok := e.Inventories.currentLog(img, broker, id, p.LeaderEpoch)
 		switch {
@@ -89,6 +95,17 @@ func (l *liveLogs) winner() int32 {
 	return slices.Concat(l.unreported, l.unreadable)[0]
 }
 
+// recoveryWinner returns the last in-sync replica with the longest log, or noLeader if none has reported. Any other
+// replica may lack committed records even if its log ranks higher, for example a former leader with a diverged log.
+func (l *liveLogs) recoveryWinner() int32 {
+	for _, r := range l.reported {
+		if slices.Contains(l.p.LastKnownELR, r.broker) {
+			return r.broker
+		}
+	}
+	return noLeader
+}
+
 func (l *liveLogs) hasReported(broker int32) bool {
 	return slices.ContainsFunc(l.reported, func(r reportedReplica) bool { return r.broker == broker })
 }
@@ -116,7 +133,7 @@ func (l *liveLogs) missing() []int32 {
 // Recovery needs one of the last in-sync replicas, because those lack at most their unflushed records. A replica that
 // had dropped out of the ISR earlier can be hours behind.
 func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
-	if len(l.p.ISR) > 0 || !slices.ContainsFunc(l.p.LastKnownELR, l.hasReported) {
+	if len(l.p.ISR) > 0 || l.recoveryWinner() == noLeader {
 		return 0, false
 	}
 	missing := l.missing()
@@ -166,7 +183,10 @@ func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 			continue
 		}
 		c := env.change(img, id, p, active(img))
-		c.election, c.longestLog = electUnclean, l.winner()
+		c.election, c.longestLog = electUnclean, l.recoveryWinner()
+		if env.automatic(img, id.Topic) == electUnclean {
+			c.longestLog = l.winner()
+		}
 		if rec := c.record(); rec != nil {
 			d.Batches = append(d.Batches, env.batches(img, why, []*metadatav1.Record{changeRecord(rec)})...)
 		}

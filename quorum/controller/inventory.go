@@ -111,14 +111,14 @@ func (v *Inventories) currentLog(img *fsm.Image, broker int32, id fsm.PartitionI
 	return log, ok && log.stray == nil && log.reportedIn == leaderEpoch
 }
 
-// electionWait returns the timers of a leaderless partition. New timers start at now.
-func (v *Inventories) electionWait(id fsm.PartitionID, leaderEpoch int32, now time.Time) electionWait {
+// electionWait returns the timers of a leaderless partition. New timers are zero.
+func (v *Inventories) electionWait(id fsm.PartitionID, leaderEpoch int32) electionWait {
 	if v != nil {
 		if w, ok := v.waits[id]; ok && w.leaderEpoch == leaderEpoch {
 			return w
 		}
 	}
-	return electionWait{leaderEpoch: leaderEpoch, since: now}
+	return electionWait{leaderEpoch: leaderEpoch}
 }
 
 // InventoryReport is one broker's inventory. Build it with Add and Seal; it is read-only afterwards.

@@ -90,7 +90,7 @@ func (e *Explanation) logEnds(f Facts, partition int32) {
 		}
 		if p.ElectionInMs != nil {
 			left := (time.Duration(p.GetElectionInMs()) * time.Millisecond).Round(time.Second)
-			e.needs("or wait %s: the controller then elects the longest log (unclean.recovery.timeout.ms)", left)
+			e.needs("or wait %s: the controller then elects the longest log that was in sync (unclean.recovery.timeout.ms)", left)
 		}
 	}
 }
