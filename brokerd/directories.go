@@ -165,28 +165,6 @@ func (ds *directories) pin(clusterID string) error {
 	return nil
 }
 
-// consumeCleanStops reads and removes the clean-stop markers, and returns their broker epoch. It returns -1 if the
-// markers differ or a directory is offline. Fresh directories are ignored. A directory goes offline if its marker
-// cannot be removed.
-func (ds *directories) consumeCleanStops() (int64, error) {
-	epoch, agreed := int64(-1), true
-	for i, d := range slices.DeleteFunc(ds.online(), func(d *directory) bool { return d.fresh }) {
-		e, err := consumeCleanStop(d.path)
-		if err != nil {
-			d.failed = err
-		}
-		agreed = agreed && (i == 0 || e == epoch)
-		epoch = e
-	}
-	if err := ds.check(); err != nil {
-		return -1, err
-	}
-	if !agreed || len(ds.online()) < len(ds.list) {
-		return -1, nil
-	}
-	return epoch, nil
-}
-
 func (ds *directories) unlock() error {
 	var err error
 	for _, d := range ds.list {
@@ -289,19 +267,6 @@ func (b *Broker) fatal(f replica.DirectoryFailure) error {
 		return fmt.Errorf("no log directory is left: %w", f.Err)
 	case m != nil && m.path == f.Path:
 		return fmt.Errorf("the directory with the metadata log failed: %w", f.Err)
-	}
-	return nil
-}
-
-// writeCleanStops writes the clean-stop marker to every online directory.
-func (b *Broker) writeCleanStops(epoch int64) error {
-	for _, d := range b.replicas.Directories() {
-		if d.Err != nil {
-			continue
-		}
-		if err := writeCleanStop(d.Path, epoch); err != nil {
-			return err
-		}
 	}
 	return nil
 }

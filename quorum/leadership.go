@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -61,20 +60,6 @@ func (m *member) resign(f *fault) {
 	m.logger.Error("elected leader with faulty metadata; transferring leadership", "error", f)
 	if err := m.transfer(nil); err != nil {
 		m.failFrozen(f)
-	}
-}
-
-// handOver transfers leadership before a graceful shutdown.
-func (m *member) handOver() {
-	if m.raft.State() != raft.Leader || m.stall.Load() != nil {
-		return // a transfer needs a leader with a working disk
-	}
-	switch err := m.transfer(nil); {
-	case errors.Is(err, errNoPeer):
-	case err != nil:
-		m.logger.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
-	default:
-		m.logger.Info("leadership transferred")
 	}
 }
 

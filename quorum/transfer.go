@@ -112,3 +112,17 @@ func (m *member) exitIfTransferStuck() {
 			"a leadership transfer is stuck and blocks all metadata writes (hashicorp/raft#696)"))
 	}
 }
+
+// handOver transfers leadership before a graceful shutdown.
+func (m *member) handOver() {
+	if m.raft.State() != raft.Leader || m.stall.Load() != nil {
+		return // a transfer needs a leader with a working disk
+	}
+	switch err := m.transfer(nil); {
+	case errors.Is(err, errNoPeer):
+	case err != nil:
+		m.logger.Warn("leadership transfer failed; the other nodes will elect a leader", "error", err)
+	default:
+		m.logger.Info("leadership transferred")
+	}
+}

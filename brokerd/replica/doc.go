@@ -3,12 +3,13 @@
 //
 // # Structure
 //
-// The rules are pure state machines that get the time and the metadata as arguments: role.go, isr.go and watermark.go.
+// The rules are pure state machines that get the time and the metadata as arguments: role.go, isr.go,
+// isr_expand_shrink.go and watermark.go.
 // Partition combines one role with one log. Manager owns the partitions and applies metadata deltas to them (apply.go).
 //
 // A record with acks=all takes this path:
 //
-//  1. The leader validates and appends it (append.go), and the request waits (await.go).
+//  1. The leader validates and appends it (append.go), and the request waits (acks_wait.go).
 //  2. The followers' waiting fetches wake up and read it (fetch.go, fetchsession.go, read.go).
 //  3. Each follower appends it and fetches again at the next offset (fetcher.go, follower.go).
 //  4. Those fetches raise the high watermark (watermark.go), which completes the request.

@@ -154,17 +154,6 @@ func (e *Env) nextState(img *fsm.Image, b *fsm.Broker, req *controllerv1.Session
 	return now
 }
 
-// handedOver reports whether every active broker has applied the leader changes of a controlled shutdown. If the broker
-// stopped earlier, the others would still send clients to it. A new controller does not know the offset of those
-// changes and uses its own applied offset, which is at least as high.
-func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
-	offset, ok := e.Liveness.ControlledShutdownOffset(broker)
-	if !ok {
-		offset = img.AppliedOffset()
-	}
-	return offset <= e.Liveness.LowestActiveOffset(img)
-}
-
 // transition returns the decision that moves the broker to its next state.
 func (e *Env) transition(img *fsm.Image, b *fsm.Broker, next brokerState, req *controllerv1.SessionRequest) Decision[*controllerv1.SessionResponse] {
 	var d Decision[*controllerv1.SessionResponse]
@@ -245,17 +234,6 @@ func (e *Env) unfence(img *fsm.Image, b *fsm.Broker) []*metadatav1.Batch {
 	})}
 	records = append(records, e.electLeaderless(img, activeWith(img, b.ID))...)
 	return e.batches(img, reason("broker_unfenced", "broker %d has caught up and is ready", b.ID), records)
-}
-
-// beginShutdown returns the records that start a controlled shutdown, or complete an interrupted start.
-func (e *Env) beginShutdown(img *fsm.Image, b *fsm.Broker) []*metadatav1.Record {
-	var records []*metadatav1.Record
-	if !b.InControlledShutdown {
-		records = append(records, registrationChange(&metadatav1.BrokerRegistrationChange{
-			BrokerId: b.ID, BrokerEpoch: b.Epoch, InControlledShutdown: proto.Bool(true),
-		}))
-	}
-	return append(records, e.leaveISRs(img, []int32{b.ID})...)
 }
 
 func registrationChange(rec *metadatav1.BrokerRegistrationChange) *metadatav1.Record {

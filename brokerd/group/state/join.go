@@ -276,12 +276,6 @@ func (g *group) leaderJoined(members []*member) bool {
 	return i >= 0
 }
 
-// touch restarts a member's session timeout.
-func (s *Groups) touch(g *group, m *member) {
-	m.deadline = s.now.Add(m.session)
-	s.arm(g, m.deadline)
-}
-
 // joinResponse returns a successful JoinGroup response. Only the leader gets the member list, to compute the
 // assignment.
 func (g *group) joinResponse(m *member, req *kmsg.JoinGroupRequest) kmsg.Response {

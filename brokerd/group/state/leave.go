@@ -81,29 +81,3 @@ func (s *Groups) expel(g *group, m *member) {
 	s.rebalance(g)
 	s.completeIfAllJoined(g)
 }
-
-// handleTimeouts processes the deadlines of a group that have passed.
-func (s *Groups) handleTimeouts(g *group) {
-	for id, p := range g.pending {
-		if !s.now.Before(p.expiry) {
-			delete(g.pending, id)
-		}
-	}
-	for _, m := range g.inOrder() {
-		if g.members[m.id] == m && !m.isParked() && !s.now.Before(m.deadline) {
-			s.expel(g, m)
-		}
-	}
-	if !g.syncBy.IsZero() && !s.now.Before(g.syncBy) {
-		g.syncBy = time.Time{}
-		for _, m := range g.inOrder() {
-			if g.members[m.id] == m && m.unsynced {
-				s.expel(g, m)
-			}
-		}
-	}
-	if g.phase == preparingRebalance && !s.now.Before(g.joinBy) {
-		s.joinTimedOut(g)
-	}
-	s.completeIfAllJoined(g)
-}

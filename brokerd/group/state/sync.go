@@ -116,22 +116,6 @@ func writeError(refusal *kerr.Error) *kerr.Error {
 	return refusal
 }
 
-// heartbeat handles Heartbeat. Members learn of a rebalance from its error code. It never waits for the log.
-func (s *Groups) heartbeat(c *Call, req *kmsg.HeartbeatRequest) {
-	g, m, refusal := s.member(req.Group, req.MemberID, req.InstanceID, req.Generation)
-	if refusal == nil {
-		s.touch(g, m)
-		if g.phase == preparingRebalance {
-			refusal = kerr.RebalanceInProgress
-		}
-	}
-	if refusal != nil {
-		s.refuse(c, refusal)
-		return
-	}
-	s.reply(c, req.ResponseKind())
-}
-
 // member looks up the sender of a request and checks its generation.
 func (s *Groups) member(groupID, id string, instance *string, generation int32) (*group, *member, *kerr.Error) {
 	g := s.groups[groupID]

@@ -1,0 +1,55 @@
+package replica
+
+import "slices"
+
+// maybeExpand proposes to add an eligible follower that has caught up to the high watermark. The follower must also
+// have reached the start of this leader epoch: a new leader's high watermark can be below records that the previous
+// leader already acknowledged (KAFKA-7128).
+func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
+	p, ok := l.followers[id]
+	if !ok || l.isr.pending() || l.isr.has(id) {
+		return isrProposal{}, false
+	}
+	if p.end < l.high || p.end < l.epochStart || !l.eligible(id, v) {
+		return isrProposal{}, false
+	}
+	l.isr = l.isr.expand(id)
+	return l.pendingProposal(), true
+}
+
+// maybeShrink proposes to remove all ISR members that have lagged for longer than replica.lag.time.max.ms.
+func (l *leader) maybeShrink(v view) (isrProposal, bool) {
+	if l.isr.pending() {
+		return isrProposal{}, false
+	}
+	var out []int32
+	for _, id := range l.isr.committed {
+		if p, ok := l.followers[id]; ok && !p.withinLag(l.end, v) {
+			out = append(out, id)
+		}
+	}
+	if len(out) == 0 {
+		return isrProposal{}, false
+	}
+	l.isr = l.isr.shrink(out)
+	return l.pendingProposal(), true
+}
+
+// eligible reports whether a follower may join the ISR. It must be active (KIP-841), its directory must be online, and
+// it must fetch with its registered broker epoch. The last rule keeps a broker that restarted with an empty disk from
+// joining with its old position.
+func (l *leader) eligible(id int32, v view) bool {
+	registered, active := v.member(id)
+	seen := l.followers[id].brokerEpoch
+	return active && (seen == noEpoch || seen == registered) && l.directoryOnline(id, v)
+}
+
+// directoryOnline reports whether a replica's directory is online in the metadata. Without this check, the high
+// watermark would wait the whole lag time for a follower whose disk has just failed.
+func (l *leader) directoryOnline(id int32, v view) bool {
+	i := slices.Index(l.replicas, id)
+	if v.directoryOnline == nil || i < 0 || i >= len(l.directories) {
+		return true
+	}
+	return v.directoryOnline(id, l.directories[i])
+}
