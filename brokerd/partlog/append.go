@@ -64,6 +64,12 @@ func (l *Log) checkFromClient(h recordbatch.Header, size int, opts AppendOptions
 }
 
 // appendAsLeader implements Append. l.writer must be held.
+//
+// The producer check and the write happen under one lock. Otherwise a retry on a second connection could pass the check
+// while the original is being written.
+//
+// Setting the base offset and the leader epoch needs no new checksum, because both fields come before the checksummed
+// bytes. Records store their offsets relative to the base, so a compressed batch stays compressed.
 func (l *Log) appendAsLeader(batch []byte, h recordbatch.Header, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	if err := l.writable(); err != nil {
 		return AppendInfo{}, err
@@ -106,6 +112,9 @@ func (l *Log) appendAsLeader(batch []byte, h recordbatch.Header, leaderEpoch int
 //
 // The batches before an invalid one are appended, and the AppendInfo describes them. An incomplete last batch is
 // ignored, since the next fetch returns it again.
+//
+// Sequence numbers are recorded but not checked. The leader has accepted these batches, and a follower that rejected
+// one could never catch up.
 func (l *Log) AppendAsFollower(batches []byte, leaderEpoch int32) (AppendInfo, error) {
 	l.writer.lock()
 	info, err := l.appendAsFollower(batches, leaderEpoch)
@@ -209,6 +218,11 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 
 // commit updates the index, the epoch history and the producer state for written batches. It publishes the end offset
 // last, so a reader that sees the new end also sees everything else. l.writer must be held.
+//
+//	writer stores   epochs and index -> segment size -> end offset
+//	reader loads    end offset -> view -> segment size
+//
+// With FlushBatch the last step is left to flush, so l.next can be ahead of l.end.
 func (l *Log) commit(active *segment, headers []recordbatch.Header) {
 	if invariants.Enabled {
 		l.assertAppend(headers)
@@ -233,6 +247,9 @@ func (l *Log) commit(active *segment, headers []recordbatch.Header) {
 }
 
 // awaitFlush waits until an append is on disk if the policy is FlushBatch.
+//
+// A duplicate waits too. The original may still be waiting for its fsync, and the response to the retry acknowledges
+// the same records.
 func (l *Log) awaitFlush(info AppendInfo, err error) error {
 	if err != nil || l.opts.Flush != FlushBatch {
 		return err

@@ -56,6 +56,13 @@ type closingLog struct {
 // prepareDevice marks the logs of one file system clean. A power cut can keep any subset of the writes since the last
 // sync, so each step may rely only on the steps before it. For example, if partition.meta were renamed together with
 // leader-epochs, the next Open could trust a clean mark next to an outdated epoch history.
+//
+//	power cut during   the next Open finds
+//	stageFiles         temporary files, which it deletes, and the old partition.meta
+//	renameFiles        all records, old or new small files, and the old partition.meta
+//	renameMeta         all records, the new small files, and the old or new partition.meta
+//
+// Every log stays locked through all three steps, so that no append makes the staged files outdated.
 func prepareDevice(logs []*closingLog) {
 	for _, l := range logs {
 		defer l.endCleaning()()

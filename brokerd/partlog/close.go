@@ -41,6 +41,9 @@ func (l *Log) Delete() error {
 }
 
 // endCleaning stops a running compaction and blocks new ones until release is called.
+//
+// The compaction checks l.ending before it reads each batch. Call endCleaning before acquiring l.disk: a compaction
+// needs that lock to replace a segment, so the other order could deadlock.
 func (l *Log) endCleaning() (release func()) {
 	l.ending.Store(true)
 	l.cleaner.lock()

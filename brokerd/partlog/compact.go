@@ -192,6 +192,9 @@ type compaction struct {
 // run performs the compaction. It collects keys only from the dirty part, but rewrites from the start of the log,
 // because a new record can replace one that an earlier compaction kept. It advances CleanedOffset last, so an
 // interrupted compaction is repeated.
+//
+// It rewrites the oldest segments first. So a key's old value is gone before its tombstone can be removed. In the other
+// order, a crash between two segments could bring a deleted key back.
 func (c *compaction) run() error {
 	end, err := c.l.cleanable(c.v, c.p)
 	from := max(c.l.cleaned.Load(), c.v.start)
@@ -241,6 +244,10 @@ func (c *compaction) logChanged() error {
 }
 
 // buildOffsetMap fills c.latest from the dirty part of the log.
+//
+// It stops only between batches, so the map can exceed MaxKeys by the keys of one batch. For example, the dirty part is
+// 1000 to 5000 and the map is full at 3000. Then c.end is 3000, later batches stay unchanged, and the next Clean
+// continues there.
 func (c *compaction) buildOffsetMap(from, end int64) error {
 	c.latest, c.end = latestOffsets{}, from
 	for i, s := range c.v.sealed() {

@@ -32,6 +32,9 @@ type segmentWriter struct {
 }
 
 // rewrite compacts as many of the given segments as fit into one, replaces them, and returns their number.
+//
+// After an error it deletes the new file, unless the log has failed. In that case the commit point may have passed (see
+// cleanedMark). The next Open then deletes old segments, and the new file has the only copy of their records.
 func (c *compaction) rewrite(segments []*segment) (n int, err error) {
 	base, fsys := segments[0].base, c.l.opts.FS
 	name := segmentFile(c.l.dir, base, cleanedSuffix)
@@ -92,6 +95,15 @@ func (r *segmentWriter) fill(segments []*segment) (n int, err error) {
 
 // compactBatch compacts one batch. It writes the records that remain. If none remains, it keeps only the header if duplicate
 // detection needs it, and otherwise adds the offsets to a placeholder.
+//
+// Removing a tombstone takes two compactions. With delete.retention.ms set to one day:
+//
+//	Monday 10:00    the key's older records are removed; the batch gets the horizon Tuesday 10:00
+//	Monday 18:00    the tombstone stays, because the horizon has not passed
+//	Tuesday 11:00   the tombstone is removed
+//
+// The delay protects a consumer that read the old value just before Monday 10:00. It has a day to reach the tombstone.
+// If it takes longer, it never sees that the key was deleted.
 func (r *segmentWriter) compactBatch(h recordbatch.Header, batch []byte) error {
 	if h.NextOffset() > r.end || h.IsControl() {
 		return r.keep(batch)

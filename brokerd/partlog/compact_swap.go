@@ -26,6 +26,10 @@ const (
 //  4. Write the mark without base and end.
 //
 // After a crash before step 2, Open deletes the new segment. After a later crash, Open completes steps 3 and 4.
+//
+// One rename is not enough. Suppose that segments 0, 100 and 200 become one, and the process dies after the rename.
+// Segment 0 now ends at 300 and overlaps the other two, which looks like damage. The mark {base: 0, end: 300}
+// identifies them as leftovers. Kafka encodes these states in file name suffixes (ADR 0041).
 type cleanedMark struct {
 	// upTo is Log.cleaned.
 	upTo int64

@@ -27,4 +27,23 @@
 //
 // A Log is safe for concurrent use. Readers normally take no lock: they use an immutable list of segments and
 // positional reads, so a slow fsync does not delay them. See [Log] for the writers' locks.
+//
+// # Files
+//
+// The name of a segment or an index is its base offset in 20 digits, shortened here:
+//
+//	partition.meta        identity, start offset, recovery point, clean mark    meta.go
+//	leader-epochs         the first offset of each leader epoch                 epochs.go
+//	cleaned               the progress of compaction                            compact_swap.go
+//	000.log               a sealed segment with offsets 0 to 499                segment.go
+//	000.index             offset -> file position                               index.go
+//	000.timeindex         timestamp -> offset                                   index.go
+//	500.snapshot          the producer state after offset 499                   producers_snapshot.go
+//	500.log               the active segment; its index is in memory
+//
+// # Changing the write path
+//
+// A log has no background goroutine. The caller runs [Log.Retain] and [Log.Clean], so a test controls when each step
+// happens (ADR 0008). All file access must go through [FS]. TestCrashAtEveryWrite cannot cut the power before a write
+// that bypasses it.
 package partlog

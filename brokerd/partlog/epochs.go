@@ -34,6 +34,15 @@ func (h epochHistory) latest() (epochEntry, bool) {
 }
 
 // assign adds an entry and removes existing entries that conflict with it. It reports whether the history changed.
+//
+// With entries written as epoch@startOffset:
+//
+//	[2@0 5@40] + 5@55 = [2@0 5@40]        another batch of the current epoch
+//	[2@0 5@40] + 7@60 = [2@0 5@40 7@60]   a new leader
+//	[2@0 5@40] + 7@40 = [2@0 7@40]        epoch 5 had no records
+//	[2@0 5@40] + 2@40 = [2@0]             epoch 5 had no records, and the new leader has more of epoch 2
+//
+// The first case is the usual one, and it does not allocate.
 func (h epochHistory) assign(entry epochEntry) (epochHistory, bool) {
 	keep := len(h)
 	// Drop higher epochs that start at or after the new entry. Their leaders were deposed before appending anything.

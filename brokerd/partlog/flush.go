@@ -26,6 +26,15 @@ func (l *Log) Flush() error {
 
 // flushTo returns once all offsets below target are on disk. It checks again after acquiring l.disk, because the
 // previous holder's fsync often covers target already (group commit).
+//
+// For example, three appends need two fsyncs:
+//
+//	A   write, fsync ............ return
+//	B          write, wait ...... fsync ...... return
+//	C            write, wait ................. return
+//
+// B and C wrote after A's fsync began, so it does not count for them. B's fsync covers both. No timer is needed: the
+// slower the disk, the more appends share an fsync.
 func (l *Log) flushTo(target int64) error {
 	if l.flushed.Load() >= target {
 		return nil

@@ -25,6 +25,18 @@ const (
 
 // indexEntry holds the file position of a batch. The index is sparse, with one entry per Options.IndexIntervalBytes. A
 // lookup finds the nearest earlier entry and scans from there. The first batch has no entry.
+//
+// For example, a segment starts at offset 500. Each batch has 10 records and 3,000 bytes, and the interval is 4,096:
+//
+//	base offset   position   max timestamp   entry
+//	500           0          70
+//	510           3000       90
+//	520           6000       80              {20, 6000, 90}
+//	530           9000       95
+//	540           12000      99              {40, 12000, 95}
+//
+// A read of offset 535 starts at position 6000 and skips one batch. A search for timestamp 92 also starts there,
+// because no earlier batch has a timestamp above 90.
 type indexEntry struct {
 	// relative is the batch's base offset minus the segment's.
 	relative uint32
@@ -37,6 +49,8 @@ type indexEntry struct {
 
 // index is the in-memory index of a segment. It is immutable once published. An append publishes a longer index, which
 // may share the same array.
+//
+// Sharing is safe because entries are only appended, and a reader stays within the length of its own slice.
 type index struct {
 	entries []indexEntry
 	// legacyTimes is true if the timestamps come from a version 1 time index.
@@ -69,6 +83,9 @@ func (x *index) seekTime(ts int64) int64 {
 }
 
 // indexHead is the header of both index files. If base or logBytes do not match the segment, the index is stale.
+//
+// This is what makes old index files harmless. Close saves the index of the active segment. After the next Open,
+// appends grow the segment and leave those files alone, so their checksums are valid but their logBytes is too small.
 type indexHead struct {
 	base, logBytes       int64
 	newest, newestOffset int64

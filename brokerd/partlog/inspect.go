@@ -88,6 +88,10 @@ func (l *Log) LastRecordEpoch() int32 {
 }
 
 // lastRecord implements LastRecordEpoch. It skips an epoch that starts at end, because that epoch has no records.
+//
+// For example, a replica becomes leader of epoch 7 at offset 100 and appends nothing. Its last record is from epoch
+// 4. An election that compares logs must see 4. Otherwise this log would win against one with 120 records of epoch
+// 4.
 func (h epochHistory) lastRecord(start, end int64) int32 {
 	for i := len(h) - 1; i >= 0; i-- {
 		if h[i].startOffset < end || start == end && end > 0 {

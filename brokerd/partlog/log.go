@@ -66,6 +66,10 @@ type Log struct {
 }
 
 // view is an immutable snapshot of the log's structure.
+//
+// A writer builds a new view under Log.writer and swaps the pointer. An ordinary append needs no new view, because the
+// segment's size and the log's end are separate atomics. Holding a view does not keep its files on disk, so reads go
+// through Log.readConsistent.
 type view struct {
 	// segments is sorted by base offset and never empty. The last one is the active segment.
 	segments []*segment

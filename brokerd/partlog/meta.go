@@ -14,6 +14,9 @@ const (
 
 // meta is the content of partition.meta. It combines what Kafka keeps in partition.metadata, two checkpoint files and
 // the clean shutdown file. The directory is therefore self-contained and can be moved with one rename.
+//
+// The clean mark relies on one more rule: a truncation clears it before it shortens a segment. Otherwise new appends
+// could bring the segment back to the marked size with different batches.
 type meta struct {
 	topicID   [16]byte
 	partition int32

@@ -160,6 +160,9 @@ func (l *Log) checkIdentity(c *contents) error {
 }
 
 // cleanlyClosed reports whether the clean mark is set and still matches the segments.
+//
+// It also checks for damage that shows without reading a record: an empty sealed segment, or a missing first segment.
+// Recovery then runs and reports which offsets are lost.
 func (c contents) cleanlyClosed() bool {
 	last := c.segments[len(c.segments)-1]
 	if !c.known || !c.meta.clean || last.base != c.meta.activeBase || last.size.Load() != c.meta.activeSize {

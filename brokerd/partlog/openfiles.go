@@ -45,6 +45,9 @@ func (b *FileBudget) Open() int {
 }
 
 // admit adds a handle whose file was just opened, and closes idle files until the limit is met.
+//
+// It skips a handle whose lock is held, and gives up after two rounds. Waiting for a free slot could deadlock, because
+// a read holds its segment open while it opens the index.
 func (b *FileBudget) admit(h *handle) {
 	b.mu.Lock()
 	h.slot = len(b.open)
@@ -101,6 +104,14 @@ func (b *FileBudget) remove(h *handle) {
 }
 
 // handle is a file that is opened on demand and may be closed while it is idle.
+//
+//	          acquire              release
+//	closed ------------> in use <-----------> idle
+//	   ^                           acquire      |
+//	   +---------------- evict -----------------+
+//
+// drop is final in every state. A dropped handle must not reopen its file, because after a truncation or compaction the
+// same name can belong to a different segment.
 type handle struct {
 	fs     FS
 	budget *FileBudget

@@ -62,6 +62,17 @@ func newProducers(most int) *producers {
 // check validates a batch's producer epoch and sequence number, like Kafka's ProducerAppendInfo. If the batch is a
 // duplicate, it returns the original. An unknown producer may start at any sequence number, because its state may have
 // expired (KIP-360).
+//
+// Suppose that a producer in epoch 3 has appended six batches with sequences 0-9, 10-19, and so on up to 50-59:
+//
+//	epoch 3, 60-69   accepted
+//	epoch 3, 20-29   duplicate: the client gets the original offsets
+//	epoch 3, 0-9     ErrOutOfOrderSequence: only the last five batches are remembered
+//	epoch 3, 70-79   ErrOutOfOrderSequence: 60-69 is missing
+//	epoch 4, 0-9     accepted: a new epoch starts at 0
+//	epoch 2, any     ErrInvalidProducerEpoch
+//
+// Rejecting 70-79 keeps the records in order when 60-69 failed and the client is about to retry it.
 func (ps *producers) check(h recordbatch.Header, origin Origin) (*sentBatch, error) {
 	p, known := ps.byID[h.ProducerID]
 	if h.ProducerID < 0 || !known {

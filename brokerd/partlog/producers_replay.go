@@ -9,6 +9,11 @@ import (
 )
 
 // replay rebuilds the producer state at offset end from the newest usable snapshot and the batch headers after it.
+//
+// The state cannot be rolled back, because each new batch pushes an old one out. So a truncation also replays. With
+// snapshots at 1000 and 2000, a truncation to 1700 loads the first and applies the batches from 1000 to 1699.
+//
+// Replayed producers count as seen now. A restart can therefore delay their expiration.
 func (l *Log) replay(segments []*segment, end int64) (*producers, error) {
 	ps, from, err := l.newestSnapshot(segments[0].base, end)
 	if err != nil {

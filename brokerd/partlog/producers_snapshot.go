@@ -24,6 +24,12 @@ func snapshotName(dir string, offset int64) string {
 }
 
 // encode returns the body of a snapshot at offset, with the producers sorted by id.
+//
+//	head            offset 8 | producer count 4
+//	each producer   id 8 | epoch 2 | last seen 8 | batch count 1
+//	each batch      first sequence 4 | last sequence 4 | last offset 8 | offset delta 4 | max timestamp 8
+//
+// Sizes are in bytes. A producer with five batches takes 159.
 func (ps *producers) encode(offset int64) []byte {
 	be := binary.BigEndian
 	out := be.AppendUint64(nil, uint64(offset))

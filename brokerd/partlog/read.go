@@ -45,6 +45,9 @@ type ReadRequest struct {
 }
 
 // ReadWith is the general form of Read and ReadRecords. It lets the caller supply the memory.
+//
+// With SkipEmpty, a read can consist only of empty batches. It then reads on instead of returning them, because
+// librdkafka treats repeated responses without records as a record that is too large (ADR 0041).
 func (l *Log) ReadWith(request ReadRequest) (ReadInfo, error) {
 	r := logRead{ReadRequest: request}
 	var skipped ReadInfo
@@ -124,6 +127,15 @@ func (r *logRead) buffer(least, most int) []byte {
 // rare, so this is cheaper than a read lock, which would also make them wait for slow reads.
 //
 // It loads the end offset before the view, so the view contains all offsets below end.
+//
+// The two kinds of change need different checks:
+//
+//   - Truncation and compaction put different bytes at the same file position. A read can then succeed and return the
+//     wrong batches. They change the generation, and any result is discarded.
+//   - Retention only deletes whole files. A read that succeeded is still correct. A read that failed is retried if the
+//     view has changed, and then returns ErrOffsetOutOfRange instead of an I/O error.
+//
+// read may run several times, so it must overwrite the results of earlier attempts.
 func (l *Log) readConsistent(read func(v *view, end int64) error) error {
 	for range readRetries {
 		before, end := l.generation.Load(), l.end.Load()
@@ -154,6 +166,10 @@ func (l *Log) readError(err error) error {
 // readFrom is one attempt of a read. It does not verify checksums: as in Kafka, consumers and followers do that. The
 // first batch may start before the requested offset, because splitting it would require decompression. Consumers skip
 // the extra records.
+//
+// Placeholders are the exception. Suppose that a follower stopped at offset 150, and the leader has since compacted 100
+// to 199 into one placeholder. The follower accepts only a batch that starts at 150, so it gets a placeholder for 150
+// to 199.
 func (l *Log) readFrom(v *view, end int64, r *logRead) (ReadInfo, error) {
 	info := ReadInfo{FirstOffset: r.Offset, NextOffset: r.Offset}
 	if l.closed.Load() {

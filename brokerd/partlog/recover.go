@@ -26,6 +26,15 @@ type recovery struct {
 // its leader again.
 //
 // If the process crashes during recovery, the next Open repeats it.
+//
+// With the recovery point at 250 and an invalid batch at x, the scan looks like this:
+//
+//	segment 0   segment 100   segment 200                segment 300
+//	[---------] [-----------] [----------250-----------] [------x      ]
+//	 trusted     trusted       headers    checksums ........... truncated
+//
+// The headers from 200 on rebuild the index and the epoch history. The scan cannot be limited to the last segment,
+// because roll does not sync. After a power cut, segment 300 can be intact while the end of segment 200 is missing.
 func (l *Log) recover(c contents) error {
 	l.recovered.Unclean = len(c.segments) > 0 || c.known
 	r := &recovery{log: l, contents: c, point: c.meta.recoveryPoint}
@@ -228,6 +237,9 @@ func (r *recovery) lostTo(bad int, position int64) int64 {
 }
 
 // finish opens the log with the valid segments.
+//
+// The flushed offset goes back to the recovery point, although later batches have passed their checksums. After a
+// process crash, the scan may have read them from the page cache. They count as durable only after the next fsync.
 func (r *recovery) finish() error {
 	l := r.log
 	start := r.meta.start
@@ -283,6 +295,9 @@ func (r *recovery) finishEmpty(start int64) error {
 }
 
 // updateMeta rewrites partition.meta if recovery has made it outdated.
+//
+// For example, the recovery point is 500 and damage has cut the log to 400. If the file kept 500, the next recovery
+// would trust new batches from 400 to 499 that were never flushed.
 func (r *recovery) updateMeta() error {
 	l := r.log
 	v := l.view.Load()

@@ -74,6 +74,11 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 
 // expired returns how many of the oldest segments can be deleted. If that includes the active segment, the caller must
 // roll first. A segment without records has no age, so it is deleted together with the next expired one.
+//
+// retention.bytes is the amount to keep, so a log can stay above it. With segments of 100, 100 and 50 MB and a limit of
+// 120 MB, only the first is deleted. Deleting the second would leave less than the limit.
+//
+// The first segment that must stay ends the search, even if a later one has older timestamps. A log has no gaps (I16).
 func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, error) {
 	gone := 0
 	excess := int64(-1)
@@ -107,6 +112,9 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, erro
 
 // rollExpired seals an expired active segment and returns how many segments can be deleted. v and end are the state
 // in which it was found expired. Appends were not blocked since then, so it keeps the segment if the log has changed.
+//
+// Appends roll a full or old segment, but an idle partition has none. Without this roll it would keep its last records
+// forever. The name of the new, empty segment preserves the end offset.
 func (l *Log) rollExpired(v *view, end int64) (int, error) {
 	l.writer.lock()
 	defer l.writer.unlock()
@@ -122,6 +130,10 @@ func (l *Log) rollExpired(v *view, end int64) (int, error) {
 
 // deleteOldest deletes the n oldest segments. It saves the new start offset first, so that after a crash the missing
 // files are not mistaken for data loss. l.disk must be held.
+//
+// Next it removes the segments from the view, and only then deletes the files. A reader that fails to open one
+// therefore finds a new view and retries. If a crash leaves the files behind, they lie below the start offset, and the
+// next Retain deletes them.
 func (l *Log) deleteOldest(n int) (int, error) {
 	v := l.view.Load()
 	n = min(n, len(v.segments)-1)
@@ -145,6 +157,9 @@ func (l *Log) deleteOldest(n int) (int, error) {
 }
 
 // checkpoint writes the checkpoint that Retain describes. l.disk must be held.
+//
+// The order is records, then indexes and producer state, then the recovery point. A crash in between leaves the old
+// recovery point, which only makes the next recovery scan more. An idle log writes nothing here.
 func (l *Log) checkpoint(now time.Time) error {
 	l.writer.lock()
 	err := l.writable()

@@ -83,6 +83,9 @@ func (s *segment) addToIndex(h recordbatch.Header, position int64) {
 // full reports whether the batch h needs a new segment after pending more bytes are written. The limits are size, age
 // and the 32-bit relative offsets of the index, as in Kafka's LogSegment.shouldRoll. An empty segment accepts any
 // batch.
+//
+// The age is measured on the broker's clock, so a producer with old timestamps cannot force a roll for each batch. It
+// is not stored, and starts again when the log is reopened.
 func (s *segment) full(h recordbatch.Header, pending, nowMs int64) bool {
 	size := s.size.Load() + pending
 	switch {

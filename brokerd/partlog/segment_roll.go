@@ -18,6 +18,9 @@ func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 
 // roll seals the active segment and starts a new one. It leaves the fsync and the index files to the next Retain, so
 // the append that causes the roll does not wait for them. l.writer must be held.
+//
+// It encodes the producer state now, because only now does that state match the segment boundary. When retention later
+// deletes the sealed segment, replay can start at this snapshot.
 func (l *Log) roll() (*segment, error) {
 	v := l.view.Load()
 	active := newSegment(l, l.next, true)

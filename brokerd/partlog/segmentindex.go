@@ -45,6 +45,15 @@ func (s *segment) newestTimestamp() (timestamp, offset int64, err error) {
 
 // indexes returns either the in-memory index or the verified index files. It rebuilds a missing or damaged index from
 // the segment. Doing this on first use keeps Open fast for logs with many segments.
+//
+//	unchecked --- files are valid ---------------------------> on file
+//	    |                                                       ^   |
+//	    |                                             saveIndex |   | loadIndex, cutTo
+//	    |                                                       |   v
+//	    +-------- files are missing, stale or damaged -------> in memory
+//
+// The active segment's index is always in memory. With the default interval, a segment of 1 GiB has up to 262,144
+// entries, or 4 MiB. Sealed segments use the files, so that memory does not grow with the retained data.
 func (s *segment) indexes() (*index, *indexFiles, error) {
 	if x, files := s.index.Load(), s.onFile.Load(); x != nil || files != nil {
 		return x, files, nil
@@ -136,6 +145,8 @@ func (s *segment) loadIndex() error {
 }
 
 // saveIndex writes the index files. It frees the in-memory index unless keep is true. Log.disk must be held.
+//
+// It publishes the files before it clears the in-memory index, so a concurrent reader always finds one of them.
 func (s *segment) saveIndex(keep bool) error {
 	x := s.index.Load()
 	if x == nil {

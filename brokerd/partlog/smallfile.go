@@ -103,6 +103,9 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 
 // writeSmallFile replaces a file. If durable is false it skips the fsyncs. A power cut can then leave the old file, or
 // a damaged one that fails its checksum.
+//
+// A durable write needs two fsyncs. The first, before the rename, keeps the name from pointing to unwritten data. The
+// second, on the directory, keeps the old file from coming back.
 func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) error {
 	if err := writeTmp(fsys, name+tmpSuffix, sealEnvelope(magic, body), durable); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)

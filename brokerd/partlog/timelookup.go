@@ -27,6 +27,9 @@ func (f found) result(err error) (int64, int64, int32, bool, error) {
 
 // OffsetForTimestamp finds the first record with a timestamp of ts or later, for ListOffsets (KIP-79). If
 // Options.Timestamps is nil, it returns the first offset and the highest timestamp of the matching batch.
+//
+// "First" means the lowest offset and not the closest time. With timestamps 10, 50, 30 and 60, a search for 25 finds
+// the record with 50. A consumer that starts there misses no record from time 25 on.
 func (l *Log) OffsetForTimestamp(ts int64) (offset, timestamp int64, epoch int32, ok bool, err error) {
 	hit := nothingFound
 	err = l.readConsistent(func(v *view, end int64) (err error) {

@@ -12,6 +12,9 @@ import (
 //
 // The truncation is durable when TruncateTo returns. Otherwise a power cut could bring removed batches back and mix
 // them with batches that were appended later.
+//
+// Batches are never split. If one batch holds offsets 40 to 49, TruncateTo(45) leaves the end at 40. Callers must read
+// EndOffset afterwards.
 func (l *Log) TruncateTo(offset int64) error {
 	if offset < 0 {
 		return fmt.Errorf("%w: truncate to %d", ErrOffsetOutOfRange, offset)
@@ -145,6 +148,9 @@ func (l *Log) persistCut(dropped []*segment, end int64) error {
 
 // cutTo durably truncates the segment and its index at position. It holds s.loading, so that a concurrent reader cannot
 // load the old index.
+//
+// The index files must be deleted. They are checked only against the segment's base and size, and the segment could
+// grow back to its old size with different batches.
 func (s *segment) cutTo(position int64) error {
 	s.loading.lock()
 	defer s.loading.unlock()

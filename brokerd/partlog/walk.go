@@ -19,6 +19,14 @@ const (
 
 // walker iterates over the batches of a segment. It uses a buffer of fixed size, so a corrupt length cannot cause a
 // large allocation. It skips batch bodies unless checkCRC is called.
+//
+// A segment has no framing of its own. The length in each batch header leads to the next batch (sizes in bytes):
+//
+//	base offset 8 | length 4 | leader epoch 4 | magic 1 | CRC 4 | rest of the header 40 | records
+//	                                                            |<----- covered by the CRC ----->|
+//
+// There is no marker to search for, so a damaged length ends the walk. limit is fixed when the walker is created,
+// so it never sees a concurrent append.
 type walker struct {
 	file io.ReaderAt
 	// position is where the next batch begins, limit where the segment ends.
