@@ -162,6 +162,18 @@ func foldDecided(img *Image, batches []*metadatav1.Batch, controllerEpoch int64)
 // epoch and offsets, so every node drops it (ADR 0003).
 //
 // A claim is proposed before its node knows the end of the log, so only its cluster and lineage are checked.
+//
+// For all other entries, each comparison catches a different case:
+//
+//	controller_epoch                the entry was decided in one term and appended in another
+//	controller_epoch of the claim   the leader of this term has not claimed yet
+//	claim_offset                    the node has claimed again within the same term
+//	first_metadata_offset           an earlier entry of this claim is missing, or this one is a repeat
+//
+// The last one matters with several entries in flight. If the entry that creates a topic is lost, the entry that
+// configures it must be dropped too.
+//
+// Checking leadership just before proposing would not be enough, because the node can pause between the two steps.
 func checkGuard(img *Image, e Entry, claims bool) *Mismatch {
 	env := e.Envelope
 	if m := checkOrigin(img, env); m != nil || claims {
@@ -189,6 +201,9 @@ func checkGuard(img *Image, e Entry, claims bool) *Mismatch {
 }
 
 // checkFeed is the follower's replacement for checkGuard.
+//
+// Only a claim may raise the controller epoch. A mismatch here does not mean a stale proposal, because the feed has
+// none. It means that the stream does not continue this image.
 func checkFeed(img *Image, e Entry, claims bool) *Mismatch {
 	if m := checkOrigin(img, e.Envelope); m != nil {
 		return m
@@ -218,6 +233,9 @@ func checkOrigin(img *Image, env *metadatav1.Envelope) *Mismatch {
 }
 
 // checkDigest compares the image with the one that the entry was decided on.
+//
+// The envelope has the digest from before its records. So if a node folds entry 12 differently, the alarm comes with
+// entry 13, or later if that is a claim. Look for the cause before the entry that raised the alarm.
 func checkDigest(img *Image, env *metadatav1.Envelope) *Mismatch {
 	if env.DigestBefore == nil || env.GetDigestBefore() == img.digest.Prefix() {
 		return nil

@@ -43,6 +43,18 @@ type Feature struct {
 }
 
 // Broker is a broker's registration, like Kafka's BrokerRegistration (KIP-631). It is immutable.
+//
+// The usual life of a registration:
+//
+//	          register            unfence
+//	(absent) ----------> fenced <---------> active ----> in controlled shutdown
+//	                       ^       fence                          | fence
+//	                       |                                      v
+//	                       +------ new incarnation ------ fenced in controlled shutdown
+//
+// Fencing and unfencing keep the epoch. A restart changes it, which invalidates the delayed requests of
+// the old process (KIP-380). Heartbeat times are not stored here, so an ordinary heartbeat needs no Raft
+// entry.
 type Broker struct {
 	// ID is the broker's node id.
 	ID int32

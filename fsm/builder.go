@@ -6,6 +6,9 @@ import (
 
 // imageBuilder builds an image from complete objects, which come from a snapshot or from another image. It is faster
 // than a fold because it modifies its maps in place. It validates nothing; use Check on the result.
+//
+// A snapshot cannot be loaded by folding its records. The fold checks transitions, and a snapshot holds their results.
+// For example, the fold rejects a new broker that is already unfenced.
 type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]

@@ -23,6 +23,9 @@ func Check(img *Image) error {
 
 // checkObjects is Check without the digest and the indexes. It is enough for an image that was just read from a
 // snapshot, because both were computed during the read.
+//
+// A correct digest shows only that the reader has what the writer had. These checks catch a writer that had an invalid
+// image. See RepairRule for what an operator can do then.
 func checkObjects(img *Image) error {
 	for _, check := range []func(*Image) *Violation{
 		checkGuardState, checkRegistrations, checkNames, checkTopics, checkConfigs, checkRecoveries, checkFeatures, checkQuotas,
@@ -191,6 +194,9 @@ func checkResource(img *Image, r ConfigResource, entries []ConfigEntry) *Violati
 }
 
 // checkIndex recomputes the derived indexes from the topics (I11).
+//
+// The digest does not cover the indexes, so comparing nodes cannot find a wrong count. Its effect would be silent: with
+// a count that is too low, Image.LedBy can skip partitions.
 func checkIndex(img *Image) *Violation {
 	want := newIndex()
 	b := want.edit(&edition{})

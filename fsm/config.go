@@ -81,6 +81,9 @@ func findConfig(entries []ConfigEntry, key string) (int, bool) {
 }
 
 // withConfig returns a new list with key set, or removed when value is nil.
+//
+// It always copies, because earlier images share entries. An empty value is not a removal: it overrides the
+// default.
 func withConfig(entries []ConfigEntry, key string, value *string) []ConfigEntry {
 	i, found := findConfig(entries, key)
 	out := slices.Clone(entries)

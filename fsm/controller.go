@@ -57,6 +57,10 @@ func controllerFromRecord(r *metadatav1.ControllerRegistered) (*Controller, erro
 }
 
 // Claim identifies the process that has been the active controller since Image.ClaimOffset.
+//
+// Winning a Raft election is not enough to decide, because the node may not have applied all
+// committed entries yet. The claim is a barrier. Once the node has applied its own claim, its image
+// has every earlier entry, and the guard drops the entries of earlier claims (I21).
 type Claim struct {
 	// NodeID, DirectoryID and IncarnationID have the same meaning as in Controller.
 	NodeID        int32

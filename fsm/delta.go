@@ -8,6 +8,13 @@ import (
 
 // Delta lists what an entry or a snapshot changed, like Kafka's MetadataDelta. It lets subscribers do work that is
 // proportional to the change instead of scanning the image. It is immutable.
+//
+// A delta has only the states before and after. If the leader goes from broker 1 to 2 and back, Old and New both
+// have leader 1, and the leader epoch has grown by two. Broker 1 must still start a new leader epoch. So
+// subscribers must compare epochs, and must not expect them to grow by one.
+//
+// A fold lists what its records touched, so it can list a config that was set to the same value. Diff lists only
+// real differences.
 type Delta struct {
 	// From and To are the next metadata offsets before and after.
 	From, To int64
@@ -78,6 +85,8 @@ func (d *Delta) sort() {
 	slices.Sort(d.Features)
 }
 
+// compareTopicDeltas orders by name, and puts a deletion before a creation. Otherwise a subscriber that keeps
+// state by name would create the state of the new topic and then delete it.
 func compareTopicDeltas(a, b TopicDelta) int {
 	if c := strings.Compare(a.Name, b.Name); c != 0 {
 		return c

@@ -23,6 +23,17 @@ type LocalPartition struct {
 
 // Local returns the changes to one broker's replicas. A topic that was deleted and created again appears twice, with
 // different ids.
+//
+// For broker 1:
+//
+//	change                               list       NewLeaderEpoch
+//	leader 2 -> 1                        Led        true
+//	ISR [1 2] -> [1 2 3], leader 1       Led        false
+//	leader 1 -> none                     Followed   true
+//	replicas [2] -> [2 1], leader 2      Followed   true
+//	replicas [2 1] -> [2]                Deleted    false
+//
+// An unchanged partition epoch means that nothing changed (I9), so no other field is compared.
 func (d *Delta) Local(broker int32) LocalChanges {
 	var c LocalChanges
 	for i := range d.Topics {

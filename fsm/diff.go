@@ -8,6 +8,9 @@ import (
 
 // Diff returns the delta between two images (I5). Subscribers can therefore handle a snapshot like any other change and
 // need no separate reload code. Diff skips topics and chunks that the two images share.
+//
+// An image that was read from a snapshot shares nothing with the current one. Diff then compares every partition, but
+// the delta still has only those that differ.
 func Diff(old, now *Image) *Delta {
 	d := &Delta{
 		From:        old.nextOffset,
@@ -126,6 +129,9 @@ func (t *Topic) numPartitions() int32 {
 }
 
 // merge calls visit for every key that is in either map. It passes the zero value for a missing entry.
+//
+// Callers can detect a missing entry only because zero values are never stored. A feature at level 0 and a resource
+// without configs are deleted, and a quota is always positive.
 func merge[K comparable, V any](old, now *immutable.SortedMap[K, V], visit func(key K, a, b V)) {
 	var none V
 	for it := old.Iterator(); !it.Done(); {

@@ -19,6 +19,14 @@ import (
 // entry can carry a digest. Hashing a snapshot instead would read the whole image each time.
 //
 // Objects are hashed in a canonical encoding, because two builds may encode the same protobuf message differently.
+//
+// A new leader for foo-0 needs three hashes, however large the cluster is:
+//
+//	objects = objects - hash(old foo-0) + hash(new foo-0)
+//	digest  = objects + hash(guard state)
+//
+// Addition does not depend on order. A node that replays the log and one that loads a snapshot therefore get the same
+// digest. The guard state includes the metadata offset, so only digests at the same offset can be compared.
 type Digest [16]byte
 
 // String returns 32 hexadecimal digits.
@@ -88,6 +96,13 @@ const (
 // canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length
 // prefix. The methods work like append, so the buffer can stay on the caller's stack. That matters because every
 // partition change computes two hashes.
+//
+// The length prefixes keep neighboring fields apart. Without them, replicas [1 2] with ISR [1] would have the same
+// bytes as replicas [1] with ISR [2 1].
+//
+// This encoding is in effect a disk format, because every snapshot stores a digest. If a field is moved or added
+// unconditionally, all existing snapshots fail verification. Broker.sum shows how to add one. TestDigestIsFixed pins
+// the result.
 type canonical []byte
 
 // canonicalBuf is large enough for most objects.
@@ -202,6 +217,8 @@ func topicSum(id UUID, name string) sum {
 	return c.sum()
 }
 
+// sum hashes a partition together with its id. Without the id, two partitions could swap their states and leave the
+// digest unchanged. It hashes the unpacked form, so the layout of slot is free to change.
 func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
 	var buf canonicalBuf
 	c := newCanonical(buf[:], partitionObject)

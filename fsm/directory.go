@@ -36,6 +36,9 @@ func (b *Broker) AcceptsReplicas() bool {
 
 // Online reports whether the broker can serve a replica in the given directory. An unassigned directory counts as
 // online, because a new partition could otherwise not get a leader.
+//
+// There is no list of failed directories. A failed directory is removed from Directories, and every replica that
+// still names it is offline from then on.
 func (b *Broker) Online(directory UUID) bool {
 	if directory == UnassignedDirectory || directory == MigratingDirectory {
 		return true

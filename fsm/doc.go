@@ -36,4 +36,29 @@
 //   - delta*.go, diff*.go: differences between images.
 //   - snapshot_*.go: the snapshot format.
 //   - lineage_start.go, repair.go: what a restore does to an image.
+//
+// # An example log
+//
+// Metadata offsets count the records that took effect. They are unrelated to Raft indexes:
+//
+//	index   term   entry                                         metadata offsets
+//	11      5      claim of node A                               100
+//	12      5      RegisterBroker 1                              101, which is also the broker epoch
+//	13      5      batch: unfence broker 1                       102
+//	               batch: Topic foo, Partition 0, Partition 1    103 to 105
+//	14      6      Raft's own entry for the new term             none
+//	15      6      a late proposal, decided in term 5            none: dropped
+//	16      6      claim of node A                               106
+//
+// Brokers receive only entries 11, 12, 13 and 16, and see no gap in the offsets. Invariants hold at the end of each
+// batch. Readers get a new image only at the end of each entry.
+//
+// # Changing the fold
+//
+// Every node replays old entries with its current build. So the result of folding an existing record must never change,
+// and a new check must accept everything that an earlier build committed. The limits in this package are constants for
+// the same reason: nodes with different settings would disagree about an entry.
+//
+// A rule that may change, such as the valid range of a config, belongs in the controller. It then applies only to new
+// requests.
 package fsm

@@ -21,6 +21,16 @@ const (
 
 // DecodeEnvelope decodes the data of a Raft entry. It rejects an unknown format, record kind or field. Protobuf
 // normally ignores unknown fields, but then an older node would apply only a part of the entry and silently diverge.
+//
+//	Envelope     cluster, lineage, controller epoch, claim offset, first metadata offset, digest
+//	  Batch      time, request id
+//	    Record   one change, one metadata offset
+//	    Record
+//	  Batch      possibly of another request, which shares the Raft commit
+//	    Record
+//
+// Because decoding is strict, a new field or enum value is not a compatible change. It may be written only when every
+// quorum node and broker can read it. See FeatureVersion.
 func DecodeEnvelope(entry []byte) (*metadatav1.Envelope, error) {
 	if len(entry) > MaxEntryBytes {
 		return nil, fmt.Errorf("decode envelope: %d bytes, the limit is %d", len(entry), MaxEntryBytes)
@@ -128,6 +138,9 @@ func refuseUnknownIn(list protoreflect.List) error {
 
 // isClaim reports whether the entry is a claim: a single ControllerClaimed record, in an envelope without epoch,
 // offsets and digest.
+//
+// The definition is narrow because a claim skips most of the guard. Any other record in the same entry would take
+// effect without proof that it was decided on this image.
 func isClaim(env *metadatav1.Envelope) bool {
 	if env.ControllerEpoch != nil || env.ClaimOffset != nil || env.FirstMetadataOffset != nil || env.DigestBefore != nil {
 		return false

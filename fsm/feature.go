@@ -120,6 +120,10 @@ func newFeatures() *immutable.SortedMap[string, int32] {
 
 // clearELR empties the ELR and the last known ELR of one topic or of all topics, like Kafka's ClearElrRecord. A
 // partition with an empty ISR keeps both, because they are its only candidates for leader (I8).
+//
+// An ELR is valid only for the min.insync.replicas under which it was built. With a minimum of 2, ISR [1] and
+// ELR [2], the high watermark cannot advance, so broker 2 has all committed records. If the minimum drops to 1,
+// broker 1 commits alone and broker 2 is no longer a safe leader.
 func (f *fold) clearELR(r *metadatav1.ClearElr) error {
 	if name := r.GetTopicName(); name != "" {
 		id, ok := f.img.names.Get(name)
@@ -137,6 +141,8 @@ func (f *fold) clearELR(r *metadatav1.ClearElr) error {
 	return nil
 }
 
+// clearTopicELR starts an edit only if the topic has something to clear. Otherwise one record for the whole
+// cluster would copy every topic and list it in the Delta.
 func (f *fold) clearTopicELR(id UUID) error {
 	if e, edited := f.edits[id]; edited {
 		return f.clearEdited(e)

@@ -11,6 +11,15 @@ import (
 //
 // Each record updates the digest immediately. Topic changes are collected in edits and written back by finish, so an
 // entry copies each chunk of partitions at most once.
+//
+// Until finish, the parts of f.img are not equally current:
+//
+//	brokers, names, configs and the other maps   include the records so far
+//	topics                                       as before the entry; use edit or currentTopic
+//	index                                        partly updated; do not query it
+//	digest                                       as before the entry
+//
+// So a record handler must not call f.img.TopicByName. It would miss a topic that the same entry created.
 type fold struct {
 	base *Image
 	// img is the image under construction. Its topics are brought up to date by finish.
@@ -151,6 +160,9 @@ func (f *fold) record(r *metadatav1.Record) error {
 }
 
 // finish writes the edited topics back and returns the new image. The Delta is nil unless withDelta is true.
+//
+// It cannot fail, because every check has already run. A topic that the entry both created and removed appears in
+// neither the image nor the Delta.
 func (f *fold) finish(withDelta bool) (*Image, *Delta) {
 	d := &Delta{}
 	for _, id := range f.order {

@@ -14,6 +14,9 @@ func controllerName(id int32) string { return "controller " + strconv.Itoa(int(i
 //   - A new incarnation starts fenced, and its epoch is the metadata offset of this record. The same applies to a
 //     broker that registers again after a restore.
 //   - A known incarnation may update its registration, but keeps its epoch and state.
+//
+// The second case makes a retry harmless. If a repeated request got a new epoch, a delayed copy of it would
+// invalidate the epoch that the broker is already using.
 func (f *fold) registerBroker(r *metadatav1.RegisterBroker) error {
 	b, err := brokerFromRecord(r)
 	if err != nil {
@@ -114,6 +117,9 @@ func (f *fold) registered(id int32, epoch int64) (*Broker, error) {
 }
 
 // setBroker replaces a registration, or removes it if b is nil.
+//
+// Only the first call for a broker saves the old registration, so the Delta spans the whole entry. Only a broker
+// that was unfenced is queued for checkFenced, because that check scans all its topics.
 func (f *fold) setBroker(id int32, b *Broker) {
 	f.fencing = fencingCache{}
 	old, _ := f.img.brokers.Get(id)
@@ -150,6 +156,10 @@ func (f *fold) controllerRegistered(r *metadatav1.ControllerRegistered) error {
 }
 
 // beginDigest sets the digest version. Only the first claim of a lineage can raise it.
+//
+// The version comes from the record and not from this build. Otherwise an upgraded node would replay an old log with
+// the new hash and disagree with its peers. Rehashing is cheap here, because a new cluster has no partitions before
+// its first claim (ADR 0040).
 func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 	v := DigestVersion(r.GetDigestVersion())
 	if v < 0 || v > NewestDigest {
@@ -163,6 +173,9 @@ func (f *fold) beginDigest(r *metadatav1.ControllerClaimed) error {
 }
 
 // controllerClaimed opens a claim. The guard does not check the epoch of a claim, so I6 is checked here.
+//
+// An equal epoch is allowed, because a leader can claim again within its term (ADR 0022). The claim offset still
+// changes, so the guard drops any entry of the previous claim that comes later.
 func (f *fold) controllerClaimed(r *metadatav1.ControllerClaimed) error {
 	if !f.claimAllowed {
 		return violation(2, "claim", "ControllerClaimed must be the only record of an envelope without epoch, offsets and digest")

@@ -3,6 +3,12 @@ package fsm
 // checkBatchEnd checks the invariants that may be broken temporarily inside a batch. For example, a new topic has no
 // partitions until the following records add them, and one record may fence a broker that the next removes from an ISR.
 // It visits only the objects that the batch changed.
+//
+// The check runs for each batch and not for each entry, because a large decision spans several entries and a failover
+// can end it early. Every batch must leave an image that the next controller can continue from.
+//
+// I7 relates partitions to brokers, so a change to either can break it. withFencedISR covers changed partitions. fenced
+// covers the partitions that a fencing should have changed and did not.
 func (f *fold) checkBatchEnd() error {
 	for _, id := range f.touched.topics {
 		if e := f.edits[id]; e.after != nil && e.after.count == 0 {
@@ -29,6 +35,9 @@ func (f *fold) checkBatchEnd() error {
 }
 
 // checkFenced verifies I7 for every partition of a broker that the batch fenced or removed.
+//
+// It needs two passes, because the index is not current during a fold. The old index finds the broker's topics that
+// this entry has not edited. All edited topics are then scanned, since the entry may have added the broker to them.
 func (f *fold) checkFenced(broker int32) error {
 	if f.unfenced(broker) {
 		return nil
@@ -72,6 +81,16 @@ func (f *fold) checkFencedIn(broker int32, t *Topic) error {
 }
 
 // checkFencing verifies I7 for one partition. A broker that is not registered counts as fenced.
+//
+// With broker 1 fenced:
+//
+//	leader 2,    ISR [2 3]           valid
+//	leader 2,    ISR [1 2]           invalid: acks=all writes would wait for broker 1
+//	leader none, ISR [1]             valid
+//	leader none, ISR [], ELR [1]     valid
+//
+// The third row is the exception for clusters without ELR. The last member stays in the ISR, because nothing else
+// records which replica has all committed records.
 func checkFencing(unfenced func(int32) bool, p *Partition, object partitionName) *Violation {
 	if p.Leader != NoLeader && !unfenced(p.Leader) {
 		return violation(7, object.String(), "leader %d is fenced", p.Leader)

@@ -46,6 +46,8 @@ func (f *fold) setConfigs(resource ConfigResource, entries []ConfigEntry) {
 
 // producerIds allocates a block of producer ids (KIP-730). The next id must increase, or two producers would share an
 // id.
+//
+// The image keeps only the end of the last block, and not which broker owns it. Unused ids are never given back.
 func (f *fold) producerIds(r *metadatav1.ProducerIDs) error {
 	if _, err := f.registered(r.GetBrokerId(), r.GetBrokerEpoch()); err != nil {
 		return err

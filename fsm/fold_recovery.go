@@ -17,6 +17,9 @@ func (f *fold) lineageConfirmed() error {
 
 // recoveryElected stores a RecoveryElection for the partition's current leader, or adds late inventories to an existing
 // one.
+//
+// A new election must come after the PartitionChange that sets its leader. An update is compared only with the stored
+// election. The missing replica may return days later, when the partition has another leader.
 func (f *fold) recoveryElected(r *metadatav1.RecoveryElected) error {
 	t, err := f.currentTopic(r.GetTopicId())
 	if err != nil {

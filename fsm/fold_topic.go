@@ -9,6 +9,15 @@ import (
 )
 
 // topicEdit holds the changes of one entry to one topic.
+//
+// For example, an entry changes partitions 70 and 71 of a topic with 192:
+//
+//	partitions      0-63   64-127   128-191
+//	before.chunks   A      B        C
+//	after.chunks    A      B'       C
+//
+// The first record copies the list of chunks and chunk B. The second writes to B' in place. A chunk needs no owner
+// field: it is private exactly if its pointer differs from the one in before.
 type topicEdit struct {
 	// before is the topic before the entry, or nil if the entry created it.
 	before *Topic
@@ -69,6 +78,9 @@ func (f *fold) newEdit(id UUID, before, after *Topic) *topicEdit {
 
 // topic creates a topic without partitions. It also rejects an id that the same entry has removed, because a Delta has
 // only one element for each id and brokers would miss the deletion.
+//
+// The image does not remember the ids of topics that earlier entries removed. Choosing a new id is up to the
+// controller (I10), and an undelete brings a topic back under its old id.
 func (f *fold) topic(r *metadatav1.Topic) error {
 	id, err := requireUUID("topic id", r.GetTopicId())
 	if err != nil {
@@ -93,6 +105,9 @@ func (f *fold) topic(r *metadatav1.Topic) error {
 }
 
 // removeTopic removes the topic, its partitions and its configs.
+//
+// One record is enough for any number of partitions, so a deletion is always atomic. The fold still visits each
+// partition, to subtract it from the digest and the indexes. The name is free for the next record.
 func (f *fold) removeTopic(r *metadatav1.RemoveTopic) error {
 	e, err := f.edit(r.GetTopicId())
 	if err != nil {
@@ -165,6 +180,9 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 
 // setPartition stores a copy of p and updates the digest and the indexes. old is the previous state, or nil for a new
 // partition.
+//
+// A fenced ISR member is not an error yet, because a later record of the batch may unfence it. The partition is queued
+// for checkBatchEnd.
 func (f *fold) setPartition(e *topicEdit, i int32, old, p *Partition) {
 	id := PartitionID{Topic: e.after.id, Partition: i}
 	f.add(p.sum(id, f.img.digestVersion))

@@ -17,6 +17,13 @@ import (
 //
 // Kafka's controller instead keeps mutable "timeline" collections that it can roll back. With immutable images, a
 // rollback is dropping a pointer, and a Raft snapshot is keeping one.
+//
+// The path to a partition:
+//
+//	name --names--> topic id --topics--> *Topic --chunks[i/64]--> *chunk --slots[i%64]--> slot
+//
+// A change copies the path from the root of topics to its chunk, and shares the rest. Mutable maps under a mutex were
+// rejected: readers would either block the fold or see half of an entry (ADR 0005).
 type Image struct {
 	guard
 	brokers     *immutable.SortedMap[int32, *Broker]
@@ -41,6 +48,9 @@ type Image struct {
 }
 
 // guard holds the values that checkGuard compares an envelope with, and the image's other scalar fields.
+//
+// All of it is saved in snapshots. A node that starts from a snapshot must drop exactly the same entries as a node that
+// has replayed the whole log (I1).
 type guard struct {
 	clusterID string
 	lineage   Lineage
@@ -82,6 +92,9 @@ func newImage(g guard) *Image {
 func (img *Image) seal() { img.digest = img.objects.add(img.guard.sum()).digest() }
 
 // Genesis returns the first image of a new cluster. It has no brokers, topics or claim.
+//
+// The first offset is at least 1, so AppliedOffset is never negative. The guard drops every entry until the first
+// claim.
 func Genesis(r *metadatav1.LineageStarted) (*Image, error) {
 	if r == nil {
 		return nil, errors.New("genesis: no record")
@@ -135,6 +148,8 @@ func (img *Image) ClaimOffset() int64 { return img.claimOffset }
 func (img *Image) Claim() (Claim, bool) { return img.claim, img.claimOffset >= 0 }
 
 // LastBatchTimeMs returns the time at which the controller decided the last batch, in Unix milliseconds.
+//
+// The controller never lets it decrease, so after a failover it can be ahead of the new controller's clock.
 func (img *Image) LastBatchTimeMs() int64 { return img.lastBatchTimeMs }
 
 // Digest returns the checksum of the image in constant time.
@@ -311,6 +326,9 @@ func (img *Image) counted(m topicMap[int32], match func(*chunk) partitionMask) i
 
 // scan yields the matching partitions of a topic and stops after n, the count from the index. It returns false if yield
 // did.
+//
+// The inner loop visits the set bits of the mask, lowest first. For chunk 2 and mask 0b1010, it yields partitions 129
+// and 131.
 func (img *Image) scan(topic UUID, n int32, match func(*chunk) partitionMask, yield func(PartitionID) bool) bool {
 	t, ok := img.topics.get(topic)
 	if !ok {

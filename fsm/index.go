@@ -27,6 +27,21 @@ type hostIndex struct {
 }
 
 // index holds all derived indexes of an image. Copying it takes constant time.
+//
+// Suppose that topic foo has three partitions:
+//
+//	foo-0   replicas [1 2]   leader 1
+//	foo-1   replicas [2 1]   leader 1
+//	foo-2   replicas [2 3]   no leader
+//
+// Its counts are:
+//
+//	hosts        broker 1: 2 replicas, 2 led; broker 2: 3 replicas, 0 led; broker 3: 1 replica, 0 led
+//	leaderless   1
+//	imbalanced   2
+//
+// LedBy(2) skips foo without reading a chunk. ISRs are not indexed, so a change of only the ISR costs nothing here. To
+// find a broker's ISRs, filter PartitionsOf.
 type index struct {
 	// hosts is keyed by hostKey.
 	hosts topicMap[*hostIndex]
@@ -68,6 +83,9 @@ func newIndex() index {
 }
 
 // indexEdit updates an index. It adds up the changes of consecutive partitions of one topic and writes them together.
+//
+// A new topic with 1,000 partitions on three brokers thus updates three counts, instead of making 3,000 tree lookups.
+// Records that alternate between topics give the same result, only more slowly.
 type indexEdit struct {
 	*index
 	edition *edition

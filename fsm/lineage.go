@@ -52,6 +52,15 @@ type Ancestor struct {
 }
 
 // Lineage is a lineage id together with its ancestors.
+//
+// For example, a quorum is lost at offset 900 and restored from a snapshot that ends before offset 500:
+//
+//	lineage 1   ------------ 500 - - - - 900     500 to 900 are lost
+//	                          |
+//	lineage 2                 +---------------   Ancestors: [{lineage 1, ForkOffset 500}]
+//
+// A broker that followed lineage 1 to its end has records that lineage 2 lacks. No entry can undo them, so the broker
+// needs a whole new image. The ancestors show that this image is a restore of its own history.
 type Lineage struct {
 	ID LineageID
 	// Ancestors is ordered oldest first. It is shared between images and must not be modified.
@@ -70,6 +79,10 @@ func (l Lineage) Descends(from LineageID) bool {
 
 // Unrelated returns those of other and its ancestors that are not in the history of l, oldest first. A restore from l
 // passes them as LineageParams.Replaced. next is the next metadata offset of l.
+//
+// For example, lineage 2 was restored from lineage 1 at offset 500. The operator now restores an older snapshot of
+// lineage 1, with next offset 300. The result is [{lineage 2, ForkOffset 300}], because the two histories share only
+// the records below 300.
 func (l Lineage) Unrelated(other Lineage, next int64) []Ancestor {
 	// The shared history ends where either side first forked from the last common ancestor.
 	fork := int64(0)

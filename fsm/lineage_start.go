@@ -56,6 +56,21 @@ type LineageParams struct {
 // now. The controller elects leaders from the brokers' inventories instead.
 //
 // The lineage is unconfirmed until a LineageConfirmed record is folded.
+//
+// A restore from lineage 1 to lineage 2, without witnesses, changes these values:
+//
+//	                       snapshot     restored
+//	next metadata offset   any          2 * 2^44
+//	epoch base             any          3 * 2^20
+//	next producer id       5,000        5,000 + 2^32
+//	leader epoch           7            7 + 2^16
+//	leader, ISR            1, [1 2]     none, []
+//	broker                 active       fenced, VoidEpoch
+//
+// Producer ids must jump because partition logs outlive the quorum. If a new producer got an id that a log remembers,
+// its batches could be dropped as duplicates.
+//
+// Registrations of quorum nodes and recovery elections are not copied.
 func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	g, err := img.guard.nextLineage(b)
 	if err != nil {
@@ -148,6 +163,8 @@ func (l Lineage) contains(u UUID) bool {
 }
 
 // voided returns a fenced copy of the registration with VoidEpoch.
+//
+// The broker keeps its hold, so a restore does not end a drain or an operator's fencing (ADR 0034).
 func (b *Broker) voided() *Broker {
 	c := *b
 	c.Epoch = VoidEpoch

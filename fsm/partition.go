@@ -23,6 +23,17 @@ type PartitionID struct {
 
 // Partition is the state of one partition, like Kafka's PartitionRegistration. Images return copies, which the caller
 // may modify.
+//
+// A typical history, with replicas [1 2 3], min.insync.replicas=2 and ELR enabled:
+//
+//	event                   leader   ISR       ELR     leader epoch   partition epoch
+//	created                 1        [1 2 3]   []      0              0
+//	broker 3 falls behind   1        [1 2]     []      0              1
+//	broker 2 falls behind   1        [1]       [2]     0              2
+//	broker 1 is fenced      2        [2]       [1]     1              3
+//
+// Broker 3 is not eligible, because the others kept committing records after it left. When broker 2 left, the ISR fell
+// below the minimum and the high watermark stopped. So broker 2 can lead without losing a committed record.
 type Partition struct {
 	// Replicas in order of preference; the first is the preferred leader.
 	Replicas []int32
@@ -45,7 +56,8 @@ type Partition struct {
 	// restore. Invariant: the partition then has no leader and an empty ISR.
 	AwaitingInventory bool
 	// ELR lists the eligible leader replicas, which are outside the ISR but have all committed records (KIP-966).
-	// LastKnownELR holds the last known leader. Invariant: ELR is a subset of Replicas and disjoint from ISR (I8).
+	// LastKnownELR holds the last leader of a leaderless partition, and the replicas that lost their eligibility in an
+	// unclean restart. Invariant: ELR is a subset of Replicas and disjoint from ISR (I8).
 	ELR, LastKnownELR []int32
 	// Directories[i] is the log directory of Replicas[i] (KIP-858). The list is empty if no directory is recorded.
 	Directories []UUID
@@ -202,6 +214,9 @@ func (p *Partition) checkISR(object partitionName) *Violation {
 
 // subset returns "" if the first list is a subset of the second and has no duplicates. Otherwise it describes the
 // problem.
+//
+// The search is quadratic, but lists usually have three members and it needs no allocation. The length check comes
+// first, so an oversized list in a record is rejected at once.
 func subset(list, of []int32) string {
 	if len(list) > len(of) {
 		return "more members than replicas"

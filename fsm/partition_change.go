@@ -10,6 +10,9 @@ import (
 
 // changed returns the partition after applying r, like Kafka's PartitionRegistration.merge. Records normally carry no
 // epochs. They are derived here, so a decision cannot forget to raise them (I9). The result shares slices with p and r.
+//
+// A change is therefore not idempotent: folding it twice raises the epochs twice. The offset checks of Apply and Follow
+// ensure that each record is folded once.
 func (p *Partition) changed(r *metadatav1.PartitionChange) (Partition, error) {
 	q := *p
 	if !q.replaceLists(r) && r.Leader == nil && r.Recovering == nil && r.AwaitingInventory == nil {
@@ -67,6 +70,9 @@ func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 }
 
 // replaceLists copies the broker lists that r sets. It reports whether r sets any list.
+//
+// The lists are wrapped in messages because protobuf cannot distinguish an empty repeated field from an absent one.
+// Here nil means "unchanged", and an empty message means "clear the list".
 func (p *Partition) replaceLists(r *metadatav1.PartitionChange) bool {
 	present := r.Directories != nil
 	for _, l := range []struct {

@@ -18,6 +18,9 @@ import (
 const maxQuotas = 100_000
 
 // QuotaEntity selects the clients that a quota applies to, by user, client id or IP address (KIP-546).
+//
+// An absent part differs from a default one. These are three entities, each with its own quotas: user alice; user
+// alice with the default client id; user alice with client id "app".
 type QuotaEntity struct {
 	// Invariant: at least one part is given, and IP is never combined with the others.
 	User, ClientID, IP QuotaPart

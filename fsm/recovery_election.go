@@ -13,6 +13,9 @@ import (
 // RecoveryElection records that a leader was elected from inventories before all replicas had reported. A missing
 // replica may have had a longer log, so operators use this to see which records may be lost. It is immutable once an
 // image holds it.
+//
+// For example, broker 1 is elected with a log that ends at offset 800 in epoch 4, while broker 3 is down. Broker 3
+// later reports a log that ends at 950 in epoch 4. The election gave up offsets 800 to 949.
 type RecoveryElection struct {
 	// Leader and LeaderEpoch are the result of the election.
 	Leader, LeaderEpoch int32
@@ -104,6 +107,9 @@ func (e *RecoveryElection) checkLate() error {
 }
 
 // checkExtends checks that e differs from old only by additional late inventories.
+//
+// The first report of a replica is final. The replica then truncates its log to follow the new leader, so a later
+// report would hide the loss.
 func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	if e.Leader != old.Leader || e.LastLeaderEpoch != old.LastLeaderEpoch || e.LogEndOffset != old.LogEndOffset || !slices.Equal(e.Missing, old.Missing) {
 		return fmt.Errorf("a different election is already recorded for leader epoch %d", old.LeaderEpoch)

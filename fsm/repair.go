@@ -87,6 +87,9 @@ func ReadSnapshotUnchecked(r io.Reader) (*Image, error) {
 }
 
 // PlanRepair finds the rules that an image needs. It changes nothing.
+//
+// It repairs a copy with all rules and records which ones had an effect. Listing the violations of the original would
+// not be enough, because one rule can make another necessary.
 func PlanRepair(img *Image) *RepairPlan {
 	if Check(img) == nil {
 		return &RepairPlan{}
@@ -144,6 +147,10 @@ func (m *repairer) apply(rule RepairRule, v *Violation) bool {
 }
 
 // repair returns a copy of the image with the rules applied.
+//
+// Each step checks against the results of the earlier ones. A removed broker counts as fenced, which can invalidate an
+// ISR. A dropped topic leaves configs and recovery elections without an owner. The digest is then recomputed, so it
+// differs from the snapshot's.
 func (m *repairer) repair(img *Image) *Image {
 	repaired := *img
 	m.brokers(&repaired)

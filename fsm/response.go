@@ -79,6 +79,9 @@ func (a *StoredResponse) equal(b *StoredResponse) bool {
 }
 
 // requestAnswered stores a response and evicts the oldest one if there are too many.
+//
+// The record is in the same batch as the change, so either both take effect or neither does. Eviction goes by count
+// and not by age. Every node then evicts the same response at the same offset, without a clock or another record.
 func (f *fold) requestAnswered(r *metadatav1.RequestAnswered) error {
 	if r.GetMetadataOffset() != 0 {
 		return violation(0, "stored response", "metadata offset %d is set, which is allowed only in a snapshot", r.GetMetadataOffset())

@@ -38,6 +38,9 @@ func (m ScramMechanism) String() string {
 }
 
 // Secret is a byte string that prints as "(redacted)", so that it cannot end up in a log by accident.
+//
+// The protection ends at a conversion. In particular, protobuf records hold plain bytes, so pass them through Redacted
+// before showing them.
 type Secret string
 
 const redacted = "(redacted)"

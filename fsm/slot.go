@@ -40,6 +40,13 @@ const (
 )
 
 // packSlot packs p, or reports that it does not fit.
+//
+// A partition overflows if it has more than four replicas, a reassignment, an ELR, a last known ELR or recorded
+// directories. Most of these are temporary, and chunk.set packs the partition again afterwards. Directories are not,
+// so brokers with several log directories make the image larger.
+//
+// An invalid partition, such as one with a leader that is not a replica, also overflows. It is stored unchanged, so
+// that Check can report it and Repair can fix it.
 func packSlot(p *Partition) (slot, bool) {
 	if len(p.Replicas) > inlineReplicas || len(p.ISR) > inlineReplicas {
 		return slot{}, false
@@ -78,6 +85,8 @@ func packSlot(p *Partition) (slot, bool) {
 type partitionBuf [2 * inlineReplicas]int32
 
 // unpack is the reverse of packSlot. The result's Replicas and ISR point into buf.
+//
+// The capacity of Replicas is capped, so that appending to it cannot overwrite the ISR, which follows in buf.
 func (s *slot) unpack(buf []int32) Partition {
 	replicas, members := int(s.shape&shapeCount), int(s.isr&isrCount)
 	ids := buf[:replicas+members]
@@ -127,6 +136,8 @@ type chunk struct {
 }
 
 // clone returns a copy that may be modified.
+//
+// The overflow partitions stay shared. That is safe because set replaces them and never modifies one.
 func (c *chunk) clone() *chunk {
 	d := &chunk{slots: slices.Clone(c.slots)}
 	if c.overflow != nil {

@@ -63,6 +63,8 @@ type frameHead struct {
 	crc    uint32
 }
 
+// parseFrameHead decodes a frame header. The checksum can be verified only after the payload is
+// read, so the length is not trusted yet and must be limited here.
 func parseFrameHead(b []byte) (frameHead, error) {
 	h := frameHead{kind: frameKind(b[0]), length: binary.BigEndian.Uint32(b[1:5]), crc: binary.BigEndian.Uint32(b[5:9])}
 	if h.kind < headerFrame || h.kind > trailerFrame {

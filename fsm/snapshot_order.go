@@ -9,6 +9,9 @@ import (
 )
 
 // recordOrder checks that snapshot records are in strictly ascending order. That detects duplicates in constant memory.
+//
+// A duplicate would be added to the digest twice but stored once. The image's digest would then not match its content.
+// The loader also relies on the order: it appends config keys without sorting them.
 type recordOrder struct {
 	at position
 }

@@ -35,6 +35,8 @@ const partitionKind = 2
 const fieldRecords protowire.Number = 1
 
 // appendPartition appends the fields of a partition's message.
+//
+// A new field of metadata.v1.Partition must be added here by hand. Only the decoder can fall back to the library.
 func appendPartition(b []byte, id PartitionID, p *Partition) []byte {
 	b = protowire.AppendTag(b, fieldTopicID, protowire.BytesType)
 	b = protowire.AppendBytes(b, id.Topic[:])

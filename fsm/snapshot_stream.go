@@ -14,6 +14,16 @@ import (
 
 // snapshotStream decodes and validates the frames of a snapshot. ReadSnapshot, InspectSnapshot and SnapshotVerifier
 // share it, so they agree on the format. It keeps no reference to a frame's bytes.
+//
+// Each check finds something that the ones before it cannot:
+//
+//	frame checksum    damaged bytes
+//	record order      a repeated or misplaced frame
+//	trailer present   a file that ends exactly between two frames
+//	record counts     a missing frame
+//	digest            an object or field that was written or decoded incorrectly
+//
+// load receives objects before the trailer has been checked. The caller must discard them all after an error.
 type snapshotStream struct {
 	// load, if not nil, is called for every object in order.
 	load func(*snapshotObject) error

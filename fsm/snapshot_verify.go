@@ -7,6 +7,9 @@ import (
 // SnapshotVerifier is an io.Writer that verifies a snapshot while it is being copied. It checks the header, checksums,
 // record order, counts and digest. It builds no image and holds at most one frame of 2 MiB, so unlike ReadSnapshot it
 // does not check invariants such as I7 and I8.
+//
+// A successful Write does not show that the snapshot is complete. Only Close detects a missing end, so call it before
+// relying on the copy.
 type SnapshotVerifier struct {
 	stream *snapshotStream
 	buf    []byte

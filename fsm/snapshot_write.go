@@ -26,6 +26,11 @@ const (
 
 // WriteSnapshot writes the image in the format of docs/formats/snapshot.md. The same build always writes the same bytes
 // for the same image. Different builds may not, so compare digests and not bytes.
+//
+// It needs no lock, and later entries can be folded while it runs. The order of the sections must match recordOrder.
+//
+// The trailer has the digest that the folds maintained, and the reader computes its own from the records. So reading a
+// snapshot also checks every incremental update that led to it.
 func WriteSnapshot(img *Image, w io.Writer) error {
 	s := &snapshotWriter{w: w, counts: make(map[uint32]uint64)}
 	if _, err := w.Write(preamble()); err != nil {
@@ -90,6 +95,13 @@ func (s *snapshotWriter) record(r *metadatav1.Record) {
 }
 
 // partition is the fast path of record for a partition.
+//
+// Protobuf puts a message's length before its fields. So it encodes the fields first, and then builds the record behind
+// them in the same buffer:
+//
+//	scratch:   fields | tag, length, fields
+//
+// Only the second part is written.
 func (s *snapshotWriter) partition(id PartitionID, p *Partition) {
 	if s.err != nil {
 		return
@@ -182,6 +194,8 @@ func (s *snapshotWriter) trailer(img *Image) *metadatav1.SnapshotTrailer {
 	return t
 }
 
+// header returns the snapshot header. It names the lowest feature level that can read this image, and not the level of
+// this build. An upgrade alone therefore does not make snapshots unreadable for the previous build.
 func (img *Image) header() *metadatav1.SnapshotHeader {
 	h := &metadatav1.SnapshotHeader{
 		Format:             snapshotFormat,

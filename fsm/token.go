@@ -17,6 +17,9 @@ const (
 
 // Token is a delegation token (KIP-48). It is immutable. The token's HMAC is not stored: it is computed from ID and the
 // configured secret key, so a snapshot does not reveal it.
+//
+// The fold has no clock, so an expired token stays in the image until a record removes it. Check ExpiryTimeMs before
+// accepting one.
 type Token struct {
 	ID string
 	// Owner is the principal that the token authenticates, and Requester is the one that created it. Neither changes.

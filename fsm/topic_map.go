@@ -17,12 +17,24 @@ const topicMapWidth = 32
 //
 // Two libraries were rejected (ADR 0005). The maps of benbjohnson/immutable copy a path for every single change. Copy
 // in tidwall/btree writes to the original tree, so goroutines could not copy a published image concurrently.
+//
+// In this diagram, each node shows its edition. Edition 2 has changed an id in leaf B:
+//
+//	old image:  root(1)      new image:  root(2)
+//	            /    \                   /    \
+//	         A(1)    B(1)             A(1)    B(2)
+//
+// Both images share A. A second change in B copies nothing, and a change in A copies only A.
 type topicMap[V any] struct {
 	root *topicNode[V]
 	size int
 }
 
 // edition identifies a writer by its address. It has a field because pointers to zero-size values may be equal.
+//
+// A counter would need state that all images share, because two folds can start from the same image. An address is
+// unique without that, and Go does not reuse it while a node points to it. No step freezes the nodes: they become
+// immutable when the fold stops using its edition.
 type edition struct{ _ byte }
 
 // topicNode is a leaf if children is nil. Invariant: all leaves have the same depth, and no node is empty.
@@ -122,6 +134,8 @@ func (n *topicNode[V]) childOf(id UUID) int {
 }
 
 // at returns a pointer through which edition e may modify the value of id, or nil if id is not in the map.
+//
+// It copies the path even if id is missing, so use get for reading. The pointer is valid until the next set or remove.
 func (m *topicMap[V]) at(e *edition, id UUID) *V {
 	if m.root == nil {
 		return nil
@@ -234,6 +248,8 @@ func insertAt[T any](list []T, i int, v T) []T {
 }
 
 // remove deletes id if it is in the map.
+//
+// It looks the id up first, because topicNode.remove assumes that the id exists and would delete a neighbor.
 func (m *topicMap[V]) remove(e *edition, id UUID) {
 	if _, found := m.get(id); !found {
 		return
