@@ -59,6 +59,9 @@ func ElectLeaderless(img *fsm.Image, env *Env) Decision[bool] {
 }
 
 // electSome holds up to MaxElectionsPerRun elections. The limit keeps other requests from waiting behind a long run.
+//
+// It needs no cursor. An elected partition drops out of ids, so the next run continues with the rest. Only elections
+// that produce a record count against the limit, so partitions without a candidate cannot starve the others.
 func (e *Env) electSome(img *fsm.Image, ids iter.Seq[fsm.PartitionID], why *metadatav1.Reason, kind func(fsm.PartitionID) election) Decision[bool] {
 	mayLead := active(img)
 	var records []*metadatav1.Record

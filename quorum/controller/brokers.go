@@ -55,6 +55,15 @@ func RegisterBroker(img *fsm.Image, env *Env, req *controllerv1.RegisterRequest)
 
 // register returns the records of a registration. The old incarnation leaves its ISRs first, and the RegisterBroker
 // record is last.
+//
+// For example, broker 1 restarts before it was fenced, and the next metadata offset is 200:
+//
+//	200   PartitionChange foo-0   leader 1 -> 2, ISR [1 2 3] -> [2 3]
+//	201   PartitionChange foo-1   ISR [2 3 1] -> [2 3]
+//	202   RegisterBroker 1        epoch 202, fenced
+//
+// The broker is unfenced only after it has applied offset 202. By then it has also seen that it no longer leads foo-0.
+// The epoch is computed by counting records, so none may be inserted afterwards. The fold would reject the result.
 func (e *Env) register(img *fsm.Image, req *controllerv1.RegisterRequest) ([]*metadatav1.Record, *metadatav1.Reason) {
 	rec := &metadatav1.RegisterBroker{
 		BrokerId:      req.GetBrokerId(),
@@ -119,6 +128,16 @@ func idsOf(brokers []*fsm.Broker) []int32 {
 
 // lostBy returns what a registering broker may have lost, or nil if its logs are complete. The proof is either the
 // broker epoch saved at a clean shutdown (KIP-966), or an unchanged boot id.
+//
+//	how the broker returns                         result            stays in ELRs
+//	after a clean shutdown                         nil               yes
+//	killed; same boot id and directories           nil               yes
+//	after a power cut                              lostUnflushed     no
+//	after a crash, without one of its directories  lostDirectories   no
+//	with an id that is not registered              lostEverything    no
+//
+// The distinction is needed because replicas acknowledge records before they flush them (ADR 0008). Fencing cannot make
+// it: at that time a power cut looks the same as a network failure.
 func lostBy(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest) *logLoss {
 	if known && (req.GetPreviousBrokerEpoch() == was.Epoch || onlyProcessDied(was, req)) {
 		return nil

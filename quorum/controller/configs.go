@@ -261,6 +261,8 @@ func (c *configuring) checkELR(resource fsm.ConfigResource, was, now map[string]
 
 // write appends a record for each changed key. Changing min.insync.replicas also clears the ELRs: with a lower value, a
 // leader can commit records that the eligible replicas lack.
+//
+// Both records are in one batch, so no image has the new minimum together with the old ELRs.
 func (c *configuring) write(resource fsm.ConfigResource, was, now map[string]string) {
 	keys := map[string]struct{}{}
 	for key := range was {

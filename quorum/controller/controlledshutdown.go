@@ -8,6 +8,11 @@ import (
 )
 
 // beginShutdown returns the records that start a controlled shutdown, or complete an interrupted start.
+//
+// The flag comes first. The broker is still running and caught up, so without the flag leaders would add it back to the
+// ISRs that it has just left (KIP-841).
+//
+// The shutdown does not wait for a successor. A partition that only this broker can lead goes offline now.
 func (e *Env) beginShutdown(img *fsm.Image, b *fsm.Broker) []*metadatav1.Record {
 	var records []*metadatav1.Record
 	if !b.InControlledShutdown {
@@ -21,6 +26,17 @@ func (e *Env) beginShutdown(img *fsm.Image, b *fsm.Broker) []*metadatav1.Record 
 // handedOver reports whether every active broker has applied the leader changes of a controlled shutdown. If the broker
 // stopped earlier, the others would still send clients to it. A new controller does not know the offset of those
 // changes and uses its own applied offset, which is at least as high.
+//
+// Suppose that broker 1 stops while brokers 2 and 3 are active:
+//
+//	heartbeat of 1: wants to stop    its leaderships move, up to metadata offset 340
+//	heartbeat of 2: applied 340
+//	heartbeat of 1: wants to stop    not yet: broker 3 is at 320
+//	heartbeat of 3: applied 345
+//	heartbeat of 1: wants to stop    fenced, may shut down
+//
+// If broker 3 has died, the wait ends when it is fenced. Brokers in controlled shutdown are not active, so two of them
+// never wait for each other.
 func (e *Env) handedOver(img *fsm.Image, broker int32) bool {
 	offset, ok := e.Liveness.ControlledShutdownOffset(broker)
 	if !ok {

@@ -73,6 +73,9 @@ func (g *growth) reason() *metadatav1.Reason {
 }
 
 // grow validates one topic and appends its records. It returns the ids of the partitions recovered from strays.
+//
+// New partitions start at [fsm.Image.FirstEpoch] and not at 0. The topic id is an old one, so after a restore clients
+// may remember the same partition with a higher leader epoch. A new topic has a new id and can start at 0.
 func (g *growth) grow(t *controllerv1.GrowingTopic) (returned []int32, refused *controllerv1.Error) {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_PARTITIONS
 	topic, ok := g.img.TopicByName(t.GetName())

@@ -92,6 +92,9 @@ func (c *creation) reason() *metadatav1.Reason {
 }
 
 // create validates one topic and appends its records.
+//
+// The quota is charged after all other checks, and the name is reserved only after that. So a refused topic uses no
+// quota and cannot collide with a later topic of the request.
 func (c *creation) create(t *controllerv1.CreatableTopic) *controllerv1.CreateTopicResult {
 	refused := func(err *controllerv1.Error) *controllerv1.CreateTopicResult {
 		return &controllerv1.CreateTopicResult{Name: t.GetName(), Error: err, NumPartitions: -1, ReplicationFactor: -1}

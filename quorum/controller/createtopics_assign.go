@@ -61,6 +61,9 @@ func (c *creation) automatic(partitions, factor int) ([]placement, *controllerv1
 
 // activeOf returns the active brokers among replicas, in order. They form the first ISR. A fenced replica joins later,
 // like any follower that has caught up.
+//
+// The first members need not catch up first, because all logs of a new partition are empty. The first one leads. With
+// replicas [1 2 3] and broker 1 fenced, the ISR is [2 3] and the leader is 2. Broker 1 is still the preferred leader.
 func (c *creation) activeOf(replicas []int32) []int32 {
 	up := active(c.img)
 	isr := make([]int32, 0, len(replicas))

@@ -13,6 +13,9 @@ import (
 )
 
 // Decision is the result of deciding one request. It corresponds to Kafka's ControllerResult.
+//
+// Update runs before the commit, because the next decision must already see it. It needs no undo. If the batches are
+// not committed, the claim ends, and the next claim starts with empty soft state.
 type Decision[R any] struct {
 	// Batches holds the records to write, in order. It is empty if nothing changes.
 	Batches []*metadatav1.Batch
@@ -92,6 +95,13 @@ func tooLarge(format string, args ...any) *Refusal {
 
 // batches splits records into as many batches as the limits require, in order. A failover can commit only the first
 // batches, so the decision must be valid after each one and safe to repeat.
+//
+// For example, fencing a broker with 25,000 partitions takes at least three batches. Suppose that only the first is
+// committed. The broker has then left some ISRs and is still unfenced, which is a valid state. If it is dead, the next
+// controller fences it and finds only the remaining partitions to change. If it is alive, it joins those ISRs again.
+//
+// Kafka has metadata transactions (KIP-868) for changes that span batches. With valid prefixes, a new controller has
+// nothing to abort.
 func (e *Env) batches(img *fsm.Image, why *metadatav1.Reason, records []*metadatav1.Record) []*metadatav1.Batch {
 	return e.splitBatches(img, why, slices.Values(records))
 }

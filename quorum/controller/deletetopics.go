@@ -83,6 +83,8 @@ func (d *deletion) find(t *controllerv1.DeletableTopic) (*fsm.Topic, *controller
 	return nil, itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "a topic name or id is required")
 }
 
+// count is the first pass over the request. It resolves names to ids, so it also finds a topic that is given once by
+// name and once by id. A second RemoveTopic record would make the whole batch fail in the fold.
 func (d *deletion) count(t *controllerv1.DeletableTopic) {
 	if topic, err := d.find(t); err == nil {
 		d.asked[topic.ID()]++

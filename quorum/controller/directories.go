@@ -117,6 +117,9 @@ func directoryNames(list []fsm.UUID) string {
 
 // leaveDirectories removes the replicas in failed directories from their ISRs and elects new leaders. The broker's
 // other replicas are not affected (ADR 0035).
+//
+// If all directories have failed, unassigned replicas leave too, since they must be in one of them. Otherwise an
+// unassigned replica stays until the broker reports its directory; see [AssignReplicas].
 func (e *Env) leaveDirectories(img *fsm.Image, b *fsm.Broker, failed []fsm.UUID) []*metadatav1.Record {
 	if len(failed) == 0 {
 		return nil
@@ -149,6 +152,9 @@ func mayHaveAllRecords(p fsm.Partition, broker int32) bool {
 //
 // If the directory was implied, it is the broker's only one. In any other case the replica is marked as lost until the
 // broker reports where it is.
+//
+// For example, broker 1 has only disk A and the last complete log of foo-0. A fails, and the broker restarts with disk
+// B. An unassigned replica counts as online, so broker 1 could lead. Pinned to A, the replica stays offline.
 func (c *change) pinDirectory(img *fsm.Image, b *fsm.Broker) {
 	at := slices.Index(c.was.Replicas, b.ID)
 	if at < 0 || c.was.DirectoryOf(b.ID) != fsm.UnassignedDirectory {

@@ -108,6 +108,14 @@ func (a *assigning) isRecreated(was fsm.Partition, directory fsm.UUID) bool {
 }
 
 // move returns the change that assigns the replica to the directory.
+//
+//	from               to                  meaning                   effect
+//	online             online              the log is there          only the directory changes
+//	online             offline or lost     the log is unavailable    leaves the ISR, can be in the ELR
+//	offline            another directory   a new, empty log          leaves the ISR and the ELR
+//	lost               online              the old log is back       can be elected again
+//
+// Unassigned counts as online. mayLead is replaced because the default would check this broker's old directory.
 func (a *assigning) move(id fsm.PartitionID, was fsm.Partition, at int, directory fsm.UUID) *change {
 	mine := a.broker.ID
 	online := a.broker.Online(directory)

@@ -43,4 +43,29 @@
 // Decisions maintain I7 (a fenced broker leads nothing), I8 (the ISR is a subset of the replicas and contains the
 // leader), I9 (epochs), I10 (topic ids are unique), I19 (stale epochs are refused) and I20 (everything is bounded). For
 // I17, a leader comes from the ISR or the ELR. Any other election is unclean and marks the partition as recovering.
+//
+// # Writing a decision
+//
+// The image does not change while a decision runs, so it does not show the decision's own records. Code that depends on
+// them needs an overlay. activeWithout hides the brokers that are being fenced, view holds the changed partitions, and
+// creation.metricNames holds the new topic names.
+//
+// The image is the tip, which can be ahead of the committed log. A decision may rely on it anyway: if an earlier entry
+// is lost, the guard drops this one too (I2).
+//
+// Never produce records in the order of a Go map. All nodes would still agree, but a simulator seed would not repeat,
+// and a dry run would differ from the real request.
+//
+// # When a partition has no leader
+//
+// The partition's state determines what it waits for:
+//
+//	state                    waits for                                  elected by
+//	ISR [1], ELR off         broker 1                                   unfence
+//	ISR [], ELR [1 2]        broker 1 or 2, with a complete log         unfence
+//	only last known ELR [1]  broker 1                                   unfence (unclean)
+//	last known ELR [1 2]     the logs of both, or of one and a timeout  ElectLongestLogs (unclean)
+//	awaiting inventories     the logs of all replicas                   ElectFromInventories
+//
+// An operator can end the last wait with [ElectAwaiting], and the others with an unclean [ElectLeaders].
 package controller

@@ -45,6 +45,11 @@ func WithDryRun[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 }
 
 // randFor returns a random source that depends only on the image's lineage, offset and digest.
+//
+// The offset makes the seed differ for every decision that writes. So a topic that is deleted and created again gets a
+// new id (I10). Any entry between a dry run and the real request also changes the seed.
+//
+// Every reader of the metadata can compute these numbers. Never use them for a secret.
 func randFor(img *fsm.Image) *rand.Rand {
 	lineage, digest := img.Lineage().ID, img.Digest()
 	seed := append([]byte("skiff.dice.1"), lineage.UUID[:]...)
@@ -59,6 +64,9 @@ func IsDryRun(req any) bool {
 }
 
 // withoutValidateOnly returns the request with validate_only cleared, and whether it was set. req is not modified.
+//
+// The flag must be cleared because some decisions, such as [CreateTopics], drop their batches when they see it. The
+// dry run needs those batches.
 func withoutValidateOnly[Req any](req Req) (Req, bool) {
 	m, ok := any(req).(proto.Message)
 	if !ok {
@@ -108,6 +116,8 @@ func (e *Env) dryRun(img *fsm.Image, batches []*metadatav1.Batch) (*controllerv1
 	return r, nil
 }
 
+// clusterState summarizes an image for a dry run. QuorumMargin is how many registered quorum nodes may fail: 1 of 3,
+// or 2 of 5. It does not consider whether they are running.
 func clusterState(img *fsm.Image) *controllerv1.RehearsedCluster {
 	s := &controllerv1.RehearsedCluster{Leaderless: int32(img.NumLeaderless())} //nolint:gosec // no image has so many partitions
 	for b := range img.Brokers() {

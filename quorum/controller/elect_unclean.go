@@ -83,6 +83,8 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 }
 
 // awaitsReports reports whether a report that could change the result may still arrive.
+//
+// A single candidate wins whatever its log is, so there is no reason to wait for its report.
 func (l *liveLogs) awaitsReports(now time.Time) bool {
 	return len(l.unreported) > 0 && len(l.reported)+len(l.unreported) > 1 && now.Sub(l.wait.unreportedSince) < logReportTimeout
 }
@@ -132,6 +134,19 @@ func (l *liveLogs) missing() []int32 {
 //
 // Recovery needs one of the last in-sync replicas, because those lack at most their unflushed records. A replica that
 // had dropped out of the ISR earlier can be hours behind.
+//
+// Suppose that all three in-sync replicas lose power while broker 1 leads:
+//
+//	event                           ELR       last known ELR   result
+//	all are fenced                  [1 2 3]   [1]              wait
+//	2 returns, its log ends at 90   [1 3]     [1 2]            the timeout starts
+//	3 returns, its log ends at 95   [1]       [1 2 3]          wait for broker 1
+//	1 returns, its log ends at 80   []        [1 2 3]          elect broker 3
+//
+// Electing the last leader would lose 15 more records. If broker 1 stays away, broker 3 is elected at the timeout. If
+// broker 1 was only disconnected, it returns as an ELR member and is elected cleanly.
+//
+// The timer is soft state, so a controller failover restarts it (ADR 0047).
 func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 	if len(l.p.ISR) > 0 || l.recoveryWinner() == noLeader {
 		return 0, false
@@ -162,6 +177,9 @@ func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 // ElectLongestLogs holds the unclean elections that need no operator. The active controller runs it after every
 // inventory and at every tick while a partition has no leader. Each election is a batch of its own, so that the history
 // of a partition shows its log end offsets. The reply is true if another run has more to do.
+//
+// The loop continues after the limit is reached, because it also rebuilds the timers. A partition that it skipped would
+// lose its timer and start to wait again.
 func ElectLongestLogs(img *fsm.Image, env *Env) Decision[bool] {
 	waits := map[fsm.PartitionID]electionWait{}
 	d := Decision[bool]{Update: func(s *SoftState) { s.Inventories.waits = waits }}

@@ -13,6 +13,9 @@ import (
 //
 // Each partition is decided separately, and the elections are written in one batch. An empty partition list means all
 // partitions. The reply then omits those that needed no election.
+//
+// Before a restore is confirmed, only preferred elections are allowed. An unclean one makes followers truncate their
+// logs, which another restore could not undo (I22).
 func ElectLeaders(img *fsm.Image, env *Env, req *controllerv1.ElectLeadersRequest) Decision[*controllerv1.ElectLeadersResponse] {
 	kind := electPreferred
 	switch req.GetType() {

@@ -78,6 +78,10 @@ func (e *Env) change(img *fsm.Image, id fsm.PartitionID, was fsm.Partition, mayL
 
 // eligible returns the ELR and the last known ELR for the target ISR, like Kafka's PartitionChangeBuilder. Both are
 // empty once the ISR reaches min.insync.replicas again.
+//
+// Replicas that leave together all become eligible. With min.insync.replicas=2, a step from ISR [1 2 3] to [1] gives
+// ELR [2 3]. Two separate steps give only [2], because [1 2] could commit records in between. This is why brokers that
+// fail together are fenced in one decision.
 func (c *change) eligible() (elr, lastKnown []int32) {
 	if !c.elr || c.was.AwaitingInventory || c.enough(c.isr) {
 		return nil, nil
@@ -119,6 +123,8 @@ func (c *change) lastKnownELR(elr []int32) []int32 {
 func (c *change) enough(isr []int32) bool { return len(isr) >= min(c.minISR, len(c.replicas)) }
 
 // sameOrder returns the current ELR if it has the same members as elr, so that order alone never causes a record.
+//
+// A needless record would raise the partition epoch, and an ISR proposal in flight would be rejected.
 func (c *change) sameOrder(elr []int32) []int32 {
 	if len(elr) != len(c.was.ELR) || len(without(c.was.ELR, elr...)) > 0 {
 		return elr

@@ -92,6 +92,9 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 }
 
 // unsupported names a process that does not support the level. It returns "" if all do.
+//
+// Fenced brokers count too, because they may return with their old build. A broker that is permanently gone must be
+// unregistered first. checkFeatures covers the other direction: an old build that registers after the upgrade.
 func (e *Env) unsupported(img *fsm.Image, name string, level int32) string {
 	i := slices.IndexFunc(fsm.Supported(), func(f fsm.Feature) bool { return f.Name == name })
 	if i < 0 {

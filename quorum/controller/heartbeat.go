@@ -47,6 +47,9 @@ func isCaughtUp(b *fsm.Broker, req *controllerv1.SessionRequest) bool {
 // NeedsDecision reports whether a heartbeat must go through the active controller's queue. Nearly all heartbeats change
 // nothing. For those, the session's goroutine calls [Heartbeat] directly, with any image and no soft state, so a long
 // queue cannot delay them.
+//
+// An outdated image does no harm here. Every heartbeat repeats what the broker wants, so a change that is missed now is
+// found with the next one.
 func NeedsDecision(img *fsm.Image, req *controllerv1.SessionRequest) bool {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -228,6 +231,9 @@ func fencings(brokers []*fsm.Broker) []*metadatav1.Record {
 
 // unfence returns the batches that unfence a broker and elect it for leaderless partitions. The registration comes
 // first (I7). The broker joins other ISRs later, when their leaders see that it has caught up.
+//
+// If a failover commits only the first batch, no heartbeat repeats this decision, because the broker is already
+// unfenced. [ElectLeaderless] holds the remaining elections.
 func (e *Env) unfence(img *fsm.Image, b *fsm.Broker) []*metadatav1.Batch {
 	records := []*metadatav1.Record{registrationChange(&metadatav1.BrokerRegistrationChange{
 		BrokerId: b.ID, BrokerEpoch: b.Epoch, Fenced: proto.Bool(false),

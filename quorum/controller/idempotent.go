@@ -15,6 +15,9 @@ import (
 // The response is stored as the last record of the request's batch, so every node that has the change also has the
 // response. A cache in memory would be lost in exactly the failover that causes the retry (ADR 0029). A request that
 // changed nothing is decided again.
+//
+// If the decision has several batches, the response is in the last one. A retry of an interrupted decision therefore
+// finds no response, and runs again to complete it.
 func Idempotent[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]) func(*fsm.Image, *Env, Req) Decision[Resp] {
 	return func(img *fsm.Image, env *Env, req Req) Decision[Resp] {
 		kind := kindOf(req)

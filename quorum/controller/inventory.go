@@ -23,6 +23,15 @@ const (
 //
 // It is soft state, and brokers report again to every new controller. It is not safe for concurrent use. Reading from a
 // nil *Inventories finds no reports.
+//
+// A report describes the past, so each use checks that it still applies:
+//
+//	since the report                     detected by
+//	the broker has restarted             of: the broker epoch differs
+//	the partition has had a leader       currentLog: the leader epoch differs
+//	a topic of the broker was deleted    upToDate: the report's offset is too low
+//
+// Brokers send reports without being asked, because the quorum never calls a broker (ADR 0047).
 type Inventories struct {
 	// since is when this controller became active.
 	since time.Time
@@ -266,6 +275,9 @@ func ReportInventory(img *fsm.Image, env *Env, r *InventoryReport) Decision[*con
 
 // pruned returns the report without the partitions that have a leader. No election needs them, and they can be
 // millions.
+//
+// It also sets reportedIn for the logs that it keeps. Logs of unknown partitions are kept too, because an undelete
+// needs them.
 func (r *InventoryReport) pruned(img *fsm.Image) *InventoryReport {
 	k := *r
 	k.replicas = nil

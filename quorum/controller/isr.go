@@ -13,6 +13,9 @@ import (
 //
 // Each partition is validated separately. The reply contains the new state, so the leader can use it before the records
 // reach it through the metadata stream.
+//
+// A leader must not shrink its ISR by itself. If it were cut off from the cluster, it would drop all followers and
+// acknowledge writes alone. Meanwhile the controller would elect one of those followers, and the writes would be lost.
 func AlterPartitions(img *fsm.Image, env *Env, req *controllerv1.AlterPartitionsRequest) Decision[*controllerv1.AlterPartitionsResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {
@@ -115,6 +118,12 @@ func memberIDs(members []*controllerv1.ISRMember) []int32 {
 //
 // The two epochs make a proposal a compare-and-swap. An older epoch means that the leader has missed a change. A newer
 // one means that this controller has been replaced, so the error is NOT_CONTROLLER.
+//
+// Suppose that a leader proposes [1 2] -> [1 2 3] at partition epoch 7. The controller first fences broker 2, which
+// gives ISR [1] at epoch 8. The proposal fails with INVALID_UPDATE_VERSION and cannot overwrite that change.
+//
+// The retry of a successful proposal gets the same error, because the first attempt raised the epoch. So this error
+// does not show the leader whether its change took effect.
 func checkProposal(img *fsm.Image, was fsm.Partition, sender int32, item *controllerv1.AlterPartition) *controllerv1.Error {
 	switch {
 	case item.GetLeaderEpoch() > was.LeaderEpoch:

@@ -15,6 +15,9 @@ func (e *Env) leaveISRs(img *fsm.Image, gone []int32) []*metadatav1.Record {
 }
 
 // leave is like leaveISRs, but returns an iterator. If lost is not nil, it also removes that broker from the ELRs.
+//
+// Each partition gets at most one record. If brokers 1 and 2 leave ISR [1 2 3], the pass for broker 1 removes both, and
+// the pass for broker 2 skips the partition. A second record would be computed from the old image.
 func (e *Env) leave(img *fsm.Image, gone []int32, lost *logLoss) iter.Seq[*metadatav1.Record] {
 	return func(yield func(*metadatav1.Record) bool) {
 		for i := range gone {
@@ -59,6 +62,9 @@ func (e *Env) leaveISR(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, gone
 // A broker can have hundreds of thousands of partitions, and those that it led are offline until this finishes. Most
 // share their replicas, ISR and leader with many others. The change is therefore computed once for each distinct state,
 // and then copied. This works only while leaveISR does not depend on the partition's id.
+//
+// For example, six brokers allow 60 replica lists of length three that include a given broker. In a healthy cluster,
+// 100,000 partitions then need about 60 elections.
 type departure struct {
 	env *Env
 	img *fsm.Image
@@ -76,6 +82,9 @@ type departure struct {
 }
 
 // topicRules holds the topic configs that affect an election.
+//
+// It is part of the cache key. If elections come to depend on another topic config, add it here. Otherwise one topic
+// would get a change that was computed with the config of another.
 type topicRules struct {
 	election election
 	elr      bool
@@ -123,6 +132,8 @@ func (d *departure) decide(partition int32) *metadatav1.PartitionChange {
 }
 
 // copyChange returns a cached change with another partition id. The copies share their lists, which are never modified.
+//
+// A protobuf message must not be copied by assignment, so a new field of PartitionChange has to be added here.
 func (d *departure) copyChange(like *metadatav1.PartitionChange, partition int32) *metadatav1.Record {
 	r := &struct { // one allocation instead of three
 		record metadatav1.Record

@@ -27,6 +27,9 @@ func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 
 // checkNotLate refuses a request that waited too long in the forwarding broker. That is the case if the broker was
 // fenced in the meantime, or if a topic in the request was recreated.
+//
+// For example, a request has metadata offset 400, and its broker was fenced at 410. The request is refused even if the
+// broker has been unfenced since. A pause that is too short for a fencing is caught only by the topic ids.
 func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
 	if by := rc.GetForwardedBy(); by != nil {
 		b, ok := img.Broker(by.GetBrokerId())

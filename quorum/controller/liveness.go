@@ -19,6 +19,16 @@ const unknownOffset int64 = -1
 // that would cost a Raft commit for each. Only their consequences, such as a fencing, are.
 //
 // It is not safe for concurrent use. Other goroutines must read a [Liveness.Clone].
+//
+// Different decisions need different evidence:
+//
+//	last heartbeat            0 ........ 1/2 session ........ 1 session ........
+//	gets leaderships back     yes        no                   no                   CaughtUp
+//	probably dead             no         yes                  yes                  silence
+//	fenced by the timeout     no         no                   yes                  Expired
+//
+// Fencing a live broker by mistake moves its leaderships, but a clean election loses no committed record. That depends
+// on epochs and the ISR, and not on these clocks.
 type Liveness struct {
 	sessionTimeout time.Duration
 	// since is when this controller became active. The session of a broker without a heartbeat starts then.
@@ -101,6 +111,8 @@ func (l *Liveness) lastFencing(id int32) int64 {
 }
 
 // Closed records that a broker's last connection closed without a goodbye.
+//
+// The event is ignored if a later heartbeat has arrived. The broker has then reconnected already.
 func (l *Liveness) Closed(id int32, brokerEpoch int64, at time.Time) {
 	if c, ok := l.brokers[id]; ok && c.brokerEpoch == brokerEpoch && !c.last.After(at) {
 		c.closed = true
@@ -146,6 +158,9 @@ func (l *Liveness) Forget(id int32) {
 
 // Reset is called when this node becomes the active controller. It has not seen the earlier heartbeats, so every
 // unfenced broker gets a full session. Otherwise each failover would fence the whole cluster.
+//
+// The cost is that a broker which died just before the failover also gets a new session. [Watch] shortens that wait if
+// the broker's port refuses connections.
 func (l *Liveness) Reset(img *fsm.Image, now time.Time) {
 	l.since = now
 	clear(l.brokers)

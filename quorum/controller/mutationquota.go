@@ -34,6 +34,14 @@ const maxMutationBuckets = 10_000
 
 // MutationQuotas holds a token bucket for each client with a controller_mutation_rate quota, like Kafka's TokenBucket.
 // It is soft state: after a failover all buckets are full.
+//
+// With a rate of 5 and the default window, a full bucket holds 55 credits:
+//
+//	0 s   create 80 partitions   accepted; -25 credits
+//	2 s   create 1 partition     refused at -15 credits; retry after 3 s
+//	5 s   create 1 partition     accepted at 0 credits
+//
+// Buckets are refilled when they are read, so they need no timer.
 type MutationQuotas struct {
 	buckets map[mutationClient]mutationBucket
 }

@@ -63,6 +63,9 @@ func newChange(id fsm.PartitionID, was fsm.Partition, mayLead func(int32) bool) 
 
 // record returns the record, or nil if nothing changes. It contains only the changed fields and no epochs. The fold
 // increments the partition epoch for every record, and the leader epoch if Leader is set (I9).
+//
+// Removing a follower from the ISR keeps the leader epoch, so clients and other followers are not interrupted. Losing
+// the leader sets Leader to -1, which raises the epoch like any election.
 func (c *change) record() *metadatav1.PartitionChange {
 	now := c.decide()
 	rec := &metadatav1.PartitionChange{TopicId: c.id.Topic.Bytes(), PartitionId: c.id.Partition}
@@ -102,6 +105,12 @@ func hasChanges(rec *metadatav1.PartitionChange) bool {
 }
 
 // decide returns the partition's next state, with the epochs unchanged.
+//
+// Each step needs the result of the one before. Completing a reassignment can remove the leader and shrink the ISR.
+// The final ISR determines the ELR, and the election chooses from both.
+//
+// An unclean election clears the ELR. The new leader's log now defines the partition, and the former members may
+// differ from it.
 func (c *change) decide() fsm.Partition {
 	c.maybeCompleteReassignment()
 	now := c.was
@@ -190,6 +199,19 @@ func (c *change) elect() (leader int32, unclean bool) {
 //  3. With electUnclean, the live replica with the longest log.
 //
 // A clean election does not compare logs, because every candidate has all committed records.
+//
+// With replicas [1 2 3], when leader 1 is fenced:
+//
+//	target ISR   ELR     other conditions              result
+//	[3 2]        []                                    2: replica order counts, not ISR order
+//	[3 2]        []      2 is drained                  3
+//	[2]          [1]     2 is drained                  2: a drain never takes a partition offline
+//	[]           [1 3]                                 3, from the ELR
+//	[]           [1]                                   no leader
+//	[]           [1]     electUnclean, only 2 is up    2, unclean
+//	[]           [1]     electUnclean, 2 and 3 are up  no leader until their logs are compared
+//
+// The new leader may lack uncommitted records that another replica has. That replica truncates them (KIP-101).
 func (c *change) electAmong(elr, lastKnown []int32) (int32, elected) {
 	if c.was.AwaitingInventory {
 		return c.was.Leader, notElected // the ISR is unknown; see ElectFromInventories
@@ -273,6 +295,9 @@ func (c *change) lastMember() []int32 {
 func (c *change) after() fsm.Partition { return after(c.was, c.record()) }
 
 // after applies rec to one partition as the fold would, without building a new image.
+//
+// It must agree with the fold in package fsm, because [AlterPartitions] returns these epochs to the leader. It ignores
+// LeaderEpoch and AwaitingInventory, which a change never sets.
 func after(was fsm.Partition, rec *metadatav1.PartitionChange) fsm.Partition {
 	now := was
 	if rec == nil {

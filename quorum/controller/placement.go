@@ -22,6 +22,9 @@ import (
 //
 // Starting points are random, so that many small topics do not all begin on the same broker. Existing load is ignored;
 // [Plan] corrects that.
+//
+// Racks of unequal size give unequal load. With one broker in rack A, three in rack B and two replicas, the broker in A
+// has a replica of every partition.
 type placer struct {
 	rand     *rand.Rand
 	racks    []*rack
@@ -41,6 +44,9 @@ type rack struct {
 }
 
 // ring is a circular list that returns each broker at most once per partition.
+//
+// The ring resets itself when it sees a new epoch, so a placement touches only the racks that it uses. With ids [4 5
+// 6], one partition draws them as 4, 5, 6 and the next as 5, 6, 4.
 type ring struct {
 	ids    []int32
 	epoch  int

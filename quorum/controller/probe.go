@@ -99,7 +99,16 @@ type RefusedProbe struct {
 // Every quorum node therefore probes each unfenced broker once in advance, and retries the failed probes when it
 // becomes active. A result is valid for one broker epoch and one registered address.
 //
-// Watch does no I/O and is not safe for concurrent use.
+// Watch does no I/O and is not safe for concurrent use. It tracks these states for each broker:
+//
+//	                 session closes           probeDelay           refused
+//	reachable ----------------------> suspect ----------> probing ---------> FenceRefused
+//	    ^                                |                   |
+//	    +-- heartbeat, mass disconnect --+                   |
+//	    +-- accepted, timed out, failed ---------------------+
+//
+// A suspicion gets one probe. If that proves nothing, the session timeout still applies. Fencing on the closed session
+// alone was rejected, because connections also break between healthy processes.
 type Watch struct {
 	nextID uint64
 	// reached holds the result of the first probe of each unfenced broker.
@@ -207,6 +216,9 @@ func (w *Watch) suspect(img *fsm.Image, live *Liveness, news closing) {
 
 // disconnectLimit returns how many brokers may disconnect within the window: a third of the unfenced ones, and at least
 // one. Brokers fenced within the window still count, so that the limit does not shrink during one event.
+//
+// With three brokers, one killed broker is fenced by a probe, but two killed together wait for their sessions to
+// expire. With nine brokers, the limit is three.
 func (w *Watch) disconnectLimit(img *fsm.Image) int {
 	brokers := 0
 	for b := range img.Brokers() {
@@ -289,6 +301,9 @@ func (w *Watch) begin(b *fsm.Broker, s *Suspicion) (Probe, bool) {
 
 // Answered processes the result of a probe; remote is the address that accepted the connection. It returns true if the
 // broker should be fenced: it is still suspected, and an address that accepted before has refused.
+//
+// Suspicions are compared by pointer. If the broker reconnected and disconnected again during the probe, the result
+// belongs to the old suspicion, and the new one gets its own probe.
 func (w *Watch) Answered(broker int32, id uint64, result ProbeResult, remote string) (RefusedProbe, bool) {
 	p, ok := w.inFlight[broker]
 	if !ok || p.ID != id {
@@ -311,6 +326,9 @@ func (w *Watch) Answered(broker int32, id uint64, result ProbeResult, remote str
 }
 
 // NextDue returns when Next should be called again, or the zero time if nothing is scheduled.
+//
+// It leaves out suspects that wait for a running probe or a free slot. Their time may have passed, and the caller would
+// spin. Call Next again after each result.
 func (w *Watch) NextDue() time.Time {
 	if len(w.inFlight) >= maxProbes {
 		return w.silentAt

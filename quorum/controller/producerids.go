@@ -14,6 +14,8 @@ const ProducerIDBlock = 1000
 
 // ReserveProducerIDs implements Kafka's AllocateProducerIds (KIP-730). A block is never handed out twice, even if its
 // broker dies before using it. Two producers with one id would have their records dropped as duplicates.
+//
+// A retry after a lost response reserves another block. That wastes 1,000 of 2^63 ids and needs no stored response.
 func ReserveProducerIDs(img *fsm.Image, env *Env, req *controllerv1.ReserveProducerIDsRequest) Decision[*controllerv1.ReserveProducerIDsResponse] {
 	b, ok := currentRegistration(img, req.GetBrokerId(), req.GetBrokerEpoch())
 	if !ok {

@@ -89,6 +89,14 @@ func (m *moving) move(item *controllerv1.Reassignment) (*metadatav1.PartitionCha
 }
 
 // start sets the replica list to the target, followed by the replicas to remove.
+//
+// For example, [1 2 3] -> [2 3 4] is still running when the target changes to [3 4 5]:
+//
+//	         replicas      adding   removing
+//	before   [2 3 4 1]     [4]      [1]
+//	after    [3 4 5 1 2]   [4 5]    [1 2]
+//
+// The target needs no field of its own: it is the replicas without those being removed.
 func (m *moving) start(c *change, target []int32) *controllerv1.Error {
 	if err := m.checkTarget(c.was, target); err != nil {
 		return err
@@ -129,6 +137,8 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 
 // cancel drops the replicas that are being added, like Kafka's PartitionReassignmentRevert. If no original replica is
 // in the ISR, the first one becomes the ISR. That can lose records, so it requires unclean.leader.election.enable.
+//
+// The original order is not stored. Cancelling [1 2 3] -> [2 3 4] leaves [2 3 1], so the preferred leader is now 2.
 func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.was.Adding) == 0 && len(c.was.Removing) == 0 {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS, "the partition is not being reassigned")

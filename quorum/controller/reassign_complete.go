@@ -7,6 +7,9 @@ import "slices"
 //
 // If the replication factor shrinks, all remaining replicas must be in the ISR. For example, [1 2 3] -> [1 2] with ISR
 // [1 3] waits for broker 2. Finishing earlier would leave a single copy of the newest records.
+//
+// A partition that awaits inventories has an empty ISR, so it never completes here. rejoin relies on that to keep its
+// extra replicas until the election.
 func (c *change) maybeCompleteReassignment() {
 	if len(c.adding) == 0 && len(c.removing) == 0 {
 		return

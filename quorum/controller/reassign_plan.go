@@ -43,6 +43,10 @@ func (m Move) Added() []int32 { return without(m.To, m.From...) }
 //
 // Plan counts replicas, not bytes. A running reassignment counts as finished. Brokers that are fenced, shutting down,
 // cordoned or drained receive no new replicas.
+//
+// Each step keeps what the earlier ones achieved: step 3 never worsens the rack spread, and step 4 moves no replica.
+// The search is greedy, so the number of moves is not always the minimum. With PlanOptions.Topics set, the load of
+// other topics is ignored.
 func Plan(img *fsm.Image, o PlanOptions) ([]Move, error) {
 	p, err := newPlanner(img, o)
 	if err != nil {
@@ -229,6 +233,8 @@ func (p *planner) levelReplicas() {
 type pair struct{ from, to int32 }
 
 // levelOnce moves one replica, trying the fullest broker first. It reports whether it found a move.
+//
+// A move needs a difference of at least two. Loads of 5 and 4 would only swap, and the next step would undo the move.
 func (p *planner) levelOnce() bool {
 	byLoad := slices.SortedFunc(slices.Values(p.usable), func(a, b int32) int {
 		return cmp.Or(cmp.Compare(p.load[a], p.load[b]), cmp.Compare(a, b))
@@ -345,6 +351,8 @@ func (p *planner) passPreference() bool {
 }
 
 // pass applies the chain of swaps from source to target.
+//
+// Each broker inside the chain gains one leadership and loses one, so only the counts at the two ends change.
 func (p *planner) pass(source, target int32, reached map[int32]handover) {
 	p.led[source]--
 	p.led[target]++

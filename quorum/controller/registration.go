@@ -18,6 +18,16 @@ func refusal(code controllerv1.ErrorCode, format string, args ...any) *Refusal {
 
 // checkRegistration runs the checks of Kafka's ClusterControlManager.registerBroker, in the same order, and adds
 // Skiff's own checks against conflicts and data loss.
+//
+// If the broker id is already registered, the ids in the request show what has happened:
+//
+//	incarnation   directories   likely cause                      check
+//	same          same          a retry                           none
+//	new           same          a restart, or a copied disk       checkNotACopy
+//	new           some missing  a failed or unmounted disk        checkRecordsKept
+//	new           all new       a duplicate node.id, a new disk   checkNotAlive, checkRecordsKept
+//
+// checkOthersHeard comes last because it only asks for a retry. A broker with a real problem gets that error first.
 func (e *Env) checkRegistration(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION
 	if id := req.GetClusterId(); id != "" && id != img.ClusterID() {
@@ -120,6 +130,8 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 
 // hasOnlyCompleteLog reports whether the partition would wait for this broker alone if it were fenced: as the last
 // member of the ISR, the ELR or the last known ELR.
+//
+// It computes the fencing and discards it, so it works whether or not the old process has been fenced yet.
 func (e *Env) hasOnlyCompleteLog(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, broker int32) bool {
 	left := e.leaveISR(img, id, p, []int32{broker}, nil).after()
 	for _, list := range [][]int32{left.ISR, left.ELR, left.LastKnownELR} {

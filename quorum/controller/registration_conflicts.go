@@ -17,6 +17,13 @@ import (
 //
 // A new incarnation with the old directory ids is normally a restart, and replaces the old one without delay. A copy
 // has the same ids. Without this check, the two processes would take the registration from each other forever.
+//
+// For example, B is a clone of the running broker A, with the same address:
+//
+//  1. B registers. It looks like a restart and is accepted.
+//  2. A's next heartbeat has a stale epoch, so A registers again. A dead process could not do that, so the id is now
+//     contested.
+//  3. B registers again and is refused for as long as A stays connected.
 func (e *Env) checkNotACopy(img *fsm.Image, req *controllerv1.RegisterRequest, incarnation fsm.UUID) *Refusal {
 	was, ok := img.Broker(req.GetBrokerId())
 	if !ok || was.IncarnationID == incarnation || lostBy(was, true, req) == nil || !e.Liveness.isConnected(was, e.Now) {

@@ -16,6 +16,18 @@ import (
 //
 // The leader and the ISR in a restored snapshot may be hours old. If that leader had fallen behind since, electing it
 // would make the other replicas truncate acknowledged records. A restore therefore clears both, and the logs decide.
+//
+// For example:
+//
+//	broker   last leader epoch   end offset
+//	1        4                   900          led epoch 4, and kept appending after it was replaced
+//	2        5                   850          the winner
+//	3        5                   840
+//
+// Broker 1 has the most records, but those after the start of epoch 5 were never committed.
+//
+// Unlike in Raft, a majority of reports is not enough. The ISR may have been a single replica, and that one may be the
+// missing one.
 type ballot struct {
 	id fsm.PartitionID
 	p  fsm.Partition
@@ -105,6 +117,10 @@ func (b *ballot) fenced() []reportedReplica {
 
 // elect returns the records that make the winner the leader and the only ISR member. If the ballot is incomplete, the
 // election is marked as unclean, and a second record lists the missing replicas.
+//
+// The others may be behind or have diverged, so they join the ISR by fetching, like any follower. The leader epoch is
+// explicit because it must exceed every epoch in the reported logs. Otherwise one epoch could name two different
+// sequences of records, and followers would miss a divergence.
 func (b *ballot) elect(img *fsm.Image) []*metadatav1.Record {
 	rec := &metadatav1.PartitionChange{
 		TopicId: b.id.Topic.Bytes(), PartitionId: b.id.Partition,
@@ -155,6 +171,9 @@ func (b *ballot) recovery() *fsm.RecoveryElection {
 // ElectFromInventories elects the longest log of each awaiting partition once all its replicas have reported. No
 // existing record is lost, so it needs no operator. If another broker has a longer stray, that broker becomes a replica
 // first. The reply is true if another run has more to do.
+//
+// There is no timeout. If the longest log is on a fenced broker, the partition waits for that broker. Only
+// [ElectAwaiting] gives up records.
 func ElectFromInventories(img *fsm.Image, env *Env) Decision[bool] {
 	var records, rejoined []*metadatav1.Record
 	more := false

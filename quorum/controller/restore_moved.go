@@ -16,6 +16,16 @@ import (
 
 // rejoin adds brokers to a partition as removing replicas. It returns nil if all are replicas already. They go last, so
 // that one of the snapshot's replicas wins a tie.
+//
+// Suppose that the snapshot has [1 2], and the partition later moved to [3 4]:
+//
+//	step                  replicas    removing   leader   ISR
+//	restored              [1 2]       []         none     []
+//	the move is reported  [1 2 3 4]   [3 4]      none     []
+//	all have reported     [1 2 3 4]   [3 4]      3        [3]
+//	1 and 2 caught up     [1 2]       []         1        [1 2]
+//
+// Keeping [3 4] would save the copying, but the metadata would then mix two points in time (ADR 0038).
 func (e *Env) rejoin(img *fsm.Image, id fsm.PartitionID, p fsm.Partition, brokers []int32) *metadatav1.Record {
 	c := e.change(img, id, p, active(img))
 	c.replicas, c.removing = slices.Clone(p.Replicas), slices.Clone(p.Removing)

@@ -75,6 +75,8 @@ func partitionsOf(img *fsm.Image, topic fsm.UUID) int32 {
 	return 0
 }
 
+// add merges one stray into the topic. Strays can disagree, because each describes the topic at the time when it left
+// its broker. A topic never loses partitions, so the highest count is the latest.
 func (t *strayTopic) add(broker int32, h replicaLog) {
 	t.replicas = append(t.replicas, strayReplica{broker: broker, held: h})
 	t.numPartitions = max(t.numPartitions, h.stray.GetNumPartitions(), h.id.Partition+1)

@@ -22,6 +22,9 @@ const undeletePartitionEpochs = 1 << 20
 //
 // The old ISRs are unknown, so the partitions start without a leader, as after a restore. Each broker reopens its stray
 // and reports it, and the longest log leads. Partitions without any stray start empty and are listed in the reply.
+//
+// UndeleteTopic does not elect at once, although the strays have been reported. Only reopening a log shows whether it
+// is readable and where it really ends.
 func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequest) Decision[*controllerv1.UndeleteTopicResponse] {
 	if refused := refuseUnconfirmed(img); refused != nil {
 		return Decision[*controllerv1.UndeleteTopicResponse]{Refused: refused}
@@ -55,6 +58,9 @@ func UndeleteTopic(img *fsm.Image, env *Env, req *controllerv1.UndeleteTopicRequ
 
 // refuseUnreported refuses until every unfenced broker has sent a current inventory. Otherwise an undelete could miss
 // the longest log, or pick an older topic with the same name. Clients retry this error.
+//
+// For example, an operator undeletes a topic right after deleting it. The stored reports are from before the deletion
+// and list none of its strays. [DeleteTopics] has marked them as outdated, so the request waits for new ones.
 func (e *Env) refuseUnreported(img *fsm.Image) *Refusal {
 	for b := range img.Brokers() {
 		if !b.Fenced && !e.Inventories.upToDate(img, b.ID) {
@@ -227,6 +233,9 @@ func (u *undeletion) configs() {
 
 // partition chooses the replicas of one partition: the brokers with the longest logs, then spare brokers up to the
 // replication factor.
+//
+// There can be more strays than replicas, for example after a reassignment. The epochs of all of them count, including
+// those that are not chosen.
 func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 	held = slices.Clone(held)
 	slices.SortStableFunc(held, func(a, b strayReplica) int { // unreadable logs sort last

@@ -39,6 +39,9 @@ func ExpireSessions(img *fsm.Image, env *Env) Decision[[]int32] {
 //
 // Brokers that die together sent their last heartbeats at different times. Fenced one by one, they would shrink every
 // ISR to the broker that happened to expire last, and all partitions would depend on its return.
+//
+// For example, with a 6 s session, three brokers send their last heartbeats at 0 s, 0.4 s and 0.9 s. The first expires
+// at 6 s, and all three are fenced together after 6.9 s. A heartbeat from any of them ends the wait.
 func (e *Env) othersExpireSoon(img *fsm.Image) bool {
 	pending := false
 	for b := range img.Brokers() {

@@ -113,6 +113,9 @@ func tokenRecord(t *metadatav1.DelegationToken) *metadatav1.Record {
 
 // namedToken finds a token by id or by HMAC. Kafka clients send the HMAC and must be the owner or a renewer. Operators
 // send the id and skip that check.
+//
+// HMACs are not stored, so the search computes one for each token. hmac.Equal takes constant time, so the response
+// time does not reveal how many bytes of a guess were right.
 func (e *Env) namedToken(img *fsm.Image, proof []byte, id string) (*fsm.Token, *Refusal) {
 	if id != "" {
 		if t, ok := img.Token(id); ok {
