@@ -24,6 +24,9 @@ type delayedOp interface {
 
 // await waits until all operations have completed or ctx ends, and returns their errors in order. It checks again after
 // registering its waiter, so it cannot miss an event.
+//
+// The first check needs no waiter, and often suffices with a single replica. A timeout undoes nothing: the records stay
+// in the log and may still be committed.
 func await[T delayedOp](ctx context.Context, m *Manager, ops []T) []error {
 	a := pendingOps[T]{m: m, ops: ops, errs: make([]error, len(ops)), done: make([]bool, len(ops))}
 	if a.check() {

@@ -32,6 +32,9 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 
 // append appends one record batch as the leader. It acquires mu twice: first to reject the request early, and then to
 // write. The expensive validation runs in between, so producers of the same partition validate in parallel.
+//
+// The free space check is an estimate and also runs without mu. A duplicate batch takes the same path and returns the
+// original offsets, so with acks=all it waits until the original is replicated.
 func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	ac, err := p.prepareAppend(o)
 	if err != nil {
@@ -176,6 +179,9 @@ func (a Appended) done(p *Partition) (done bool, err error) { return p.replicate
 //
 // It checks the leader epoch before the high watermark. After a leader change, the same offsets may hold other records,
 // so a high watermark beyond them proves nothing (I13).
+//
+// For example, this broker appends offset 100 in epoch 5 and is deposed. It truncates, copies another record at offset
+// 100, and leads again in epoch 7. The high watermark now passes 100, but the producer's record is gone.
 func (p *Partition) replicated(a Appended) (done bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

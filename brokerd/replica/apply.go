@@ -16,6 +16,9 @@ import (
 //
 // All calls must come from one goroutine, and only with metadata that the quorum has confirmed since this process
 // started (I22). The first delta of each lineage contains the whole image.
+//
+// The image is published twice. m.image comes first, because new roles need the current brokers. m.applied comes last,
+// so a reader of it can rely on all roles and configs being in place. Inventories and isrProposal.aheadOf need that.
 func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	past := m.image.Swap(img)
 	local := d.Local(m.cfg.NodeID)

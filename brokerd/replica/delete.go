@@ -32,6 +32,9 @@ type RecordsDeleted struct {
 //
 // If ctx ends first, the result is ErrRequestTimedOut, but the leader keeps the new start offset. The next retention
 // check frees the segments that lie completely below it.
+//
+// No separate request goes to the followers. A fetch response carries the leader's start offset, the follower stores
+// it, and its next fetch reports the new value.
 func (m *Manager) DeleteRecords(ctx context.Context, deletions []RecordDeletion) []RecordsDeleted {
 	results := make([]RecordsDeleted, len(deletions))
 	started := make([]startMoved, 0, len(deletions))

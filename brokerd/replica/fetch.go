@@ -56,6 +56,9 @@ type readPass struct {
 // repeat calls read whenever w is signalled or memory becomes available, until a pass is complete or MaxWait has passed.
 // It releases the records before it waits. Otherwise a client could hold memory for a minute by asking for one byte more
 // than the log contains.
+//
+// The price is that each pass reads the records again. A last pass runs after MaxWait, to return what has arrived even
+// if it is less than MinBytes.
 func (pass readPass) repeat(ctx context.Context, req FetchRequest, w *waiter, read func() readPass) []FetchResult {
 	ctx, cancel := context.WithTimeout(ctx, req.MaxWait)
 	defer cancel()

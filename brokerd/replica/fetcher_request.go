@@ -42,6 +42,16 @@ type fetchItem struct {
 }
 
 // nextRound compares the local logs with the positions that the leader has, and returns the difference.
+//
+// For example, with partitions A, B and C, of which only A gets records:
+//
+//	request             response
+//	A@10, B@50, C@70    a session id; records 10 to 14 of A
+//	A@15                no records, after the maximum wait
+//	(no partitions)     records 15 to 19 of A
+//
+// A delayed partition must leave the session. If it were merely omitted, the leader would keep serving its last
+// position.
 func (f *fetcher) nextRound(now time.Time) round {
 	s := &f.session
 	if brokerEpoch := f.m.cfg.BrokerEpoch(); s.id == 0 || s.brokerEpoch != brokerEpoch {

@@ -24,7 +24,14 @@ const (
 // notifies the session when it changes, and a fetch reads only the active partitions (ADR 0050). A partition becomes
 // inactive when the follower is in the ISR and has received all records, the high watermark and the log start offset.
 //
-// Only one goroutine at a time may use a session.
+// Only one goroutine at a time may use a session. Each of its partitions has these states:
+//
+//	            new position, change of the partition, sweep
+//	inactive  ----------------------------------------------->  active  -- error -->  removed
+//	          <-----------------------------------------------
+//	            in the ISR, and nothing left to send
+//
+// A follower outside the ISR keeps the partition active, because only a fetch can trigger the proposal to add it.
 type FetchSession struct {
 	m        *Manager
 	follower int32

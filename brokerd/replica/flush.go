@@ -76,6 +76,8 @@ func (f *flusher) flush(end int64) error {
 
 // run syncs once for all waiting appends. A failed fsync is not retried: the kernel may have dropped the dirty pages,
 // and a second fsync would then report success.
+//
+// run reads the end offset before the sync. An append that arrives during the sync may not be covered by it.
 func (f *flusher) run(log *partlog.Log) {
 	end := log.EndOffset()
 	err := log.Flush()

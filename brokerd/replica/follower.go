@@ -81,6 +81,8 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 
 // updateLog does the work of applyFetch. It appends before it updates the high watermark, which must not pass the local
 // log end offset (I16).
+//
+// The start offset moves last, and at most to the local high watermark, for the same reason.
 func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()

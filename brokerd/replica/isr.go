@@ -13,6 +13,14 @@ const (
 
 // isrState is the leader's view of the ISR: the committed set and at most one pending proposal. Only the controller can
 // change the ISR (KIP-497). isrState is immutable; methods that change it return a new value.
+//
+//	                 maybeShrink                  maybeExpand
+//	pending shrink <------------- committed ------------------> pending expand
+//	      |                         ^   ^                             |
+//	      +-------------------------+   +-----------------------------+
+//	             accepted, rejected, or a newer partition epoch
+//
+// A second proposal would have the same partition epoch, so the controller could accept only one of the two.
 type isrState struct {
 	phase     isrPhase
 	committed []int32 // Invariant (I8): no duplicates; the leader is a member.
@@ -33,6 +41,9 @@ func (s isrState) pending() bool { return s.phase != isrCommitted }
 //
 // For example, the ISR is [1 2] and the leader proposes to add 3. The controller may commit that and elect 3 before the
 // response arrives. Broker 3 must therefore have every record that is acknowledged after the proposal was sent.
+//
+// A shrink is the reverse. Until the removal of broker 2 is committed, the controller may still elect it. So if a
+// follower dies while the quorum is unavailable, acks=all writes to its partitions time out.
 func (s isrState) maximal() []int32 {
 	if s.phase == isrPendingExpand {
 		return s.proposed

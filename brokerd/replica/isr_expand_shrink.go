@@ -5,6 +5,9 @@ import "slices"
 // maybeExpand proposes to add an eligible follower that has caught up to the high watermark. The follower must also
 // have reached the start of this leader epoch: a new leader's high watermark can be below records that the previous
 // leader already acknowledged (KAFKA-7128).
+//
+// For example, the old leader acknowledged everything below 100, and the new one starts with high watermark 90. A
+// follower at 95 has passed the high watermark, but electing it would lose five records.
 func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 	p, ok := l.followers[id]
 	if !ok || l.isr.pending() || l.isr.has(id) {
@@ -18,6 +21,9 @@ func (l *leader) maybeExpand(id int32, v view) (isrProposal, bool) {
 }
 
 // maybeShrink proposes to remove all ISR members that have lagged for longer than replica.lag.time.max.ms.
+//
+// The check runs every half of that time. With the default of 30 s, a stuck follower is proposed for removal after 30
+// to 45 s.
 func (l *leader) maybeShrink(v view) (isrProposal, bool) {
 	if l.isr.pending() {
 		return isrProposal{}, false

@@ -163,6 +163,13 @@ func (proposal isrProposal) aheadOf(img *fsm.Image, r *controllerv1.AlterPartiti
 
 // handle processes the result for one partition, which is valid as of the given metadata offset. It returns false if
 // the proposal must be retried.
+//
+// A stale partition epoch must not discard the proposal. Suppose that the first attempt added broker 3, and its
+// response was lost. The retry then fails with INVALID_UPDATE_VERSION. Going back to the old ISR would stop counting a
+// replica that the controller can elect (I15).
+//
+// INELIGIBLE_REPLICA is different. The controller checks the epochs first, so this error shows that the ISR is
+// unchanged.
 func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	switch code := r.GetError().GetCode(); code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:

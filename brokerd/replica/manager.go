@@ -207,6 +207,8 @@ func Open(cfg Config) (*Manager, error) {
 
 // Close stops replication, writes the high watermarks and closes all logs. Logs in online directories are marked clean,
 // so the next start need not scan them.
+//
+// The goroutines stop first, so that no fetcher writes to a closing log and the checkpoint has a single writer.
 func (m *Manager) Close() error {
 	m.mu.Lock()
 	if m.closed {

@@ -16,6 +16,16 @@ const noLeader int32 = -1
 
 // Partition is one local replica: a log, and this broker's role as its leader or follower. It adds locking, I/O and
 // waiting to the pure state machines in role.go.
+//
+// Every role change passes through a state without a role:
+//
+//	         new leader epoch, failure           new leader epoch, failure
+//	leader --------------------------> no role <-------------------------- follower
+//	       <--------------------------         -------------------------->
+//	               becomeLeader                       becomeFollower
+//
+// That also holds for a leader that is elected again. It forgets the followers' positions, which are valid for one
+// leader epoch only.
 type Partition struct {
 	id    fsm.PartitionID
 	topic string
@@ -88,6 +98,12 @@ func (p *Partition) stale(r registration) bool {
 //
 // It returns ErrLeaderEpochNotAbove if the log already contains this or a later epoch (I14). The partition then stays
 // unavailable until the next leader epoch.
+//
+// A new leader keeps its whole log, including the records above its high watermark. The previous leader may have
+// acknowledged them; see leader.advance.
+//
+// The directory is checked a second time under mu. If it failed during the disk work, takeOffline may already have
+// visited this partition, and nothing would stop the new role.
 func (p *Partition) becomeLeader(r registration) error {
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
@@ -183,6 +199,9 @@ func (p *Partition) stopRole() {
 
 // updateRegistration applies a change within the same leader epoch, such as a new ISR. A smaller ISR may let the high
 // watermark advance.
+//
+// Only a higher partition epoch replaces the ISR. With an equal one, the controller's response has already delivered
+// this change. The leader may have sent its next proposal since, and must not forget it (I15).
 func (p *Partition) updateRegistration(r registration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

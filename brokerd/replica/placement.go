@@ -113,6 +113,15 @@ func (m *Manager) restoreStray(id fsm.PartitionID) (*directory, error) {
 }
 
 // checkReplaceable returns an error if a missing log must not be replaced by a stray or an empty log.
+//
+// The first matching row applies:
+//
+//	the assigned directory is online                                 replace
+//	a directory is offline, and the replica is assigned or old       refuse: the log may be there
+//	the directory is gone or lost, and the controller expects data   refuse: an empty log could lead
+//	anything else                                                    replace
+//
+// Kafka creates an empty log in the third case (ADR 0035).
 func (m *Manager) checkReplaceable(n placement) error {
 	online := m.online()
 	switch {

@@ -93,6 +93,16 @@ func (p *Partition) describe(res *FetchResult) {
 
 // divergence returns where the caller must truncate, or nil if its log is a prefix of the leader's (KIP-595). The logs
 // diverge if the epoch of the caller's last record is missing here, or ended before the fetch offset.
+//
+// For example, the leader has epoch 3 up to offset 100, and epoch 5 from there:
+//
+//	last fetched epoch   fetch offset   result
+//	3                    90             a prefix
+//	3                    120            diverges at (3, 100): offsets 100 to 119 never reached this leader
+//	4                    95             diverges at (3, 100): this leader has nothing of epoch 4
+//
+// One comparison is enough, because an epoch has only one leader. Two logs with the same epoch at an offset agree up to
+// that offset.
 func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 	epoch, end := p.log.EndOffsetForEpoch(f.LastFetchedEpoch)
 	if epoch == partlog.NoEpoch || end == partlog.NoOffset {
@@ -106,6 +116,9 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 
 // recordFollowerFetch records that a follower's log ends at f.Offset. There is no separate acknowledgement: fetching at
 // an offset confirms all records below it. mu must be held, and this broker must be the leader.
+//
+// It tries to expand the ISR before it advances the high watermark. In the other order, the high watermark could move
+// past a follower that has just reached it.
 func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
 	p.leader.setLocalEnd(p.countedEnd())

@@ -51,6 +51,10 @@ func (p *progress) recordFetch(f followerFetch, leaderEnd int64, now time.Time) 
 }
 
 // withinLag reports whether the follower is caught up now, or was within replica.lag.time.max.ms.
+//
+// Lag is measured in time and not in records, so a burst of writes does not remove healthy followers. On an idle
+// partition, a follower that has every record stays in sync even if it stops fetching. If its broker has died, the
+// controller removes it.
 func (p *progress) withinLag(leaderEnd int64, v view) bool {
 	return p.end == leaderEnd || (!p.caughtUp.IsZero() && v.now.Sub(p.caughtUp) <= v.lag)
 }

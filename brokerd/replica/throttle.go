@@ -16,6 +16,9 @@ const throttleDebtMax = 10 * time.Second
 // throttle limits the replication rate of the replicas that an operator has listed, usually during a reassignment
 // (KIP-73). The size of a response is not known in advance, so a large transfer delays the next one instead of being
 // split.
+//
+// For example, at 1 MB/s an idle throttle lets a response of 3 MB through. The burst covers one second of that, so
+// the next transfer waits for two.
 type throttle struct {
 	mu sync.Mutex
 	// mu guards the following. rate is in bytes per second.

@@ -16,6 +16,17 @@ func (l *leader) underMinISR(v view) bool { return len(l.isr.committed) < l.effe
 //
 // The high watermark stops while the ISR is below min.insync.replicas. A replica that leaves such an ISR therefore
 // keeps all committed records, and remains eligible as a leader (KIP-966).
+//
+// The normal case, with ISR [1 2 3] and the log end offsets as the leader has recorded them:
+//
+//	event                    end of 1   of 2   of 3   high watermark
+//	leader 1 appends         11         10     10     10
+//	2 and 3 get the record   11         10     10     10
+//	2 fetches at 11          11         11     10     10
+//	3 fetches at 11          11         11     11     11: the producer gets its response
+//
+// The followers learn the new value only from a later response, so their high watermark lags. An ISR member that has
+// not fetched in this epoch counts as -1 and holds the high watermark where it is.
 func (l *leader) advance(v view) bool {
 	if l.underMinISR(v) {
 		return false
