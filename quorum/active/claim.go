@@ -36,6 +36,9 @@ type claimAttempt struct {
 
 // continues reports whether a claim at claimOffset directly follows the tip that it renews. If so, no other controller
 // wrote in between, and the soft state is still valid.
+//
+// Without this distinction, each renewal would restart all broker sessions. Frequent linearizable reads could then keep
+// a dead broker from ever expiring.
 func (a *claimAttempt) continues(claimOffset int64) bool {
 	return a.renews != nil && claimOffset == a.renews.image.NextOffset()
 }
@@ -200,6 +203,9 @@ func (c *Core) failClaim(why string) {
 }
 
 // scheduleClaim sets the time of the next claim. The first attempt is immediate; later ones back off exponentially.
+//
+// The delays are 0, 20 ms, 40 ms and so on, up to 1 s. Opening a claim does not reset them, but an applied entry does.
+// Otherwise a node that can claim but not write would fill the log with claims.
 func (c *Core) scheduleClaim(now time.Time) {
 	pause := time.Duration(0)
 	if c.failures > 0 {
@@ -283,6 +289,15 @@ func (c *Core) markInDoubt(f *proposal) {
 }
 
 // onObserved uses an entry applied on this node to resolve proposals in doubt and to notice another node's claim.
+//
+// For example, an entry of the claim at offset 100 times out. What this node applies next decides the response:
+//
+//	the entry, which takes effect     the normal response
+//	the entry, which is dropped       NOT_CONTROLLER: safe to retry
+//	a later claim of any node         NOT_CONTROLLER: the guard will drop the entry
+//	a snapshot                        OUTCOME_UNKNOWN; see onRestored
+//
+// Responding at the timeout would be simpler, but every such response would have to be OUTCOME_UNKNOWN.
 func (c *Core) onObserved(now time.Time, o Observed) {
 	if !o.Claim {
 		c.observeInDoubt(o)

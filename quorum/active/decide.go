@@ -19,6 +19,14 @@ import (
 
 // decideQueued decides requests in arrival order until the queue is empty or an entry is full. There is no batching
 // timer: an idle controller proposes at once, and a busy one batches what arrived during the previous commit.
+//
+// For example, with one entry in flight at a time:
+//
+//	A arrives               A is decided and proposed as entry 1
+//	B, C and D arrive       they wait in the queue, undecided
+//	entry 1 is applied      A gets its response; B, C and D are decided and proposed as entry 2
+//
+// A request that times out while it is still undecided can be withdrawn, so its caller gets a definite result.
 func (c *Core) decideQueued(now time.Time) {
 	if len(c.queue) == 0 {
 		return
@@ -51,6 +59,9 @@ func yield() {
 
 // decide decides one request on the tip. The response is deferred until everything that the decision saw is committed.
 // For example, TOPIC_ALREADY_EXISTS must not be sent for a topic whose creation can still be lost.
+//
+// The soft state changes only after all batches have folded. So a decision that fails leaves both the tip and the soft
+// state as they were.
 func (c *Core) decide(op *Op, env *controller.Env) {
 	if d := c.retries.find(op.key); d != nil {
 		c.attachRetry(op, d)
@@ -107,6 +118,8 @@ func (c *Core) deferResponse(op *Op, d *decided) {
 }
 
 // attachRetry gives a retry the response of the first attempt, now or when that attempt completes.
+//
+// It needs no leadership proof. A committed write stays committed even if this node has been deposed since.
 func (c *Core) attachRetry(op *Op, d *decided) {
 	if d.done {
 		c.complete(op, d.outcome)
@@ -177,6 +190,16 @@ func (c *Core) propose(now time.Time) {
 }
 
 // resolve completes the requests that wait for an entry whose outcome is now certain.
+//
+// For a decision that spans two entries:
+//
+//	first     second    response
+//	applied   applied   the reply
+//	applied   lost      OUTCOME_UNKNOWN: a part took effect
+//	lost      lost      NOT_CONTROLLER
+//
+// The guard rules out the fourth case. Results can arrive in any order, so a failure is reported only when all proposed
+// entries have one.
 func (c *Core) resolve(f *proposal, applied bool) {
 	for _, d := range f.owners {
 		d.unknown--

@@ -204,6 +204,9 @@ func (l *Loop) Leadership(leading bool, term uint64) {
 
 // Observe passes the result of a committed entry to the loop. The state machine must call it for every applied or
 // dropped entry, in log order, before it completes the entry's proposal. It never blocks.
+//
+// The order matters. If a claim were observed before an earlier entry that took effect, onObserved would report that
+// entry as not applied.
 func (l *Loop) Observe(res fsm.Result, env *metadatav1.Envelope) {
 	if res.Outcome == fsm.Broken {
 		return // reported through the proposal's Answer

@@ -124,6 +124,9 @@ func (m *mailbox) drain() []Event {
 
 // hints condenses the leadership hints since the last drain into at most two. They are delivered before all other
 // events, because ending a claim early is always safe.
+//
+// For example, "leading, not leading, leading" becomes "not leading, leading". The latest hint alone would hide the
+// interruption.
 func (m *mailbox) hints() []Event {
 	var events []Event
 	if m.lost && m.hint.Leading {

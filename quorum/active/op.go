@@ -183,6 +183,9 @@ func (l *Loop) Barrier(ctx context.Context) (*fsm.Image, error) {
 }
 
 // run submits the request and waits for its outcome, or for the caller's deadline.
+//
+// After the deadline it checks op.done once more. If both channels were ready, select may have picked the deadline
+// although the outcome is known.
 func (l *Loop) run(ctx context.Context, op *Op) Outcome {
 	ctx, cancel := context.WithTimeout(ctx, MaxOpTime)
 	defer cancel()

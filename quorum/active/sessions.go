@@ -29,6 +29,9 @@ func newSessions(now func() time.Time, wake func()) *Sessions {
 }
 
 // Touch records a heartbeat of a registered broker and returns the recorded time.
+//
+// It does not wake the loop. Every step drains the heartbeats first, so the next check for expired sessions sees
+// them. Closed does wake it, because a probe should not wait for the next tick.
 func (s *Sessions) Touch(id int32, brokerEpoch, metadataOffset int64) time.Time {
 	at := s.now()
 	s.mu.Lock()

@@ -210,6 +210,9 @@ func (c *Core) onProposalResult(now time.Time, ev ProposalAnswered) {
 }
 
 // completeInFlight completes the i-th entry in flight of the open claim.
+//
+// If the digests differ, the callers still get their responses, because the entry is committed. Only the tip is
+// suspect. The next claim starts again from the applied image.
 func (c *Core) completeInFlight(now time.Time, i int, a Answer) {
 	f := c.tip.inFlight[i]
 	why := c.failureReason(f, a)

@@ -37,6 +37,9 @@ func (c *Core) proveLeadership(now time.Time) {
 }
 
 // onLeaderVerified responds to the decisions that the verification covers.
+//
+// Later decisions need another round. This one may have been accepted before they were made, and a new leader may have
+// been elected in between.
 func (c *Core) onLeaderVerified(ev LeaderVerified) {
 	if c.phase != Open {
 		return
