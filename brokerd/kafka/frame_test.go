@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"net"
 	"net/netip"
 	"runtime"
@@ -221,11 +222,17 @@ func TestClientsCannotParkForLong(t *testing.T) {
 		fetch.MaxWaitMillis, fetch.MinBytes = 1<<31-1, 1
 		produce := produceTo("foo", 1, -1, batchOf(t, recordbatch.BuildOptions{}, "a"))
 		produce.TimeoutMillis = 1<<31 - 1
+		ts.replicas.remove = func(ctx context.Context, d []replica.RecordDeletion) []replica.RecordsDeleted {
+			<-ctx.Done()
+			return make([]replica.RecordsDeleted, len(d))
+		}
+		deletion := deletionOf("foo", 0, 1)
+		deletion.TimeoutMillis = 1<<31 - 1
 		for _, test := range []struct {
 			req     kmsg.Request
 			version int16
 			want    time.Duration
-		}{{fetch, 12, fetchWaitMax}, {produce, 9, produceWaitMax}} {
+		}{{fetch, 12, fetchWaitMax}, {produce, 9, produceWaitMax}, {deletion, 2, adminTimeoutMax}} {
 			begun := time.Now()
 			c := wire.NewConn(ts.pipe("PLAINTEXT"), wire.Options{Timeout: time.Hour})
 			test.req.SetVersion(test.version)
@@ -255,4 +262,17 @@ func TestOriginOfAClient(t *testing.T) {
 	if got := originOf(addressOf(&net.UnixAddr{Name: "test"})); got.IsValid() {
 		t.Errorf("a pipe is %s", got)
 	}
+}
+
+// The deadline of a frame can pass between two reads. The next read must then fail instead of waiting forever.
+func TestAnExpiredFrameDeadlineStopsTheRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer time.AfterFunc(time.Second, func() { client.Close() }).Stop()
+		c := newConn(newTestServer(t, nil).Server, server, "PLAINTEXT")
+		err := c.readPiece(&frame{bytes: make([]byte, 0, 10)}, 10, time.Now().Add(-time.Millisecond))
+		if slow := new(slowFrameError); !errors.As(err, &slow) {
+			t.Errorf("got %v, want a slowFrameError", err)
+		}
+	})
 }
