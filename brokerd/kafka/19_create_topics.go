@@ -21,6 +21,7 @@ var createTopicsAPI = api{
 	key:        19,
 	advertised: versions(0, 7),
 	served:     versions(0, 7),
+	alters:     true,
 	handle:     handled((*Server).createTopics),
 }
 

@@ -17,6 +17,7 @@ var deleteTopicsAPI = api{
 	key:        20,
 	advertised: versions(0, 6),
 	served:     versions(0, 6),
+	alters:     true,
 	handle:     handled((*Server).deleteTopics),
 }
 

@@ -24,6 +24,7 @@ var deleteRecordsAPI = api{
 	key:        21,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	alters:     true,
 	handle:     handled((*Server).deleteRecords),
 }
 

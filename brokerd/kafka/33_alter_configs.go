@@ -14,6 +14,7 @@ var alterConfigsAPI = api{
 	key:        33,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	alters:     true,
 	handle:     handled((*Server).alterConfigs),
 }
 

@@ -15,6 +15,7 @@ var createPartitionsAPI = api{
 	key:        37,
 	advertised: versions(0, 3),
 	served:     versions(0, 3),
+	alters:     true,
 	handle:     handled((*Server).createPartitions),
 }
 

@@ -11,6 +11,7 @@ var deleteGroupsAPI = api{
 	key:        42,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	alters:     true,
 	handle:     handled((*Server).deleteGroups),
 }
 

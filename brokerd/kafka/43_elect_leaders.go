@@ -17,6 +17,7 @@ var electLeadersAPI = api{
 	key:        43,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	alters:     true,
 	handle:     handled((*Server).electLeaders),
 }
 

@@ -14,6 +14,7 @@ var incrementalAlterConfigsAPI = api{
 	key:        44,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	alters:     true,
 	handle:     handled((*Server).incrementalAlterConfigs),
 }
 

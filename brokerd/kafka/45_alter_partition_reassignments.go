@@ -16,6 +16,7 @@ var alterReassignmentsAPI = api{
 	key:        45,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	alters:     true,
 	handle:     handled((*Server).alterReassignments),
 }
 

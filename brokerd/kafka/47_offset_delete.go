@@ -16,6 +16,7 @@ var offsetDeleteAPI = api{
 	key:        47,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	alters:     true,
 	handle:     handled((*Server).offsetDelete),
 }
 

@@ -17,6 +17,7 @@ var alterClientQuotasAPI = api{
 	key:        49,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	alters:     true,
 	handle:     handled((*Server).alterClientQuotas),
 }
 

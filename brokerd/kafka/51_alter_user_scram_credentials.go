@@ -15,6 +15,7 @@ var alterScramsAPI = api{
 	key:        51,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	alters:     true,
 	handle:     handled((*Server).alterScrams),
 }
 

@@ -18,6 +18,7 @@ var updateFeaturesAPI = api{
 	key:        57,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	alters:     true,
 	handle:     handled((*Server).updateFeatures),
 }
 

@@ -14,6 +14,7 @@ var unregisterBrokerAPI = api{
 	key:        64,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	alters:     true,
 	handle:     handled((*Server).unregisterBroker),
 }
 

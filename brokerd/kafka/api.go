@@ -26,6 +26,8 @@ type api struct {
 	// detached is set if the decoded request does not point into its frame, so the frame can be released before the
 	// handler runs.
 	detached bool
+	// alters is set for admin APIs that change the cluster. Their requests are dropped if the client has disconnected.
+	alters bool
 	// handle serves a request, which has the kmsg type for key.
 	handle handler
 }

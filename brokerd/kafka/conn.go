@@ -227,6 +227,9 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 			return nil, err
 		}
 	}
+	if req.api.alters && c.abandoned() {
+		return nil, fmt.Errorf("%s request dropped: the client has already disconnected", kmsg.NameForKey(req.header.Key))
+	}
 	if c.appliedOffset < 0 { // the request arrived before the server was open
 		c.appliedOffset = c.server.applied()
 	}

@@ -1,0 +1,68 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/wire"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// serveAfterClose simulates a paused broker: the client sends req and closes its side of the connection before the
+// server reads from it. It returns the bytes that the server sent.
+func (ts *testServer) serveAfterClose(t *testing.T, req kmsg.Request) []byte {
+	t.Helper()
+	l, err := net.Listen("unix", t.TempDir()+"/s") // unlike TCP, it delivers the close synchronously
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	client, err := net.Dial("unix", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	_, err = client.Write(wire.FormatRequest(req, "c", 1))
+	if err := errors.Join(err, client.(*net.UnixConn).CloseWrite()); err != nil {
+		t.Fatal(err)
+	}
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ts.start(accepted, "PLAINTEXT")
+	sent, err := io.ReadAll(client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sent
+}
+
+func TestAbandonedChangesAreDropped(t *testing.T) {
+	ts := newTestServer(t, nil)
+	ts.controller.remove = func(ctx context.Context, req *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error) {
+		t.Error("DeleteTopics was forwarded")
+		return refuseDelete(ctx, req)
+	}
+	ts.replicas.remove = func(context.Context, []replica.RecordDeletion) []replica.RecordsDeleted {
+		t.Error("records were deleted")
+		return nil
+	}
+	for _, req := range []kmsg.Request{
+		&kmsg.DeleteTopicsRequest{TopicNames: []string{"foo"}}, deletionOf("foo", 0, -1),
+		kmsg.NewPtrIncrementalAlterConfigsRequest(), kmsg.NewPtrDeleteGroupsRequest(),
+	} {
+		if len(ts.serveAfterClose(t, req)) > 0 {
+			t.Errorf("%T was handled", req)
+		}
+	}
+	if len(ts.serveAfterClose(t, kmsg.NewPtrMetadataRequest())) == 0 {
+		t.Error("a read-only request was dropped")
+	}
+}
