@@ -30,15 +30,20 @@ func segmentAge(s topicconfig.Settings) time.Duration {
 // cleanLogs periodically compacts the logs with cleanup.policy=compact. Like Kafka's LogCleaner with one thread, it
 // compacts one log at a time, the dirtiest first.
 func (m *Manager) cleanLogs(ctx context.Context) {
-	ticker := time.NewTicker(m.cfg.CleanInterval)
-	defer ticker.Stop()
+	// Wake up at least every DefaultCleanInterval, to notice that a long interval has been shortened.
+	timer := time.NewTimer(min(m.cfg.CleanInterval, DefaultCleanInterval))
+	defer timer.Stop()
+	last := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
-			m.cleanDirty(ctx)
-			ticker.Reset(m.cleanInterval())
+		case <-timer.C:
+			if time.Since(last) >= m.cleanInterval() {
+				m.cleanDirty(ctx)
+				last = time.Now()
+			}
+			timer.Reset(min(m.cleanInterval()-time.Since(last), DefaultCleanInterval))
 		}
 	}
 }

@@ -127,3 +127,26 @@ func TestTheCleanerKeepsItsRate(t *testing.T) {
 		}
 	})
 }
+
+// A shorter log.cleaner.backoff.ms must apply before the previous, longer one has passed.
+func TestTheCleanerBackoffChangesAtRunTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(epochZero)) // the time of the records
+		s := newTestManager(t)
+		p := s.compacted(1)
+		compactedWith := func(backoffMs string) bool {
+			s.set(fsm.BrokerResource("1"), "log.cleaner.backoff.ms", backoffMs)
+			time.Sleep(DefaultCleanInterval + time.Second)
+			p.log.SetSegmentBytes(300) // the config change has reset it
+			s.versions(p.id, 10)
+			time.Sleep(DefaultCleanInterval + time.Second)
+			return p.log.CleanedOffset() > 0
+		}
+		if compactedWith("86400000") {
+			t.Error("compacted with a backoff of one day")
+		}
+		if !compactedWith("1000") {
+			t.Error("not compacted with a backoff of one second")
+		}
+	})
+}

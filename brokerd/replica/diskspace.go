@@ -25,6 +25,12 @@ type space struct {
 	low atomic.Bool
 }
 
+// freeBytes measures the free space on the directory's disk.
+func (d *directory) freeBytes() (int64, error) {
+	free, _, err := d.diskSpace(d.Path)
+	return free, err
+}
+
 // reserveSpace accounts for an append, or returns ErrNoSpace. An urgent append may use half of the reserve.
 //
 // Only a leader that is alone in the ISR calls it. Other leaders write until the disk is full and the directory fails,

@@ -43,3 +43,23 @@ func TestTheLastReplicaRefusesRecordsBeforeItsDiskIsFull(t *testing.T) {
 		s.append(alone)
 	})
 }
+
+// A topic was deleted while there was space, and the disk fills up later.
+func TestStraysArePurgedWhenTheDiskFillsUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestManager(t)
+		var free atomic.Int64
+		free.Store(1 << 30)
+		s.space, s.strayFree = func(string) (int64, int64, error) { return free.Load(), 1 << 30, nil }, 1000
+		s.restart()
+		s.remove(s.create(1))
+		for _, want := range []int{1, 0} {
+			time.Sleep(DefaultCheckpointInterval)
+			synctest.Wait()
+			if got := len(s.files("stray")); got != want {
+				t.Errorf("%d strays with %d free bytes, want %d", got, free.Load(), want)
+			}
+			free.Store(999)
+		}
+	})
+}

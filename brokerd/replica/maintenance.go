@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -28,6 +29,9 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 			m.shrinkAll()
 		case <-checkpoint.C:
 			m.logIfError("cannot write the high watermark checkpoint", m.checkpoint())
+			if slices.ContainsFunc(m.online(), m.lowOnSpace) {
+				m.purge()
+			}
 		case now := <-retain.C:
 			m.retainAll(now)
 		case <-purge.C:
@@ -45,6 +49,13 @@ func (m *Manager) purge() {
 	if m.generation(0) != before {
 		m.cfg.InventoryChanged()
 	}
+}
+
+// lowOnSpace reports whether d has less than log.stray.free.bytes.min free. Producers can fill that space long before
+// strayInterval has passed. If the measurement fails, the next regular purge reports the error.
+func (m *Manager) lowOnSpace(d *directory) bool {
+	free, err := d.freeBytes()
+	return err == nil && free < m.cfg.StrayFreeBytesMin
 }
 
 // purgeSoon makes runMaintenance check the strays now. It does not block.

@@ -1,6 +1,10 @@
 package replica
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/skiffmq/skiff/fsm"
+)
 
 func TestRetentionWaitsForTrustedMetadata(t *testing.T) {
 	s := newTestManager(t)
@@ -17,5 +21,36 @@ func TestRetentionWaitsForTrustedMetadata(t *testing.T) {
 	s.trusted = true
 	if s.retainAll(later); p.log.StartOffset() != 3 {
 		t.Errorf("log start offset = %d, want 3", p.log.StartOffset())
+	}
+}
+
+func TestRetentionWaitsUntilARestoreIsConfirmed(t *testing.T) {
+	s := newTestManager(t)
+	id := s.create(1)
+	s.versions(id, 3)
+	s.follow(s.restoredImage())
+	s.checkNothingExpires(id)
+}
+
+func TestAnEmptyCleanupPolicyKeepsAllRecords(t *testing.T) {
+	s := newTestManager(t)
+	id := s.create(1)
+	s.versions(id, 3)
+	s.set(fsm.TopicResource("b"), "cleanup.policy", "")
+	s.checkNothingExpires(id)
+}
+
+// checkNothingExpires checks that a partition with committed records still has all of them after a year.
+func (s *testManager) checkNothingExpires(id fsm.PartitionID) {
+	s.t.Helper()
+	p, err := s.partition(id)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.retainAll(epochZero.AddDate(1, 0, 0))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if start, high := p.log.StartOffset(), p.highWatermark(); start != 0 || high != p.log.EndOffset() {
+		s.t.Errorf("offsets %d to %d are readable, want 0 to %d", start, high, p.log.EndOffset())
 	}
 }

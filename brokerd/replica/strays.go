@@ -117,7 +117,7 @@ func (m *Manager) purgeStrays(now time.Time) error {
 	}
 	var err error
 	for _, d := range m.online() {
-		err = errors.Join(err, d.strays.Purge(stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.cfg.StrayFreeBytesMin}))
+		err = errors.Join(err, d.strays.Purge(stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.cfg.StrayFreeBytesMin, Free: d.freeBytes}))
 	}
 	return err
 }
