@@ -130,6 +130,7 @@ var keys = []Key{
 	{Name: "metadata.log.max.record.bytes.between.snapshots", Default: "20971520", kind: integer(1, maxInt64), roles: RoleQuorum, Doc: "Take a metadata snapshot after this many bytes were written to the Raft log."},
 	{Name: "metadata.log.max.snapshot.interval.ms", Default: "3600000", kind: integer(0, maxInt64), roles: RoleQuorum, Doc: "Take a metadata snapshot when the last one is this old and the metadata has changed. 0 disables this."},
 	{Name: "auto.leader.rebalance.enable", Default: "true", kind: boolean, roles: RoleQuorum, Doc: "Move partition leadership back to the preferred replicas automatically."},
+	{Name: "delete.topic.enable", Default: "true", kind: boolean, roles: RoleQuorum, Doc: "Allow topics to be deleted. Use the same value on all quorum nodes."},
 	{Name: "leader.imbalance.check.interval.seconds", Default: "30", kind: integer(1, maxInt32), roles: RoleQuorum, Doc: "How often the controller moves partition leadership back to preferred replicas that are in sync."},
 	{Name: "unclean.recovery.timeout.ms", Default: "300000", kind: integer(-1, maxInt32), roles: RoleQuorum, Doc: "After a power failure of all in-sync replicas, how long a partition waits for the missing ones. Then the longest available log leads, and unflushed records may be lost. -1 waits forever."},
 	{Name: "recovery.election.wait.ms", Default: "60000", kind: integer(0, maxInt32), roles: RoleQuorum, Doc: "After a restore, how long `skiff elect --awaiting` is rejected without --now, so that brokers have time to report their logs."},

@@ -28,6 +28,8 @@ type Quorum struct {
 	SnapshotBytes int64
 	// SnapshotInterval triggers a snapshot by age, if the metadata has changed. 0 disables that.
 	SnapshotInterval time.Duration
+	// TopicDeletion is delete.topic.enable.
+	TopicDeletion bool
 	// AutoLeaderRebalance moves leadership back to the preferred replicas.
 	AutoLeaderRebalance bool
 	// BalanceInterval is how often leadership is rebalanced.
@@ -100,6 +102,7 @@ func (v *Values) quorum() (*Quorum, error) {
 		SnapshotBytes:    v.int64("metadata.log.max.record.bytes.between.snapshots"),
 		SnapshotInterval: v.millis("metadata.log.max.snapshot.interval.ms"),
 
+		TopicDeletion:          v.flag("delete.topic.enable"),
 		AutoLeaderRebalance:    v.flag("auto.leader.rebalance.enable"),
 		BalanceInterval:        time.Duration(v.int64("leader.imbalance.check.interval.seconds")) * time.Second,
 		RecoveryElectionWait:   v.millis("recovery.election.wait.ms"),

@@ -29,7 +29,6 @@ var unusedKeys = []string{
 	"controller.quorum.fetch.max.bytes", "controller.quorum.fetch.snapshot.max.bytes", "controller.quorum.request.timeout.ms",
 	"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms",
 	"create.topic.policy.class.name", "delegation.token.master.key", "delete.records.purgatory.purge.interval.requests",
-	"delete.topic.enable",
 	"early.start.listeners", "eligible.leader.replicas.enable", "errors.deadletterqueue.auto.create.topics.enable", "errors.deadletterqueue.topic.name.prefix", "fetch.max.bytes", "fetch.purgatory.purge.interval.requests",
 	"follower.fetch.last.tiered.offset.enable", "host.name", "inter.broker.protocol.version",
 	"kafka.metrics.polling.interval.secs", "kafka.metrics.reporters",

@@ -135,6 +135,7 @@ func defaults(cfg *config.Quorum) controller.Defaults {
 	d.NumPartitions = cfg.Topic.NumPartitions
 	d.ReplicationFactor = int32(cfg.Topic.ReplicationFactor)
 	d.AutoLeaderRebalance = cfg.AutoLeaderRebalance
+	d.TopicDeletion = cfg.TopicDeletion
 	d.MutationWindow = controller.MutationWindow{Samples: cfg.MutationWindows, Length: cfg.MutationWindow}
 	d.Tokens = controller.TokenDefaults{SecretKey: fsm.Secret(cfg.Tokens.SecretKey), MaxLifetime: cfg.Tokens.MaxLifetime, Expiry: cfg.Tokens.Expiry}
 	d.CreateTopicPolicy = topicPolicy(cfg.Policy)

@@ -36,3 +36,19 @@ func TestBalancingIsConfigured(t *testing.T) {
 		}
 	}
 }
+
+func TestTopicDeletionCanBeDisabled(t *testing.T) {
+	for line, want := range map[string]bool{"": true, "delete.topic.enable=false\n": false} {
+		path := filepath.Join(t.TempDir(), "server.properties")
+		if err := os.WriteFile(path, []byte("node.id=1\nlog.dirs=/data\ncontroller.quorum.bootstrap.servers=a:9093\n"+line), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cfg, err := config.LoadQuorum(config.Input{File: path, FileGiven: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := defaults(cfg).TopicDeletion; got != want {
+			t.Errorf("%q: TopicDeletion = %t, want %t", line, got, want)
+		}
+	}
+}
