@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -29,20 +30,23 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	reply := &controllerv1.UpdateFeaturesResponse{}
 	var records []*metadatav1.Record
 	seen := map[string]bool{}
-	good := true
+	var failed *controllerv1.Error
 	for _, update := range req.GetUpdates() {
 		err := env.checkUpdate(img, update)
 		if err == nil && seen[update.GetName()] {
 			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice", update.GetName())
 		}
 		seen[update.GetName()] = true
-		good = good && err == nil
+		failed = cmp.Or(failed, err)
 		reply.Features = append(reply.Features, &controllerv1.FeatureUpdateResult{Name: update.GetName(), Error: err})
 		if err == nil {
 			records = append(records, env.updateRecords(img, update)...)
 		}
 	}
-	if !good {
+	if failed != nil {
+		for _, f := range reply.GetFeatures() { // a result without an error would look like a success
+			f.Error = cmp.Or(f.GetError(), itemError(failed.GetCode(), "the request includes an invalid update: %s", failed.GetMessage()))
+		}
 		return Decision[*controllerv1.UpdateFeaturesResponse]{Reply: reply}
 	}
 	batches, refused := env.oneBatch(img, updateReason(req), records)
@@ -63,6 +67,9 @@ func updateReason(req *controllerv1.UpdateFeaturesRequest) *metadatav1.Reason {
 func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION
 	name, level := update.GetName(), update.GetLevel()
+	if name == fsm.FeatureKafkaVersion {
+		return itemError(invalid, "%s is fixed at level %d and cannot be updated", name, fsm.KafkaVersionLevel)
+	}
 	if why := e.unsupported(img, name, level); why != "" {
 		return itemError(invalid, "%s", why)
 	}
