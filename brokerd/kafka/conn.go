@@ -89,30 +89,32 @@ func (c *conn) serve(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		answered, err := c.serveOne(ctx, req)
+		pause, err := c.serveOne(ctx, req)
 		if err != nil {
 			return err
 		}
-		c.throttle(ctx, answered)
+		c.throttle(ctx, pause)
 	}
 }
 
-// serveOne handles one request and returns the response that it sent, if any.
-func (c *conn) serveOne(ctx context.Context, req request) (kmsg.Response, error) {
+// serveOne handles one request and returns the throttle time of its response.
+func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error) {
 	defer req.frame.release()
 	defer c.records.Release()
 	resp, err := c.handle(ctx, req)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	c.trusted = true
 	if invariants.Enabled {
 		c.assertInOrder(req)
 	}
 	if resp == nil {
-		return nil, nil
+		return 0, nil
 	}
-	return resp, c.write(resp, req.header.CorrelationID)
+	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
+	pause := throttleTime(resp)
+	return pause, c.write(resp, req.header.CorrelationID)
 }
 
 // read reads the next request. It checks the key, version and size before it reads the body.

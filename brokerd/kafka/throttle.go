@@ -25,20 +25,24 @@ func (c *call) quotaContext(kind string, timeout time.Duration, strictSince int1
 	return rc
 }
 
-// throttle stops reading from the connection for the throttle time in the response (KIP-219). The pause is capped at
-// the idle timeout, and ends early on a disconnect or shutdown.
-func (c *conn) throttle(ctx context.Context, resp kmsg.Response) {
+// throttleTime returns the throttle time in a response, or 0.
+func throttleTime(resp kmsg.Response) time.Duration {
 	throttled, ok := resp.(kmsg.ThrottleResponse)
 	if !ok {
-		return
+		return 0
 	}
 	ms, _ := throttled.Throttle()
-	if ms <= 0 {
+	return time.Duration(ms) * time.Millisecond
+}
+
+// throttle stops reading from the connection for a response's throttle time (KIP-219). The pause is capped at the idle
+// timeout, and ends early on a disconnect or shutdown.
+func (c *conn) throttle(ctx context.Context, pause time.Duration) {
+	if pause <= 0 {
 		return
 	}
 	ctx, done := c.watch(ctx)
 	defer done()
-	pause := time.Duration(ms) * time.Millisecond
 	if idle := c.server.limits.IdleTimeout; idle > 0 {
 		pause = min(pause, idle)
 	}
