@@ -31,15 +31,15 @@ const unknownEpoch int64 = -1
 type bootMark struct {
 	// BootID identifies the boot during which the mark was written.
 	BootID string `json:"boot_id"`
-	// BrokerEpoch is the epoch since which the directory has lost no write.
+	// BrokerEpoch is a broker epoch. The directory has kept every write since that epoch began.
 	BrokerEpoch int64 `json:"broker_epoch"`
 	// MetaChangedNs is the ctime of the directory's meta file. It detects a directory that was restored from a backup
 	// and may lack newer records.
 	MetaChangedNs int64 `json:"meta_changed_ns"`
 }
 
-// checkBootMarks returns the broker epoch since which no directory has lost a write, or unknownEpoch. Call it before
-// the clean-stop markers are removed and before any log is written.
+// checkBootMarks returns a broker epoch such that all directories have kept every write since then, or unknownEpoch.
+// Call it before the clean-stop markers are removed and before any log is written.
 //
 // It deletes marks of other boots. If the disk later moved back to its previous machine, such a mark would wrongly look
 // valid.

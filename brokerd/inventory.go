@@ -73,9 +73,9 @@ func (b *Broker) newReporter() *reporter {
 	}
 }
 
-// newReportKey returns false until the replica manager has applied both this broker's registration and the claim of the
-// controller that answers its heartbeats (heardBy). An earlier report could be wrong: a log could still grow under a
-// role from before a restore, or a deleted replica could be missing from the strays.
+// newReportKey returns false while it is too early to report. The replica manager must first apply two records: this
+// broker's registration, and the claim of the current controller (epoch heardBy). Before that, a log could still grow
+// under a role from before a restore, or a deleted replica could be missing from the strays.
 func newReportKey(nodeID int32, epoch, heardBy int64, state replica.InventoryState) (reportKey, bool) {
 	if epoch < 0 || state.Image == nil || heardBy <= state.Image.EpochBase() || heardBy > state.Image.ControllerEpoch() {
 		return reportKey{}, false

@@ -189,7 +189,8 @@ func (s *session) register(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return nil
 		}
-		// Time without a controller does not count, because a new controller gives dead brokers a full session.
+		// The deadline runs only while a controller rejects the id as a duplicate. Any other error resets it, because a
+		// new controller gives the dead process a full session timeout again.
 		if client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION {
 			deadline = time.Time{}
 		} else if deadline.IsZero() {

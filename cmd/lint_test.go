@@ -14,11 +14,11 @@ import (
 	"testing"
 )
 
-// wanted marks a line of testdata/breaches on which linters must report, each named as often as it reports.
+// wanted matches the markers in testdata/breaches. A marker names a linter once for each finding expected on its line.
 var wanted = regexp.MustCompile(`// want ((?:[a-z]+ ?)+)$`)
 
-// TestPlantedBreachesAreReported lints a module that breaks the rules, under the tree's own configuration. A rule whose breach is
-// not reported guards nothing.
+// TestPlantedBreachesAreReported proves that the lint rules work. It runs the project's configuration on a module that
+// breaks them on purpose.
 func TestPlantedBreachesAreReported(t *testing.T) {
 	linter, err := exec.LookPath("golangci-lint")
 	if err != nil {
@@ -48,7 +48,7 @@ func TestPlantedBreachesAreReported(t *testing.T) {
 	}
 }
 
-// plantedFindings counts what is marked, by "file:line linter".
+// plantedFindings counts the expected findings, keyed by "file:line linter".
 func plantedFindings(t *testing.T, dir string) map[string]int {
 	t.Helper()
 	want := make(map[string]int)
@@ -94,7 +94,7 @@ func reportedFindings(t *testing.T, linter, dir string) map[string]int {
 	t.Helper()
 	cmd := exec.Command(linter, "run", "--issues-exit-code=0", "--output.json.path=stdout", "--output.text.path=stderr", "./...")
 	cmd.Dir = dir
-	// The linter's cache knows files by content: it would report those of an earlier directory.
+	// The linter's cache is keyed by file content, so a shared cache would report paths from an earlier run.
 	cmd.Env = append(os.Environ(), "GOLANGCI_LINT_CACHE="+t.TempDir())
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
@@ -123,7 +123,7 @@ func reportedFindings(t *testing.T, linter, dir string) map[string]int {
 	return got
 }
 
-// skipOutsideCI skips a test that needs a tool; in CI, where everything is there, that is a failure.
+// skipOutsideCI skips a test because a tool is missing. In CI it fails the test instead.
 func skipOutsideCI(t *testing.T, reason string) {
 	t.Helper()
 	if os.Getenv("SKIFF_CI") == "1" {

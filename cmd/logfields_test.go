@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// logField is how fields of log lines are named, so that one search finds a value in the logs of every process.
+// logField matches valid names of log fields. Uniform names let one search cover the logs of all processes.
 var logField = regexp.MustCompile(`^[a-z][a-z0-9_]*$`)
 
 // wrongLogFields returns the names of fields in a file's log lines that do not match logField.
@@ -38,7 +38,7 @@ func wrongLogFields(file *ast.File) []string {
 	return wrong
 }
 
-// isLogger reports whether an expression ends in a name that loggers have here.
+// isLogger reports whether an expression looks like a logger, based on its last identifier.
 func isLogger(x ast.Expr) bool {
 	name := ""
 	switch x := x.(type) {

@@ -21,7 +21,7 @@ var (
 	scenarioTest = regexp.MustCompile("`([^`]+)`")
 )
 
-// TestEveryScenarioHasItsTest: docs/scenarios.md has each number once and in order, and every test that it names exists.
+// The scenarios in docs/scenarios.md must be numbered consecutively, and every test that they name must exist.
 func TestEveryScenarioHasItsTest(t *testing.T) {
 	f, err := os.Open("../docs/scenarios.md")
 	if err != nil {
@@ -63,10 +63,10 @@ func TestEveryScenarioHasItsTest(t *testing.T) {
 	}
 }
 
-// testFunctions are the names of the test functions of packages, read when they are asked for.
+// testFunctions caches the names of the test functions, by package.
 type testFunctions map[string]map[string]bool
 
-// want fails if what a row names is no file and no test of a package.
+// want fails the test unless name is an existing script file or test function.
 func (f testFunctions) want(t *testing.T, scenario, name string) {
 	t.Helper()
 	if strings.HasSuffix(name, ".txt") {

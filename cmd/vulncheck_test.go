@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// TestVulnerabilitiesFailTheBuild: .ci/vulncheck passes over nothing but a database that cannot be reached, and says so.
+// .ci/vulncheck must fail on every error except an unreachable database, which it only reports.
 func TestVulnerabilitiesFailTheBuild(t *testing.T) {
 	for name, c := range map[string]struct {
-		script string // of a govulncheck
+		script string // a fake govulncheck
 		code   int
 		says   string
 	}{

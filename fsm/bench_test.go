@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// bigImage has topics x partitions at replication factor 3 over brokers brokers.
+// bigImage returns an image of the given size, with replication factor 3.
 func bigImage(tb reporter, topics, partitions, brokers int) *Image {
 	tb.Helper()
 	w := newWorld(tb)
@@ -70,7 +70,7 @@ func heapBytes() uint64 {
 	return m.HeapAlloc
 }
 
-// benchmarkISRChange applies one of a thousand entries, all decided on the same image, again and again.
+// benchmarkISRChange cycles through a thousand entries, and applies each to the same image.
 func benchmarkISRChange(b *testing.B, img *Image, topics int) {
 	w := &world{tb: b, img: img}
 	entries := make([]Entry, 1000)

@@ -54,7 +54,7 @@ func TestALineageKeepsItsDigest(t *testing.T) {
 	}
 }
 
-// TestDigestDoesNotDependOnOrder reaches the same objects by two routes.
+// The test creates the same objects in two different orders.
 func TestDigestDoesNotDependOnOrder(t *testing.T) {
 	a, b := newWorld(t), newWorld(t)
 	a.claim(101, 1)

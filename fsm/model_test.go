@@ -45,7 +45,7 @@ func (m *model) fold(r record) {
 	}
 }
 
-// clearELR is ClearElr without a topic.
+// clearELR applies a ClearElr record that covers all topics.
 func (m *model) clearELR() {
 	for id, p := range m.partitions {
 		if len(p.ISR) > 0 && len(p.ELR)+len(p.LastKnownELR) > 0 {

@@ -17,8 +17,8 @@ type rapidChooser struct{ t *rapid.T }
 
 func (c rapidChooser) IntN(n int) int { return rapid.IntRange(0, n-1).Draw(c.t, "choice") }
 
-// TestRandomHistories grows images by random entries, legal and broken ones, and after every step compares the
-// image with the model, with a follower's and with its own recomputation.
+// TestRandomHistories applies random entries, both valid and invalid. After each one it compares the image with the
+// model and with a follower's image, and recomputes its derived state.
 func TestRandomHistories(t *testing.T) {
 	outcomes := make(map[Outcome]int)
 	rapid.Check(t, func(t *rapid.T) {
@@ -131,8 +131,8 @@ func TestDiffLeadsToTheOtherImage(t *testing.T) {
 	}
 }
 
-// TestEverySplit folds a history whole, and folds every prefix, takes it through a snapshot and folds the suffix:
-// two routes, one image (I1). The suffix is folded as a quorum node does and as a follower does.
+// TestEverySplit splits a history at every entry. It writes and reads a snapshot there, and then applies the rest, both
+// as a quorum node and as a follower. The result must equal the image of the whole history (I1).
 func TestEverySplit(t *testing.T) {
 	splits := 0
 	for seed := range uint64(6) {
@@ -165,7 +165,7 @@ func foldAll(tb reporter, img *Image, entries []Entry, step func(*Image, Entry) 
 	return img
 }
 
-// TestTipEqualsLog folds a history without the guard, as the tip does: the images agree, and a claim is refused.
+// FoldBatches skips the guard. It must produce the same images as Apply, and must reject a claim.
 func TestTipEqualsLog(t *testing.T) {
 	w := newWorld(t)
 	before := w.img
@@ -183,7 +183,7 @@ func TestTipEqualsLog(t *testing.T) {
 	}
 }
 
-// state is an image as text by object, so that a delta can be folded into it.
+// state holds an image as one string for each object. Tests can apply a delta to it.
 type state map[string]string
 
 func stateOf(img *Image) state {
@@ -276,7 +276,7 @@ func (s state) with(d *Delta, now *Image) state {
 	return next
 }
 
-// copyNamed copies the objects that d only names from the new image.
+// copyNamed copies objects from the new image if d has only their names.
 func (s state) copyNamed(d *Delta, now *Image) {
 	for _, r := range d.Configs {
 		text := ""

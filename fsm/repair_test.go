@@ -104,7 +104,7 @@ func TestRepairOfASoundImage(t *testing.T) {
 	}
 }
 
-// TestRepairPlanSaysWhy counts what each rule changes and bounds its examples.
+// A repair plan counts the changes of each rule, and lists a limited number of examples.
 func TestRepairPlanSaysWhy(t *testing.T) {
 	w := newWorld(t)
 	w.claim(101, 1)
@@ -147,7 +147,7 @@ func TestRepairLeavesTheRest(t *testing.T) {
 	}
 }
 
-// TestChangesSayWhatDiffers lists the same differences that a delta has, and none between equal images.
+// Changes must list the same differences as a delta, and nothing for equal images.
 func TestChangesSayWhatDiffers(t *testing.T) {
 	a := soundImage(t)
 	w := &world{tb: t, img: a}

@@ -14,9 +14,11 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// parseSecurityRecord reads for example "acl id=1 name=foo principal=User:ann", "scram user=ann salt=s stored=k server=v",
-// "token id=t owner=User:ann renewers=User:bob issue=1 expiry=2 max=3", each with a twin that begins with "remove-". It
-// returns nil for any other kind.
+// parseSecurityRecord parses lines such as these, and their "remove-" variants. It returns nil for other kinds.
+//
+//	acl id=1 name=foo principal=User:ann
+//	scram user=ann salt=s stored=k server=v
+//	token id=t owner=User:ann renewers=User:bob issue=1 expiry=2 max=3
 func parseSecurityRecord(f fields) record {
 	switch f.kind {
 	case "acl":
@@ -51,7 +53,7 @@ func parseSecurityRecord(f fields) record {
 	return nil
 }
 
-// securityLines are two of each kind that a snapshot may hold.
+// securityLines has two records of each security kind that appears in snapshots.
 var securityLines = []string{
 	"acl id=201 name=foo", "acl id=202 name=* operation=4 permission=2 pattern=3 host=10.0.0.1 type=3",
 	"scram user=ann salt=sss stored=kkk server=vvv", "scram user=ann mechanism=2 iterations=8192",

@@ -50,8 +50,7 @@ var readers = map[string]func([]byte) error{
 	},
 }
 
-// damages calls f with every stream that differs from the given one in one flipped byte, and with every one that is
-// cut short. It returns how many there were.
+// damages calls f with each single-byte corruption and each truncation of a stream. It returns the number of calls.
 func damages(stream []byte, f func(what string, damaged []byte)) int {
 	n := 0
 	for _, mask := range []byte{0x01, 0xff} {
@@ -69,7 +68,7 @@ func damages(stream []byte, f func(what string, damaged []byte)) int {
 	return n
 }
 
-// TestSnapshotDamageIsFound flips every byte and cuts at every byte; nothing may be read.
+// Every corrupted byte and every truncation must be detected.
 func TestSnapshotDamageIsFound(t *testing.T) {
 	stream := snapshotOf(t, fullImage(t))
 	for name, read := range readers {
@@ -317,7 +316,7 @@ func TestASnapshotMustEndAtItsTrailer(t *testing.T) {
 	}
 }
 
-// TestSnapshotBytesAreDeterministic writes one image twice, reached by two routes.
+// Two equal images with different histories must have identical snapshots.
 func TestSnapshotBytesAreDeterministic(t *testing.T) {
 	w := newWorld(t)
 	randomHistory(w, 7, 80)
@@ -404,7 +403,7 @@ func (w *failingWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestWriteSnapshotReportsTheWriter fails at every write.
+// The test makes each write fail in turn. WriteSnapshot must return the error.
 func TestWriteSnapshotReportsTheWriter(t *testing.T) {
 	img := soundImage(t)
 	for n := range len(snapshotOf(t, img)) {

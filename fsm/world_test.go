@@ -12,7 +12,7 @@ import (
 // record abbreviates a type that the tests use often.
 type record = *metadatav1.Record
 
-// uuid makes a uuid that reads well: its last bytes are n.
+// uuid returns a UUID whose last bytes are n.
 func uuid(n int) UUID {
 	var u UUID
 	binary.BigEndian.PutUint64(u[8:], uint64(n))

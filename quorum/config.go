@@ -49,7 +49,7 @@ type Endpoint struct {
 	Name string
 	// Host is a host name or an IP address.
 	Host string
-	// HostGuessed: is true if Host defaulted to the machine's name, which other machines may be unable to resolve.
+	// HostGuessed is true if Host defaulted to the machine's name, which other machines may be unable to resolve.
 	HostGuessed bool
 	// Port may be 0 to advertise the bound port.
 	Port uint16

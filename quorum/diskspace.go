@@ -33,7 +33,7 @@ const (
 // rejects requests that would grow the metadata.
 type diskSpace struct {
 	m *member
-	// low: is true while the disk is nearly full.
+	// low is true while the disk is nearly full.
 	low atomic.Bool
 	// deletesOnly is true while this node leads with a nearly full disk.
 	deletesOnly atomic.Bool

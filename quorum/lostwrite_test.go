@@ -128,7 +128,7 @@ func TestLogThatEndsBeforeTheSnapshotIsRemoved(t *testing.T) {
 	})
 }
 
-// TestStartOnADiskThatCannotBeWrittenEnds: Raft writes its term first, and must neither panic nor hang when it cannot.
+// Raft writes its term at startup. If that write fails, the node must exit without a panic or a hang.
 func TestStartOnADiskThatCannotBeWrittenEnds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, disks := newOnDisks(t)

@@ -285,9 +285,9 @@ func (m *member) runController() {
 	}
 }
 
-// exitIfWrongCluster stops the node if so many voters' addresses lead to one other cluster that no majority is left.
-// This node then has the wrong addresses or the wrong volume. With fewer, the mistake may be the other nodes', so it
-// keeps running.
+// exitIfWrongCluster stops the node if it must have the wrong addresses or the wrong volume. That is the case when some
+// voters respond from one other cluster, and the remaining voters are not a majority. If they still are, the mistake
+// may be on the other nodes, so this one keeps running.
 func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Problem) {
 	strangers := map[string]int{}
 	voters := 0

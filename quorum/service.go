@@ -111,7 +111,7 @@ func (s *service) TransferLeadership(ctx context.Context, req *quorumv1.Transfer
 	return &quorumv1.TransferLeadershipResponse{LeaderId: m.awaitLeader(ctx)}, nil
 }
 
-// awaitLeader waits a little until another node is known to lead: the answer names it. -1 if none is by then.
+// awaitLeader waits briefly for another node to become the leader. It returns that node's id, or -1 on a timeout.
 func (m *member) awaitLeader(ctx context.Context) int32 {
 	const step, patience = 10 * time.Millisecond, 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -92,7 +92,7 @@ func TestSnapshotsAreTakenByBytes(t *testing.T) {
 	})
 }
 
-// TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved: an idle quorum writes none.
+// An idle quorum must not write snapshots.
 func TestSnapshotsAreTakenByAgeOnlyIfTheMetadataMoved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		const interval = 30 * time.Second

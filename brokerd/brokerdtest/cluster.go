@@ -59,7 +59,7 @@ func New(t testing.TB, controllers, brokers int, change func(*brokerd.Config)) *
 	return NewWith(t, controllers, brokers, change, nil)
 }
 
-// NewWith is New with a change of the quorum nodes' configuration.
+// NewWith is like New, but can also change the configuration of the quorum nodes.
 func NewWith(t testing.TB, controllers, brokers int, change func(*brokerd.Config), quorumChange func(*quorum.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{Quorum: quorumtest.New(t, controllers, quorumChange), t: t, change: change}
@@ -123,7 +123,7 @@ func (c *Cluster) config(b *Broker) brokerd.Config {
 	return cfg
 }
 
-// Crash stops a broker as a kill of its process does.
+// Crash stops a broker as SIGKILL does.
 func (c *Cluster) Crash(b *Broker) {
 	c.t.Helper()
 	if b.Broker == nil {
@@ -265,7 +265,7 @@ func (c *Cluster) Describe() string {
 	return out
 }
 
-// Twin is another process with the id of b on a host and a directory of its own. It is stopped with the test.
+// Twin returns a second broker with the same id as b, but with its own host and directory. It stops when the test ends.
 func (c *Cluster) Twin(b *Broker) *Broker {
 	return c.add(&Broker{ID: b.ID, Name: b.Name + "-twin", Dir: filepath.Join(c.t.TempDir(), b.Name+"-twin")})
 }

@@ -28,7 +28,7 @@ type compacted struct {
 	end     int64
 }
 
-// write returns some keys new values, some time apart, and deletes others.
+// write produces several versions of some keys, with pauses in between, and tombstones for the deleted keys.
 func (w *compacted) write(versions int, deleted ...string) {
 	w.t.Helper()
 	put := func(key string, value []byte) {

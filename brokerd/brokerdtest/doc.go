@@ -8,5 +8,5 @@
 //		...
 //	})
 //
-// What package quorumtest says of bubbles holds here, too.
+// See package quorumtest for the rules that apply inside a bubble.
 package brokerdtest

@@ -28,7 +28,7 @@ func TestALateDeletionDoesNotDeleteTheNextTopic(t *testing.T) {
 		answered := make(chan int16, 1)
 		go func() {
 			req := kmsg.NewPtrDeleteTopicsRequest()
-			req.TimeoutMillis, req.TopicNames = 60_000, []string{"t"} // the name stands in another field from version 6 on
+			req.TimeoutMillis, req.TopicNames = 60_000, []string{"t"} // version 6 moved the names to another field
 			req.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: kmsg.StringPtr("t")}}
 			resp, err := direct.Request(t.Context(), req)
 			if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // One broker is down during a restore, so its partitions wait. An operator forces the election. When the broker
-// returns, the metadata records how many records only it had.
+// returns, the metadata must show how many records existed only on that broker.
 func TestABrokerThatIsAwayIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 2, nil)

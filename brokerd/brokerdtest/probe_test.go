@@ -13,7 +13,7 @@ import (
 // soon is the longest time until a killed broker is fenced: the probe delay plus one commit.
 const soon = 200 * time.Millisecond
 
-// fenced reports whether the quorum has a broker fenced.
+// fenced reports whether the broker is fenced in the quorum's metadata.
 func fenced(c *brokerdtest.Cluster, b *brokerdtest.Broker) bool {
 	r, ok := c.Image().Broker(b.ID)
 	return ok && r.Fenced
@@ -69,7 +69,7 @@ func TestABrokerThatCannotBeReachedWaitsForItsSession(t *testing.T) {
 	})
 }
 
-// TestABlackholedBrokerWaitsForItsSession: no connection ends, so there is nothing to probe before the session is over.
+// The broker's connections stay open, so nothing triggers a probe. It is fenced only when its session expires.
 func TestABlackholedBrokerWaitsForItsSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
@@ -120,7 +120,7 @@ func TestAHerdOfBrokersWaitsForItsSessions(t *testing.T) {
 	})
 }
 
-// TestABrokerThatRestartsAtOnceIsNotFencedForItsPast: by the time of the probe another process listens on the port.
+// The new process already listens on the port when the probe arrives, so the probe must not fence it.
 func TestABrokerThatRestartsAtOnceIsNotFencedForItsPast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)

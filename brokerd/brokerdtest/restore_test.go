@@ -213,7 +213,7 @@ func putAway(t *testing.T, c *brokerdtest.Cluster, topic string, saved *fsm.Imag
 	}
 }
 
-// ends is the number of records of a topic.
+// ends returns the sum of a topic's log end offsets.
 func ends(t *testing.T, c *brokerdtest.Cluster, topic string) (sum int64) {
 	t.Helper()
 	client := c.Client()

@@ -20,8 +20,8 @@ const (
 	// A peer must transfer paceBytes, or the rest of the frame, within each paceWindow.
 	paceWindow = 10 * time.Second
 	paceBytes  = slowestBytesPerSecond * int(paceWindow/time.Second)
-	// slackMax is how far a large frame may fall behind the minimum speed while others wait for its memory. slackMin is
-	// what remains after the frame itself has waited: a live client has filled the socket's buffer by then.
+	// A large frame may fall behind the minimum speed by at most slackMax while other frames wait for memory. A frame
+	// that has waited for memory gets only slackMin, because a live client has filled the socket's buffer by then.
 	slackMin, slackMax = 100 * time.Millisecond, time.Second
 )
 

@@ -7,8 +7,8 @@ type Limits struct {
 	// ConnectionsMax bounds the open connections (max.connections). Further ones are closed immediately. Default
 	// 10,000.
 	ConnectionsMax int
-	// ConnectionsReserved is the part of ConnectionsMax that is kept for addresses with at most this many connections, so
-	// that one client cannot lock out all others and the followers. Default 0.
+	// ConnectionsReserved keeps one client from locking out all others, including followers. With the value n, the last
+	// n connections are available only to addresses that have at most n open. Default 0.
 	ConnectionsReserved int
 	// ConnectionsPerAddressMax bounds the connections from one IP address (max.connections.per.ip). Default
 	// ConnectionsMax.

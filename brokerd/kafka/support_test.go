@@ -354,8 +354,8 @@ func (b *logBuffer) all() []string {
 	return slices.Clone(b.lines)
 }
 
-// newTestServer returns a server of broker 1 on an image with brokers 1 and 2 and topic "foo" (id uuid(7)) of two partitions.
-// change may alter its config.
+// newTestServer returns a server for broker 1. Its image has brokers 1 and 2, and the topic "foo" with id uuid(7) and
+// two partitions. change may alter the config.
 func newTestServer(tb testing.TB, change func(*Config)) *testServer {
 	tb.Helper()
 	ts := newUnopenedServer(tb, change)

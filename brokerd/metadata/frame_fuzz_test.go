@@ -41,7 +41,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// FuzzLogHeader reads arbitrary bytes as a header; one that is accepted writes back to the same bytes.
+// FuzzLogHeader checks that every accepted header survives a round trip.
 func FuzzLogHeader(f *testing.F) {
 	f.Add(logHeader{first: 9}.encode())
 	f.Add([]byte(logMagic))

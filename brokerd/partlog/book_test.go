@@ -121,7 +121,7 @@ func entriesOf(l *partlog.Log) ([]entry, error) {
 	return found, nil
 }
 
-// policy cleans all that may be cleaned, and keeps tombstones for an hour.
+// policy compacts as much as possible, and keeps tombstones for an hour.
 func policy(l *partlog.Log) partlog.CleanPolicy {
 	return partlog.CleanPolicy{
 		UpTo: l.EndOffset(), MaxKeys: 1000, TombstoneAge: time.Hour, Pace: func(int64) error { return nil },

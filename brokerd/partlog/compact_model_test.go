@@ -16,7 +16,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
 
-// cleanMachine drives a compacted log and its book.
+// cleanMachine applies the same operations to a compacted log and to its model.
 type cleanMachine struct {
 	*keyedLog
 	now time.Time
@@ -131,8 +131,7 @@ func (m *cleanMachine) Check(t *rapid.T) {
 	}
 }
 
-// TestACleanedLogIsAMap runs random operations on a compacted log and on a list
-// of all that was ever written.
+// TestACleanedLogIsAMap runs random operations on a compacted log, and compares it with a list of all written records.
 func TestACleanedLogIsAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &cleanMachine{keyedLog: newKeyedLog(t), now: clock, epochs: map[int32]int64{}}
@@ -198,8 +197,7 @@ func cleanStory(t fatalf, disk *partlogtest.CrashFS) (before, after book, flushe
 	return before, after, flushed, nil
 }
 
-// TestCrashAtEveryWriteOfACleaning cuts the power (I17) before each change of
-// the disk, and kills the process there.
+// The test simulates a power cut (I17) and a kill before each disk operation of a compaction.
 func TestCrashAtEveryWriteOfACleaning(t *testing.T) {
 	whole := partlogtest.New()
 	if _, _, _, err := cleanStory(t, whole); err != nil {

@@ -11,7 +11,7 @@ import (
 
 var errFull = errors.New("no space left on device")
 
-// failing makes changes of one kind to files of one suffix fail.
+// failing makes one kind of operation fail on the files with the given suffix.
 func failing(kind, suffix string) func(partlogtest.Op) error {
 	return func(op partlogtest.Op) error {
 		if op.Kind == kind && strings.HasSuffix(op.Name, suffix) {
@@ -87,8 +87,7 @@ func checkFailed(t *testing.T, l *partlog.Log) {
 	}
 }
 
-// TestFailedFsyncFailsTheLog: after it the kernel may call dirty pages clean,
-// so a second fsync that succeeds proves nothing.
+// After a failed fsync the kernel may mark dirty pages as clean, so a successful retry proves nothing.
 func TestFailedFsyncFailsTheLog(t *testing.T) {
 	for name, flush := range map[string]partlog.FlushPolicy{"flush none": partlog.FlushNone, "flush batch": partlog.FlushBatch} {
 		t.Run(name, func(t *testing.T) {

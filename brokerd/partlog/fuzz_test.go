@@ -112,7 +112,7 @@ func sealBatches(segment []byte) []byte {
 	return segment
 }
 
-// sealEnvelope makes the length and checksum of a small file right.
+// sealEnvelope fixes the length and the checksum of a small file.
 func sealEnvelope(file []byte) []byte {
 	if len(file) < 16 {
 		return file

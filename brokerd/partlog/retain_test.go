@@ -98,7 +98,7 @@ func TestStoppedProducersAreForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Of the last ten at most two were forgotten to make room for others.
+	// The newest producer is still tracked, and an old one has been evicted.
 	wantError(t, send(99, 7), partlog.ErrOutOfOrderSequence)
 	if err := send(1, 7); err != nil {
 		t.Fatalf("a forgotten producer starts where it likes: %v", err)

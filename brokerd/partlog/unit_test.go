@@ -95,8 +95,7 @@ func TestSequencesWrapAtTheLargestInt32(t *testing.T) {
 	}
 }
 
-// TestCoordinatorsSendNoSequences: control batches and a transaction's offset
-// commits move the producer epoch and nothing else.
+// Control batches and transactional offset commits have no sequence numbers. They update only the producer epoch.
 func TestCoordinatorsSendNoSequences(t *testing.T) {
 	ps := newProducers(10)
 	ps.update(recordbatch.Header{ProducerID: 1, ProducerEpoch: 2, BaseSequence: 7}, 0)

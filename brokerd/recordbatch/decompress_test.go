@@ -15,8 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// TestExpansionIsBounded builds batches that decompress to 64 MiB and checks
-// that no more memory than the cap allows is spent on refusing them.
+// The batches decompress to 64 MiB. Rejecting them must not use more memory than the limit allows.
 func TestExpansionIsBounded(t *testing.T) {
 	bomb := []Record{{Value: make([]byte, 64<<20)}}
 	const small = 1 << 20
@@ -35,8 +34,7 @@ func TestExpansionIsBounded(t *testing.T) {
 	})
 }
 
-// TestStreamsOfUnknownLength: a client that streams into zstd does not know
-// the length when it writes the frame's header. Java's do so.
+// A streaming zstd encoder, such as Java's, omits the content length from the frame header.
 func TestStreamsOfUnknownLength(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, size := range []int{0, 1, 100_000, 1 << 17, 700_000} {
@@ -109,8 +107,7 @@ func checkStream(t *testing.T, want []byte, level zstd.EncoderLevel) {
 	}
 }
 
-// flushing flushes after each write, so that the encoder cannot know how much
-// there is.
+// flushing flushes after each write, which hides the total length from the encoder.
 type flushing struct{ *zstd.Encoder }
 
 func (f flushing) Write(b []byte) (int, error) {
@@ -118,8 +115,7 @@ func (f flushing) Write(b []byte) (int, error) {
 	return n, errors.Join(err, f.Flush())
 }
 
-// TestClaimedSizesAreNotAllocated gives each codec a frame that claims to be
-// as large as the cap and is almost empty.
+// Each codec gets an almost empty frame whose header announces the maximum size.
 func TestClaimedSizesAreNotAllocated(t *testing.T) {
 	claim := binary.AppendUvarint(nil, 512<<20)
 	for name, body := range map[string][]byte{

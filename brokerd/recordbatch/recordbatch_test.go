@@ -274,8 +274,8 @@ func TestCodecNamesAreKafkas(t *testing.T) {
 	}
 }
 
-// FuzzParseBatch: what Validate accepts is one whole batch whose checksum
-// holds, and encoding its header gives the same bytes again.
+// FuzzParseBatch checks that Validate accepts only one complete batch with a valid checksum. The header must survive a
+// round trip.
 func FuzzParseBatch(f *testing.F) {
 	f.Add([]byte{})
 	f.Add(mustBuild(f, someRecords(3, 20), BuildOptions{Codec: CodecZstd}))

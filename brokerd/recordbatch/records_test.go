@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// anyTime are rules that allow every time.
+// anyTime accepts every timestamp.
 func anyTime(keysRequired bool) Rules {
 	return Rules{KeysRequired: keysRequired, MaxAfterMs: math.MaxInt64, MaxBeforeMs: math.MaxInt64, MaxPlainBytes: capBytes}
 }
 
 const now = int64(1_700_000_000_000)
 
-// asOf are the rules of a topic at the time now: an hour ahead, a day behind.
+// asOf returns rules that accept timestamps from a day before now to an hour after it.
 func asOf() Rules {
 	return Rules{NowMs: now, MaxAfterMs: 3_600_000, MaxBeforeMs: 86_400_000, MaxPlainBytes: capBytes}
 }

@@ -156,7 +156,7 @@ func TestPurgeTakesTheOldestFirst(t *testing.T) {
 	free := int64(10)
 	policy := Policy{Now: testTime.Add(10 * time.Hour), Age: 9 * time.Hour, FreeBytesMin: 11, Free: func() (int64, error) { free++; return free - 1, nil }}
 	if err := s.Purge(policy); err != nil || !slices.Equal(left(), []int32{2}) {
-		// 0 and 1 are old; 3 is the oldest by offset, and its purge makes enough room.
+		// Strays 0 and 1 have expired. Stray 3 has the lowest offset, and purging it frees enough space.
 		t.Fatalf("left %v, %v", left(), err)
 	}
 	policy.Age, policy.FreeBytesMin = 0, 0
@@ -168,7 +168,7 @@ func TestPurgeTakesTheOldestFirst(t *testing.T) {
 	}
 }
 
-// cut makes every operation after the n-th fail without any effect, as a kill between two of them does.
+// cut simulates a kill after n operations: all later ones fail and have no effect.
 func (s *Store) cut(n int) error {
 	errKilled := errors.New("killed")
 	left := func() error {
@@ -409,7 +409,7 @@ func readsBack(t *testing.T, file []byte) {
 	}
 }
 
-// TestADamagedInfoIsFound flips each byte of the file and cuts it at each.
+// The test corrupts each byte of the file, and truncates the file at each length.
 func TestADamagedInfoIsFound(t *testing.T) {
 	file, err := info{name: Name{ID: testID, Lineage: 2, Offset: 77}, topic: testTopic}.encode()
 	if err != nil {

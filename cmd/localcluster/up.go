@@ -314,8 +314,8 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 	}
 }
 
-// unready returns the nodes that are not ready and the reason of the first. If ctx expires, it returns the previous
-// reason, before.
+// unready returns the nodes that are not ready, and the reason for the first one. If ctx expires, it keeps the reason
+// from the previous poll.
 func unready(ctx context.Context, nodes []*node, before string, check func(*node, *daemon.Status) string) (waiting []*node, reason string) {
 	for i, n := range nodes {
 		status, err := FetchStatus(ctx, n.spec)

@@ -26,9 +26,9 @@ type broker struct {
 	poweredOff bool
 
 	// The following fields are on disk.
-	durable       *fsm.Image // the metadata log as far as it is synced
-	logged        *fsm.Image // as far as it is written
-	previousEpoch int64      // of a clean stop, else -1
+	durable       *fsm.Image // the synced part of the metadata log
+	logged        *fsm.Image // the whole metadata log, synced or not
+	previousEpoch int64      // broker epoch of the last process if it stopped cleanly, else -1
 	intactSince   int64      // broker epoch since which the host has had power, else -1
 	dirs          []*logDir
 

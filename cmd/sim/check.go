@@ -17,7 +17,7 @@ const (
 
 // Violation describes a failed check.
 type Violation struct {
-	// Invariant is the number in ARCHITECTURE.md, 0 for none of them.
+	// Invariant is the number in ARCHITECTURE.md, or 0 for any other check.
 	Invariant int
 	Text      string
 	// Step and At are the event number and the virtual time of the failure.
@@ -30,7 +30,7 @@ func (v *Violation) String() string { return fmt.Sprintf("I%d: %s", v.Invariant,
 // checker checks the invariants during a run. It sees the memory and disk of every process, and every response.
 type checker struct {
 	s *Sim
-	// head is the latest image that any node has; digests are those of every image so far, by next metadata offset.
+	// head is the newest image on any node. digests holds the digest of every image so far, by next metadata offset.
 	head    *fsm.Image
 	digests map[int64]fsm.Digest
 	// effective counts the entries that took effect.
@@ -153,7 +153,7 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 	c.compare(res.Delta)
 }
 
-// batch folds what one decision wrote.
+// batch applies the records of one decision to the model.
 func (c *checker) batch(b *metadatav1.Batch) {
 	after := c.tookEffect(b)
 	c.moved(b)

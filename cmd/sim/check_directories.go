@@ -82,7 +82,7 @@ func (c *checker) placesServed(id fsm.PartitionID, was, t *partitionModel, b *me
 	}
 }
 
-// misplaced returns a broker whose replica is in another directory than the metadata says, or 0.
+// misplaced returns a broker whose replica is not in the directory recorded in the metadata, or 0.
 func (c *checker) misplaced(id fsm.PartitionID, t *partitionModel) int32 {
 	for _, broker := range t.replicas {
 		b, dir := c.s.brokerByID(broker), t.dirOf(broker)

@@ -63,7 +63,7 @@ func complete(replicas, isr, adding, removing []int32) bool {
 	return len(inSync) > 0 && len(minus(stay, inSync)) == 0
 }
 
-// minus is list without those in gone.
+// minus returns list without the elements of gone.
 func minus(list, gone []int32) []int32 {
 	return kept(list, func(id int32) bool { return !slices.Contains(gone, id) })
 }
@@ -82,8 +82,8 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 	c.rerouted = c.rerouted || was.moving() || t.moving()
 }
 
-// electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. The
-// topic config can allow it. So does KIP-966, if no replica is known to have all records.
+// electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. It
+// is allowed if the topic config enables it, or if no replica is known to have all records (KIP-966).
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
 	longest := c.settings.elr && len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)

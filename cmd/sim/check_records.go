@@ -14,14 +14,15 @@ type partitionModel struct {
 	leader, leaderEpoch, partitionEpoch int32
 	recovering, gone                    bool
 	placement
-	// isrAt and factorAt are the ISR and the number of replicas by partition epoch, leaderAt the leader by leader epoch.
+	// isrAt and factorAt hold the ISR and the replica count of each partition epoch. leaderAt holds the leader of each
+	// leader epoch.
 	isrAt    map[int32][]int32
 	factorAt map[int32]int
 	leaderAt map[int32]int32
 	// promised holds the acknowledged or consumed value at each offset, or 0. offsets is the reverse index.
 	promised []uint64
 	offsets  map[uint64]int64
-	// damaged brokers lost bytes of this partition in a power cut and are still in the ISR, or eligible.
+	// damaged holds the ISR and ELR members that lost data of this partition in a power cut.
 	damaged map[int32]bool
 	// excused is set permanently once all ISR members have lost data. I17 does not apply then.
 	excused bool
@@ -223,7 +224,8 @@ func (c *checker) cut(h *hosted, to int64) {
 	}
 }
 
-// cutBelowHigh is called when a follower cut below its high watermark: only an unclean election may lead to that.
+// cutBelowHigh is called when a follower truncates below its high watermark. That is valid only after an unclean
+// election.
 func (c *checker) cutBelowHigh(h *hosted) {
 	if t := c.parts[h.id]; t != nil && !t.excused && !t.damaged[h.b.id] {
 		c.s.fail(17, "%s was truncated below its high watermark", h)
@@ -279,14 +281,14 @@ func (c *checker) leader(h *hosted, t *partitionModel, st replica.DriverState) {
 	}
 }
 
-// appended checks that one broker appends in one leader epoch (I14).
+// appended checks that only one broker appends in each leader epoch (I14).
 func (c *checker) appended(h *hosted, a replica.Appended) {
 	if t := c.parts[h.id]; t != nil && t.leaderAt[a.LeaderEpoch] != h.b.id {
 		c.s.fail(14, "%s appended in leader epoch %d, which belongs to broker %d", h, a.LeaderEpoch, t.leaderAt[a.LeaderEpoch])
 	}
 }
 
-// acknowledged checks an acknowledgement: the records are on every ISR member, and there are enough of them (I13).
+// acknowledged checks that every ISR member has the acknowledged records, and that the ISR is large enough (I13).
 func (c *checker) acknowledged(h *hosted, w *write) {
 	t := c.parts[h.id]
 	if t == nil {
@@ -303,7 +305,7 @@ func (c *checker) acknowledged(h *hosted, w *write) {
 	}
 }
 
-// consumed checks what a client was given.
+// consumed checks the records that a consumer received.
 func (c *checker) consumed(id fsm.PartitionID, records []at) {
 	t := c.parts[id]
 	if t == nil {

@@ -29,13 +29,13 @@ type requestState struct {
 	unsure bool
 	// kept is set if the response is stored in the metadata. The request must not take effect again (ADR 0029).
 	kept bool
-	// what is the request. The model collects its allowed responses: one for each state since it was sent, or the one
-	// at its effect.
+	// what is the request. If it takes effect, the state at that moment determines its response. Otherwise the response
+	// may come from any state since it was sent.
 	what modelledRequest
 	due  map[string]bool
 }
 
-// sent notes a client's request. A retry that has the id of the first attempt is the same request.
+// sent records a client's request. A retry with the same id counts as the same request.
 func (c *checker) sent(id fsm.UUID, what modelledRequest) {
 	if c.requests[id] != nil {
 		return
@@ -59,7 +59,7 @@ func (c *checker) finished(id fsm.UUID) {
 	}
 }
 
-// look allows the model's current response, if that response writes no records.
+// look adds the model's current response to the allowed ones, unless the request would write records.
 func (c *checker) look(fate *requestState) {
 	if answer, writes := fate.what.expect(c); !writes {
 		fate.due[answer] = true

@@ -16,8 +16,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// newTuner is an operator who changes configs of topics, brokers and the cluster, and turns eligible leader replicas on
-// and off.
+// newTuner returns an operator that changes topic, broker and cluster configs. It also turns eligible leader replicas
+// on and off.
 func (s *Sim) newTuner(p proc) *operator {
 	o := &operator{proc: p, s: s, think: s.opt.Configs}
 	o.next = func() (modelledRequest, func(fsm.UUID) *active.Op) {
@@ -58,7 +58,7 @@ type knob struct {
 	topic, server string
 	values        []string
 	good          func(string) bool
-	list          string // the default of a key that is a list, "" for others
+	list          string // the default if the key is a list, else ""
 }
 
 func wholeFrom(least int64) func(string) bool {
@@ -77,7 +77,7 @@ var knobs = []knob{
 	{topic: "no.such.key", server: "no.such.key", values: []string{"1"}, good: func(string) bool { return false }},
 }
 
-// randomTuning draws a request.
+// randomTuning returns a random request.
 func (s *Sim) randomTuning() *configRequest {
 	req := &controllerv1.AlterConfigsRequest{}
 	for range 1 + s.rnd.IntN(2) {
@@ -248,7 +248,7 @@ func applyKnob(now map[string]string, kind int32, ch *controllerv1.ConfigChange)
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
 }
 
-// changedList adds a member to a list of at most one, or takes it away.
+// changedList adds member to list, or removes it. The input list has at most one item.
 func changedList(list, member string, add bool) string {
 	switch {
 	case member == "" || add && list == member:

@@ -23,21 +23,21 @@ type producer struct {
 	proc
 	s     *Sim
 	topic string
-	// pid is its producer id; sequence is that of its next record, by partition.
+	// pid is the producer id. sequence holds the next sequence number of each partition.
 	pid      int64
 	sequence map[fsm.PartitionID]int32
 	// epoch is the highest leader epoch seen for each partition. Clients ignore metadata with a lower one (KIP-320).
 	epoch map[fsm.PartitionID]int32
-	// last is the offset of the last acknowledged record by partition: the next must come behind it.
+	// last holds the last acknowledged offset of each partition. The next one must be higher.
 	last map[fsm.PartitionID]int64
-	// batch waits for its acknowledgement, nil if none does.
+	// batch is the unacknowledged batch, or nil.
 	batch *sending
 	// topicID is the current topic. left holds deleted topics of the same name, so that stale metadata is ignored.
 	topicID fsm.UUID
 	left    map[fsm.UUID]bool
 }
 
-// sending is a batch on its way.
+// sending is a batch in flight.
 type sending struct {
 	id       fsm.PartitionID
 	values   []uint64
@@ -94,7 +94,7 @@ func (p *producer) write() bool {
 	return true
 }
 
-// next makes a batch of records that were never sent.
+// next returns a batch of new records.
 func (p *producer) next(id fsm.PartitionID) *sending {
 	s := p.s
 	b := &sending{id: id, values: make([]uint64, 1+s.rnd.IntN(3)), producer: recordbatch.Producer{ID: p.pid, BaseSequence: p.sequence[id]}}
@@ -141,7 +141,7 @@ func (s *Sim) route(topic string, pick int) (id fsm.PartitionID, leader *broker,
 	return fsm.PartitionID{Topic: t.ID(), Partition: i}, s.brokerByID(p.Leader), p.LeaderEpoch, true
 }
 
-// produce appends with acks=all and answers when the record is replicated, refused, or too late.
+// produce appends with acks=all. It responds when the append is replicated, fails or times out.
 func (b *broker) produce(p *sending, answer func(base int64, err error)) {
 	h := b.replicas[p.id]
 	if h == nil {

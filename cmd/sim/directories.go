@@ -48,9 +48,9 @@ func (b *broker) disk(id fsm.PartitionID) *disk {
 	return nil
 }
 
-// place chooses the directory for a replica that is not open, as replica.Manager does. In order of preference: the
-// directory of its log, of its stray, the one in the metadata, the emptiest one. It returns nil if the log may be in an
-// offline directory.
+// place chooses the directory for a replica that is not open, as replica.Manager does. It prefers the directory that
+// has the log, then one that has a stray of it, then the one in the metadata, then the emptiest. It returns nil if the
+// log may be in an offline directory.
 func (b *broker) place(c fsm.LocalPartition) *logDir {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	online, assigned := b.online(), c.New.DirectoryOf(b.id)
@@ -186,7 +186,7 @@ func (b *broker) failDir(d *logDir) {
 	b.s.tracef("fault: directory %s of %s fails", d.id, b.name)
 	b.s.stats.directories++
 	d.failed = true
-	b.intactSince = -1 // the mark in it is gone
+	b.intactSince = -1 // a failed directory loses its boot mark
 	d.failures++
 	for _, id := range sortedKeys(d.disks) {
 		if h := b.replicas[id]; h != nil && h.dir == d {
@@ -222,7 +222,7 @@ func (b *broker) repair(d *logDir) {
 	if b.up {
 		b.die(false)
 	}
-	b.previousEpoch = -1 // the mark of a clean stop is in every directory
+	b.previousEpoch = -1 // a clean stop needs a marker in every directory
 	b.s.tracef("directory %s of %s is repaired", d.id, b.name)
 	d.failed = false
 	b.dropDuplicateLogs(d)

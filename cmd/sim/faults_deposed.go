@@ -22,14 +22,14 @@ func (s *Sim) whileDeposed(rnd *rand.Rand, _ time.Duration) bool {
 			}
 		}
 	}
-	for part := range 3 { // whichever of these comes after the election
+	for part := range 3 { // try three times, because the election may not have finished yet
 		s.later(lasts-time.Duration(150*(part+1))*time.Millisecond, deposed(func(l *node) { s.makeStale(n, l) }))
 	}
 	s.later(lasts-20*time.Millisecond, deposed(func(*node) { s.sendStaleRequests(n) }))
 	return true
 }
 
-// makeStale makes the image of n stale: node by creates a topic that n lacks, or deletes one that n has.
+// makeStale makes the image of n stale. The new controller creates a topic that n lacks, or deletes one that n has.
 func (s *Sim) makeStale(n, by *node) {
 	h := s.names[s.rnd.IntN(len(s.names))]
 	if _, knows := n.img.TopicByName(h.name); knows {

@@ -31,7 +31,7 @@ func (s *Sim) injectTargeted(rnd *rand.Rand, lasts time.Duration) {
 	look()
 }
 
-// anyLeader returns a partition with a running leader for which suits is true.
+// anyLeader returns a partition that has a running leader and matches the predicate.
 func (s *Sim) anyLeader(suits func(*hosted, *partitionModel, replica.DriverState) bool) (*hosted, *partitionModel) {
 	for _, b := range s.brokers {
 		if !b.up || b.frozen {

@@ -79,7 +79,7 @@ func (f *fetcher) run() {
 	if f.busy || len(f.set) == 0 {
 		return
 	}
-	if f.b.life.Epoch < 0 { // the leader refuses a fetch without one
+	if f.b.life.Epoch < 0 { // the leader rejects a fetch without a broker epoch
 		turn := f.turn
 		f.b.s.agenda.after(fetchBackoff, &f.b.proc, func() {
 			if f.turn == turn {

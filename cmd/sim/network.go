@@ -62,8 +62,8 @@ func (n *network) send(from, to *proc, fn func()) {
 	})
 }
 
-// stall delays one in oneIn requests at the server for some seconds, as a busy scheduler would. The request is served
-// even if its client has died meanwhile.
+// stall delays a request at the server for some seconds with probability 1/oneIn, as a busy scheduler would. The
+// request is served even if its client has died meanwhile.
 func (n *network) stall(at *proc, oneIn int, serve func()) {
 	if !n.s.raft.unruly || n.s.rnd.IntN(oneIn) != 0 {
 		serve()
@@ -72,7 +72,7 @@ func (n *network) stall(at *proc, oneIn int, serve func()) {
 	n.s.agenda.after(n.s.between(0, 4*time.Second), at, serve)
 }
 
-// call sends a request. If the caller is still running, it gets exactly one of the response and a timeout. Serve
+// call sends a request. A caller that is still running gets either the response or a timeout, never both. Serve
 // receives the function that sends the response.
 func (n *network) call(from, to *proc, timeout time.Duration, serve func(answer func(func())), failed func()) {
 	over, life := false, from.life

@@ -44,22 +44,22 @@ type node struct {
 	applying bool
 	contacts []active.Contact
 	waiting  map[*active.Op]func(active.Outcome)
-	// desk and links are the sessions.
+	// desk and links hold the state of the brokers' sessions.
 	desk  *rpc.HeartbeatCoalescer[*beat]
 	links []*link
 	// A session timeout counts from the latest of these times: the broker's last heartbeat, the start of the claim, and
 	// the end of a freeze.
 	heard              map[int32]int64
 	openedAt, thawedAt int64
-	// tickAt is when the next tick is planned, 0 if none is.
+	// tickAt is the time of the next scheduled tick, or 0.
 	tickAt int64
 	feed   []*fed
-	// streams are followers to be woken by the next entry.
+	// streams holds the followers that are waiting for the next entry.
 	streams map[*stream]bool
 	order   []*stream
 }
 
-// fed is an entry that took effect, as the feed hands it out.
+// fed is an applied entry in the feed.
 type fed struct {
 	first, epoch int64
 	env          *metadatav1.Envelope
@@ -146,7 +146,7 @@ func (n *node) propose(e active.Propose) {
 	n.s.raft.propose(n, e)
 }
 
-// planTick keeps one tick planned.
+// planTick makes sure that the next tick is scheduled.
 func (n *node) planTick() {
 	at := n.core.NextTick()
 	if at.IsZero() {
@@ -179,7 +179,7 @@ func (n *node) respond(e active.Respond) {
 	done(e.Outcome)
 }
 
-// submit brings a request to the Core. Done is called once, unless the process ends before.
+// submit passes a request to the Core. Done is called once, unless the process exits first.
 func (n *node) submit(op *active.Op, patience time.Duration, done func(active.Outcome)) {
 	n.waiting[op] = done
 	n.s.agenda.after(patience, &n.proc, func() {
@@ -275,7 +275,7 @@ func (n *node) applyCommitted() {
 	n.hearOfCommit()
 }
 
-// apply folds one entry, tells the Core, and answers the proposer.
+// apply folds one entry, notifies the Core, and completes the proposal.
 func (n *node) apply(e *logEntry) {
 	n.applied++
 	before := n.img
@@ -301,7 +301,7 @@ func (n *node) apply(e *logEntry) {
 	}
 }
 
-// install replaces the image by the leader's, as Raft does with a node that is far behind.
+// install replaces the image with the leader's, like Raft's InstallSnapshot.
 func (n *node) install() bool {
 	leader := n.s.raft.leader
 	if leader.applied <= n.applied {

@@ -17,21 +17,21 @@ type Plant string
 
 // The faults.
 const (
-	// NoFault is the system as it is.
+	// NoFault plants no bug.
 	NoFault Plant = ""
-	// SkipClaim, SkipFirst, SkipLineage and SkipEpoch take one equation out of the guard of every node.
+	// SkipClaim, SkipFirst, SkipLineage and SkipEpoch each disable one check of the guard on every node.
 	SkipClaim   Plant = "claim-offset"
 	SkipFirst   Plant = "first-offset"
 	SkipLineage Plant = "lineage"
 	SkipEpoch   Plant = "controller-epoch"
 	// StaleClaim lets a decision of an old claim take effect after a newer claim.
 	StaleClaim Plant = "stale-claim"
-	// HighTooEarly lets a leader count a follower for records that it has only asked for.
+	// HighTooEarly makes a leader assume that a follower has the records that it has only requested.
 	HighTooEarly Plant = "high-watermark-early"
 	// WidenAlone and ShrinkAlone let a leader change the ISR without the controller.
 	WidenAlone  Plant = "isr-widened-alone"
 	ShrinkAlone Plant = "isr-shrunk-alone"
-	// AnswerEarly answers a request when it was decided, not when it is committed.
+	// AnswerEarly responds to a request before its records are committed.
 	AnswerEarly Plant = "answer-before-commit"
 	// AckEarly acknowledges a record when the leader has appended it.
 	AckEarly Plant = "ack-before-replication"
@@ -53,7 +53,7 @@ const (
 	SkipConfigs Plant = "configs-not-heard"
 	// IgnoreMinISR makes leaders use min.insync.replicas=1.
 	IgnoreMinISR Plant = "min-isr-ignored"
-	// StaleRefusals lets a node answer a request that changes nothing without proof that it still is the controller.
+	// StaleRefusals skips the leadership check for responses that write no records.
 	StaleRefusals Plant = "refusal-of-a-deposed-controller"
 	// HideOutages stops brokers from reporting failed directories.
 	HideOutages Plant = "directory-not-reported"
@@ -76,7 +76,7 @@ var Plants = []Plant{
 func (p Plant) fold(img *fsm.Image, e *logEntry) fsm.Result {
 	entry := fsm.Entry{Envelope: e.env, ControllerEpoch: img.EpochBase() + int64(e.term)}
 	res := fsm.Apply(img, entry)
-	for range 4 { // each check that the fault leaves out may hide another
+	for range 4 { // the guard reports only the first mismatch, so repeat
 		if res.Outcome != fsm.Dropped || !p.leavesOut(res.Mismatch.Check) {
 			break
 		}
@@ -86,7 +86,7 @@ func (p Plant) fold(img *fsm.Image, e *logEntry) fsm.Result {
 	return res
 }
 
-// blindFor are the checks of the guard that a fault leaves out.
+// blindFor lists the guard checks that each bug disables.
 var blindFor = map[Plant][]string{
 	SkipClaim:   {"claim_offset"},
 	SkipFirst:   {"first_metadata_offset"},
@@ -129,7 +129,7 @@ func (p Plant) follow(img *fsm.Image, e fsm.Entry) fsm.Result {
 	return res
 }
 
-// early answers a proposal as if it was applied, before Raft has seen it.
+// early reports a proposal as applied before Raft has received it.
 func (p Plant) early(n *node, e active.Propose) {
 	if p != AnswerEarly || e.Claim {
 		return

@@ -102,7 +102,7 @@ func (p Plant) directory(b *broker, is fsm.UUID) fsm.UUID {
 	return is
 }
 
-// op makes a request answerable without proof of leadership.
+// op plants StaleRefusals: the request skips the leadership check.
 func (p Plant) op(op *active.Op) *active.Op {
 	if p == StaleRefusals {
 		return op.AllowStale()

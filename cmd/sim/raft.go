@@ -17,7 +17,7 @@ type raft struct {
 	term uint64
 	// leader is the node that can commit, or nil.
 	leader *node
-	// log is committed. suffix is only in the leader's log.
+	// log holds the committed entries. suffix holds the leader's uncommitted ones.
 	log, suffix []*logEntry
 	// committing is set during a replication round.
 	committing bool
@@ -25,7 +25,7 @@ type raft struct {
 	electing bool
 	// unruly enables delayed and lost proposals. It is off during the final recovery.
 	unruly bool
-	// trouble counts the proposals behind a lost one that are likely to come late.
+	// trouble is set after a lost proposal. That many of the next proposals are likely to be delayed.
 	trouble int
 	// handmade are entries that no controller proposed; see maybeForge.
 	handmade int
@@ -108,7 +108,7 @@ func (r *raft) pump(n *node, in time.Duration) {
 	})
 }
 
-// accept deals with one proposal; false leaves it in the queue.
+// accept processes one proposal. It returns false to leave the proposal in the queue.
 func (r *raft) accept(n *node, p *proposal) bool {
 	dice := r.s.rnd.IntN(100)
 	if r.leader != n {
@@ -130,7 +130,7 @@ func (r *raft) accept(n *node, p *proposal) bool {
 			r.holdBack(n, p)
 			return true
 		case dice < 8:
-			p.answer(active.Answer{Err: active.ErrUnknown}) // and it will be committed all the same
+			p.answer(active.Answer{Err: active.ErrUnknown}) // the entry is still appended
 		}
 	}
 	p.taken = true
@@ -148,7 +148,7 @@ func (r *raft) acceptOnNonLeader(n *node, p *proposal, dice int) bool {
 		n.doomed = append(n.doomed, p)
 		return true
 	case r.unruly && dice < 30:
-		return false // it waits in Raft's queue, and may be taken in a later term
+		return false // it stays in Raft's queue, and may be appended in a later term
 	case r.unruly && dice < 40:
 		r.holdBack(n, p)
 		return true
@@ -157,8 +157,7 @@ func (r *raft) acceptOnNonLeader(n *node, p *proposal, dice int) bool {
 	return true
 }
 
-// holdBack answers that the outcome is unknown, and offers the entry again at any later time, behind others that were
-// proposed after it.
+// holdBack reports an unknown outcome and queues the entry again after a random delay. Later proposals can overtake it.
 func (r *raft) holdBack(n *node, p *proposal) {
 	r.s.tracef("raft: holds back entry %d of %s", p.ID, n.name)
 	p.answer(active.Answer{Err: active.ErrUnknown})
@@ -231,7 +230,7 @@ func (r *raft) commit(count int) {
 	}
 }
 
-// majorityAround reports whether a node reaches a majority of the nodes, itself among them.
+// majorityAround reports whether a node can reach a majority, counting itself.
 func (r *raft) majorityAround(n *node) bool {
 	count := 0
 	for _, other := range r.s.nodes {
@@ -295,7 +294,7 @@ func (r *raft) depose(next *node) {
 	lost := r.suffix
 	r.commit(survivors)
 	r.suffix = nil
-	for _, e := range lost { // every future that is on its way is answered with "leadership lost"
+	for _, e := range lost { // all pending proposals fail with "leadership lost"
 		if e.from != nil {
 			p := e.from
 			r.s.agenda.after(r.s.between(0, 600*time.Millisecond), &p.node.proc, func() { p.answer(active.Answer{Err: active.ErrUnknown}) })

@@ -29,7 +29,7 @@ type hosted struct {
 	// high was the high watermark in the leader epoch highEpoch.
 	high      int64
 	highEpoch int32
-	// known are the broker epochs of the followers' last fetches in the leader epoch knownIn.
+	// known holds the broker epoch of each follower's last fetch. It is valid in the leader epoch knownIn.
 	known   map[int32]int64
 	knownIn int32
 }
@@ -134,7 +134,7 @@ func (b *broker) followPartition(c fsm.LocalPartition) {
 	h.changed()
 }
 
-// hold returns the partition, opening its log if it is not held yet.
+// hold returns the partition, and opens its log if necessary.
 func (b *broker) hold(c fsm.LocalPartition) *hosted {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
 	if h := b.replicas[id]; h != nil {

@@ -44,7 +44,7 @@ func (b *broker) linkTo(n *node) *link {
 	return b.talk.link
 }
 
-// hangUp closes the session, as the end of the process does.
+// hangUp closes the session, as a process exit does.
 func (b *broker) hangUp() {
 	l := b.talk.link
 	if l == nil {
@@ -71,7 +71,7 @@ func (n *node) closed(broker int32, epoch int64) {
 	n.step(active.Disconnects{Disconnects: []active.Disconnect{{BrokerID: broker, BrokerEpoch: epoch, At: n.s.agenda.time()}}})
 }
 
-// pingSessions gives up the sessions whose peers cannot be reached.
+// pingSessions closes the sessions of unreachable brokers.
 func (n *node) pingSessions() {
 	for _, l := range append([]*link(nil), n.links...) {
 		l.mute++

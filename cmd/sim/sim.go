@@ -27,7 +27,7 @@ type Options struct {
 	Controllers, Brokers, DataTopics int
 	// Depth is the number of entries that may be in flight.
 	Depth int
-	// Session is the brokers' session timeout, Lag replica.lag.time.max.ms.
+	// Session is the brokers' session timeout. Lag is replica.lag.time.max.ms.
 	Session, Lag time.Duration
 	// ProposeTimeout bounds the wait for one entry.
 	ProposeTimeout time.Duration
@@ -40,13 +40,13 @@ type Options struct {
 	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
 	// records.
 	Unclean bool
-	// ELR has the cluster begin with eligible leader replicas on, as new clusters do.
+	// ELR enables eligible leader replicas from the start, as in a new cluster.
 	ELR bool
 	// Directories is how many log directories a broker has.
 	Directories int
-	// Disk is how long a round of replication in the quorum takes at most.
+	// Disk is the longest duration of one Raft replication round.
 	Disk time.Duration
-	// FaultMean is the mean time between faults; 0 is a calm run.
+	// FaultMean is the mean time between faults; 0 disables faults.
 	FaultMean time.Duration
 	// SegmentBytes at which a log rolls.
 	SegmentBytes int64
@@ -58,7 +58,7 @@ type Options struct {
 	BatchRecords int
 	// Without lists the faults and activities to skip; see withoutMoves.
 	Without map[int]bool
-	// Plant is a fault built into the system.
+	// Plant is the deliberate bug of this run, if any.
 	Plant Plant
 }
 
@@ -142,7 +142,7 @@ type Stats struct {
 	truncations, probes                  int
 	fencings                             map[string]int
 	adminOps                             map[result]int
-	// petitions counts the requests of operators that were answered, and those that were not.
+	// petitions counts the operators' requests, by whether they got a response.
 	petitions map[bool]int
 	dropped   map[string]int
 }
@@ -156,7 +156,7 @@ func New(opt Options) *Sim {
 		stats: Stats{petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
 	}
 	s.agenda.now = epochStart
-	s.limits.UncleanRecoveryTimeout = -1 // every broker returns, so the checker allows no election without one
+	s.limits.UncleanRecoveryTimeout = -1 // wait forever: every broker returns, and the checker requires elections to wait for all
 	s.trace.hash = fnv.New64a()
 	if opt.BatchRecords > 0 {
 		s.limits.MaxRecordsPerBatch = opt.BatchRecords
@@ -339,7 +339,7 @@ func (s *Sim) uuid() fsm.UUID {
 func (s *Sim) nodeByID(id int32) *node     { return s.nodes[id-101] }
 func (s *Sim) brokerByID(id int32) *broker { return s.brokers[id-1] }
 
-// trace keeps the last lines of what happened, and a hash of all of them.
+// trace keeps the most recent event lines, and a hash of all lines.
 type trace struct {
 	lines []string
 	next  int

@@ -21,13 +21,13 @@ var (
 	hourFlag  = flag.Bool("sim.hour", false, "run an hour of a cluster of 5 quorum nodes and 10 brokers")
 )
 
-// report fails a test with what happened last.
+// report fails the test and prints the last events.
 func report(t *testing.T, s *Sim, v *Violation) {
 	t.Helper()
 	t.Fatalf("%s\n%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), s.Summary(), s.opt.Seed, v)
 }
 
-// TestFreshSeeds runs seeds that were never run before.
+// TestFreshSeeds runs random seeds.
 func TestFreshSeeds(t *testing.T) {
 	if *seedFlag != 0 {
 		s := New(DefaultOptions(*seedFlag))
@@ -60,7 +60,7 @@ func TestFreshSeeds(t *testing.T) {
 	}
 }
 
-// TestSeedsHold runs the first seeds, the same in every run.
+// TestSeedsHold runs a fixed set of seeds.
 func TestSeedsHold(t *testing.T) {
 	for seed := range *seedsFlag {
 		s := New(DefaultOptions(seed + 1))
@@ -70,7 +70,7 @@ func TestSeedsHold(t *testing.T) {
 	}
 }
 
-// TestARunIsAFunctionOfItsSeed runs seeds twice and compares all that happened.
+// Two runs of the same seed must produce the same events.
 func TestARunIsAFunctionOfItsSeed(t *testing.T) {
 	for seed := range uint64(3) {
 		o := DefaultOptions(seed + 1)

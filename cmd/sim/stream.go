@@ -6,7 +6,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// stream is a broker's follow stream, as its node serves it.
+// stream is the server side of a broker's metadata stream.
 type stream struct {
 	node *node
 	life uint64 // of the node
@@ -38,7 +38,7 @@ func (b *broker) follow() {
 	}, func() { s.agenda.after(50*time.Millisecond, &b.proc, b.follow) })
 }
 
-// source chooses a node to follow: the active controller as far as known, or any.
+// source returns the node to follow: the presumed active controller, or else any node.
 func (b *broker) source() *node {
 	s := b.s
 	if b.ctrl != nil && s.rnd.IntN(3) > 0 {
@@ -47,7 +47,7 @@ func (b *broker) source() *node {
 	return s.nodes[s.rnd.IntN(len(s.nodes))]
 }
 
-// keepFollowing leaves a stream that has gone silent, or whose node is cut off from the quorum.
+// keepFollowing replaces the stream if it is silent, or if its node is cut off from the quorum.
 func (b *broker) keepFollowing() {
 	s := b.s
 	if st := b.stream; st != nil {
@@ -127,7 +127,7 @@ func (st *stream) deliver(next int64, take func()) {
 	})
 }
 
-// wakeStreams sends what was applied to the followers that waited for it.
+// wakeStreams sends newly applied entries to the waiting followers.
 func (n *node) wakeStreams() {
 	order := n.order
 	n.order = nil

@@ -13,7 +13,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// image has a topic foo with the given configs of its own, and the given defaults of the cluster.
+// image returns an image with the topic foo, the given topic configs and the given cluster defaults.
 func image(t *testing.T, topic, cluster map[string]string) *fsm.Image {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
@@ -74,7 +74,7 @@ func TestTheNearestLevelWins(t *testing.T) {
 	}
 }
 
-// TestEveryKeyIsLegalAndInForce: defaults are legal, keys are sorted and unique, and All lists each.
+// All defaults must be valid, the keys must be sorted and unique, and All must list every key.
 func TestEveryKeyIsLegalAndInForce(t *testing.T) {
 	keys := Keys()
 	if !slices.IsSortedFunc(keys, func(a, b Key) int { return strings.Compare(a.Name, b.Name) }) {
@@ -121,7 +121,7 @@ func TestEveryTopicConfigOfKafkaIsAccepted(t *testing.T) {
 	}
 }
 
-// TestBrokersTakeKafkasDynamicConfigs: each has a legal default, and tools that tune thread pools do not fail.
+// Brokers accept Kafka's dynamic configs, so that tools that tune thread pools do not fail. Each default must be valid.
 func TestBrokersTakeKafkasDynamicConfigs(t *testing.T) {
 	for _, key := range ServerKeys() {
 		if err := ValidateServer(key.Name, key.Default); err != nil || key.Doc == "" || key.Name != key.ServerName {
@@ -138,7 +138,7 @@ func TestBrokersTakeKafkasDynamicConfigs(t *testing.T) {
 	}
 }
 
-// TestValidateSaysWhatIsAccepted names the accepted values, or the nearest key.
+// The error must list the accepted values, or suggest the closest key.
 func TestValidateSaysWhatIsAccepted(t *testing.T) {
 	for _, row := range []struct{ key, value, want string }{
 		{RetentionMs, "-1", ""},

@@ -127,7 +127,7 @@ func hasLineage(list []fsm.Ancestor, a fsm.Ancestor) bool {
 	return slices.ContainsFunc(list, func(k fsm.Ancestor) bool { return k.UUID == a.UUID })
 }
 
-// missesWitnesses reports whether the current witnesses show a higher position, or more lineages, than the plan accounts for.
+// missesWitnesses reports whether a witness is ahead of the plan, or has a lineage that the plan lacks.
 func (r *restoreState) missesWitnesses(plan *quorumv1.Plan) bool {
 	s := plan.GetSnapshot()
 	replaced, err := fsm.AncestorsFromProto(s.GetReplaced())

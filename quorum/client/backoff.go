@@ -14,8 +14,8 @@ const (
 	backoffDivisor = 10
 )
 
-// backoff computes retry delays that are proportional to the length of the outage. Doubling the delay could make a
-// client wait as long again as the outage lasted; this way it waits a tenth of that.
+// backoff computes retry delays of a tenth of the outage so far. After an outage of 5 s, the client returns within
+// about 0.5 s. With exponential backoff it could take another 5 s.
 type backoff struct {
 	since time.Time
 }

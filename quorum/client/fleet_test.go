@@ -23,7 +23,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/rpc/rpctest"
 )
 
-// upTimeout is how long it may take from the last registration until every broker of a fleet is unfenced.
+// upTimeout limits the time from the last registration until all brokers are unfenced.
 const upTimeout = time.Minute
 
 // fleet simulates brokers that each send one heartbeat a second, spread over the second. They run in the controller's
@@ -53,8 +53,8 @@ type beater struct {
 	times []beatTimes
 }
 
-// beatTimes holds the latencies of one heartbeat. stamped and answered run from the start of the write until the server
-// recorded it and until the response arrived. late is the delay of the write itself.
+// beatTimes holds the latencies of one heartbeat. stamped is the time from the start of the write until the server
+// recorded it. answered is the time until the response arrived. late is the delay of the write itself.
 type beatTimes struct{ stamped, answered, late time.Duration }
 
 func newFleet(tb testing.TB, node *rpctest.Node, size int, dial func(context.Context) (net.Conn, error)) *fleet {
@@ -139,7 +139,7 @@ func (f *fleet) beat(br *beater, conn net.Conn, due time.Time) error {
 				close(f.up)
 			}
 		}
-		// The next heartbeat is not sent yet, so the last stamp is this one's.
+		// The latest timestamp belongs to this heartbeat, because the next one has not been sent yet.
 		stamped := f.node.Observers.Heard(br.id).Sub(sent)
 		if stamped < 0 {
 			return fmt.Errorf("heartbeat %d was answered and not stamped", req.GetSequence())

@@ -17,7 +17,7 @@ func endPart(size int64) *quorumv1.SaveSnapshotResponse {
 	return &quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_End{End: &quorumv1.SaveSnapshotEnd{SizeBytes: size}}}
 }
 
-// stream gives the parts and then an error.
+// stream returns the parts, followed by an error.
 func stream(last error, parts ...*quorumv1.SaveSnapshotResponse) func() (*quorumv1.SaveSnapshotResponse, error) {
 	return func() (*quorumv1.SaveSnapshotResponse, error) {
 		if len(parts) == 0 {

@@ -128,7 +128,7 @@ func TestHeartbeatsAreStampedWhileADecisionLasts(t *testing.T) {
 	for name, waits := range map[string]bool{"stamped on arrival": false, "stamped after the decision": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				// idle holds a token while nothing is decided.
+				// idle holds a token while no decision is running.
 				idle, opts := make(chan struct{}, 1), rpctest.Options{Nodes: 1}
 				idle <- struct{}{}
 				if waits {

@@ -122,7 +122,7 @@ func TestQuotaIsChargedOnce(t *testing.T) {
 				t.Fatal(r)
 			}
 		}
-		if r := create(3, "b", 5); r.GetError() != nil { // 11 were there, 10 are used
+		if r := create(3, "b", 5); r.GetError() != nil { // allowed, because 1 of the bucket's 11 tokens is left
 			t.Fatal(r)
 		}
 		if r := create(4, "c", 1); r.GetError().GetCode() != controllerv1.ErrorCode_ERROR_CODE_THROTTLING_QUOTA_EXCEEDED {

@@ -249,7 +249,7 @@ func (a address) host() string {
 	return host
 }
 
-// listener hands out the far ends of connections.
+// listener returns the server ends of new connections.
 type listener struct {
 	net     *Network
 	addr    address

@@ -50,8 +50,8 @@ func (e *crashingEngine) Close() error { return nil }
 
 func noFatal(error) {}
 
-// castVote makes the same three writes as hashicorp/raft. It uses a goroutine, because a failing SetUint64 ends its
-// caller's.
+// castVote makes the same three writes as hashicorp/raft. It starts a goroutine for them, because a failing SetUint64
+// ends the calling goroutine.
 func castVote(g *Store, term uint64, candidate string) {
 	done := make(chan struct{})
 	go func() {
@@ -64,7 +64,7 @@ func castVote(g *Store, term uint64, candidate string) {
 	<-done
 }
 
-// TestVoteIsAtomic: a crash between any two stable writes never pairs a term with the candidate of another.
+// No crash between two writes may leave a vote with the new term and the old candidate.
 func TestVoteIsAtomic(t *testing.T) {
 	votes := []string{1: "a", 2: "b", 3: "a", 4: "c"}
 	for left := range 12 {

@@ -133,7 +133,8 @@ type HeartbeatResult struct {
 	Response *controllerv1.SessionResponse
 	// NotActive is set if this node is no longer the active controller. The session must close without a response.
 	NotActive bool
-	// Gone is set if a goodbye could not be processed. It must then be treated as an unexpected disconnect.
+	// Gone is set if the broker's final heartbeat could not be processed. The caller must then treat the end of the
+	// session as an unexpected disconnect.
 	Gone bool
 }
 

@@ -203,8 +203,8 @@ func appendAncestors(b []byte, list []fsm.Ancestor) []byte {
 // Flags of an encoded Handshake.
 const (
 	flagClaimed = 1
-	// flagAncestors means that a list of ancestors follows. Without it, builds that predate the list can read the
-	// message.
+	// flagAncestors means that a list of ancestors follows. An empty list is omitted, so that older builds can still
+	// read the message.
 	flagAncestors = 2
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Followers holds the followers that have accepted a request of the leader since some moment. The value is the index
-// up to which the follower's log matches the leader's, or 0 if the last append to it failed.
+// Followers holds the followers that have accepted a recent request; see AwaitFollowers. Each value is Raft's match
+// index, or 0 if the last append to that follower failed.
 type Followers map[raft.ServerID]uint64
 
 // progress tracks the responses to this node's AppendEntries requests. hashicorp/raft does not export that state.
@@ -79,8 +79,8 @@ func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntri
 	}
 }
 
-// since returns the followers that accepted a request of term with a number above mark, and a channel that is closed
-// when that may have changed.
+// since returns the followers that have accepted a request numbered above mark in this term. The returned channel is
+// closed when the result may have changed.
 func (p *progress) since(term, mark uint64) (Followers, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,8 +108,8 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// AwaitFollowers calls sendHeartbeats and waits until enough returns true or ctx is done. It passes enough the
-// followers that have accepted a request of term that was sent after the call of AwaitFollowers.
+// AwaitFollowers calls sendHeartbeats and waits until the callback enough returns true or ctx is done. The callback
+// receives the followers that have accepted a request in this term. Requests sent before this call do not count.
 func (n *Network) AwaitFollowers(ctx context.Context, term uint64, sendHeartbeats func(), enough func(Followers) bool) error {
 	mark := n.progress.next()
 	sendHeartbeats()

@@ -23,7 +23,7 @@ func checkTerm(theirs, ours uint64) error {
 	return nil
 }
 
-// termOf returns the term of a request, 0 if it has none.
+// termOf returns the term of a request, or 0.
 func termOf(command any) uint64 {
 	switch request := command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -38,7 +38,7 @@ func termOf(command any) uint64 {
 	return 0
 }
 
-// refuseJump rejects a request whose term exceeds termJumpMax, and reports whether it did.
+// refuseJump rejects a request whose term is more than termJumpMax ahead, and reports whether it did.
 func (n *Network) refuseJump(rpc raft.RPC) bool {
 	held := n.blocked.Load()
 	if held == nil {

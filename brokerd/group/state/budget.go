@@ -11,7 +11,8 @@ const (
 	// protocolBytesMax bounds the protocol names and metadata of one member. The whole group is stored as one record,
 	// which by default may have 16 MiB.
 	protocolBytesMax = 1 << 20
-	// memberOverhead approximates the structs and map entries of a member and of a group that it may be alone in.
+	// memberOverhead estimates the structs and map entries of a member. It includes one group, because each member can
+	// create its own.
 	memberOverhead = 1 << 10
 	// protocolOverhead approximates the struct that holds one protocol.
 	protocolOverhead = 48

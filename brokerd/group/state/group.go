@@ -48,8 +48,8 @@ type group struct {
 	// joined counts the members ever added. It provides member.number.
 	joined int64
 
-	// initial is set if the rebalance began with an empty group. Such a rebalance always lasts until joinBy. If a
-	// member arrived meanwhile (newcomer), it is extended, by at most joinLeft in total (KIP-134).
+	// initial is set if the rebalance began with an empty group. Such a rebalance always waits until joinBy (KIP-134).
+	// newcomer is set if a member joined during that wait, which extends it. joinLeft is the time left for extensions.
 	initial, newcomer bool
 	joinLeft          time.Duration
 	// joinBy is the deadline of PreparingRebalance.

@@ -59,7 +59,7 @@ type inode struct {
 	modified time.Time
 }
 
-// change is a write at an offset or, with data nil, a truncation to it.
+// change is a write at an offset. If data is nil, it truncates the file at that offset.
 type change struct {
 	at   int64
 	data []byte
@@ -121,20 +121,18 @@ func (c *CrashFS) Kill() *CrashFS {
 	return next
 }
 
-// PowerCut returns the disk as it is found after a power cut that loses
-// everything not synced.
+// PowerCut returns the disk after a power cut that loses all unsynced changes.
 func (c *CrashFS) PowerCut() *CrashFS {
 	return c.after(func(int) int { return 0 }, nil)
 }
 
-// TornPowerCut returns the disk as it is found after a power cut that loses a
-// random part of what was not synced, and tears the last write that it keeps.
+// TornPowerCut returns the disk after a power cut that loses a random part of the unsynced changes. The last surviving
+// write is torn.
 func (c *CrashFS) TornPowerCut(rnd *rand.Rand) *CrashFS {
 	return c.after(func(n int) int { return rnd.IntN(n + 1) }, rnd)
 }
 
-// after builds the disk that keeps the first keep(n) of each list of n
-// pending changes.
+// after returns the disk after a power cut. If a file or directory has n pending changes, the first keep(n) survive.
 func (c *CrashFS) after(keep func(n int) int, tear *rand.Rand) *CrashFS {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -248,7 +246,7 @@ func (c *CrashFS) directoryOf(name string) (*directory, string, error) {
 	return d, filepath.Base(name), nil
 }
 
-// change changes names now, and on disk when the directory is synced.
+// change modifies the directory's entries. The change becomes durable at the next SyncDir.
 func (d *directory) change(change func(names map[string]*inode)) {
 	change(d.names)
 	d.pending = append(d.pending, change)

@@ -27,7 +27,7 @@ type Answer struct {
 	Answer any `json:"answer"`
 }
 
-// Waiter waits until every broker knows what the last step changed.
+// Waiter waits until every broker has applied the last step's changes.
 type Waiter func(ctx context.Context) error
 
 // Ask sends the request of every step and returns the responses in order.
@@ -140,7 +140,7 @@ func pause(ctx context.Context) bool {
 	}
 }
 
-// agree reports whether all brokers answer the same metadata, without a partition that is still moving.
+// agree reports whether all brokers return the same metadata and every partition is stable.
 func agree(ctx context.Context, client *kgo.Client) (bool, error) {
 	all, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
 	if err != nil || len(all.Brokers) < Brokers {

@@ -84,7 +84,7 @@ func readGolden(t *testing.T) map[string]conformance.Answer {
 	return answers
 }
 
-// divergences are the steps for which docs/divergence.md says why our answer differs: lines `* "step": reason`.
+// divergences returns the steps that docs/divergence.md lists as different, in lines of the form `* "step": reason`.
 func divergences(t *testing.T) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(divergenceFile)

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// timeoutMillis of every request that has one.
+// timeoutMillis is the timeout of all requests.
 const timeoutMillis = 10_000
 
 func long(n int) string { return strings.Repeat("x", n) }
@@ -148,7 +148,7 @@ func move(name string, partition int32, replicas ...int32) kmsg.Request {
 	return r
 }
 
-// reassignments of a topic's partition 0, or of all topics.
+// reassignments lists the reassignments of a topic's partition 0, or of all topics.
 func reassignments(name string) kmsg.Request {
 	r := kmsg.NewPtrListPartitionReassignmentsRequest()
 	r.TimeoutMillis = timeoutMillis
@@ -172,7 +172,7 @@ func quota(validateOnly bool, kind, name, key string, value float64) kmsg.Reques
 	return r
 }
 
-// describeQuotas of every entity of a kind.
+// describeQuotas requests the quotas of all entities of one type.
 func describeQuotas(kind string) kmsg.Request {
 	r := kmsg.NewPtrDescribeClientQuotasRequest()
 	c := kmsg.NewDescribeClientQuotasRequestComponent()

@@ -19,8 +19,8 @@ func fixed(name string, r kmsg.Request) Step {
 	return Step{Name: name, Request: func(func(string) [16]byte) kmsg.Request { return r }}
 }
 
-// Steps are all requests in their order. The cluster has the brokers 1, 2 and 3, a default of one partition and one
-// replica, and no topic.
+// Steps returns all requests in order. They expect an empty cluster with brokers 1, 2 and 3, where topics default to
+// one partition and one replica.
 func Steps() []Step {
 	var all []Step
 	for _, part := range [][]Step{

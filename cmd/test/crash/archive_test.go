@@ -71,7 +71,7 @@ func archiveImage(offset int64) (*fsm.Image, error) {
 	return img, err
 }
 
-// keepArchive keeps the image at an offset in the archive in dir.
+// keepArchive writes the image with the given offset to the archive in dir.
 func keepArchive(dir, offset string) error {
 	n, err := strconv.ParseInt(offset, 10, 64)
 	if err != nil {

@@ -86,7 +86,7 @@ func listen(t testing.TB, address string) net.Listener {
 	return l
 }
 
-// start opens a node in this process, which runs until the test ends or the function that is returned is called.
+// start runs a node in this process. The node stops when the test ends or the returned function is called.
 func start(t testing.TB, id int32, dir string, l net.Listener) (*quorum.Node, func()) {
 	t.Helper()
 	node, err := openNode(id, dir, l)
@@ -109,7 +109,7 @@ func start(t testing.TB, id int32, dir string, l net.Listener) (*quorum.Node, fu
 	return node, stop
 }
 
-// newLagging makes the quorum; dir is the third node's.
+// newLagging starts the quorum. dir is the third node's data directory.
 func newLagging(t testing.TB, dir string) *lagging {
 	t.Helper()
 	q := &lagging{t: t}

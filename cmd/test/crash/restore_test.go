@@ -199,13 +199,13 @@ func TestInitEndsWhereverItsNodeIsKilled(t *testing.T) {
 	quorumCreation{nodes: 1}.scenario().Run(t)
 }
 
-// TestRestoreEndsWhereverOneOfThreeIsKilled: the other two may have committed by then, or not.
+// The other two voters may or may not have committed the plan at the time of the kill.
 func TestRestoreEndsWhereverOneOfThreeIsKilled(t *testing.T) {
 	onlyWhenAll(t)
 	quorumCreation{nodes: 3, restore: true}.scenario().Run(t)
 }
 
-// onlyWhenAll leaves a long matrix out of the usual run.
+// onlyWhenAll skips a slow test unless SKIFF_TEST_POWERCUT=all.
 func onlyWhenAll(t *testing.T) {
 	t.Helper()
 	if os.Getenv(crash.Everything) != "all" {

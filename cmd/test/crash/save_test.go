@@ -19,7 +19,7 @@ func init() { work["save"] = func(args []string) error { return saveFrom(args[0]
 // saved is the file that is written in dir.
 func saved(dir string) string { return filepath.Join(dir, "x.snapshot") }
 
-// saveFrom saves the metadata of the broker's directory dir to a file in it.
+// saveFrom saves a snapshot from the broker data directory dir, into the same directory.
 func saveFrom(dir string, said io.Writer) error {
 	if code := command.Main([]string{"snapshot", "save", saved(dir), "--data-dir", dir, "--overwrite"}, io.Discard, said); code != 0 {
 		return fmt.Errorf("exit code %d", code)

@@ -20,7 +20,7 @@ import (
 	"time"
 )
 
-// Everything is the environment variable that asks for every n when it is "all".
+// Everything names an environment variable. Set it to "all" to try every n.
 const Everything = "SKIFF_TEST_POWERCUT"
 
 // Cut is where a process was killed.
@@ -36,9 +36,9 @@ func (c Cut) String() string { return fmt.Sprintf("%s-%d", c.Call, c.N) }
 
 // Scenario describes a process that must recover from a kill at any point.
 type Scenario struct {
-	// Prepare makes the directory as it is before the process starts; nil for an empty one.
+	// Prepare creates the initial files. If it is nil, the directory starts empty.
 	Prepare func(t testing.TB, dir string)
-	// Command is the process. It ends by itself with 0 when its work is done, unless Drive says otherwise.
+	// Command returns the process to run. Without Drive, it must exit with code 0 when its work is done.
 	Command func(dir string) *exec.Cmd
 	// Drive, if not nil, sends work to the running process. Ctx is canceled if the process dies. When Drive returns,
 	// the process is stopped and counts as finished.
@@ -54,7 +54,7 @@ type Scenario struct {
 	Patience time.Duration
 }
 
-// Run tries the cuts. It skips the test where processes cannot be traced.
+// Run runs the scenario once for each kill point. It skips the test if processes cannot be traced.
 func (s Scenario) Run(t *testing.T) {
 	t.Helper()
 	if err := Available(); err != nil {

@@ -22,8 +22,8 @@ import (
 type call struct {
 	name     string
 	syscalls []uint64
-	// onFile: the first argument is a descriptor, and only calls on files below the scenario's directory count. A process
-	// writes to sockets, pipes and its log as well.
+	// onFile is set if the first argument is a file descriptor. The call then counts only for files in the scenario's
+	// directory, and not for sockets, pipes or the log.
 	onFile bool
 }
 
@@ -44,8 +44,8 @@ const (
 	syscallStop          = syscall.SIGTRAP | 0x80
 )
 
-// tracer runs one process and kills it as it enters its nth call of a kind. It counts the calls of all threads together,
-// so that nth runs through every call that the process makes.
+// tracer runs one process and kills it on entry to the nth system call of one kind. All threads share one counter, so
+// every call can be reached with some n.
 type tracer struct {
 	call  call
 	nth   int
@@ -80,7 +80,7 @@ func (t *tracer) trace(ctx context.Context, cmd *exec.Cmd) (syscall.WaitStatus, 
 	return t.follow()
 }
 
-// follow lets every thread run from call to call until the process has ended.
+// follow steps all threads from one system call to the next until the process exits.
 func (t *tracer) follow() (syscall.WaitStatus, error) {
 	var status syscall.WaitStatus
 	for tid := t.pid; ; {
@@ -137,7 +137,7 @@ func (t *tracer) counts(tid int) bool {
 	return err == nil && strings.HasPrefix(path, t.below)
 }
 
-// wait waits for a process or, with -1, for whatever this thread traces; other children of this process are left alone.
+// wait waits for the given process. With -1 it waits for any tracee of this thread, and ignores other children.
 func wait(pid int, status *syscall.WaitStatus) (int, error) {
 	for {
 		tid, err := syscall.Wait4(pid, status, syscall.WALL|unix.WNOTHREAD, nil)

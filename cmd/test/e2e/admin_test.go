@@ -192,7 +192,7 @@ func partitionsAreAdded(t *testing.T, a *administration) {
 	}
 }
 
-// replicasMove moves a partition with records to brokers that have none of them, and cancels another move.
+// replicasMove moves a non-empty partition to brokers that do not have its records yet. It also cancels another move.
 func replicasMove(t *testing.T, a *administration) {
 	ctx, admin := a.topic(t, "moved", 2)
 	for range 20 {
@@ -254,7 +254,7 @@ func replicasMove(t *testing.T, a *administration) {
 	a.AwaitReady(stopped)
 }
 
-// missingBroker is the broker of four that has none of the replicas.
+// missingBroker returns the one broker out of four that has no replica.
 func missingBroker(replicas []int32) int32 {
 	for id := range int32(4) {
 		if !slices.Contains(replicas, id+1) {

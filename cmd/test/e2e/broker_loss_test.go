@@ -14,8 +14,7 @@ import (
 // lossMax is the timeout of a broker failover. It allows for a busy machine; the test logs the real time.
 const lossMax = 10 * time.Second
 
-// TestAKilledBrokerLosesItsLeaderships kills each broker in turn. Every partition that it led has a live leader in the
-// metadata of every other broker soon after.
+// The test kills each broker in turn. All other brokers must soon report a live leader for each of its partitions.
 func TestAKilledBrokerLosesItsLeaderships(t *testing.T) {
 	const topic, partitions = "led", 12
 	cluster := harness.Start(t, harness.Options{})
@@ -96,7 +95,7 @@ func notLedBy(t *testing.T, view *bench.View, topic string, broker int32) error 
 	return nil
 }
 
-// leadersOf are the leaders of a topic by partition; a partition without one is an error.
+// leadersOf returns the leader of each partition of a topic. It fails if a partition has no leader.
 func leadersOf(t *testing.T, view *bench.View, topic string) (map[int32]int32, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)

@@ -20,7 +20,7 @@ func produceSarama(_ context.Context, t *testing.T, seeds []string, topic, compr
 	config.Producer.Return.Successes = true
 	config.Producer.Compression = saramaCodecs[compression]
 	config.Producer.Idempotent = true
-	config.Net.MaxOpenRequests = 1 // what sarama asks of an idempotent producer
+	config.Net.MaxOpenRequests = 1 // sarama requires this for an idempotent producer
 	producer, err := sarama.NewSyncProducer(seeds, config)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +76,7 @@ func consumeSarama(ctx context.Context, t *testing.T, seeds []string, topic stri
 	return all
 }
 
-// forwardSarama joins one partition's messages with the others', until ctx ends.
+// forwardSarama copies one partition's messages to the shared channel until ctx is done.
 func forwardSarama(ctx context.Context, pc sarama.PartitionConsumer, arrived chan<- *sarama.ConsumerMessage, failed chan<- error) {
 	for {
 		select {

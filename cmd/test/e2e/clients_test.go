@@ -17,7 +17,7 @@ const (
 	topicPartitions = 6
 )
 
-// message is what a client sends and finds: the n-th message has key n mod keys and value n.
+// message is a test message. Message n has the key n % keys and the value n.
 type message struct {
 	key, value string
 }
@@ -36,9 +36,9 @@ func messageAt(n int) message {
 // client is one Kafka client library or tool.
 type client struct {
 	name string
-	// produce sends all messages with acks=all in the order of their numbers, compressed as named.
+	// produce sends all messages in order, with acks=all and the given codec.
 	produce func(ctx context.Context, t *testing.T, seeds []string, topic, compression string)
-	// consume reads the whole topic: want messages.
+	// consume reads the whole topic, which must have want messages.
 	consume func(ctx context.Context, t *testing.T, seeds []string, topic string, want int) []found
 }
 

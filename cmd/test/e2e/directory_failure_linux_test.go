@@ -48,10 +48,10 @@ func needMounts(t *testing.T) {
 	t.Skipf("a private mount requires root and unshare: %v: %s", err, out)
 }
 
-// diskBroker is a broker whose second log directory is a small disk that only it sees.
+// diskBroker is a broker whose second log directory is a small disk in a private mount namespace.
 type diskBroker struct {
 	cmd *exec.Cmd
-	// dirs are its log directories, the second on the disk of its own.
+	// dirs are the log directories. The second is on the small disk.
 	dirs []string
 	// admin is the address of its admin server, and log the path of its log file.
 	admin, log string
@@ -61,7 +61,7 @@ type diskBroker struct {
 // adminAddress finds the admin address in the broker's log.
 var adminAddress = regexp.MustCompile(`brokerd starting: .* admin=(\S+)`)
 
-// startDiskBroker starts it beside a cluster, on free ports.
+// startDiskBroker adds a diskBroker to a cluster, on free ports.
 func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 	t.Helper()
 	base := t.TempDir()
@@ -123,7 +123,7 @@ func (b *diskBroker) get(path string) (string, error) {
 	return string(body), err
 }
 
-// fill leaves no byte free on the disk.
+// fill fills the disk completely.
 func (b *diskBroker) fill(t *testing.T) {
 	t.Helper()
 	name := fmt.Sprintf("/proc/%d/root%s", b.cmd.Process.Pid, filepath.Join(b.dirs[1], "ballast"))
@@ -141,7 +141,7 @@ func (b *diskBroker) fill(t *testing.T) {
 	}
 }
 
-// held are the partitions of a topic by log directory, as the broker describes them.
+// held returns the broker's partitions of a topic, by log directory.
 func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept, lost []int32, failure error) {
 	t.Helper()
 	dirs, err := admin.DescribeBrokerLogDirs(t.Context(), diskID, nil)
@@ -158,7 +158,7 @@ func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept,
 	return list(b.dirs[0]), list(b.dirs[1]), dirs[b.dirs[1]].Err
 }
 
-// TestAFullDiskCostsABrokerOnlyWhatIsOnIt: real processes, and a disk without a free byte under a producer with acks=all.
+// One disk of a real broker process fills up while a producer writes with acks=all.
 func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	t.Parallel()
 	needMounts(t)
@@ -244,7 +244,7 @@ func partitionsOf(t *testing.T, view *bench.View, topic string) map[int32]kmsg.M
 	return byID
 }
 
-// awaitISRWithout waits until a broker is in the ISR of none of these partitions, and each has a leader.
+// awaitISRWithout waits until each partition has a leader and an ISR without the broker.
 func awaitISRWithout(t *testing.T, view *bench.View, topic string, partitions []int32, broker int32) {
 	t.Helper()
 	harness.Eventually(t, patience, "the directory that failed is left", func() error {

@@ -14,7 +14,7 @@ import (
 // explained runs `skiff explain` for one subject and returns the result.
 func explained(t *testing.T, c *harness.Cluster, args ...string) (explain.Explanation, error) {
 	t.Helper()
-	// The exit code says whether the subject is healthy; the output says it, too.
+	// Ignore the exit code, because the output also shows whether the subject is healthy.
 	out, _ := c.Skiff(append([]string{"explain", "-o", "json"}, args...)...)
 	var list []explain.Explanation
 	if err := json.Unmarshal([]byte(out), &list); err != nil {
@@ -43,7 +43,7 @@ func awaitExplained(t *testing.T, c *harness.Cluster, words string, args ...stri
 	return e
 }
 
-// wantAsOf compares the state at a moment.
+// wantAsOf checks the state that --as-of shows.
 func wantAsOf(t *testing.T, c *harness.Cluster, offset int64, state string, args ...string) {
 	t.Helper()
 	e, err := explained(t, c, append(args, "--as-of", fmt.Sprint(offset))...)

@@ -82,7 +82,7 @@ func newMember(t *testing.T, cluster *harness.Cluster, topic, group string) *kgo
 	return member
 }
 
-// consume reads and commits until ctx ends. Whatever fails is tried again with the next records.
+// consume reads and commits until ctx is done. It ignores errors and continues with the next records.
 func consume(ctx context.Context, member *kgo.Client, commits *records.Commits) {
 	defer member.CloseAllowingRebalance()
 	for ctx.Err() == nil {

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	// hostileConnections are made to each kind of port: brokers, quorum nodes, admin servers.
+	// hostileConnections is the number of connections to each kind of port: broker, quorum and admin.
 	hostileConnections = 1000
-	// hostileAtOnce of them are open at a time.
+	// hostileAtOnce limits the concurrent connections.
 	hostileAtOnce = 50
 	// hostileGrowth is the allowed memory growth of a process, in bytes.
 	hostileGrowth = 20 << 20

@@ -27,7 +27,7 @@ import (
 // Numbers of requests around the pause of the controller.
 const (
 	queuedCalls  = 50
-	racingCalls  = 60 // sent as it is paused: some are answered before, some are decided and not answered, some are not read
+	racingCalls  = 60 // sent as the pause begins, so it catches them at every stage
 	queueConns   = 5
 	committedNew = 10 // topics that the next controller commits meanwhile
 )
@@ -171,14 +171,14 @@ func (q *queue) create(name string, conn *grpc.ClientConn) {
 	q.ops = append(q.ops, op)
 }
 
-// answered is how many were answered so far.
+// answered returns the number of responses so far.
 func (q *queue) answered() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.ops)
 }
 
-// answers waits for all of them.
+// answers waits for all responses.
 func (q *queue) answers() []records.TopicOp {
 	q.waiting.Wait()
 	q.mu.Lock()

@@ -17,7 +17,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-// exitRefused is the exit code of an identity or a configuration that is refused: do not restart.
+// exitRefused is the exit code for a wrong identity or configuration. It means "do not restart".
 const exitRefused = 78
 
 // brokerProcess runs a broker until it exits, and returns its exit code and output.
@@ -36,7 +36,7 @@ func brokerProcess(t *testing.T, args ...string) (int, string) {
 	return cmd.ProcessState.ExitCode(), out.String()
 }
 
-// brokerArgs configure a broker beside a cluster, on free ports.
+// brokerArgs returns the flags of an extra broker for the cluster, on free ports.
 func brokerArgs(cluster *harness.Cluster, id, dir string) []string {
 	return []string{
 		"--set", "node.id=" + id, "--set", "log.dirs=" + dir, "--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
@@ -44,7 +44,7 @@ func brokerArgs(cluster *harness.Cluster, id, dir string) []string {
 	}
 }
 
-// requireSentences checks that the error names each thing, and comes with a next step.
+// requireSentences checks that the error contains all the given texts and a next step.
 func requireSentences(t *testing.T, out string, names ...string) {
 	t.Helper()
 	for _, name := range append(names, "fix:") {

@@ -107,8 +107,8 @@ func TestPausedControllerFencesNoBroker(t *testing.T) {
 	})
 }
 
-// slowDisk makes every sync of a process take longer until the test ends, or the function that it returns is called.
-// It skips the test where processes cannot be traced.
+// slowDisk delays every sync of a process until the test ends or the returned function is called. It skips the test if
+// processes cannot be traced.
 func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	t.Helper()
 	strace, err := exec.LookPath("strace")
@@ -184,7 +184,7 @@ func createNext(t *testing.T, c *harness.Cluster, prefix string, replicas int16)
 	return name
 }
 
-// TestControllerWhoseDiskHangsIsReplaced: the watchdog ends it, the others take over, and no broker is fenced.
+// The watchdog stops the controller, another node takes over, and no broker is fenced.
 func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 	t.Parallel()
 	const topic = "unfenced"

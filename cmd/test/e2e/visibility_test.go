@@ -42,7 +42,7 @@ func TestACreatedTopicIsVisibleWhereItWasAskedForWhenTheAnswerArrives(t *testing
 		len(delays), delays[len(delays)/2], delays[len(delays)-1])
 }
 
-// visibleElsewhere waits for each other broker's status to reach offset, and then asks it for the topic: once.
+// visibleElsewhere waits until each other broker has applied offset. It then requests the topic, without retries.
 func visibleElsewhere(ctx context.Context, t *testing.T, cluster *harness.Cluster, asked, topic string, offset int64, answered time.Time) []time.Duration {
 	t.Helper()
 	var delays []time.Duration

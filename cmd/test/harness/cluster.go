@@ -27,20 +27,20 @@ const (
 
 // Options of a cluster.
 type Options struct {
-	// Controllers and Brokers are how many there are; 0 means 3. Use NoBrokers for a quorum alone.
+	// Controllers and Brokers are the node counts; 0 means 3. For no brokers, set NoBrokers.
 	Controllers, Brokers int
 	// NoBrokers starts a quorum alone.
 	NoBrokers bool
 	// Racks are assigned to the brokers round-robin. It may be empty.
 	Racks []string
-	// Set are lines key=value for every node's configuration.
+	// Set holds key=value lines that are added to every node's configuration.
 	Set []string
 	// Namespaces gives every node its own network namespace, so that tests can partition the network. See
 	// NeedNamespaces.
 	Namespaces bool
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
-	// Binary is the skiff to run, for example one that was built with a tag; empty for that of the test run.
+	// Binary overrides the skiff binary, for example with one built with a tag.
 	Binary string
 }
 
@@ -54,7 +54,7 @@ type Cluster struct {
 	client  *localcluster.Client
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when cmd has ended
-	output  bytes.Buffer  // of up; read it only after exited
+	output  bytes.Buffer  // output of `skiff up`; read it only after exited is closed
 }
 
 // Start starts a cluster and waits until every node is ready.
@@ -99,7 +99,7 @@ func NewDir(t testing.TB) string {
 	return dir
 }
 
-// Start starts a cluster that was stopped, on its data and ports, and waits until every node is ready.
+// Start restarts a stopped cluster with the same data and ports, and waits until every node is ready.
 func (c *Cluster) Start() {
 	c.t.Helper()
 	file := filepath.Join(c.dir, "ready.json")
@@ -186,7 +186,7 @@ func (c *Cluster) Stop() {
 	c.cmd = nil
 }
 
-// CrashAll kills `up` itself and with it, on Linux, every node: the whole machine loses its processes at once.
+// CrashAll kills `skiff up`. On Linux that also kills all nodes at once.
 func (c *Cluster) CrashAll() {
 	c.t.Helper()
 	pids := []int{}
@@ -224,7 +224,7 @@ func (c *Cluster) gone() bool {
 	}
 }
 
-// close ends what is left at the end of a test.
+// close stops any remaining processes when the test ends.
 func (c *Cluster) close() {
 	if c.cmd == nil {
 		return

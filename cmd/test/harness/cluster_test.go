@@ -46,7 +46,7 @@ func describeTopic(t *testing.T, c *harness.Cluster) {
 	})
 }
 
-// TestActiveControllerIsReplaced: after a kill and after a pause another quorum node is active, and the first one comes back.
+// The active controller is killed or paused. Another node must take over, and the old one must rejoin.
 func TestActiveControllerIsReplaced(t *testing.T) {
 	c := harness.Start(t, harness.Options{NoBrokers: true})
 	first := c.ActiveController()

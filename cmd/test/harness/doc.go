@@ -1,6 +1,7 @@
-// Package harness runs a cluster of real processes for Go tests: real binaries, real sockets, real disks.
+// Package harness runs a cluster of real processes for Go tests.
 //
-// A package that uses it calls [Main] from its TestMain. The binary is built once for a test run and every cluster is `skiff up` on
-// free ports. What a test starts is ended by its pid when the test is over, and on Linux also when the test process dies. The
-// directory of a failed test is kept and named; SKIFF_KEEP=1 keeps them all. SKIFF_BIN names a binary to use instead of building one.
+// Call [Main] from TestMain. It builds the binary once, unless SKIFF_BIN names one. Each cluster is a `skiff up` on
+// free ports. Its processes are stopped when the test ends, and on Linux also if the test process dies.
+//
+// A failed test keeps its directory and prints the path. SKIFF_KEEP=1 keeps the directories of all tests.
 package harness

@@ -17,7 +17,7 @@ import (
 // statusClient does not reuse connections, because they break when a node restarts.
 var statusClient = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 
-// Eventually waits until check returns nil, and fails the test with its last error when that takes too long.
+// Eventually retries check until it returns nil. On a timeout it fails the test with the last error.
 func Eventually(t testing.TB, within time.Duration, what string, check func() error) {
 	t.Helper()
 	deadline := time.NewTimer(within)

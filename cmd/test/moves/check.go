@@ -12,7 +12,7 @@ import (
 
 // The kinds of violation in a history.
 const (
-	// Leaderless: a partition had no leader for longer than one failover may take, or has none at the end.
+	// Leaderless: a partition had no leader for longer than the failover limit, or at the end of the run.
 	Leaderless records.Kind = "leaderless"
 	// Untold: the history is missing a change.
 	Untold records.Kind = "untold"
@@ -39,11 +39,11 @@ type Result struct {
 	// LeaderChanges counts all leader changes. ByCause counts them by reason code.
 	LeaderChanges int
 	ByCause       map[string]int
-	// Leaderless are the times without a leader, in the order of the partitions.
+	// Leaderless lists the periods without a leader, sorted by partition.
 	Leaderless []Interval
 }
 
-// Longest is the longest time without a leader, 0 if there was none.
+// Longest returns the longest period without a leader, or 0.
 func (v Result) Longest() time.Duration {
 	longest := time.Duration(0)
 	for _, i := range v.Leaderless {
@@ -52,7 +52,7 @@ func (v Result) Longest() time.Duration {
 	return longest
 }
 
-// Known is what is known of a topic besides its history.
+// Known holds the facts against which a topic's history is checked.
 type Known struct {
 	// States holds the final state of each partition, formatted as in the history.
 	States map[string]string
@@ -91,7 +91,7 @@ func (v *Result) found(kind records.Kind, format string, args ...any) {
 func (v *Result) checkPartition(name string, story []Line, known Known) {
 	slices.SortStableFunc(story, func(a, b Line) int { return cmp.Compare(a.MetadataOffset, b.MetadataOffset) })
 	state, changes := "", v.LeaderChanges
-	var alone *Interval // the present time without a leader
+	var alone *Interval // the current period without a leader
 	for _, l := range story {
 		if l.Before != state {
 			v.found(Untold, "%s at %d: the history continues with %q after %q", name, l.MetadataOffset, l.Before, state)
@@ -144,7 +144,7 @@ func (v *Result) change(l Line) (was, is leadership, err error) {
 	return was, is, err
 }
 
-// moved counts a leader's change, which must have a cause.
+// moved counts a leader change and checks that it has a reason.
 func (v *Result) moved(name string, l Line, was, is leadership) {
 	v.LeaderChanges++
 	cause := cmp.Or(l.ReasonCode, l.Request)
@@ -154,7 +154,7 @@ func (v *Result) moved(name string, l Line, was, is leadership) {
 	}
 }
 
-// without notes a time without a leader.
+// without records a period without a leader.
 func (v *Result) without(i Interval, to time.Time, failover time.Duration) {
 	i.To = to
 	v.Leaderless = append(v.Leaderless, i)

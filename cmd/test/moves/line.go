@@ -13,14 +13,14 @@ type Line struct {
 	// Time of the decision and the metadata offset of its first record.
 	Time           time.Time `json:"time"`
 	MetadataOffset int64     `json:"metadata_offset"`
-	// Kind of thing and its name; partitions are TOPIC-PARTITION.
+	// The kind and the name of the changed object. A partition is named TOPIC-PARTITION.
 	Kind    string `json:"kind"`
 	Subject string `json:"subject"`
 	// Change describes the change. The state before a creation, or after a deletion, is empty.
 	Change string `json:"change"`
 	Before string `json:"before"`
 	After  string `json:"after"`
-	// ReasonCode and Reason are the controller's, Request is the kind of request that asked for the change.
+	// ReasonCode and Reason give the controller's reason. Request is the kind of request that caused the change.
 	ReasonCode string `json:"reason_code"`
 	Reason     string `json:"reason"`
 	Request    string `json:"request"`
@@ -35,10 +35,10 @@ func ReadLines(output string) ([]Line, error) {
 	return lines, nil
 }
 
-// noLeader is the leader of a partition that has none.
+// noLeader is the leader id of a leaderless partition.
 const noLeader = -1
 
-// leadership is who leads a partition, and in which leader epoch.
+// leadership is a partition's leader and leader epoch.
 type leadership struct{ leader, epoch int64 }
 
 // leadershipWords matches the start of fsm.Partition.String.

@@ -18,7 +18,7 @@ const (
 	valueBytes = 100
 )
 
-// load is idempotent producers with acks=all that send to every partition of a topic in turn, whether it has a leader or not.
+// load runs idempotent producers with acks=all. They write to all partitions round-robin, including leaderless ones.
 type load struct {
 	topic      string
 	partitions int
@@ -27,7 +27,7 @@ type load struct {
 	stop       context.CancelFunc
 }
 
-// startLoad begins to send, and waits until every partition has taken records.
+// startLoad starts the producers and waits until every partition has acknowledged records.
 func startLoad(t *testing.T, seeds []string, topic string, partitions, perSecond int) *load {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())

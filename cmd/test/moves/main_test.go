@@ -44,7 +44,7 @@ type size struct {
 	// rolled and moved are the partition counts of the rolling restart and of the reassignment.
 	rolled, moved, movedReplicas int
 	leave                        []int32
-	// perSecond is what each of the producers sends.
+	// perSecond is the record rate of each producer.
 	perSecond int
 	set       []string
 }
@@ -112,7 +112,7 @@ func (m *moves) create(t *testing.T, name string, partitions int, replicas int16
 		if err != nil {
 			return err
 		}
-		// It exists already if the outcome of an earlier attempt was unknown.
+		// An earlier attempt with an unknown outcome may have created the topic.
 		if err := kerr.ErrorForCode(answer.Topics[0].ErrorCode); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
@@ -125,7 +125,7 @@ func (m *moves) create(t *testing.T, name string, partitions int, replicas int16
 	m.AwaitAgreement(patience) // clients may ask any broker
 }
 
-// awaitQuorum waits until no quorum node is behind another: the tool may ask any of them.
+// awaitQuorum waits until all quorum nodes have caught up, because the tool may query any of them.
 func (m *moves) awaitQuorum(t *testing.T) {
 	t.Helper()
 	nodes := m.ofRole(localcluster.Quorum)
@@ -186,7 +186,7 @@ func (m *moves) checkHistory(t *testing.T, topic string) {
 
 func nameOf(topic string, partition int) string { return topic + "-" + strconv.Itoa(partition) }
 
-// brokerID of a node that is called b1, b2, ….
+// brokerID returns the id of the broker named b1, b2, and so on.
 func brokerID(t *testing.T, m *moves, name string) int32 {
 	t.Helper()
 	n := m.Node(name)
@@ -201,5 +201,5 @@ func within(t *testing.T) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(t.Context(), patience)
 }
 
-// since is a duration as it is reported.
+// since returns the elapsed time for the report.
 func since(began time.Time) string { return fmt.Sprintf("%.2f s", time.Since(began).Seconds()) }

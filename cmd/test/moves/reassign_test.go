@@ -60,7 +60,7 @@ func (m *moves) place() [][]int32 {
 	return placed
 }
 
-// stuck is a reassignment that waits for a destination that is dead.
+// stuck is a reassignment that waits for a dead target broker.
 type stuck struct {
 	*moves
 	destination string
@@ -146,7 +146,7 @@ func (s *stuck) each(img *fsm.Image, check func(int, fsm.Partition) error) error
 	return nil
 }
 
-// kill kills the destination, and waits until the controller knows.
+// kill kills the target broker and waits until the controller has noticed.
 func (s *stuck) kill(t *testing.T) {
 	dead := brokerID(t, s.moves, s.destination)
 	s.Kill(s.destination)
@@ -228,7 +228,7 @@ func (s *stuck) explained(t *testing.T) {
 // explain explains the first partition.
 func (s *stuck) explain(t *testing.T, args ...string) explain.Explanation {
 	t.Helper()
-	// The exit code says whether it is healthy; the output says it, too.
+	// Ignore the exit code, because the output also shows whether the partition is healthy.
 	output, _ := s.Skiff(append([]string{"explain", nameOf(movedTopic, 0), "-o", "json"}, args...)...)
 	var list []explain.Explanation
 	if err := json.Unmarshal([]byte(output), &list); err != nil || len(list) != 1 {

@@ -1,6 +1,6 @@
 package main
 
-// leaveOutEquation takes single equations out of the guard that every quorum node applies to every entry (I2).
+// leaveOutEquation disables individual checks of the guard (I2).
 var leaveOutEquation = Edit{
 	File: "fsm/apply.go",
 	Old:  "\t\tif eq.got == nil || *eq.got != eq.want {\n",
@@ -21,7 +21,7 @@ var guard = Suite{
 	},
 }
 
-// realRaft is the same on nodes with the real Raft.
+// realRaft tests the guard on nodes with real Raft.
 var realRaft = Suite{
 	Name: "raft", Package: "./quorum",
 	Edits: []Edit{leaveOutEquation},

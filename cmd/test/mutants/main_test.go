@@ -10,7 +10,7 @@ import (
 
 var all = flag.Bool("mutants.all", false, "try every suite, not only the quickest")
 
-// TestTestsNoticeWhatIsMissing takes the guard's equations out, one at a time. With -mutants.all it takes out the rest.
+// By default the test runs only the mutants of the guard. -mutants.all runs the others too.
 func TestTestsNoticeWhatIsMissing(t *testing.T) {
 	tried := []*Suite{&guard, &simulatedQuick}
 	if *all {

@@ -20,7 +20,7 @@ type binary struct {
 	path string
 	dir  string // where its tests expect to run
 	args []string
-	// timeout of one test: a mutant may well make it wait forever.
+	// timeout limits one test, because a mutant can make it hang.
 	timeout time.Duration
 	// sound holds the tests that passed without a mutant.
 	sound map[string]bool
@@ -57,7 +57,7 @@ func (s *Suite) run(ctx context.Context, root string, out io.Writer) error {
 	return errors.Join(failures...)
 }
 
-// try runs the mutant's test without it and with it.
+// try runs the mutant's test twice: on the unchanged code, and with the mutant enabled.
 func (b *binary) try(ctx context.Context, m *Mutant) error {
 	b.broke = ""
 	if err := b.prove(ctx, m.Test); err != nil {

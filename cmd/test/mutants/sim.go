@@ -21,7 +21,7 @@ var simulatedQuick = Suite{
 	}),
 }
 
-// seedsNotice makes a mutant of each switch.
+// seedsNotice returns one mutant for each switch.
 func seedsNotice(lists ...[]string) []Mutant {
 	var all []Mutant
 	for _, list := range lists {
@@ -53,7 +53,7 @@ const (
 	readFile = "brokerd/replica/read.go"
 )
 
-// leaderEdits are about a leader and its followers.
+// leaderEdits disable checks of partition replication.
 var leaderEdits = []Edit{
 	leaveOutEquation,
 	unless(roleFile, "if %s {", "p.brokerEpoch > f.brokerEpoch", "fetch of an earlier incarnation"),

@@ -8,7 +8,7 @@ const (
 	configFile   = "quorum/controller/configs.go"
 )
 
-// moveEdits are about moves of replicas.
+// moveEdits disable checks of reassignments.
 var moveEdits = []Edit{
 	unless(completeFile, "if %s {\n\t\treturn\n\t}\n\tc.isr, c.replicas", "len(isr) == 0 || !containsAll(isr, required)", "a move waits for its new replicas"),
 	unless(completeFile, "if %s {\n\t\trequired = replicas", "len(c.adding) < len(c.removing)", "fewer replicas wait for all that stay"),
@@ -65,7 +65,7 @@ var simulatedConfigs = []string{
 
 const directoryFile = "quorum/controller/directories.go"
 
-// directoryEdits are about log directories that fail.
+// directoryEdits disable checks of failed log directories.
 var directoryEdits = []Edit{
 	unless(eligibleFile, "if %s {\n\t\tc.mayLead", "len(was.Directories) > 0", "a replica in a failed directory may not lead"),
 	unless(proposalFile, "case %s:", "!b.Online(was.DirectoryOf(b.ID))", "a replica in a failed directory may not join"),

@@ -34,7 +34,7 @@ type Suite struct {
 
 // Edit replaces a piece of source.
 type Edit struct {
-	// File from the module's root, with slashes.
+	// File is a slash-separated path relative to the module root.
 	File string
 	// Old must be in the file exactly once.
 	Old string
@@ -55,15 +55,15 @@ func either(file, frame, condition, name string) Edit {
 
 // Mutant is the product with one safety check disabled.
 type Mutant struct {
-	// Name says what is missing.
+	// Name describes the disabled check.
 	Name string
 	// Switches to set.
 	Switches []string
-	// Test that must fail then: the name of a top-level test of the suite's package.
+	// Test names the top-level test in the suite's package that must fail with this mutant.
 	Test string
 }
 
-// only is the suite with the mutants whose names contain a text.
+// only returns the suite with just the mutants whose names contain the text.
 func (s *Suite) only(text string) *Suite {
 	some := *s
 	some.Mutants = nil
@@ -95,7 +95,7 @@ func (s *Suite) build(ctx context.Context, root, dir string) (*binary, error) {
 
 // overlay writes the edited files and the -overlay file into dir.
 func (s *Suite) overlay(root, dir string) (string, error) {
-	sources := map[string]string{} // by file from the root
+	sources := map[string]string{} // keyed by Edit.File
 	for _, e := range s.Edits {
 		text, ok := sources[e.File]
 		if !ok {

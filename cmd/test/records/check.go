@@ -10,7 +10,7 @@ import (
 type Acked struct {
 	ID        ID
 	Partition int32
-	// Offset that the acknowledgement named.
+	// Offset is the offset in the acknowledgement.
 	Offset int64
 }
 
@@ -36,7 +36,7 @@ const (
 	Doubled Kind = "doubled"
 	// Swapped: a producer's records are out of order.
 	Swapped Kind = "swapped"
-	// Changed: a record's bytes are not those that were sent.
+	// Changed: a record's bytes differ from what was sent.
 	Changed Kind = "changed"
 	// Gap: an offset is missing between two that were read.
 	Gap Kind = "gap"
@@ -57,9 +57,9 @@ type place struct {
 	offset    int64
 }
 
-// Check compares what was acknowledged with all that was read of the topic, from offset 0 of each partition.
-// Records that were sent and never acknowledged may or may not be in the log; they count for Doubled and Swapped.
-// It expects idempotent producers: without idempotence a retry may double a record legally.
+// Check compares the acknowledged records with the whole topic, read from offset 0. An unacknowledged record may be
+// missing, but must not be duplicated or reordered. The producers must be idempotent, because otherwise a retry may
+// duplicate a record.
 func Check(acked []Acked, read []Read) []Violation {
 	byPlace := slices.Clone(read)
 	slices.SortStableFunc(byPlace, func(a, b Read) int {
@@ -94,7 +94,7 @@ func index(byPlace []Read) (map[ID]place, []Violation) {
 	return found, violations
 }
 
-// checkOrder walks each partition in offset order: offsets are dense, and each producer's sequences grow.
+// checkOrder checks that each partition's offsets have no gaps, and that each producer's sequence numbers increase.
 func checkOrder(byPlace []Read) []Violation {
 	type stream struct {
 		partition int32
@@ -118,7 +118,7 @@ func checkOrder(byPlace []Read) []Violation {
 	return violations
 }
 
-// checkAcked looks for one acknowledged record at the place that its acknowledgement named.
+// checkAcked checks that a record is at its acknowledged offset.
 func checkAcked(a Acked, found map[ID]place) (Violation, bool) {
 	at, kept := found[a.ID]
 	switch {

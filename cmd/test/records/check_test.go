@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// honest is a history in which nothing is wrong: two producers, two partitions, one record sent and not acknowledged.
+// honest returns a valid history with two producers and two partitions. Each partition has one unacknowledged record.
 func honest() ([]Acked, []Read) {
 	var acked []Acked
 	var read []Read

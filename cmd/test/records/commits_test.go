@@ -21,8 +21,8 @@ func TestCommitsFindsEachDoctoredAnswer(t *testing.T) {
 			commits.Answered(0, 10)
 			commits.Answered(1, 15)
 			early := commits.Floor()
-			commits.Fetched(early, map[int32]int64{0: 10, 1: 20}) // a commit whose answer did not arrive
-			commits.Fetched(early, map[int32]int64{0: 10, 1: 15}) // asked before that
+			commits.Fetched(early, map[int32]int64{0: 10, 1: 20}) // the response to this commit was lost
+			commits.Fetched(early, map[int32]int64{0: 10, 1: 15}) // requested before that commit
 			commits.Fetched(commits.Floor(), c.told)
 			if got := kinds(commits.Violations()); !slices.Equal(got, c.want) {
 				t.Fatalf("violations %v, want %v", commits.Violations(), c.want)

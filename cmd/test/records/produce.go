@@ -12,17 +12,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ProducerOptions says how one Producer works.
+// ProducerOptions configures a Producer.
 type ProducerOptions struct {
-	// Seeds are the brokers to begin with, host:port.
+	// Seeds are the bootstrap servers, as host:port.
 	Seeds []string
 	// Topic to produce to.
 	Topic string
-	// Producer is the number that its records carry; two Producers of one history must differ.
+	// Producer identifies this producer in its records. It must be unique within a test.
 	Producer uint32
 	// InFlight bounds the records sent and not yet answered.
 	InFlight int
-	// PerSecond bounds the records that Run sends in a second; 0 means as many as are answered.
+	// PerSecond limits the rate of Run, in records per second. 0 means no limit.
 	PerSecond int
 	// ValueBytes is the size of each value, at least 16.
 	ValueBytes int
@@ -147,12 +147,12 @@ func (p *Producer) Sent() uint64 {
 	return p.sent
 }
 
-// Err returns the errors that records were answered with.
+// Err returns the errors of failed records.
 func (p *Producer) Err() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return errors.Join(p.errs...)
 }
 
-// Close ends the client. Records that are still out are given up on.
+// Close closes the client and abandons the records in flight.
 func (p *Producer) Close() { p.client.Close() }

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// ReadAll reads every partition of the topic from its start to the high watermark of this moment.
+// ReadAll reads every partition of the topic from its start to its current high watermark.
 func ReadAll(ctx context.Context, seeds []string, topic string) ([]Read, error) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -41,7 +41,7 @@ func ReadAll(ctx context.Context, seeds []string, topic string) ([]Read, error) 
 	return read, nil
 }
 
-// distances returns, for each partition that holds records, the end to read up to.
+// distances returns the end offset of each non-empty partition.
 func distances(ctx context.Context, client *kgo.Client, topic string) (map[int32]int64, int64, error) {
 	admin := kadm.NewClient(client)
 	starts, err := listOffsets(ctx, admin.ListStartOffsets, topic)
@@ -63,7 +63,7 @@ func distances(ctx context.Context, client *kgo.Client, topic string) (map[int32
 	return left, total, nil
 }
 
-// listPause is how long to wait before offsets are asked for again.
+// listPause is the delay between ListOffsets retries.
 const listPause = 100 * time.Millisecond
 
 // listOffsets retries during leader changes until ctx is done, because kadm does not.

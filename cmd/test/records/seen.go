@@ -4,7 +4,7 @@ import "fmt"
 
 // Violations that only a live consumer can detect.
 const (
-	// Vanished: a record that a consumer was given is no longer at its place in the log.
+	// Vanished: a consumed record is no longer at its offset in the log.
 	Vanished Kind = "vanished"
 	// StepBack: a consumer received the same offset twice.
 	StepBack Kind = "step back"
@@ -36,7 +36,7 @@ func CheckSeen(consumer string, seen, kept []Read) []Violation {
 	return violations
 }
 
-// checkReadOrder walks what a consumer was given: in each partition the offsets follow one another.
+// checkReadOrder checks that a consumer received consecutive offsets in each partition.
 func checkReadOrder(consumer string, seen []Read) []Violation {
 	var violations []Violation
 	next := map[int32]int64{}

@@ -60,7 +60,7 @@ func (t *Tail) Seen() []Read {
 	return slices.Clone(t.seen)
 }
 
-// Count returns how many records it was given so far.
+// Count returns the number of records received so far.
 func (t *Tail) Count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

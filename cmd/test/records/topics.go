@@ -40,15 +40,15 @@ type Outcome string
 const (
 	// Done: it was created, deleted or found.
 	Done Outcome = "done"
-	// Refused: Create found the name taken, Delete and Find found no such topic.
+	// Refused: the topic already exists (Create), or does not exist (Delete and Find).
 	Refused Outcome = "refused"
 	// NotDone: the response said that the operation had no effect.
 	NotDone Outcome = "not done"
-	// Unknown: it may have happened, or may yet.
+	// Unknown: the operation may have taken effect, or may do so later.
 	Unknown Outcome = "unknown"
 )
 
-// TopicOp is one operation on a topic's name. Times are of one clock, in nanoseconds.
+// TopicOp is one operation on a topic name. All times are nanoseconds on the same clock.
 type TopicOp struct {
 	Client  int
 	Name    string
@@ -56,7 +56,7 @@ type TopicOp struct {
 	Outcome Outcome
 	// ID of the topic that was created or found, if the outcome is Done.
 	ID TopicID
-	// Call and Return are when it was asked and answered.
+	// Call and Return are the times of the request and the response.
 	Call, Return int64
 }
 
@@ -89,7 +89,7 @@ func CheckTopics(ops []TopicOp, within time.Duration) []Violation {
 	return violations
 }
 
-// checkIDs looks for an id that two creations were answered with.
+// checkIDs checks that no two creations returned the same id.
 func checkIDs(ops []TopicOp) []Violation {
 	var violations []Violation
 	first := map[TopicID]TopicOp{}
@@ -154,7 +154,7 @@ func stepTopic(r register, op TopicOp) []any {
 			return []any{r}
 		}
 	}
-	wantTaken := (op.Outcome == Done) == (op.Verb != Create) // only Create is done where the name is free
+	wantTaken := (op.Outcome == Done) == (op.Verb != Create) // only Create succeeds on an unused name
 	if r.taken != wantTaken {
 		return nil
 	}

@@ -9,7 +9,7 @@ import (
 // castagnoli is the table for the checksum in each value. The checksum detects corruption without a copy of the value.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// valueHeaderBytes is the fixed part of a value: producer (4), sequence (8), checksum of the whole value but itself (4).
+// valueHeaderBytes is the size of a value's header: producer (4), sequence (8), and a checksum of all other bytes (4).
 const valueHeaderBytes = 16
 
 // ID names one record that a producer of this package sent.

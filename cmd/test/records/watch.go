@@ -4,7 +4,7 @@ import "fmt"
 
 // Violations that are found by polling all nodes.
 const (
-	// WentBack: an epoch, a lineage or an offset fell where it may only grow (I6, I9).
+	// WentBack: an epoch, a lineage number or an offset decreased (I6, I9).
 	WentBack Kind = "went back"
 	// Differs: two nodes hold different images at one (lineage, metadata offset) (I1).
 	Differs Kind = "differs"
@@ -24,16 +24,16 @@ type Sighting struct {
 	Offset, ControllerEpoch int64
 	// Digest of the image.
 	Digest string
-	// BrokerEpoch of a broker's registration, -1 for others and before it.
+	// BrokerEpoch is -1 for quorum nodes and unregistered brokers.
 	BrokerEpoch int64
 }
 
-// Leadership is what one broker said of a partition at one time.
+// Leadership is a partition's leader according to one Metadata response.
 type Leadership struct {
 	// Broker and PID name the process.
 	Broker string
 	PID    int
-	// Topic, Partition, LeaderEpoch and Leader are what it said.
+	// Topic, Partition, LeaderEpoch and Leader come from the response.
 	Topic               TopicID
 	Partition           int32
 	LeaderEpoch, Leader int32
@@ -81,7 +81,7 @@ func NewWatch() *Watch {
 // Sightings returns the number of checked sightings.
 func (w *Watch) Sightings() int { return w.sightings }
 
-// Violations are what it has found.
+// Violations returns the violations found so far.
 func (w *Watch) Violations() []Violation { return w.violations }
 
 func (w *Watch) found(kind Kind, format string, args ...any) {
@@ -128,7 +128,7 @@ func (w *Watch) seeGrowth(before, now Sighting) {
 	}
 }
 
-// SeeLeader checks what a broker says of a partition.
+// SeeLeader checks the leader that a broker reported for a partition.
 func (w *Watch) SeeLeader(l Leadership) {
 	w.sightings++
 	p, id := process{l.Broker, l.PID}, partitionID{l.Topic, l.Partition}

@@ -33,7 +33,7 @@ func small(t *testing.T) *harness.Cluster {
 	return c
 }
 
-// brokerAt runs the cluster's broker, which is stopped, against another quorum.
+// brokerAt starts the cluster's stopped broker with the address of another quorum.
 func brokerAt(t *testing.T, of *harness.Cluster, broker localcluster.Node, quorum *harness.Cluster) (output string, code int) {
 	t.Helper()
 	return run(t, refusal, "brokerd", "--config", filepath.Join(of.Dir(), "conf", broker.Name+".properties"),

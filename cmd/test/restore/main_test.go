@@ -99,7 +99,7 @@ func restore(t *testing.T, c *harness.Cluster, path string, flags ...string) {
 	skiff(t, c, append([]string{"snapshot", "restore", path, "--voters", voters(c)}, flags...)...)
 }
 
-// awaitLineage waits until a node follows another lineage than the given one, and is ready.
+// awaitLineage waits until a node has left the given lineage and is ready.
 func awaitLineage(t *testing.T, c *harness.Cluster, name, notUUID string) {
 	t.Helper()
 	harness.Eventually(t, patience, name+" follows the restored lineage", func() error {
@@ -114,7 +114,7 @@ func awaitLineage(t *testing.T, c *harness.Cluster, name, notUUID string) {
 	})
 }
 
-// run runs the tool without a cluster and gives what it printed and its exit code.
+// run runs the tool without a cluster and returns its output and exit code.
 func run(t *testing.T, within time.Duration, args ...string) (output string, code int) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), within)

@@ -16,7 +16,7 @@ import (
 // runbookFile holds the commands that these tests run.
 const runbookFile = "../../../docs/restore.md"
 
-// block is a run of commands in the runbook. kind says where it is to be run: "" for anywhere.
+// block is a code block of the runbook. kind says where to run it; "" means anywhere.
 type block struct {
 	kind, text string
 	line       int
@@ -88,7 +88,7 @@ func (s *shell) run(b block) string {
 	return out.String()
 }
 
-// names are the variables of the setup block: the test gives each of them its own value.
+// names returns the variables that the runbook's setup block exports.
 func names(t *testing.T, blocks []block) []string {
 	t.Helper()
 	if blocks[0].kind != "setup" {
@@ -145,7 +145,7 @@ func TestRunbook(t *testing.T) {
 	}
 }
 
-// prepare returns the variables of the runbook their values.
+// prepare sets the runbook's variables.
 func (s *shell) prepare(t *testing.T, c *harness.Cluster, file string, blocks []block) {
 	t.Helper()
 	values := map[string]string{

@@ -25,11 +25,11 @@ const (
 	partitionsEach = 2
 	deletedTopics  = 5
 	newerTopics    = 10
-	// perSecond is what each producer sends; many topics together are more than enough.
+	// perSecond is the record rate of each producer. It is low, because there are many topics.
 	perSecond = 50
 )
 
-// load is a producer of one topic, from the start until it is stopped.
+// load is a running producer for one topic.
 type load struct {
 	topic    string
 	producer *records.Producer
@@ -42,10 +42,10 @@ type disaster struct {
 	t     *testing.T
 	c     *harness.Cluster
 	seeds []string         // brokers that answer
-	ids   map[int64]bool   // producer ids that were given out
-	known map[string]*load // of the topics that the snapshot knows
-	newer map[string]*load // of those that were created after it
-	grown *load            // of the one that got partitions after it
+	ids   map[int64]bool   // producer ids issued so far
+	known map[string]*load // topics in the snapshot
+	newer map[string]*load // topics created after the snapshot
+	grown *load            // the topic that got more partitions after the snapshot
 }
 
 // grownTopic has one partition in the snapshot.
@@ -144,7 +144,7 @@ func (d *disaster) produce(topic string, number uint32) *load {
 	d.t.Helper()
 	p, err := records.NewProducer(records.ProducerOptions{
 		Seeds: d.seeds, Topic: topic, Producer: number, InFlight: 32, PerSecond: perSecond, ValueBytes: 64,
-		Client: []kgo.Opt{ // a request to a frozen broker is given up, and repeated, soon
+		Client: []kgo.Opt{ // quickly retry a request to a frozen broker
 			kgo.UnknownTopicRetries(-1), kgo.ProduceRequestTimeout(2 * time.Second), kgo.RequestTimeoutOverhead(time.Second), kgo.MetadataMinAge(200 * time.Millisecond),
 		},
 	})
@@ -168,7 +168,7 @@ func (d *disaster) end(l *load) {
 		if err != nil {
 			d.t.Errorf("producer of %s: %v", l.topic, err)
 		}
-		l.done <- nil // it may be ended again
+		l.done <- nil // end may be called again
 	case <-time.After(patience):
 		d.t.Fatalf("producer of %s timed out: %d of %d records acknowledged", l.topic, len(l.producer.Acked()), l.producer.Sent())
 	}
@@ -191,7 +191,8 @@ func (d *disaster) heard(loads map[string]*load, n int) {
 	})
 }
 
-// change makes the snapshot old: broker 2 freezes, so that leaders move and ISRs shrink, and misses all that follows.
+// change makes the snapshot outdated. It freezes broker 2, so leaders move and ISRs shrink. That broker misses all
+// later changes.
 func (d *disaster) change(before *fsm.Image) {
 	d.t.Helper()
 	d.c.Pause("b2")
@@ -234,7 +235,7 @@ func (d *disaster) change(before *fsm.Image) {
 	}
 }
 
-// living are the known topics that were not deleted.
+// living returns the snapshot's topics that were not deleted.
 func (d *disaster) living() map[string]*load {
 	out := map[string]*load{}
 	for name, l := range d.known {
@@ -268,7 +269,7 @@ func (d *disaster) goOn() {
 	}
 }
 
-// checkKnown reads every topic that the snapshot knows, the deleted ones among them.
+// checkKnown reads every topic in the snapshot, including those deleted afterwards.
 func (d *disaster) checkKnown() {
 	d.t.Helper()
 	records := 0
@@ -338,7 +339,7 @@ func (d *disaster) checkUndelete() {
 	d.checkTopic("newer-3", d.newer["newer-3"].producer.Acked())
 }
 
-// checkGrown: partitions that are newer than the snapshot are listed, and come back with all their records.
+// checkGrown checks that partitions added after the snapshot are listed, and can be recovered with all their records.
 func (d *disaster) checkGrown() {
 	d.t.Helper()
 	if list := skiff(d.t, d.c, "topic", "undelete", "--list"); !strings.Contains(list, grownTopic) {
@@ -374,7 +375,7 @@ func (d *disaster) checkNumbers(before, last *fsm.Image) {
 	}
 }
 
-// checkTopics compares leader and partition epochs, and that no id has another name.
+// checkTopics compares the leader and partition epochs of both images, and checks that no topic id was reused.
 func checkTopics(t *testing.T, old, now *fsm.Image) {
 	t.Helper()
 	if fresh, ok := now.TopicByName("after"); !ok {

@@ -39,7 +39,7 @@ type churn struct {
 func newChurn(controllers []string) (*churn, error) {
 	c := &churn{began: time.Now()}
 	for i := range churners {
-		// Each begins with another node, so that some are always on the wrong one.
+		// Each client starts at a different node, so that some of them need a redirect.
 		known := slices.Concat(controllers[i%len(controllers):], controllers[:i%len(controllers)])
 		one, err := client.New(client.Config{Controllers: known})
 		if err != nil {
@@ -138,7 +138,7 @@ func padded(b []byte) (id [16]byte) {
 	return id
 }
 
-// outcome is what the error of a whole request says about its topic.
+// outcome converts a request-level error to an outcome.
 func outcome(err error) records.Outcome {
 	var e *client.Error
 	if !errors.As(err, &e) || e.Code == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {

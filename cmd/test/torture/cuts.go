@@ -7,7 +7,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// cut does one of networkKinds to a node, and undoes it.
+// cut injects one of networkKinds at a node, and then heals it.
 func (n *nemesis) cut(ctx context.Context, name string, f Fault) error {
 	var err error
 	if f.Kind == Isolate {

@@ -61,7 +61,7 @@ func (d *disks) unmount(keep bool) error {
 	return errors.Join(errs...)
 }
 
-// fill leaves no byte free on the disk of a node, until free is called.
+// fill keeps a node's disk completely full until free is called.
 func (d *disks) fill(name string) (free func() error, err error) {
 	path := filepath.Join(d.dir, name, ballast)
 	free = func() error { return os.Remove(path) }

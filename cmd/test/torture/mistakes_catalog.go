@@ -23,7 +23,7 @@ type mistake struct {
 	blocksWrites bool
 }
 
-// scene is where a mistake happens: on node, with other as a second node of the same role.
+// scene holds the nodes that a mistake affects. other is a second node with the same role.
 type scene struct {
 	*operatedCluster
 	rand        *rand.Rand

@@ -21,7 +21,7 @@ type nemesis struct {
 	// mu guards what follows.
 	mu     sync.Mutex
 	counts map[string]int
-	// slowest is the longest time from the end of a step's faults until every partition took records again.
+	// slowest is the longest recovery, from the end of a step's faults until every partition accepted records.
 	slowest time.Duration
 }
 
@@ -136,7 +136,7 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 	return nil
 }
 
-// downAndUp ends a node and starts it after a while.
+// downAndUp stops a node and restarts it after a delay.
 func (n *nemesis) downAndUp(ctx context.Context, name, verb string, down time.Duration) error {
 	if err := n.system.do(ctx, name, verb); err != nil {
 		return err
@@ -164,7 +164,8 @@ func (n *nemesis) pause(ctx context.Context, name string, frozen time.Duration) 
 	return n.system.awaitReady(ctx, name)
 }
 
-// killAtSyscall has a node killed at one of its system calls and starts it after a while. It reports whether the node came to the call.
+// killAtSyscall kills a node at a system call and restarts it after a delay. It reports whether the node reached that
+// call.
 func (n *nemesis) killAtSyscall(ctx context.Context, name string, f Fault) (killed bool, err error) {
 	killed, err = n.system.killAtSyscall(ctx, name, f)
 	if err != nil {

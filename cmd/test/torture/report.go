@@ -15,7 +15,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// shownMax bounds the violations that are shown of each kind.
+// shownMax limits how many violations of each kind are shown.
 const shownMax = 10
 
 // Report is the result of a run.
@@ -32,21 +32,21 @@ type Report struct {
 	LeftOut []string       `json:"left_out,omitempty"`
 	Steps   int            `json:"steps"`
 	Faults  map[string]int `json:"faults"`
-	// SlowestSeconds is the longest time from the end of a step's faults until every partition took records again.
+	// SlowestSeconds is the longest recovery, from the end of a step's faults until every partition accepted records.
 	SlowestSeconds float64 `json:"slowest_seconds"`
-	// Sent, Acknowledged and Read are records; Consumed is what each consumer was given.
+	// Sent, Acknowledged and Read count records. Consumed has the count of each consumer.
 	Sent         uint64 `json:"sent"`
 	Acknowledged int    `json:"acknowledged"`
 	Read         int    `json:"read"`
 	Consumed     []int  `json:"consumed"`
-	// TopicOps counts creations and deletions of topics by their outcome, Sightings what nodes said of themselves.
+	// TopicOps counts topic creations and deletions by outcome. Sightings counts the nodes' status responses.
 	TopicOps  map[records.Outcome]int `json:"topic_ops"`
 	Sightings int                     `json:"sightings"`
-	// MetadataOffset, ControllerEpoch and Digest are what all nodes hold at the end.
+	// MetadataOffset, ControllerEpoch and Digest describe the final metadata of all nodes.
 	MetadataOffset  int64  `json:"metadata_offset"`
 	ControllerEpoch int64  `json:"controller_epoch"`
 	Digest          string `json:"digest"`
-	// Violations counts them by kind.
+	// Violations counts the violations by kind.
 	Violations map[records.Kind]int `json:"violations"`
 
 	began time.Time
@@ -84,7 +84,7 @@ func (r *Report) note(log func(string, ...any)) func(string, ...any) {
 	}
 }
 
-// found notes violations.
+// found records violations.
 func (r *Report) found(violations ...records.Violation) {
 	for _, v := range violations {
 		r.Violations[v.Kind]++
@@ -136,7 +136,7 @@ func (r *Report) Shown() string {
 	return b.String()
 }
 
-// WriteMarkdown writes the report for people: the summary, the violations, and what was done when.
+// WriteMarkdown writes the summary, the violations and the timeline.
 func (r *Report) WriteMarkdown(path string) error {
 	conclusion := "no acknowledged record was lost, duplicated, reordered or changed; no violation"
 	if !r.OK() {

@@ -26,7 +26,7 @@ const (
 	replicas        = 3
 	perSecond       = 3000
 	diskLeast       = 256 << 20
-	recordBytesMost = 256 // of one record on one disk, with room to spare
+	recordBytesMost = 256 // upper bound on the disk space of one record
 	historyPatience = 30 * time.Second
 )
 
@@ -40,7 +40,7 @@ type Options struct {
 	AckedLeast int
 	// Kinds lists the faults to inject. Empty means all that this machine supports.
 	Kinds []Kind
-	// StepsMax ends the faults early; 0 does not.
+	// StepsMax limits the number of steps; 0 means no limit.
 	StepsMax int
 	// Binary and Set are for the cluster, see harness.Options.
 	Binary string
@@ -137,7 +137,7 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 	return kinds, disks
 }
 
-// without leaves a kind out and says so.
+// without disables a fault kind and logs that.
 func (r *run) without(kinds []Kind, kind Kind, err error) []Kind {
 	r.t.Helper()
 	r.t.Logf("cannot inject faults of kind %q: %v", kind, err)
@@ -176,7 +176,7 @@ func (r *run) torture() {
 	endSending()
 	endAsking()
 	if err != nil {
-		endWork() // what has stalled may never answer
+		endWork() // a stalled cluster may never respond
 		r.report.found(records.Violation{Kind: Stalled, Detail: err.Error()})
 		r.stalled(r.nemesis.restore(ctx))
 	}
@@ -225,7 +225,7 @@ func (r *run) stalled(err error) {
 	}
 }
 
-// checkTails checks what each consumer was given.
+// checkTails checks the records that each consumer received.
 func (r *run) checkTails(ctx context.Context, read []records.Read) {
 	r.stalled(r.work.awaitRead(ctx, len(read)))
 	for i, t := range r.work.tails {

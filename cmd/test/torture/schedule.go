@@ -10,18 +10,18 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// Kind is what is done to a node.
+// Kind is a kind of fault.
 type Kind string
 
 // The kinds of fault.
 const (
-	// Kill is SIGKILL, and a start after a while.
+	// Kill sends SIGKILL and restarts the node later.
 	Kill Kind = "kill"
-	// Stop is SIGTERM, and a start after a while.
+	// Stop sends SIGTERM and restarts the node later.
 	Stop Kind = "stop"
 	// Pause is SIGSTOP, and SIGCONT after a while.
 	Pause Kind = "pause"
-	// KillAtSyscall is SIGKILL when the process enters its n-th call of some system calls from now, and a start after a while.
+	// KillAtSyscall kills the process at its n-th matching system call, and restarts it later.
 	KillAtSyscall Kind = "kill at syscall"
 	// Strand pauses the followers of a partition, kills its leader, and then resumes the followers.
 	Strand Kind = "strand"
@@ -31,11 +31,11 @@ const (
 	Isolate Kind = "isolate"
 	// Blackhole drops packets between the node and all other nodes, in one or both directions. Clients still reach it.
 	Blackhole Kind = "blackhole"
-	// CutLink does the same between the node and one other.
+	// CutLink is like Blackhole, but affects only the link to one other node.
 	CutLink Kind = "cut link"
 )
 
-// everyKind lists them.
+// everyKind lists all kinds of fault.
 var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, FillDisk, Isolate, Blackhole, CutLink}
 
 // networkKinds lists the faults that need network namespaces.
@@ -53,7 +53,7 @@ const (
 
 var everyWay = []Way{BothWays, Outbound, Inbound}
 
-// Fault is one thing that is done to one node.
+// Fault is one fault on one node.
 type Fault struct {
 	Kind Kind
 	// Role of the node, localcluster.Quorum or localcluster.Broker.
@@ -63,9 +63,9 @@ type Fault struct {
 	Chosen    bool
 	Partition int32
 	Pick      int
-	// For is how long the node is kept from working.
+	// For is the duration of the fault.
 	For time.Duration
-	// Calls are the system calls and Nth is which of them kills, for KillAtSyscall.
+	// KillAtSyscall counts the system calls in Calls, and kills the process at the Nth.
 	Calls string
 	Nth   int
 	// Way applies to Blackhole and CutLink. Other is the index of the peer of a CutLink.
@@ -100,13 +100,13 @@ func (f Fault) String() string {
 	return b.String()
 }
 
-// Step is the faults of one moment: one, or one of each role.
+// Step holds simultaneous faults, at most one for each role.
 type Step struct {
 	Number int
 	Faults []Fault
 	// AwaitFullISRs makes the next step wait for full ISRs. Otherwise it waits only for progress on every partition.
 	AwaitFullISRs bool
-	// Rest is how long nothing is done after recovery.
+	// Rest is the idle time after recovery.
 	Rest time.Duration
 }
 
@@ -123,7 +123,7 @@ func (s Step) String() string {
 	return fmt.Sprintf("step %d: %s; until %s, rest %v", s.Number, strings.Join(words, " + "), until, s.Rest)
 }
 
-// Limits of what a schedule draws.
+// Limits of a schedule's random values.
 const (
 	pickMax       = 3 // nodes of a role
 	nthInTurn     = 16
@@ -131,7 +131,7 @@ const (
 	downMost      = 5 * time.Second
 	pauseMost     = 8 * time.Second
 	cutMost       = 8 * time.Second
-	othersMax     = 5 // nodes besides one
+	othersMax     = 5 // peers of one node
 	strandFor     = time.Second
 	restMost      = time.Second
 	overlapOneIn  = 3
@@ -159,7 +159,7 @@ type Schedule struct {
 	nth map[card]map[string]int
 }
 
-// allCards are every fault there is.
+// allCards lists all possible faults.
 var allCards = []card{
 	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
 	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
@@ -179,7 +179,7 @@ func NewSchedule(seed uint64, partitions int, kinds ...Kind) *Schedule {
 	return s
 }
 
-// Next deals the next step.
+// Next returns the next step.
 func (s *Schedule) Next() Step {
 	s.steps++
 	first := s.deal()
@@ -256,7 +256,7 @@ func (s *Schedule) next(c card, calls string) int {
 	return 1 + s.rng.IntN(nthMax)
 }
 
-// upTo draws a duration of whole tens of milliseconds.
+// upTo returns a random duration that is a multiple of 10 ms.
 func (s *Schedule) upTo(least, most time.Duration) time.Duration {
 	const grain = 10 * time.Millisecond
 	return least + time.Duration(s.rng.Int64N(int64((most-least)/grain)+1))*grain

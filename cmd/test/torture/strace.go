@@ -30,8 +30,8 @@ func straceWorks() error {
 	return nil
 }
 
-// killAtSyscall has a node killed as it enters its nth call. It returns false when the node did not come to it in time.
-// strace counts the calls of each thread by itself.
+// killAtSyscall kills a node on entry to its nth call. It returns false if the node did not reach that call in time.
+// strace counts each thread's calls separately.
 func (s *system) killAtSyscall(ctx context.Context, name string, f Fault) (bool, error) {
 	node, err := s.node(ctx, name)
 	if err != nil {

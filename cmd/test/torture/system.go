@@ -81,7 +81,7 @@ func (s *system) do(ctx context.Context, name, verb string) error {
 	return err
 }
 
-// node is a node as `up` sees it now.
+// node returns a node's current state from `skiff up`.
 func (s *system) node(ctx context.Context, name string) (localcluster.Node, error) {
 	nodes, err := s.control.List(ctx)
 	if err != nil {
@@ -94,7 +94,7 @@ func (s *system) node(ctx context.Context, name string) (localcluster.Node, erro
 	return nodes[i], nil
 }
 
-// pick finds the node that a fault means.
+// pick returns the target node of a fault.
 func (s *system) pick(ctx context.Context, f Fault) (string, error) {
 	nodes := s.ofRole(f.Role)
 	name := nodes[f.Pick%len(nodes)].Name
@@ -194,7 +194,7 @@ func (s *system) awaitReady(ctx context.Context, name string) error {
 	})
 }
 
-// awaitFullISR waits until every partition has a leader and all its replicas in the ISR, in the eyes of every broker.
+// awaitFullISR waits until all brokers report a leader and a full ISR for every partition.
 func (s *system) awaitFullISR(ctx context.Context) error {
 	return await(ctx, "every ISR is full", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -214,7 +214,7 @@ func (s *system) awaitFullISR(ctx context.Context) error {
 	})
 }
 
-// await repeats look until it returns nil. When that takes longer than patience the last error is returned.
+// await retries look until it returns nil. On a timeout it returns the last error.
 func await(ctx context.Context, what string, look func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

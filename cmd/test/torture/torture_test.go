@@ -36,7 +36,7 @@ func duration() time.Duration {
 	}
 }
 
-// asked are the kinds of fault that the command line wants.
+// asked returns the fault kinds selected on the command line.
 func asked() []torture.Kind {
 	if *kinds == "" {
 		return nil

@@ -19,7 +19,7 @@ const (
 	valueBytes = 64
 )
 
-// codecs are the compressions of the producers, in turn.
+// codecs are assigned to the producers round-robin.
 var codecs = []kgo.CompressionCodec{kgo.NoCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(), kgo.SnappyCompression()}
 
 // workload holds the producers and consumers.
@@ -34,7 +34,7 @@ type workload struct {
 	errs []error
 }
 
-// newWorkload prepares producers that together send perSecond records a second, and consumers.
+// newWorkload creates the producers and consumers. perSecond is the total record rate of all producers.
 func newWorkload(seeds []string, topic string, partitions, perSecond int, producerOptions ...kgo.Opt) (*workload, error) {
 	w := &workload{partitions: partitions}
 	for i := range producers {
@@ -129,7 +129,7 @@ func (w *workload) awaitAcked(ctx context.Context, least int) error {
 	})
 }
 
-// awaitRead waits until every consumer was given the given number of records.
+// awaitRead waits until every consumer has received the given number of records.
 func (w *workload) awaitRead(ctx context.Context, records int) error {
 	return await(ctx, "every consumer has read all records", func(context.Context) error {
 		for i, t := range w.tails {
