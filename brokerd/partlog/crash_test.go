@@ -169,6 +169,8 @@ func (s *story) steps() []func() error {
 		s.reopen,
 		func() error { return s.append(3, 9) }, s.prepareClose,
 		func() error { return s.append(3, 10) }, s.reopen,
+		func() error { return s.truncate(106) }, s.reopen,
+		func() error { return s.moveStart(104) },
 	}
 }
 
@@ -207,12 +209,26 @@ func (h history) check(t testing.TB, fsys *partlogtest.CrashFS, opts partlog.Opt
 		t.Fatalf("after %d steps, %s: holds %d-%d %s, before the step %d %s, after it %d %s, flushed up to %d",
 			h.done, l.Recovered(), l.StartOffset(), l.EndOffset(), describe(got), h.start, describe(h.before), h.nextStart, describe(h.after), floor)
 	}
+	checkEpochs(t, l, got)
 	checkProducer(t, l, got)
 	if power {
 		l = secondPowerCut(t, l, &opts, got)
 		got = readAll(t, l)
 	}
 	goOn(t, l, opts, got)
+}
+
+// checkEpochs checks that the epoch history matches the batches. Otherwise replicas could diverge unnoticed (I14).
+func checkEpochs(t testing.TB, l *partlog.Log, batches [][]byte) {
+	ends := map[int32]int64{}
+	for _, b := range batches {
+		ends[int32(binary.BigEndian.Uint32(b[12:]))] = lastOf(b) + 1
+	}
+	for epoch, want := range ends {
+		if found, end := l.EndOffsetForEpoch(epoch); found != epoch || end != want {
+			t.Fatalf("EndOffsetForEpoch(%d) = (%d, %d), but the log holds %s", epoch, found, end, describe(batches))
+		}
+	}
 }
 
 // checkProducer checks that a retry of the last batch is detected as a duplicate.

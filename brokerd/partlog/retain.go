@@ -32,8 +32,10 @@ func (l *Log) moveStart(offset int64) error {
 		return fmt.Errorf("%w: start offset %d is beyond the log end offset %d", ErrOffsetOutOfRange, offset, l.next)
 	}
 	l.view.Store(&view{segments: v.segments, start: offset, epochs: v.epochs.truncateStart(offset)})
+	m := l.currentMeta(false)
 	l.writer.unlock()
-	if err := l.saveMeta(false); err != nil {
+	// Save the untrimmed history, because a crash may bring the old start offset back. Recovery trims it.
+	if err := l.writeMeta(m, v.epochs); err != nil {
 		return l.fail("move the start of", err)
 	}
 	return nil

@@ -93,6 +93,9 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 	if err := l.lowerCleanedOffset(end); err != nil {
 		return err
 	}
+	if err := l.lowerRecoveryPoint(end); err != nil {
+		return err
+	}
 	last := kept[len(kept)-1]
 	l.publish(&view{segments: kept, start: min(v.start, end), epochs: v.epochs.truncateEnd(end)}, end)
 	last.size.Store(position)
@@ -113,6 +116,22 @@ func (l *Log) cut(v *view, kept []*segment, end, position int64) error {
 		return err
 	}
 	l.snapshotProducers(end)
+	return nil
+}
+
+// lowerRecoveryPoint makes the next recovery rebuild the epoch history from offset on. A truncation calls it before it
+// shortens leader-epochs. Otherwise a crash could leave batches whose epoch is missing from a trusted history, and the
+// replica would not notice that it has diverged (I14). l.disk and l.writer must be held.
+func (l *Log) lowerRecoveryPoint(offset int64) error {
+	if l.savedPoint <= offset {
+		return nil
+	}
+	m := l.currentMeta(false)
+	m.recoveryPoint = offset
+	if err := writeMeta(l.opts.FS, l.dir, m, true); err != nil {
+		return err
+	}
+	l.savedPoint = offset
 	return nil
 }
 
@@ -180,6 +199,9 @@ func (s *segment) cutTo(position int64) error {
 // startOver deletes all segments and creates an empty one at offset. l.disk and l.writer must be held.
 func (l *Log) startOver(v *view, offset int64) error {
 	if err := l.lowerCleanedOffset(offset); err != nil {
+		return err
+	}
+	if err := l.lowerRecoveryPoint(v.start); err != nil {
 		return err
 	}
 	empty := newSegment(l, offset, true)
