@@ -65,6 +65,8 @@ var errLogChanged = errors.New("the log changed during compaction")
 
 // CleanedOffset returns the offset up to which the log is compacted. Truncating below it can lose keys completely,
 // because their older records are already gone.
+//
+// It covers only completed compactions. After an interrupted one, a truncation above it can lose keys too.
 func (l *Log) CleanedOffset() int64 { return l.cleaned.Load() }
 
 // Dirtiness returns how much of the log Clean could compact now.

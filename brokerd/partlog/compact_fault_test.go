@@ -158,3 +158,25 @@ func TestACleaningThatWasEndedLeavesNothingToDo(t *testing.T) {
 		t.Errorf("ends at %d", got)
 	}
 }
+
+// A file system may persist the changes to a directory in any order. CrashFS keeps them in order, so this test checks
+// the syncs directly.
+func TestSegmentNamesAreSyncedBeforeTheCleanedMark(t *testing.T) {
+	k := newKeyedLog(t)
+	for i := range 30 {
+		k.append(1, [2]string{"a", fmt.Sprint(i)})
+	}
+	unsynced := ""
+	k.disk.Hook(func(op partlogtest.Op) error {
+		switch {
+		case op.Kind == "syncdir" && op.Name == dir:
+			unsynced = ""
+		case strings.Contains(op.Name, ".log"):
+			unsynced = op.Name
+		case op.Name == dir+"/cleaned" && unsynced != "":
+			t.Errorf("the mark was written before the change to %s was synced", unsynced)
+		}
+		return nil
+	})
+	mustClean(t, k.l, policy(k.l))
+}

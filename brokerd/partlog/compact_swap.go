@@ -51,6 +51,15 @@ func (m cleanedMark) write(fsys FS, dir string) error {
 	return writeSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic, m.encode(), true)
 }
 
+// syncAndWrite syncs the directory and then writes the mark. Without the sync, a power cut could keep the mark but lose
+// the earlier creation, rename or deletion of a segment.
+func (m cleanedMark) syncAndWrite(fsys FS, dir string) error {
+	if err := fsys.SyncDir(dir); err != nil {
+		return err
+	}
+	return m.write(fsys, dir)
+}
+
 func readCleanedMark(fsys FS, dir string) (cleanedMark, error) {
 	body, err := readSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic)
 	if err != nil {
@@ -80,7 +89,7 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 		return err
 	}
 	m := cleanedMark{upTo: l.cleaned.Load(), base: group[0].base, end: c.endOf(group[len(group)-1])}
-	if err := m.write(l.opts.FS, l.dir); err != nil {
+	if err := m.syncAndWrite(l.opts.FS, l.dir); err != nil {
 		return l.fail("compact", err)
 	}
 	s := newSegment(l, m.base, false)
@@ -134,7 +143,7 @@ func (l *Log) endReplacing(m cleanedMark, group []*segment) error {
 	if err != nil {
 		return err
 	}
-	return cleanedMark{upTo: m.upTo}.write(l.opts.FS, l.dir)
+	return cleanedMark{upTo: m.upTo}.syncAndWrite(l.opts.FS, l.dir)
 }
 
 // markCleaned stores the new CleanedOffset, unless the log was truncated in the meantime.
@@ -202,7 +211,7 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 	if !m.replaces() {
 		return kept, nil
 	}
-	return kept, cleanedMark{upTo: m.upTo}.write(fsys, l.dir)
+	return kept, cleanedMark{upTo: m.upTo}.syncAndWrite(fsys, l.dir)
 }
 
 // replaced reports whether the replacement deletes the named file. It deletes all files in its range except the first
