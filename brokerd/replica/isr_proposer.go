@@ -44,7 +44,10 @@ func newProposer(m *Manager) *proposer {
 // propose queues a proposal and replaces any older one for the same partition. It does not block.
 func (o *proposer) propose(p *Partition, proposal isrProposal) {
 	o.mu.Lock()
-	o.queue[p.id] = queuedProposal{p, proposal}
+	// Callers do not hold the partition's mutex, so a superseded proposal can arrive after its successor.
+	if q := o.queue[p.id]; q.p != p || q.proposal.partitionEpoch <= proposal.partitionEpoch {
+		o.queue[p.id] = queuedProposal{p, proposal}
+	}
 	o.mu.Unlock()
 	select {
 	case o.wake <- struct{}{}:
@@ -170,26 +173,31 @@ func (proposal isrProposal) aheadOf(img *fsm.Image, r *controllerv1.AlterPartiti
 //
 // INELIGIBLE_REPLICA is different. The controller checks the epochs first, so this error shows that the ISR is
 // unchanged.
+//
+// It drops the proposal before it updates the partition. After the update, a fetch can queue a new proposal with the
+// same epochs, and drop would remove that one.
 func (o *proposer) handle(q queuedProposal, r *controllerv1.AlterPartitionResult, offset int64) bool {
 	switch code := r.GetError().GetCode(); code {
 	case controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED:
+		o.drop(q)
 		o.m.counters.altered(q.proposal)
 		if !q.proposal.aheadOf(o.m.applied.Load(), r, offset) {
 			q.p.proposalAccepted(q.proposal, r.GetIsr(), r.GetLeaderEpoch(), r.GetPartitionEpoch())
 		}
 		o.m.logger.Info("ISR changed", "partition", q.p.name(), "isr", r.GetIsr(), "partition_epoch", r.GetPartitionEpoch())
 	case controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA:
+		o.drop(q)
 		o.m.logger.Info("ISR change rejected", "partition", q.p.name(), "error", r.GetError().GetMessage())
 		q.p.proposalRejected(q.proposal)
 	case controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_ID, controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_TOPIC_OR_PARTITION,
 		controllerv1.ErrorCode_ERROR_CODE_FENCED_LEADER_EPOCH, controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
 		controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_NEW_LEADER_ELECTED:
+		o.drop(q)
 		// The local metadata is out of date. The proposal stays pending until a newer delta supersedes it.
 		o.m.logger.Info("ISR change is outdated; waiting for newer metadata", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 	default:
 		o.m.logger.Warn("ISR change failed; retrying", "partition", q.p.name(), "code", code, "error", r.GetError().GetMessage())
 		return false
 	}
-	o.drop(q)
 	return true
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -138,5 +139,30 @@ func TestARefusalThatMeansOldMetadataWaitsForTheMetadata(t *testing.T) {
 				t.Fatalf("%s: newer metadata left ISR %v, pending %v", code, isr, pending)
 			}
 		})
+	}
+}
+
+// After a rejection, the next fetch can propose again with the same epochs.
+func TestAProposalRightAfterARejectionStaysQueued(t *testing.T) {
+	o, b := newProposer(newTestManager(t).Manager), newTestReplica(t)
+	b.lead(5, 1)
+	q := queuedProposal{b.Partition, isrProposal{leaderEpoch: 5}}
+	newView := b.newView
+	b.newView = func(s topicconfig.Settings) view { // called once the partition has discarded the proposal
+		o.propose(q.p, q.proposal)
+		return newView(s)
+	}
+	o.handle(q, rejecting(controllerv1.ErrorCode_ERROR_CODE_INELIGIBLE_REPLICA).GetPartitions()[0], 0)
+	if len(o.queue) != 1 {
+		t.Fatal("the new proposal was dropped")
+	}
+}
+
+func TestALateProposalDoesNotReplaceANewerOne(t *testing.T) {
+	o, p := newProposer(nil), newTestReplica(t).Partition
+	o.propose(p, isrProposal{partitionEpoch: 6})
+	o.propose(p, isrProposal{partitionEpoch: 5})
+	if got := o.queue[p.id].proposal.partitionEpoch; got != 6 {
+		t.Fatalf("the queued proposal has partition epoch %d, want 6", got)
 	}
 }
