@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -54,11 +55,18 @@ func isNewer(past *fsm.Image, now fsm.Lineage) bool {
 	if len(now.Ancestors) == 0 || past.Lineage().ID == now.ID {
 		return false
 	}
-	parent, was := now.Ancestors[len(now.Ancestors)-1], past.Lineage()
+	parent, was := parentOf(now), past.Lineage()
 	if was.ID.UUID == parent.UUID {
 		return past.NextOffset() > parent.ForkOffset
 	}
-	return len(was.Ancestors) > 0 && was.Ancestors[len(was.Ancestors)-1].UUID == parent.UUID
+	replaced := fsm.Lineage{Ancestors: now.Ancestors[slices.Index(now.Ancestors, parent)+1:]}
+	return replaced.Descends(was.ID) || len(was.Ancestors) > 0 && parentOf(was).UUID == parent.UUID
+}
+
+// parentOf returns the ancestor from whose snapshot l was restored: the first one with the highest fork offset. The
+// ancestors after it are the lineages that the restore replaced (ADR 0039).
+func parentOf(l fsm.Lineage) fsm.Ancestor {
+	return slices.MaxFunc(l.Ancestors, func(a, b fsm.Ancestor) int { return cmp.Compare(a.ForkOffset, b.ForkOffset) })
 }
 
 // watchConfirmation handles `skiff quorum confirm`. It resumes the paused followers and resets the age of all strays,

@@ -295,3 +295,28 @@ func TestAnOutdatedBrokerReportsNoReassignment(t *testing.T) {
 		t.Fatalf("reported %v, which is older than the snapshot", moved)
 	}
 }
+
+func TestNewerMetadataIsRecognisedAfterRepeatedRestores(t *testing.T) {
+	s := newTestManager(t)
+	snapshot := s.img
+	s.create(1)
+	newer := []*fsm.Image{s.img}
+	for i := range byte(3) {
+		img, err := fsm.StartLineage(snapshot, fsm.LineageParams{
+			ClusterID: snapshot.ClusterID(), UUID: fsm.UUID{15: 77 + i}, Number: newer[i].Lineage().ID.Number + 1,
+			Replaced: snapshot.Lineage().Unrelated(newer[i].Lineage(), snapshot.NextOffset()),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, past := range newer {
+			if !isNewer(past, img.Lineage()) {
+				t.Errorf("restore %d ignores the metadata of lineage %s", i+1, past.Lineage().ID)
+			}
+		}
+		if isNewer(snapshot, img.Lineage()) {
+			t.Errorf("restore %d treats its own snapshot as newer", i+1)
+		}
+		newer = append(newer, img)
+	}
+}
