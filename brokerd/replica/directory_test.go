@@ -375,6 +375,25 @@ func TestTooManyOpenFilesIsNotADiskFailure(t *testing.T) {
 	s.append(fresh)
 }
 
+func TestTooManyOpenFilesFailsOnlyTheRead(t *testing.T) {
+	s := newTestManager(t)
+	id := s.create(1)
+	s.append(id)
+	p, err := s.partition(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
+	s.disk.err = syscall.EMFILE
+	s.disk.breakBelow(filepath.Join(s.dir, stray.PartitionsDir))
+	got, _ := p.read(f, reader{replicaID: -1}, readLimit{bytes: 1 << 20})
+	s.disk.breakBelow("")
+	if !errors.Is(got.Err, syscall.EMFILE) || p.offline() {
+		t.Fatalf("read error: %v, directory offline: %t", got.Err, p.offline())
+	}
+	s.append(id)
+}
+
 func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	s := newTestManager(t)
 	s.disk.err = syscall.EMFILE

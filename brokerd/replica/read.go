@@ -154,9 +154,10 @@ func (p *Partition) endRead(err error, leaderEpoch int32) error {
 	return nil
 }
 
-// readFailed takes the directory offline, unless the log was merely closed or contains a corrupt batch. It returns err.
+// readFailed takes the directory offline, unless the cause is a closed log, a corrupt batch or a lack of file
+// descriptors. It returns err.
 func (p *Partition) readFailed(err error) error {
-	if !errors.Is(err, partlog.ErrClosed) && !errors.Is(err, partlog.ErrCorruptBatch) {
+	if !errors.Is(err, partlog.ErrClosed) && !errors.Is(err, partlog.ErrCorruptBatch) && !outOfFiles(err) {
 		p.dir.fail(err)
 	}
 	return err
