@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -92,5 +93,22 @@ func TestOversizedMembersAreRejected(t *testing.T) {
 		if code := joinFrom(t.Context(), c, "a", req).ErrorCode; code != kerr.InconsistentGroupProtocol.Code {
 			t.Errorf("a protocol name of 32 KiB: error code %d", code)
 		}
+	})
+}
+
+func TestAStaticMemberCanRestartWhileTheBudgetIsFull(t *testing.T) {
+	within(t, func(t *testing.T, c *Coordinator, _ *fakeLog) {
+		join := func(instance string, bytes int, want error) {
+			req := sizedJoin("g", bytes)
+			req.Version, req.InstanceID = 5, &instance
+			if err := kerr.ErrorForCode(joinFrom(t.Context(), c, "a", req).ErrorCode); !errors.Is(err, want) {
+				t.Errorf("instance %s with %d bytes: got %v, want %v", instance, bytes, err, want)
+			}
+		}
+		join("one", 100, nil)
+		c.budget.Add("b", int(c.budget.limit))
+		join("one", 100, nil)
+		join("one", 200, kerr.CoordinatorNotAvailable)
+		join("two", 100, kerr.CoordinatorNotAvailable)
 	})
 }

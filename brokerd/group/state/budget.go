@@ -48,8 +48,12 @@ func (s *Groups) checkJoinBudget(g *group, c *Call, req *kmsg.JoinGroupRequest) 
 		return kerr.MessageTooLarge
 	}
 	growth += len(c.ClientID)
-	if g != nil && g.members[req.MemberID] != nil {
-		m := g.members[req.MemberID]
+	id := req.MemberID
+	if g != nil && id == "" && req.InstanceID != nil {
+		id = g.static[*req.InstanceID] // a restarted static member replaces its old entry
+	}
+	if g != nil && g.members[id] != nil {
+		m := g.members[id]
 		growth -= protocolBytes(m.protocols) + len(m.clientID)
 	} else {
 		growth += memberOverhead + len(req.Group) + len(req.ProtocolType) + len(c.ClientID) // the member id repeats the client id
