@@ -208,10 +208,14 @@ func (b *Broker) assemble() (err error) {
 		NodeID: b.cfg.NodeID, Replicas: b.replicas, Limits: b.cfg.Groups, CommitTimeout: b.cfg.CommitTimeout,
 		MemberBytesMax: BudgetsFor(b.cfg.MemoryLimit).Groups, Logger: b.logger.Named("group"),
 	})
+	protected := ""
+	if len(b.cfg.Listeners) > 1 {
+		protected = b.cfg.InterBroker
+	}
 	b.server, err = kafka.New(kafka.Config{
 		NodeID: b.cfg.NodeID, BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,
 		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, AutoCreateTopics: b.cfg.AutoCreateTopics, Static: b.cfg.Topics, Limits: b.cfg.Limits,
-		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), Logger: b.logger.Named("kafka"),
+		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
 	if err != nil {
 		return fmt.Errorf("create the Kafka server: %w", err)

@@ -1,6 +1,7 @@
 package brokerdtest_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -80,5 +81,36 @@ func TestReplicationContinuesWhileTheInterBrokerListenerChanges(t *testing.T) {
 		})
 		c.CreateTopic("t", 1, 2, map[string]*string{"min.insync.replicas": kmsg.StringPtr("2")})
 		same(t, produce(t, c.Client(), "t", 0, 3), consume(t, c, "t", 3))
+	})
+}
+
+func TestClientsCannotUseUpTheConnectionsOfFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, func(cfg *brokerd.Config) {
+			addInternalListener(cfg)
+			cfg.InterBroker, cfg.Limits.ConnectionsMax = "INTERNAL", 4
+		})
+		// fill opens 100 connections and returns how many are served. They stay open until ctx is done.
+		fill := func(ctx context.Context, address string) (served int) {
+			for range 100 {
+				conn, err := wire.Dial(ctx, address, wire.Options{Dial: c.Quorum.Net.Host("client").Dial, Timeout: time.Minute})
+				if err != nil {
+					t.Fatal(err)
+				}
+				context.AfterFunc(ctx, func() { _ = conn.Close() })
+				if _, err := conn.Request(ctx, kmsg.NewPtrApiVersionsRequest()); err == nil {
+					served++
+				}
+			}
+			return served
+		}
+		for range 2 {
+			ctx, cancel := context.WithCancel(t.Context())
+			if clients, followers := fill(ctx, "b1:9092"), fill(ctx, "b1:9094"); clients != 4 || followers != 64 {
+				t.Errorf("served %d clients and %d followers, want 4 and 64", clients, followers)
+			}
+			cancel()
+			time.Sleep(time.Second)
+		}
 	})
 }

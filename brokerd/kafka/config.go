@@ -30,6 +30,9 @@ type Config struct {
 	Replicas Replicas
 	// FollowerListeners names the listeners that accept fetches from followers.
 	FollowerListeners []string
+	// ProtectedListener names a listener that still accepts some connections at Limits.ConnectionsMax, so that clients
+	// of other listeners cannot lock out followers. It may be empty.
+	ProtectedListener string
 	// Groups coordinates the consumer groups of this broker.
 	Groups *group.Coordinator
 	// OffsetsTopic configures the creation of __consumer_offsets.

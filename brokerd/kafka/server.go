@@ -64,6 +64,8 @@ type Server struct {
 	conns     map[*conn]struct{}
 	// byAddress counts the connections of each IP address.
 	byAddress map[netip.Addr]int
+	// protected counts the connections of Config.ProtectedListener.
+	protected int
 	// running counts the connections. Add is called only under mu and before draining.
 	running sync.WaitGroup
 }
