@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,13 +53,26 @@ func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 		return nil, l.invalid("advertised.listeners", err.Error(), "write NAME://host:port")
 	}
 	if slices.ContainsFunc(advertised, func(a Listener) bool { return a.Name != "PLAINTEXT" && a.Name != "INTERNAL" }) {
-		for i := range advertised {
-			advertised[i].Host = ""
-		}
-		return advertised, nil
+		return onAllInterfaces(advertised), nil
 	}
 	l.defaultToPlaintext("INTERNAL")
-	return []Listener{{Name: "INTERNAL", Port: 19092}, {Name: "PLAINTEXT", Port: 9092}}, nil
+	internal, external := Listener{Name: "INTERNAL", Port: 19092}, Listener{Name: "PLAINTEXT", Port: 9092}
+	// Other containers connect without a port mapping, so INTERNAL must bind the port that it advertises.
+	if i := slices.IndexFunc(advertised, func(a Listener) bool { return a.Name == internal.Name }); i >= 0 {
+		internal.Port = advertised[i].Port
+	}
+	if internal.Port == external.Port {
+		return onAllInterfaces(advertised), nil
+	}
+	return []Listener{internal, external}, nil
+}
+
+// onAllInterfaces clears the host of each listener.
+func onAllInterfaces(listeners []Listener) []Listener {
+	for i := range listeners {
+		listeners[i].Host = ""
+	}
+	return listeners
 }
 
 // defaultToPlaintext adds a listener to the user's protocol map. The user's own entry comes later and wins.
@@ -74,8 +89,8 @@ func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, e
 		return nil, l.invalid("node.id", "want a number", "correct node.id")
 	}
 	voters, servers := l.result.Voters, splitList(l.value("controller.quorum.bootstrap.servers"))
-	if len(voters) == 0 && len(servers) == 1 {
-		voters[int32(id)] = servers[0] // safe: init fails if another node has this address
+	if len(voters) == 0 && len(servers) == 1 && l.isOwnAddress(servers[0]) {
+		voters[int32(id)] = servers[0]
 	}
 	address, isVoter := voters[int32(id)]
 	if len(voters) > 0 && !isVoter {
@@ -106,6 +121,24 @@ func (l *containerLoader) addQuorumListener(listeners []Listener) ([]Listener, e
 		l.setDefault("group.initial.rebalance.delay.ms", "0")
 	}
 	return listeners, nil
+}
+
+// isOwnAddress reports whether address is on loopback or has this container's host name, with or without a domain. It does not use
+// DNS: the name of a Service can resolve to each of several nodes in turn, and each of them would then create its own cluster.
+func (l *containerLoader) isOwnAddress(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false // loadRoles reports the invalid address
+	}
+	if loopback(address) {
+		return true
+	}
+	name, err := os.ReadFile(filepath.Join(l.root, "proc/sys/kernel/hostname"))
+	if err != nil {
+		l.warn(fmt.Sprintf("could not read the host name: %v", err))
+		return false
+	}
+	return strings.HasPrefix(host+".", strings.TrimSpace(string(name))+".")
 }
 
 // unusedPort returns the first port, starting at port, that no listener has.

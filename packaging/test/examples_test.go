@@ -65,6 +65,9 @@ func TestExamplesOfOtherImagesStart(t *testing.T) {
 			var names []string
 			for id, variables := range example.nodes {
 				args := []string{"--network", network, "--network-alias", fmt.Sprintf("n%d", id), "-v", example.mount}
+				if strings.Contains(variables, "BOOTSTRAP_SERVERS") { // without voters, a network alias does not create a quorum
+					args = append(args, "--hostname", fmt.Sprintf("n%d", id))
+				}
 				names = append(names, start(t, append(args, nodeArgs(id, variables)...)...))
 			}
 			awaitHealthy(t, names...)

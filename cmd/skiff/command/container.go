@@ -22,7 +22,7 @@ func containerCommand() *cobra.Command {
 
 A new quorum is initialised as soon as all voters are running. See docs/install.md.
 
-To start the image: docker run -p 9092:9092 localhost/skiff`,
+To start the image: docker run -p 127.0.0.1:9092:9092 localhost/skiff`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			ctx, abort, stop := untilSignal(cmd.Context())
