@@ -66,7 +66,7 @@ func TestKcatCompresses(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			batch := ts.replicas.log(fsm.PartitionID{Topic: id}).batches[0]
+			batch := ts.replicas.stored(fsm.PartitionID{Topic: id}).batches[0]
 			if h, err := recordbatch.Parse(batch); err != nil || h.Codec() != codec {
 				t.Fatalf("stored with codec %d: %v", h.Codec(), err)
 			}

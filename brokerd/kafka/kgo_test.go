@@ -215,7 +215,7 @@ func TestGarbageDoesNotDisturbAProducer(t *testing.T) {
 	if n := <-hostile; n < 10 {
 		t.Fatalf("only %d hostile connections", n)
 	}
-	if end := ts.replicas.log(fsm.PartitionID{Topic: uuid(byte(ts.image().NextOffset() - 2))}).end; end != 300 {
+	if end := ts.replicas.stored(fsm.PartitionID{Topic: uuid(byte(ts.image().NextOffset() - 2))}).end; end != 300 {
 		t.Fatalf("%d records in the log", end)
 	}
 }

@@ -149,6 +149,14 @@ func newFakeReplicas() *fakeReplicas {
 	}
 }
 
+// stored returns the current state of a log.
+func (f *fakeReplicas) stored(id fsm.PartitionID) fakeLog {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return *f.log(id)
+}
+
+// log requires f.mu.
 func (f *fakeReplicas) log(id fsm.PartitionID) *fakeLog {
 	if f.logs[id] == nil {
 		f.logs[id] = &fakeLog{}

@@ -60,11 +60,11 @@ func TestOnlyCompactedTopicsAreCompacted(t *testing.T) {
 	s.versions(p.id, 40)
 	s.versions(plain, 40)
 	size := other.log.SizeBytes()
-	s.trusted = false
+	s.untrusted.Store(true)
 	if s.cleanDirty(context.Background()); p.log.CleanedOffset() != 0 {
 		t.Fatal("compacted by metadata that failed its checks (I22)")
 	}
-	s.trusted = true
+	s.untrusted.Store(false)
 	s.cleanDirty(context.Background())
 	if st := s.Stats(); p.log.CleanedOffset() == 0 || p.log.SizeBytes() > 500 || other.log.SizeBytes() != size || st.Cleanings != 1 || st.BytesCleaned < 1000 {
 		t.Errorf("%d and %d bytes are left, %+v", p.log.SizeBytes(), other.log.SizeBytes(), st)

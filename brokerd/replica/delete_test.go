@@ -106,9 +106,9 @@ func TestInvalidDeletionsAreRejected(t *testing.T) {
 	refused("a negative offset", id, -2, ErrOffsetOutOfRange)
 	refused("a compacted topic", compacted, 1, ErrNotDeletable)
 	refused("a partition of another broker", fsm.PartitionID{Topic: fsm.UUID{15: 99}}, 0, ErrUnknownPartition)
-	s.trusted = false
+	s.untrusted.Store(true)
 	refused("metadata that failed its checks", id, 1, ErrUnconfirmed)
-	s.trusted = true
+	s.untrusted.Store(false)
 	saved := s.restoredImage()
 	s.follow(saved)
 	refused("a restored cluster that is not confirmed", id, 1, ErrUnconfirmed)

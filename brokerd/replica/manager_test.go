@@ -26,8 +26,9 @@ type testManager struct {
 	t   *testing.T
 	img *fsm.Image
 	*Manager
-	dir     string
-	trusted bool
+	dir string
+	// untrusted is atomic because the maintenance goroutine reads it.
+	untrusted atomic.Bool
 	// dirs lists the log directories, and dir is the first one. Their UUIDs start at 109.
 	dirs []Directory
 	disk *badDisk
@@ -49,7 +50,7 @@ func newTestManager(t *testing.T) *testManager {
 // newTestManagerWith returns a testManager with the given number of log directories.
 func newTestManagerWith(t *testing.T, directories int) *testManager {
 	t.Helper()
-	s := &testManager{t: t, trusted: true, disk: &badDisk{}}
+	s := &testManager{t: t, disk: &badDisk{}}
 	var ids [][]byte
 	for i := range directories {
 		d := Directory{ID: fsm.UUID{15: byte(109 + i)}, Path: t.TempDir()}
@@ -81,7 +82,7 @@ func (s *testManager) start() {
 	m, err := Open(Config{
 		NodeID: 1, Directories: slices.Clone(s.dirs),
 		Log:         partlog.Options{FS: s.disk, Timestamps: recordbatch.Timestamps(1 << 20)},
-		BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return s.trusted },
+		BrokerEpoch: func() int64 { return 1 }, Trusted: func() bool { return !s.untrusted.Load() },
 		Past: func() *fsm.Image { return s.past }, InventoryChanged: func() { s.notifications.Add(1) }, StrayFreeBytesMin: cmp.Or(s.strayFree, -1), Space: s.space,
 		Alter: func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error) {
 			return nil, errors.New("no controller")
@@ -210,7 +211,7 @@ func TestUntrustedMetadataDeletesNothing(t *testing.T) {
 	s := newTestManager(t)
 	id := s.create(1)
 	s.append(id)
-	s.trusted = false
+	s.untrusted.Store(true)
 	s.remove(id)
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 1 || len(away) != 0 {
 		t.Fatalf("I22: partitions %v, stray %v", in, away)
@@ -218,7 +219,7 @@ func TestUntrustedMetadataDeletesNothing(t *testing.T) {
 	if err := s.purgeStrays(time.Now().Add(48 * time.Hour)); err != nil {
 		t.Fatal(err)
 	}
-	s.trusted = true
+	s.untrusted.Store(false)
 	s.restart()
 	if in, away := s.files("partitions"), s.files("stray"); len(in) != 0 || len(away) != 1 {
 		t.Fatalf("after the next start: partitions %v, stray %v", in, away)
