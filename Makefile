@@ -41,10 +41,12 @@ RACE := $(if $(HAVE_CC),-race,)
 # Every part runs even if another one has failed.
 PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e))$$
 SIMULATOR := /cmd/sim$$
+# `make test` must stay under 15 minutes on two cores. So the fault injection suites have their own target, and their own step in CI.
+FAULT_TESTS := ./cmd/sim ./cmd/test/crash ./cmd/test/mutants ./cmd/test/torture
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
 export GORACE := atexit_sleep_ms=100
 define go_test
-@packages=$$(go list $(PKG)); status=0; simulator=; \
+@packages=$$(go list $(PKG) $(if $(3),| grep -vxF "$$(go list $(3))")); status=0; simulator=; \
 run() { go test -tags '$(TAGS)' -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' "$$@"; }; \
 simulated=$$(grep -E '$(SIMULATOR)' <<<"$$packages" || true); \
 processes=$$(grep -E '$(PROCESS_TESTS)' <<<"$$packages" || true); \
@@ -101,14 +103,18 @@ test-release: release ## install the packages under systemd, and compare two bui
 	RELEASE='$(RELEASE)' SOURCE_DATE_EPOCH='$(SOURCE_DATE_EPOCH)' go test -C packaging -count=1 -v -timeout $(TIMEOUT) -run '^TestRelease' ./test
 
 .PHONY: test
-test: ## run every test, under the race detector where there is a C compiler (PKG, RUN narrow it)
+test: ## run all tests except those of test-faults, under the race detector where there is a C compiler (PKG, RUN narrow it)
 	@[ -n "$(RACE)" ] || { echo 'test: no C compiler found, so the race detector is off'; [ -z "$${SKIFF_CI:-}" ]; }
-	$(call go_test,$(RACE),)
+	$(call go_test,$(RACE),,$(if $(filter file,$(origin PKG)),$(FAULT_TESTS)))
+
+.PHONY: test-faults
+test-faults: ## run the tests of the simulator, and short crash, mutation and torture runs
+	@$(MAKE) --no-print-directory test PKG='$(FAULT_TESTS)'
 
 .PHONY: race
 race: ## run every test under the race detector, or fail when there is no C compiler
 	@[ -n "$(RACE)" ] || { echo 'race: no C compiler found' >&2; exit 1; }
-	$(call go_test,-race,-race)
+	$(call go_test,-race,-race,)
 
 .PHONY: stress
 stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
@@ -135,7 +141,7 @@ MISTAKES ?= 200
 
 .PHONY: mistakes
 mistakes: ## make random operator mistakes on a real cluster and check each recovery; about 10 minutes (MISTAKES=200 SEED=42)
-	go test -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(MISTAKES) + 10))m -run TestClusterRecoversFromOperatorMistakes ./cmd/test/torture -args -mistakes '$(MISTAKES)' -seed '$(SEED)' $(ARGS)
 
 .PHONY: mutants
 mutants: ## disable one safety check at a time and verify that a test fails (ARGS="-suite guard")
