@@ -104,7 +104,7 @@ func (c *Core) decide(op *Op, env *controller.Env) {
 
 // deferResponse chooses what the response waits for. A write waits for its own entry. A request that allows a stale
 // response waits for the batches that it saw. Any other request also needs proof that this node is still the leader;
-// see verify.go.
+// see readindex.go.
 func (c *Core) deferResponse(op *Op, d *decided) {
 	switch {
 	case d.writes:

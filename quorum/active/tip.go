@@ -26,7 +26,7 @@ type tip struct {
 	held held
 }
 
-// held holds the decisions that wrote nothing and wait for a leadership proof; see verify.go.
+// held holds the decisions that wrote nothing and wait for a leadership proof; see readindex.go.
 type held struct {
 	decisions []*decided
 	// bytes is the total size of their requests.

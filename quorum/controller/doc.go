@@ -16,7 +16,7 @@
 //   - partition_change.go and elr.go choose the leader, ISR and eligible replicas of one partition.
 //   - elect_unclean.go compares logs when no in-sync replica is left.
 //   - heartbeat.go, sessions.go and probe.go decide when to fence a broker; isr_leave.go moves its partitions.
-//   - dryrun.go, idempotent.go and late_request.go wrap every admin request.
+//   - dryrun.go, retries.go and late_request.go wrap every admin request.
 //   - restore_*.go recover partitions from the brokers' logs after a restore or an undelete.
 //
 // The scripts in testdata show each decision with its records.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -55,3 +56,29 @@ func (n *Network) Refusals() <-chan struct{} { return n.votes.refusals }
 
 // RefusedTerm is the newest term in which this node considered a candidate and refused its vote, or 0.
 func (n *Network) RefusedTerm() uint64 { return n.votes.refusedTerm.Load() }
+
+// RequestVote requests a vote. Raft sends the request only once per election, so a pooled connection from before the
+// peer's restart would lose the vote. Retrying is safe, because the request is idempotent within a term.
+func (n *Network) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	err := retryStaleConns(func() error { return n.NetworkTransport.RequestVote(id, target, args, resp) })
+	return errors.Join(err, checkTerm(resp.Term, args.Term))
+}
+
+// RequestPreVote asks whether the peer would vote. See RequestVote.
+func (n *Network) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	err := retryStaleConns(func() error { return n.NetworkTransport.RequestPreVote(id, target, args, resp) })
+	return errors.Join(err, checkTerm(resp.Term, args.Term))
+}
+
+// retryStaleConns retries rpc while it fails on connections that the peer has closed. After poolMax failures the pool
+// is empty, so the last attempt uses a new connection.
+func retryStaleConns(rpc func() error) error {
+	err := rpc()
+	for range poolMax {
+		if err == nil || !closedByPeer(err) {
+			break
+		}
+		err = rpc()
+	}
+	return err
+}

@@ -88,7 +88,7 @@ var simulatedLeaders = []string{
 	"diverging logs are not detected", "consumers read to the end",
 }
 
-const proposalFile = "quorum/controller/isr.go"
+const proposalFile = "quorum/controller/alterpartition.go"
 
 // controllerEdits disable checks in the controller's decisions.
 var controllerEdits = []Edit{

@@ -28,7 +28,7 @@ var moveEdits = []Edit{
 	unless(moveFile, "m.keepFactor && %s {", "len(target) != have", "the replication factor is kept when asked for"),
 	unless(changeFile, "now.Leader != c.was.Leader || %s {", "c.dropsReplicas(now)", "a new leader epoch when replicas leave"),
 	unless(partFile, "if %s {\n\t\tp.leader.commit(r", "newer", "a leader hears of new replicas"),
-	unless("quorum/controller/idempotent.go", "img.StoredResponse(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
+	unless("quorum/controller/retries.go", "img.StoredResponse(env.RequestID, kind); %s {", "ok", "a retry is not decided again"),
 }
 
 var simulatedMoves = []string{

@@ -1,0 +1,77 @@
+package state
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// fetch handles OffsetFetch for one group, in the format of version 8. A partition without a committed offset gets
+// offset -1 and no error.
+func (s *Groups) fetch(c *Call, req *kmsg.OffsetFetchRequest) {
+	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+	requested := req.Groups[0]
+	out := kmsg.NewOffsetFetchResponseGroup()
+	out.Group, out.Topics = requested.Group, []kmsg.OffsetFetchResponseGroupTopic{}
+	offsets := map[Partition]Offset{}
+	if g := s.groups[requested.Group]; g != nil {
+		offsets = g.offsets
+	}
+	if requested.Topics == nil {
+		out.Topics = allOffsets(offsets)
+	}
+	for _, t := range requested.Topics {
+		topic := kmsg.NewOffsetFetchResponseGroupTopic()
+		topic.Topic, topic.TopicID = t.Topic, t.TopicID
+		for _, p := range t.Partitions {
+			o, committed := offsets[Partition{t.Topic, p}]
+			if committed && otherTopic(o, t.TopicID) {
+				committed = false
+			}
+			topic.Partitions = append(topic.Partitions, fetched(p, o, committed))
+		}
+		out.Topics = append(out.Topics, topic)
+	}
+	resp.Groups = []kmsg.OffsetFetchResponseGroup{out}
+	s.reply(c, resp)
+}
+
+// otherTopic reports whether an offset belongs to a different topic with the same name. id is the current topic id, or
+// zero if the broker knows no topic with that name.
+func otherTopic(o Offset, id [16]byte) bool {
+	return o.TopicID != [16]byte{} && o.TopicID != id
+}
+
+func fetched(number int32, o Offset, committed bool) kmsg.OffsetFetchResponseGroupTopicPartition {
+	p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
+	p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = number, -1, -1, kmsg.StringPtr("")
+	if committed {
+		p.Offset, p.LeaderEpoch, p.Metadata = o.Offset, o.LeaderEpoch, kmsg.StringPtr(o.Metadata)
+	}
+	return p
+}
+
+// allOffsets returns all offsets, sorted by topic and partition. It includes the topic id of each commit, so that the
+// caller can filter out deleted topics.
+func allOffsets(offsets map[Partition]Offset) []kmsg.OffsetFetchResponseGroupTopic {
+	topics := []kmsg.OffsetFetchResponseGroupTopic{}
+	for _, p := range sorted(maps.Keys(offsets)) {
+		o := offsets[p]
+		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic || topics[n-1].TopicID != o.TopicID {
+			t := kmsg.NewOffsetFetchResponseGroupTopic()
+			t.Topic, t.TopicID = p.Topic, o.TopicID
+			topics = append(topics, t)
+		}
+		t := &topics[len(topics)-1]
+		t.Partitions = append(t.Partitions, fetched(p.Number, o, true))
+	}
+	return topics
+}
+
+func sorted(partitions func(yield func(Partition) bool)) []Partition {
+	return slices.SortedFunc(partitions, func(a, b Partition) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Number, b.Number))
+	})
+}
