@@ -254,7 +254,7 @@ func (b *Broker) directoryHint(id fsm.PartitionID) string {
 		p, _ := b.past.Partition(id)
 		for _, d := range b.directories.online() {
 			if d.meta.directory == p.DirectoryOf(b.cfg.NodeID) {
-				return "the last known metadata has the replica in " + d.path
+				return "the last known metadata assigns the replica to " + d.path
 			}
 		}
 	}

@@ -105,7 +105,7 @@ func checkBrokerEpoch(img *Image, b *Broker) *Violation {
 // checkNames verifies that names and ids are one to one (I10).
 func checkNames(img *Image) *Violation {
 	if img.names.Len() != img.topics.len() {
-		return violation(10, "topics", "%d names for %d ids", img.names.Len(), img.topics.len())
+		return violation(10, "topics", "the image has %d topic names, but %d topic ids", img.names.Len(), img.topics.len())
 	}
 	for it := img.names.Iterator(); !it.Done(); {
 		name, id, _ := it.Next()
@@ -214,7 +214,7 @@ func (x *index) compare(got *index) *Violation {
 			got.partitions, got.numLeaderless, got.numImbalanced, got.numAwaiting, x.partitions, x.numLeaderless, x.numImbalanced, x.numAwaiting)
 	}
 	if key, same := sameTopics(x.awaiting, got.awaiting, equal); !same {
-		return violation(11, object, "wrong count of awaiting partitions of topic %s", key)
+		return violation(11, object, "topic %s has a wrong count of partitions that await inventories", key)
 	}
 	if key, same := sameTopics(x.leaderless, got.leaderless, equal); !same {
 		return violation(11, object, "wrong count of leaderless partitions of topic %s", key)

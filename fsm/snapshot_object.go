@@ -63,7 +63,7 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 		return tokenObjectFrom(k.DelegationToken)
 	case *metadatav1.Record_ProducerIds:
 		if o.nextProducerID = k.ProducerIds.GetNextProducerId(); o.nextProducerID <= 0 {
-			err = fmt.Errorf("next producer id %d is not above 0", o.nextProducerID)
+			err = fmt.Errorf("next producer id %d must be positive", o.nextProducerID)
 		}
 	default:
 		err = fmt.Errorf("record kind %d is not allowed in a snapshot", recordKind(r))

@@ -111,7 +111,7 @@ func (s *snapshotStream) header(payload []byte) error {
 		digestVersion:   DigestVersion(h.GetDigestVersion()),
 	}
 	if (h.Claim != nil) != (h.GetClaimOffset() >= 0) {
-		return fmt.Errorf("header: claim offset %d does not match the claim (present=%t)", h.GetClaimOffset(), h.Claim != nil)
+		return fmt.Errorf("header: the claim and its offset must be set together, got offset %d and claim present=%t", h.GetClaimOffset(), h.Claim != nil)
 	}
 	if h.Claim != nil {
 		if s.guard.claim, err = claimFromRecord(h.GetClaim()); err != nil {

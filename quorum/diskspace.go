@@ -82,7 +82,7 @@ func (d *diskSpace) check() {
 	low := lowThreshold(d.m.cfg.FreeBytesLow, total)
 	is := isLow(d.low.Load(), free, low)
 	if d.low.Swap(is) != is {
-		d.m.logger.Warn("disk space crossed the low threshold", "low", is, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
+		d.m.logger.Warn("low disk space status changed", "low", is, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
 	}
 	switch {
 	case !is:

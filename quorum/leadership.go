@@ -57,7 +57,7 @@ func (m *member) hintLeadership() {
 
 // resign transfers leadership away from a node with a faulty image. If that fails, the node exits.
 func (m *member) resign(f *fault) {
-	m.logger.Error("elected leader with faulty metadata; transferring leadership", "error", f)
+	m.logger.Error("this node became leader, but its metadata is faulty; transferring leadership", "error", f)
 	if err := m.transfer(nil); err != nil {
 		m.failFrozen(f)
 	}

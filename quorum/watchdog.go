@@ -24,7 +24,7 @@ const (
 	stackBytesMax = 64 << 10
 )
 
-// watchdog counts the ticks for which the same operation has been the oldest.
+// watchdog detects a stalled Raft store. It counts the ticks during which the oldest operation does not finish.
 type watchdog struct {
 	id    uint64
 	ticks int

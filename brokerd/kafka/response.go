@@ -20,7 +20,7 @@ func (c *conn) write(resp kmsg.Response, correlationID int32) error {
 	if unbudgeted := max(cap(buf), size-c.records.used); unbudgeted > freeResponseBytes {
 		defer c.server.unsent.remove(c)
 		for _, oldest := range c.server.unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
-			c.server.limited.Warn("connection closed: client has not read a large response and memory is short", "address", oldest.peer())
+			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response", "address", oldest.peer())
 			_ = oldest.nc.Close() // its blocked write returns the error
 		}
 	}
@@ -62,7 +62,7 @@ func (c *conn) closeWhenContended(b *budget, written <-chan struct{}) {
 			return
 		}
 	}
-	c.server.limited.Warn("connection closed: client reads its fetch response too slowly and memory is short", "address", c.peer())
+	c.server.limited.Warn("connection closed: memory is low, and the client reads its fetch response too slowly", "address", c.peer())
 	_ = c.nc.Close() // the blocked write returns the error
 }
 

@@ -164,9 +164,9 @@ func (l *Log) checkFromLeader(batches []byte, leaderEpoch int32) ([]recordbatch.
 		case err != nil:
 			return headers, err
 		case h.BaseOffset != next:
-			return headers, fmt.Errorf("%w: batch at %d, log ends at %d", ErrNonContiguous, h.BaseOffset, next)
+			return headers, fmt.Errorf("%w: batch starts at offset %d, but the log ends at %d", ErrNonContiguous, h.BaseOffset, next)
 		case h.LeaderEpoch < newest || h.LeaderEpoch > leaderEpoch:
-			return headers, fmt.Errorf("%w: batch at offset %d has epoch %d, want between %d (log) and %d (fetch)",
+			return headers, fmt.Errorf("%w: batch at offset %d has epoch %d, want at least the log's epoch %d and at most the leader's epoch %d",
 				ErrLeaderEpoch, h.BaseOffset, h.LeaderEpoch, newest, leaderEpoch)
 		}
 		headers = append(headers, h)

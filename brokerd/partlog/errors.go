@@ -17,7 +17,7 @@ var (
 	ErrOffsetOutOfRange = errors.New("partlog: offset out of range")
 	// ErrNonContiguous is returned when a follower's batch does not start at
 	// the log's end offset.
-	ErrNonContiguous = errors.New("partlog: offsets do not continue the log")
+	ErrNonContiguous = errors.New("partlog: offsets are not contiguous")
 	// ErrLeaderEpoch is returned for a leader epoch that is lower than the log's, or higher than that of the fetch
 	// request.
 	ErrLeaderEpoch = errors.New("partlog: leader epoch out of order")

@@ -59,7 +59,7 @@ func (l *Log) snapshotProducers(offset int64) {
 func decodeProducers(b []byte, offset int64, most int) (*producers, error) {
 	be := binary.BigEndian
 	if len(b) < snapshotHeadBytes || int64(be.Uint64(b)) != offset {
-		return nil, fmt.Errorf("%w: not the snapshot at offset %d", errDamaged, offset)
+		return nil, fmt.Errorf("%w: producer snapshot has no valid header for offset %d", errDamaged, offset)
 	}
 	ps := newProducers(most)
 	count := be.Uint32(b[8:])

@@ -128,7 +128,7 @@ func writeTmp(fsys FS, name string, raw []byte, durable bool) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	// Truncate only a leftover file: ext4 starts writing a truncated file to disk as soon as it is closed.
+	// Skip Truncate if the file is already empty. On ext4, closing a truncated file triggers a disk write.
 	size, err := f.Size()
 	if err == nil && size > 0 {
 		err = f.Truncate(0)

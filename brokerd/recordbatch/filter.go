@@ -95,7 +95,7 @@ func (h Header) wrap(plain []byte, xerial bool) ([]byte, error) {
 		return nil, fmt.Errorf("compress %s: %w", h.Codec(), err)
 	}
 	if len(body) > math.MaxInt32-HeaderBytes {
-		return nil, fmt.Errorf("%w: %d bytes of records", ErrTooLarge, len(body))
+		return nil, fmt.Errorf("%w: the records need %d bytes, which overflows the batch length field", ErrTooLarge, len(body))
 	}
 	h.Length = int32(HeaderBytes - prefixBytes + len(body))
 	batch := append(h.append(make([]byte, 0, HeaderBytes+len(body))), body...)

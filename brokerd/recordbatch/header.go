@@ -85,7 +85,7 @@ func Parse(b []byte) (Header, error) {
 		return Header{}, fmt.Errorf("%w: magic %d", ErrCorrupt, magic)
 	}
 	if len(b) < HeaderBytes {
-		return Header{}, fmt.Errorf("%w: %d bytes, a header has %d", ErrCorrupt, len(b), HeaderBytes)
+		return Header{}, fmt.Errorf("%w: got %d bytes, but the header alone needs %d", ErrCorrupt, len(b), HeaderBytes)
 	}
 	h := decode(b)
 	if h.Size() < HeaderBytes {

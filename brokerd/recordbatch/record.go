@@ -84,7 +84,7 @@ func (s *scanner) bytes(nullable bool) []byte {
 	case n == -1 && nullable, s.err != nil:
 		return nil
 	case n < 0 || int64(n) > int64(len(s.rest)):
-		s.fail("length %d with %d bytes left", n, len(s.rest))
+		s.fail("length %d is invalid for the remaining %d bytes", n, len(s.rest))
 		return nil
 	}
 	b := s.rest[:n:n]
@@ -99,7 +99,7 @@ func (s *scanner) record(headers []RecordHeader) rawRecord {
 	r := rawRecord{timestampDelta: body.varlong(), offsetDelta: body.varint(), key: body.bytes(true), value: body.bytes(true)}
 	n := body.varint()
 	if n < 0 || n > headersMax || int64(n)*minHeaderBytes > int64(len(body.rest)) {
-		body.fail("%d headers in %d bytes", n, len(body.rest))
+		body.fail("header count %d is invalid for the remaining %d bytes", n, len(body.rest))
 		n = 0
 	}
 	for range n {

@@ -46,7 +46,7 @@ func (h Header) checkFields() error {
 	case h.BaseOffset < 0 || h.BaseOffset > math.MaxInt64-int64(h.RecordCount):
 		return fmt.Errorf("%w: base offset %d", ErrInvalidRecord, h.BaseOffset)
 	case h.IsTransactional() && h.ProducerID < 0:
-		return fmt.Errorf("%w: transactional without a producer id", ErrInvalidRecord)
+		return fmt.Errorf("%w: transactional batch has no producer id", ErrInvalidRecord)
 	case h.ProducerID >= 0 && (h.ProducerEpoch < 0 || h.BaseSequence < 0):
 		return fmt.Errorf("%w: producer %d has a negative epoch %d or sequence %d", ErrInvalidRecord, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	case h.ProducerID < -1:

@@ -34,7 +34,7 @@ const (
 
 // errInterrupted is returned when a fetch was cancelled because partitions were added. Otherwise the new partitions
 // would wait for the long poll to end, which adds up to 500 ms to a failover.
-var errInterrupted = errors.New("the fetcher's partitions changed")
+var errInterrupted = errors.New("fetch interrupted: the set of partitions to fetch changed")
 
 // fetcher replicates partitions from one leader, like Kafka's ReplicaFetcherThread. It has one goroutine and one
 // connection. It sends one request at a time, because each fetch offset depends on the previous response.

@@ -53,7 +53,7 @@ func (p *Partition) checkListOffset(q ListOffsetQuery) (int64, error) {
 		return 0, err
 	}
 	if q.Timestamp != TimestampEarliest && p.leader.high < p.leader.epochStart {
-		return 0, fmt.Errorf("%s: high watermark %d, leader epoch began at %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
+		return 0, fmt.Errorf("%s: high watermark %d is below the leader epoch's start offset %d: %w", p.name(), p.leader.high, p.leader.epochStart, ErrOffsetNotAvailable)
 	}
 	return p.leader.high, nil
 }

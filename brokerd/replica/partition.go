@@ -115,7 +115,7 @@ func (p *Partition) becomeLeader(r registration) error {
 		return p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch <= latest {
-		return p.rejectRole(fmt.Errorf("lead %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return p.rejectRole(fmt.Errorf("cannot lead %s in epoch %d, because its log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	end := p.log.EndOffset()
 	if err := p.log.AssignEpoch(r.LeaderEpoch, end); err != nil {
@@ -151,7 +151,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 		return false, p.rejectRole(err)
 	}
 	if latest, ok := p.log.LatestEpoch(); ok && r.LeaderEpoch < latest {
-		return false, p.rejectRole(fmt.Errorf("follow %s in epoch %d, log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
+		return false, p.rejectRole(fmt.Errorf("cannot follow %s in epoch %d, because its log has epoch %d: %w", p.name(), r.LeaderEpoch, latest, ErrLeaderEpochNotAbove))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

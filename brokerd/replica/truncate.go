@@ -49,7 +49,7 @@ func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error)
 // restartAt deletes all records and continues with an empty log at offset.
 func (p *Partition) restartAt(offset int64) error {
 	if err := p.log.TruncateFullyAndStartAt(offset); err != nil {
-		return fmt.Errorf("restart %s at %d: %w: %w", p.name(), offset, ErrStorage, err)
+		return fmt.Errorf("reset the log of %s to offset %d: %w: %w", p.name(), offset, ErrStorage, err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -39,7 +39,7 @@ func freePorts(list []Spec) error {
 				return port, nil
 			}
 		}
-		return 0, config.Failed("give a base with --port", "no free port found from %d to %d", freePortMin, most)
+		return 0, config.Failed("choose the first port with --port", "no free port found from %d to %d", freePortMin, most)
 	}
 	for i := range list {
 		var err error
@@ -83,7 +83,7 @@ func checkPorts(list []Spec) error {
 			case errors.Is(err, syscall.EADDRINUSE):
 				taken = append(taken, fmt.Sprintf("%s (%s)", address, s.Name))
 			case err != nil:
-				return config.Failed("choose another base with --port", "%s (%s): %v", address, s.Name, err)
+				return config.Failed("choose other ports with --port", "%s (%s): %v", address, s.Name, err)
 			default:
 				if err := l.Close(); err != nil {
 					return config.Failed("", "%s: %v", address, err)

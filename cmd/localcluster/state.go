@@ -148,14 +148,14 @@ func checkRacks(racks []string) error {
 // extend applies the options to an existing cluster. The only change allowed is adding brokers.
 func (o Options) extend(old State) (State, error) {
 	controllers, brokers := len(ofRole(old.Nodes, Quorum)), len(ofRole(old.Nodes, Broker))
-	fix := "leave the flag out to continue the cluster, or choose another --data"
+	fix := "omit the flag to start the existing cluster, or choose another --data"
 	switch {
 	case o.Controllers != Unset && o.Controllers != controllers:
 		return State{}, config.Usage(fix, "--controllers %d: the cluster in %s has %d", o.Controllers, o.Data, controllers)
 	case o.Brokers != Unset && o.Brokers < brokers:
 		return State{}, config.Usage(fix, "--brokers %d: the cluster in %s has %d already", o.Brokers, o.Data, brokers)
 	case o.Port != Unset && o.Port != old.Base:
-		return State{}, config.Usage(fix, "--port %d: the cluster in %s has base %d", o.Port, o.Data, old.Base)
+		return State{}, config.Usage(fix, "--port %d: the cluster in %s was created with --port %d", o.Port, o.Data, old.Base)
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
 		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
 	case o.Namespaces && old.Network == nil:

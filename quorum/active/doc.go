@@ -19,7 +19,7 @@
 //   - Decisions start from the image right after the claim, which contains every earlier commit (claim.go).
 //   - A decision is folded into the tip before it is proposed. If that fails, it never reaches the log (decide.go).
 //   - A response is sent only after everything that it depends on is committed and applied on this node (I4). A
-//     response that writes nothing also needs proof of leadership (verify.go).
+//     response that writes nothing also needs proof of leadership (readindex.go).
 //   - If an entry is not applied, the claim ends and the tip is discarded. The guard (I2) drops the claim's entries
 //     that reach the log too late, so a deposed controller's decisions never become visible (I21).
 //   - A caller whose entry belongs to an ended claim gets a definite result once this node applies a later claim. If a

@@ -135,7 +135,7 @@ func newFlow(voters []Voter, opts Options) *flow {
 	f := &flow{voters: sorted, opts: opts, nodes: nodes{opts: opts}, status: map[int32]*quorumv1.StatusResponse{}}
 	if n := len(voters); n%2 == 0 {
 		f.result.Warnings = append(f.result.Warnings, fmt.Sprintf(
-			"%d voters tolerate %d failures, no more than %d voters do; choose an odd number", n, (n-1)/2, n-1))
+			"%d voters tolerate %d failures, the same as %d voters; choose an odd number", n, (n-1)/2, n-1))
 	}
 	return f
 }

@@ -216,7 +216,7 @@ func (f *flow) checkUncommitted(ctx context.Context, plan *quorumv1.Plan) error 
 	}
 	if free <= len(plan.GetVoters())/2 {
 		return refuse("start the other voters of that plan, complete that init, or start the nodes with empty directories",
-			"an earlier init with voters %s may have been committed: only %d of %d of them confirm that it was not", describeVoters(plan), free, len(plan.GetVoters()))
+			"an earlier init with voters %s may have been committed: only %d of %d of them report it as uncommitted", describeVoters(plan), free, len(plan.GetVoters()))
 	}
 	return nil
 }

@@ -263,7 +263,7 @@ func (u *undeletion) partition(i int32, held []strayReplica) *Refusal {
 		u.reply.ThinPartitions = append(u.reply.ThinPartitions, i)
 	}
 	if epoch > math.MaxInt32-2*undeletePartitionEpochs {
-		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "leader epoch %d of partition %d of topic %s is too high to continue from", epoch, i, u.topic.name)
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "leader epoch %d of partition %d of topic %s is too close to overflowing", epoch, i, u.topic.name)
 	}
 	u.placed = append(u.placed, undeleted{replicas: replicas, leaderEpoch: max(epoch+1, u.img.NextEpoch())})
 	return nil

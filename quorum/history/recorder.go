@@ -126,7 +126,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 func (r *Recorder) setFault(err error) {
 	switch failed := r.Fault() != nil; {
 	case err != nil && !failed:
-		r.logger.Error("history recording paused; missed entries will leave a hole", "error", err)
+		r.logger.Error("history recording paused; the history may have a gap", "error", err)
 	case err == nil && failed:
 		r.logger.Info("history recording resumed")
 	}

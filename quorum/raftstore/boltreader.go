@@ -202,7 +202,7 @@ func (b *boltReader) readPage(id uint64) ([]byte, error) {
 func (b *boltReader) readAt(p []byte, at int64) error {
 	_, err := b.f.ReadAt(p, at)
 	if errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: it ends before byte %d", errBoltDamaged, at+int64(len(p)))
+		return fmt.Errorf("%w: the file is shorter than %d bytes", errBoltDamaged, at+int64(len(p)))
 	}
 	return err
 }

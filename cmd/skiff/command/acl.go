@@ -34,7 +34,7 @@ func (a *aclFlags) add(cmd *cobra.Command, what string) {
 	flags := cmd.Flags()
 	flags.StringVar(&a.resource, "resource", "", "resource type: "+aclWords["resource"]+what)
 	flags.StringVar(&a.name, "name", "", "resource name, or a name prefix with --pattern prefixed"+what)
-	flags.StringVar(&a.pattern, "pattern", "", "pattern type: literal (default for create) or prefixed. For list and delete, the type \"match\" selects every ACL that applies to --name")
+	flags.StringVar(&a.pattern, "pattern", "", "pattern type: \"literal\" (default for create) or \"prefixed\". To list or delete all ACLs that apply to --name, use \"match\"")
 	flags.StringVar(&a.principal, "principal", "", "principal, for example User:alice"+what)
 	flags.StringVar(&a.host, "host", "", "client IP address, or * for all hosts (default for create)")
 	flags.StringVar(&a.permission, "permission", "", "allow (default for create) or deny")

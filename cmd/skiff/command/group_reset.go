@@ -85,7 +85,7 @@ exist, unless you pass --create.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("to-offset") && to.offset < 0 {
-			return config.Usage("write 0 or more, or --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
+			return config.Usage("pass an offset of 0 or more, or use --to-earliest", "--to-offset %d: the offset must not be negative", to.offset)
 		}
 		if err := to.check(); err != nil {
 			return err

@@ -51,9 +51,11 @@ docs/restore.md.
 After the restore, each partition elects the replica with the most complete log. Changes to topics
 and configs are rejected until you run "skiff quorum confirm".
 
-A witness is a newer snapshot or a data directory of the lost cluster. The new offsets and epochs
-will be higher than any that a witness contains. If you restore a second time, pass a directory of
-the first attempt as a witness. Otherwise each broker needs "skiff broker adopt".`,
+The lost cluster may have kept running after the snapshot was saved. Pass its data directories or
+newer snapshots with --witness, so that the new quorum starts above their offsets and epochs.
+
+If you restore a second time, pass a data directory of the first attempt with --witness. Otherwise
+each broker needs "skiff broker adopt".`,
 		Example: "  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run\n" +
 			"  skiff snapshot restore nightly.snapshot --voters 101@c1:9093,102@c2:9093,103@c3:9093 --replace --witness /var/lib/skiff/old",
 		Args: oneArg,
@@ -70,7 +72,7 @@ the first attempt as a witness. Otherwise each broker needs "skiff broker adopt"
 	flags.BoolVar(&r.replace, "replace", false, "take over the original cluster and its brokers")
 	flags.BoolVar(&r.endRunning, "yes-end-the-running-quorum", false, "with --replace: restore even if the old quorum is still running, and stop it permanently")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "check the file and the nodes, and show the result without restoring")
-	flags.StringArrayVar(&r.witnesses, "witness", nil, "`PATH` of a newer snapshot or a data directory of the lost cluster (repeatable)")
+	flags.StringArrayVar(&r.witnesses, "witness", nil, "start above the offsets and epochs found in `PATH`, a data directory or snapshot of the lost cluster (repeatable)")
 	flags.StringArrayVar(&r.repairs, "repair", nil, "repair an inconsistent snapshot with this `RULE`; the error message lists the rules (repeatable)")
 	return cmd
 }

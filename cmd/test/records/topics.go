@@ -135,7 +135,7 @@ type register struct {
 	id    TopicID
 }
 
-// topicModel is the register of one name.
+// topicModel specifies the legal results of operations on one topic name, for the linearizability checker.
 var topicModel = porcupine.NondeterministicModel{
 	Init:  func() []any { return []any{register{}} },
 	Step:  func(state, input, _ any) []any { return stepTopic(state.(register), input.(TopicOp)) },
