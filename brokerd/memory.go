@@ -65,7 +65,7 @@ func connectionsFor(memory int64, files int) int {
 	return max(most, 1)
 }
 
-// plainBytesFor returns the size to which one batch may be decompressed for a client. A growing buffer briefly needs
+// plainBytesFor returns the size to which one batch may be decompressed. A growing buffer briefly needs
 // up to four times as much.
 func plainBytesFor(memory int64) int {
 	return int(BudgetsFor(memory).Requests / 2)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,17 +128,18 @@ func (p *Partition) cleanPolicy(img *fsm.Image) (topicconfig.Settings, partlog.C
 	if !ready || !known || !s.Compact || s.CompactionLagMin < 0 {
 		return s, partlog.CleanPolicy{}, false
 	}
+	limit := cmp.Or(p.plainBytesMax, plainBytesMax)
 	return s, partlog.CleanPolicy{
 		UpTo: high, MinLag: s.CompactionLagMin, AheadMax: s.TimestampAfterMax, TombstoneAge: s.DeleteRetention,
 		// An out-of-sync replica may have a key but not its tombstone. If the tombstone were removed, the key would
 		// reappear when that replica becomes the leader.
 		KeepTombstones: s.DeleteRetention < 0 || len(registered.ISR) < len(registered.Replicas),
-		Keys:           recordbatch.Keys(plainBytesMax), Filter: recordbatch.Filters(plainBytesMax),
+		Keys:           recordbatch.Keys(limit), Filter: recordbatch.Filters(limit),
 	}, true
 }
 
-// cleanFailed handles a compaction error. A corrupt log is marked uncleanable, because a retry would fail in the same
-// way. Other errors, such as a full disk, are retried at the next interval.
+// cleanFailed handles a compaction error. A log with a corrupt or oversized batch is marked uncleanable, because a retry
+// would fail in the same way. Other errors, such as a full disk, are retried at the next interval.
 func (p *Partition) cleanFailed(err error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,7 +149,7 @@ func (p *Partition) cleanFailed(err error) error {
 	case errors.Is(err, partlog.ErrStorage):
 		err = fmt.Errorf("%w: %w", ErrStorage, err)
 		p.fail(err)
-	case errors.Is(err, partlog.ErrCorruptBatch), errors.Is(err, partlog.ErrBatchTooLarge):
+	case errors.Is(err, partlog.ErrCorruptBatch), errors.Is(err, partlog.ErrBatchTooLarge), errors.Is(err, recordbatch.ErrExpansion):
 		p.uncleanable = true
 	}
 	return fmt.Errorf("compact %s: %w", p.name(), err)

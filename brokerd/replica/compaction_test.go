@@ -150,3 +150,23 @@ func TestTheCleanerBackoffChangesAtRunTime(t *testing.T) {
 		}
 	})
 }
+
+// A batch above the limit can come from a leader with more memory, or from before the limit was lowered.
+func TestCompactionObeysTheDecompressionLimit(t *testing.T) {
+	s := newTestManager(t)
+	p := s.compacted(1)
+	large := recordbatch.Record{Key: []byte("key"), Value: make([]byte, 8192), TimestampMs: epochZero.UnixMilli()}
+	b, err := recordbatch.Build([]recordbatch.Record{large}, recordbatch.BuildOptions{Codec: recordbatch.CodecGzip})
+	if err == nil {
+		_, err = s.Append(p.id, b, AppendOptions{Acks: AcksAll, LeaderEpoch: -1})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.plainBytesMax = 4096
+	s.versions(p.id, 40)
+	s.cleanDirty(t.Context())
+	if p.log.CleanedOffset() != 0 || !p.uncleanable || p.failed != nil {
+		t.Errorf("cleaned offset %d, uncleanable %t, failure %v; want an unchanged log that stays online", p.log.CleanedOffset(), p.uncleanable, p.failed)
+	}
+}
