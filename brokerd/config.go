@@ -55,7 +55,7 @@ type Config struct {
 
 	// HeartbeatInterval defaults to a sixth of the session timeout.
 	HeartbeatInterval time.Duration
-	// RegistrationTimeout is how long to wait for another process to release the broker id. It is capped at 20 s.
+	// RegistrationTimeout is how long to wait for another process to release the broker id. The default is 20 s.
 	RegistrationTimeout time.Duration
 	// ControlledShutdown makes the broker hand over its leaderships before it stops. It waits at most
 	// ControlledShutdownTimeout, by default 30 s.
@@ -92,9 +92,9 @@ type Config struct {
 }
 
 const (
-	// registrationTimeoutMax is just over two session timeouts. A dead process with our broker id is fenced by then,
+	// DefaultRegistrationTimeout is just over two session timeouts. A dead process with our broker id is fenced by then,
 	// and waiting longer for a live one would not help.
-	registrationTimeoutMax = 20 * time.Second
+	DefaultRegistrationTimeout = 20 * time.Second
 	// defaultControlledShutdownTimeout is the longest wait for leaderships to be handed over.
 	defaultControlledShutdownTimeout = 30 * time.Second
 	// defaultDirectoryFailureTimeout is log.dir.failure.timeout.ms.
@@ -102,8 +102,8 @@ const (
 )
 
 func (c Config) withDefaults() Config {
-	if c.RegistrationTimeout <= 0 || c.RegistrationTimeout > registrationTimeoutMax {
-		c.RegistrationTimeout = registrationTimeoutMax
+	if c.RegistrationTimeout <= 0 {
+		c.RegistrationTimeout = DefaultRegistrationTimeout
 	}
 	if c.ControlledShutdownTimeout <= 0 {
 		c.ControlledShutdownTimeout = defaultControlledShutdownTimeout

@@ -314,3 +314,9 @@ func TestAConflictAfterAQuorumOutageIsRetried(t *testing.T) {
 		}
 	})
 }
+
+func TestALongRegistrationTimeoutIsKept(t *testing.T) {
+	if got := (Config{RegistrationTimeout: time.Minute}).withDefaults().RegistrationTimeout; got != time.Minute {
+		t.Errorf("registration timeout %s, want 1m", got)
+	}
+}

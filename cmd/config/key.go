@@ -84,7 +84,7 @@ var keys = []Key{
 	{Name: "unclean.leader.election.enable", Default: "false", kind: boolean, roles: roleBoth, Doc: "Elect an out-of-sync replica when no in-sync replica is available. This can lose acknowledged records. Topics can override it."},
 	{Name: "broker.session.timeout.ms", Default: "9000", kind: integer(100, maxInt32), roles: roleBoth, Doc: "The controller fences a broker that sends no heartbeat for this long."},
 	{Name: "broker.heartbeat.interval.ms", kind: integer(10, maxInt32), roles: RoleBroker, Doc: "Interval between a broker's heartbeats to the controller. Default: one sixth of broker.session.timeout.ms."},
-	{Name: "initial.broker.registration.timeout.ms", Default: "60000", kind: integer(1, maxInt32), roles: RoleBroker, Doc: "A broker exits if another process uses its id or address for this long. Values above 20000 count as 20000."},
+	{Name: "initial.broker.registration.timeout.ms", Default: "60000", kind: integer(1, maxInt32), roles: RoleBroker, Doc: "A broker exits if another process uses its id or address for this long. If unset, it waits for two session timeouts, and at least 20 s."},
 	{Name: "controlled.shutdown.enable", Default: "true", kind: boolean, roles: RoleBroker, Doc: "Move partition leadership to other brokers before this broker stops."},
 	{Name: "controlled.shutdown.timeout.ms", Default: "30000", kind: integer(0, maxInt32), roles: RoleBroker, Doc: "How long a stopping broker waits for partition leadership to move to other brokers."},
 	{Name: "replica.lag.time.max.ms", Default: "30000", kind: integer(100, maxInt32), roles: RoleBroker, Doc: "A follower is removed from the ISR if it has not caught up with the leader for this long."},

@@ -95,7 +95,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		NodeID: cfg.NodeID, Dirs: cfg.LogDirs, Cordoned: cfg.CordonedDirs, Controllers: cfg.BootstrapServers,
 		MetadataDir: metadataDir(cfg), DirectoryFailureTimeout: cfg.DirectoryFailureTimeout,
 		InterBroker: cfg.InterBroker, FollowerListeners: cfg.FollowerListeners, Rack: cfg.Rack, HasRack: cfg.HasRack,
-		HeartbeatInterval: givenHeartbeat(cfg), RegistrationTimeout: cfg.RegistrationTimeout,
+		HeartbeatInterval: givenHeartbeat(cfg), RegistrationTimeout: registrationTimeout(cfg),
 		ControlledShutdown: cfg.ControlledShutdown, ControlledShutdownTimeout: cfg.ControlledShutdownTimeout,
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
@@ -147,6 +147,17 @@ func freeBytesMin(cfg *config.Broker) int64 {
 		return -1
 	}
 	return cfg.StrayFreeBytesMin
+}
+
+// registrationTimeout returns the configured timeout. The default is long enough for the session of a dead process with
+// the same broker id to expire.
+func registrationTimeout(cfg *config.Broker) time.Duration {
+	for _, v := range cfg.Values.All() {
+		if v.Key.Name == "initial.broker.registration.timeout.ms" && v.Source.Kind != config.SourceDefault {
+			return cfg.RegistrationTimeout
+		}
+	}
+	return max(brokerd.DefaultRegistrationTimeout, 2*cfg.SessionTimeout)
 }
 
 // givenHeartbeat returns 0 for the default interval. The broker then derives it from the controller's session timeout.
