@@ -29,14 +29,22 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 		Example: "  skiff health\n  skiff health --admin 127.0.0.1:9645 --controllers c1:9093,c2:9093,c3:9093",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if inContainerImage() && cmd.Flags().NFlag() == 0 {
+			defaultAdmins, defaultControllers := !cmd.Flags().Changed("admin"), !cmd.Flags().Changed("controllers")
+			if inContainerImage() && (defaultAdmins || defaultControllers) {
 				c, err := config.LoadContainer("/", os.Environ())
 				if err != nil {
 					return err
 				}
-				admins = nil
+				if defaultAdmins {
+					admins = nil
+				}
 				for _, node := range c.Nodes() {
-					admins, controllers = append(admins, node.AdminListeners[0]), node.BootstrapServers
+					if defaultAdmins {
+						admins = append(admins, node.AdminListeners[0])
+					}
+					if defaultControllers {
+						controllers = node.BootstrapServers
+					}
 				}
 			}
 			if err := checkLocalHealth(cmd.Context(), admins, controllers); err != nil {
