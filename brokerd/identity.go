@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
+	"github.com/skiffmq/skiff/privatefiles"
 )
 
 // The identity file and the clean-stop marker of a log directory (docs/formats/broker-meta.md).
@@ -56,7 +57,7 @@ type meta struct {
 // openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot create the data directory %s: %v", dir, err), Fix: "make it writable for this user, or set log.dirs", Err: err}
+		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot create the data directory %s: %v", dir, err), Fix: privatefiles.MakeWritableHint() + "; or set log.dirs", Err: err}
 	}
 	m, err = readMeta(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -151,7 +152,7 @@ func (m *meta) save() error {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
 	if err := disk.WriteSealed(m.path, metaMagic, metaFormat, append(payload, '\n')); err != nil {
-		return &RefusedError{Cause: fmt.Sprintf("cannot write %s: %v", m.path, err), Fix: "make the data directory writable for this user", Err: err}
+		return &RefusedError{Cause: fmt.Sprintf("cannot write %s: %v", m.path, err), Fix: privatefiles.MakeWritableHint(), Err: err}
 	}
 	return nil
 }

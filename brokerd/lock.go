@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/privatefiles"
 )
 
 // lockFile keeps two brokers from writing to the same directory. The controller cannot prevent that: it sees the same
@@ -17,7 +19,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	path := filepath.Join(dir, lockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, &RefusedError{Cause: fmt.Sprintf("cannot lock the data directory: %v", err), Fix: "make the data directory writable for this user", Err: err}
+		return nil, &RefusedError{Cause: fmt.Sprintf("cannot lock the data directory: %v", err), Fix: privatefiles.MakeWritableHint(), Err: err}
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {

@@ -20,6 +20,12 @@ const otherUsers fs.FileMode = 0o077
 // Umask makes all files that the process creates from now on private, including files created by libraries.
 func Umask() { unix.Umask(int(otherUsers)) }
 
+// MakeWritableHint returns the next step for an unwritable data directory. It names the uid, because in a container it
+// differs from the operator's.
+func MakeWritableHint() string {
+	return fmt.Sprintf("make the data directory writable for uid %[1]d: run `chown -R %[1]d DIR`, and mount it read-write", os.Geteuid())
+}
+
 // Correct calls Restrict and logs the result. A failure is only a warning, because the volume may belong to another
 // user.
 func Correct(logger hclog.Logger, dir string, patterns ...string) {

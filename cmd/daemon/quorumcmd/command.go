@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
@@ -168,6 +169,8 @@ func exitError(err error) error {
 		return &config.ExitError{Code: stop.Code, Cause: stop.Cause, Fix: stop.Fix, Err: err}
 	case errors.Is(err, raftstore.ErrDirectoryInUse):
 		return config.Failed("stop the other process, or use a different data directory", "%v", err)
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: privatefiles.MakeWritableHint(), Err: err}
 	case err == nil:
 		return nil
 	}
