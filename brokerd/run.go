@@ -213,11 +213,13 @@ func (b *Broker) refuseMetadata(err error) error {
 	var foreign *metadata.ForeignLineageError
 	var cluster *metadata.ClusterError
 	var disk *fs.PathError
+	foreignFix := "check controller.quorum.bootstrap.servers; if the quorum lost its data, see docs/restore.md; " +
+		"to attach this broker to the quorum as it is, start with: " + b.adoptCommand()
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &foreign):
-		return &RefusedError{Cause: foreign.Error(), Fix: "check controller.quorum.bootstrap.servers; to attach this broker to that quorum, start with: " + b.adoptCommand(), Err: err}
+		return &RefusedError{Cause: foreign.Error(), Fix: foreignFix, Err: err}
 	case errors.As(err, &cluster):
 		return &RefusedError{Cause: cluster.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
 	case errors.Is(err, metadata.ErrUnsupportedVersion):
@@ -225,7 +227,7 @@ func (b *Broker) refuseMetadata(err error) error {
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
 		return &RefusedError{Cause: err.Error(), Fix: "correct controller.quorum.bootstrap.servers, or set log.dirs to a directory of that cluster", Err: err}
 	case client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:
-		return &RefusedError{Cause: fmt.Sprintf("this broker followed a restore that the quorum does not know: %v", err), Fix: "check controller.quorum.bootstrap.servers; to attach this broker to that quorum, start with: " + b.adoptCommand(), Err: err}
+		return &RefusedError{Cause: fmt.Sprintf("the quorum does not continue this broker's metadata: %v", err), Fix: foreignFix, Err: err}
 	case errors.As(err, &disk):
 		return fmt.Errorf("the metadata log failed: %w: %w", replica.ErrStorage, err)
 	default:

@@ -11,6 +11,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
 
 // One broker is down during a restore, so its partitions wait. An operator forces the election. When the broker
@@ -204,5 +205,24 @@ func TestAnotherClusterIsNotAdoptedByTheWay(t *testing.T) {
 		c.AwaitElected()
 		c.AwaitReady()
 		same(t, want, consume(t, c, "t", len(want)))
+	})
+}
+
+// A container with a fixed CLUSTER_ID initialises a new quorum if its quorum directory is lost.
+func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, nil)
+		options := c.Quorum.BootstrapOptions()
+		options.ClusterID = c.Image().ClusterID()
+		c.DestroyQuorum()
+		c.Quorum.Start(c.Quorum.Nodes[0])
+		if _, err := bootstrap.Init(t.Context(), c.Quorum.Voters(), options); err != nil {
+			t.Fatal(err)
+		}
+		var refused *brokerd.RefusedError
+		if err := c.Ended(c.Brokers[0]); !errors.As(err, &refused) || strings.Contains(refused.Cause, "restore") ||
+			!strings.Contains(refused.Cause, "initialised separately") || !strings.Contains(refused.Fix, "docs/restore.md") {
+			t.Fatalf("the broker exited with %v", err)
+		}
 	})
 }

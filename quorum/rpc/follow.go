@@ -130,6 +130,10 @@ func (f *follower) run(ctx context.Context) error {
 		case modeWait:
 			err = f.waitWhileBehind(ctx)
 		case modeReject:
+			if f.lineage.Number == 1 { // only init creates lineage 1
+				return f.refuse(controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
+					"the caller's metadata (lineage %s) and this node's (lineage %s) come from quorums that were initialised separately", f.lineage, img.Lineage().ID)
+			}
 			return f.refuse(controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND,
 				"the caller's metadata (lineage %s) comes from a different restore than this node's (lineage %s)", f.lineage, img.Lineage().ID)
 		}
