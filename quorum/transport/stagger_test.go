@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +15,7 @@ import (
 func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("connection refused")
-		late := 0
+		var late atomic.Int64
 		attempt := func(ctx context.Context, address string) (string, error) {
 			switch address {
 			case "refuses":
@@ -41,7 +42,7 @@ func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 			{"silent silent silent", "", attemptTimeout + 2*staggerPause},
 		} {
 			start := time.Now()
-			got, err := FirstOf(t.Context(), strings.Fields(c.addresses), attempt, func(string) { late++ })
+			got, err := FirstOf(t.Context(), strings.Fields(c.addresses), attempt, func(string) { late.Add(1) })
 			if took := time.Since(start); got != c.want || took != c.within {
 				t.Errorf("%s: %q after %s (%v), want %q after %s", c.addresses, got, took, err, c.want, c.within)
 			}
@@ -52,8 +53,8 @@ func TestASilentAddressDelaysTheNextAndHidesNone(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		if late != 1 {
-			t.Errorf("%d late successes were discarded, want 1", late)
+		if late.Load() != 1 {
+			t.Errorf("%d late successes were discarded, want 1", late.Load())
 		}
 	})
 }
