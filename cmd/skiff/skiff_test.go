@@ -132,7 +132,7 @@ func topics(k tool) {
 	}
 	k.fails("2", `"nosuch" is not a topic configuration`, "config", "get", "topic", "orders", "retention.ms", "nosuch")
 	k.fails("2", `"nosuch" is not a topic configuration`, "topic", "alter", "orders", "--delete-config", "nosuch")
-	k.fails("2", `"nosuch" is not a configuration`, "config", "unset", "broker", "1", "nosuch")
+	k.fails("2", `"nosuch" is not a dynamic broker config`, "config", "unset", "broker", "1", "nosuch")
 	k.fails("1", "broker 99 is not up", "config", "get", "broker", "99")
 	k.fails("1", "no broker 99 is registered", "reassign", "plan", "--exclude-broker", "99")
 	k.fails("1", `there is no topic "nosuch"`, "reassign", "plan", "--topic", "nosuch")
