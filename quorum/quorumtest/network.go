@@ -78,10 +78,16 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	n.mu.Lock()
 	l := n.listeners[addr]
-	if n.dead[host] || n.dead[h.Name] {
+	if n.dead[host] {
 		l = nil
 	}
+	killed := n.dead[h.Name]
 	n.mu.Unlock()
+	if killed {
+		// A killed node runs until its Close returns. ECONNREFUSED would make it start an election in that time and
+		// store a new term, which a killed process cannot do.
+		return fail(syscall.ENETDOWN)
+	}
 	if l == nil {
 		return fail(syscall.ECONNREFUSED)
 	}
