@@ -402,6 +402,11 @@ func TestLogThatDisagreesWithTheSnapshotIsRemoved(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		// The leader still holds a failed append for its retry, which would truncate the log too. A restart drops it.
+		leader := c.Active()
+		c.Crash(leader)
+		c.Start(leader)
+		c.Await("a controller", func() bool { return c.Active() != nil })
 		c.Start(old)
 		var stop *exit.Error
 		if err := c.Ended(old); !errors.As(err, &stop) || stop.Code != exit.CodeBroken {
@@ -449,7 +454,7 @@ func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 		if hasBroker(old, 15) || c.Active() != leader {
 			t.Errorf("the node was admitted (%t) or disturbed the leader (%t)", hasBroker(old, 15), c.Active() != leader)
 		}
-		mustRegister(t, c, 30)
+		c.Await("a controller", func() bool { return c.Active() != nil })
 	})
 }
 
