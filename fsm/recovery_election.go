@@ -119,7 +119,7 @@ func (e *RecoveryElection) checkExtends(old *RecoveryElection) error {
 	}
 	for _, l := range old.Late {
 		if !slices.Contains(e.Late, l) {
-			return fmt.Errorf("the late inventory of broker %d cannot be changed", l.Broker)
+			return fmt.Errorf("the update changes or omits the inventory that broker %d reported after the election", l.Broker)
 		}
 	}
 	return nil

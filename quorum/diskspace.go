@@ -82,7 +82,11 @@ func (d *diskSpace) check() {
 	low := lowThreshold(d.m.cfg.FreeBytesLow, total)
 	is := isLow(d.low.Load(), free, low)
 	if d.low.Swap(is) != is {
-		d.m.logger.Warn("low disk space status changed", "low", is, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
+		event := "disk space is low"
+		if !is {
+			event = "disk space is no longer low"
+		}
+		d.m.logger.Warn(event, "free_bytes", free, "threshold_bytes", low, "dir", d.m.cfg.DataDir)
 	}
 	switch {
 	case !is:

@@ -31,7 +31,8 @@ type strayReplica struct {
 	held   replicaLog
 }
 
-// strays groups the reported strays of unknown partitions by topic, sorted by name and id. The filter may be nil.
+// strays returns the reported strays whose partitions are not in img, grouped by topic. Topics are sorted by name, then
+// by id. If wanted is nil, all topics are returned.
 func (e *Env) strays(img *fsm.Image, wanted func(*replicaLog) bool) []*strayTopic {
 	byID := map[fsm.UUID]*strayTopic{}
 	for b := range img.Brokers() {

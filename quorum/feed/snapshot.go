@@ -29,7 +29,7 @@ type Snapshot struct {
 	err    error
 }
 
-// Snapshot returns a snapshot from which a reader can continue in the ring. It reuses the snapshot of other readers if
+// Snapshot returns a snapshot recent enough that the feed still has all later entries. It reuses the snapshot of other readers if
 // possible. The caller must call Release.
 func (f *Feed) Snapshot(ctx context.Context) (*Snapshot, error) {
 	s, err := f.acquire()

@@ -57,8 +57,8 @@ func (f *finder) topicUndelete() *cobra.Command {
 		Long: `Recover a topic that was deleted, or that is missing from a restored snapshot. Brokers keep the data
 of such topics for 24 hours by default. The topic gets back its id, partitions, configs and records.
 
---list shows the recoverable topics. It also shows partitions that were added after a restored
-snapshot was saved. Recover those with "skiff topic alter --partitions".
+--list shows the recoverable topics. After a restore, it also shows partitions that are newer than
+the snapshot. Recover those with "skiff topic alter --partitions".
 
 Use --id if the name is unknown, or if several deleted topics had the same name.`,
 		Example: "  skiff topic undelete --list --controllers c1:9093\n  skiff topic undelete orders --controllers c1:9093\n" +
