@@ -50,6 +50,8 @@ type conn struct {
 	br *bufio.Reader
 	// trusted is set after the first valid request. Stricter size and idle limits apply until then.
 	trusted bool
+	// resets is set while closing the connection sends a TCP reset; see resetOnClose.
+	resets bool
 	// reached is set once the client has sent more than bootstrap requests; see unreachableHint.
 	reached bool
 	// appliedOffset is the broker's metadata offset, read before the next request arrives. It is -1 if the server was
@@ -111,6 +113,9 @@ func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error)
 	}
 	if resp == nil {
 		return 0, nil
+	}
+	if req.header.Key != kmsg.ApiVersions.Int16() {
+		c.resetOnClose(false)
 	}
 	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
 	pause := throttleTime(resp)

@@ -206,12 +206,13 @@ func (s *Server) addListener(l net.Listener) bool {
 // start serves nc on a new goroutine, or closes it if a connection limit is reached.
 func (s *Server) start(nc net.Conn, listener string) {
 	c := newConn(s, nc, listener)
+	c.resetOnClose(true)
 	if err := s.addConn(c); err != nil {
 		if s.draining.Err() == nil {
 			s.counters.refused.Add(1)
 			s.limited.Warn("connection refused", "client", c.peer(), "reason", err)
 		}
-		_ = nc.Close()
+		c.close()
 		return
 	}
 	go s.run(c)
@@ -221,7 +222,7 @@ func (s *Server) start(nc net.Conn, listener string) {
 func (s *Server) run(c *conn) {
 	defer s.removeConn(c)
 	defer func() {
-		_ = c.nc.Close()
+		c.close()
 		if p := recover(); p != nil {
 			s.panics.Report("Kafka request from "+c.peer(), p)
 		}

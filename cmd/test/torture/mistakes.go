@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
@@ -150,8 +148,7 @@ func (r *mistakeRun) awaitWrite() error {
 func (r *mistakeRun) startLoad() (check func()) {
 	// Without this, a broker whose clock is behind would correctly reject records as coming from the future.
 	r.must(r.skiff(r.t.Context(), "config", "set", "topic", topicName, "message.timestamp.after.max.ms=864000000"))
-	// By default franz-go gives up if a broker stops during the first request on a connection, assuming that SASL is missing.
-	work, err := newWorkload(serviceAddresses(r.brokers), topicName, partitions, mistakeRecordsPerSecond, kgo.AlwaysRetryEOF())
+	work, err := newWorkload(serviceAddresses(r.brokers), topicName, partitions, mistakeRecordsPerSecond)
 	r.must(err)
 	r.t.Cleanup(work.close)
 	working, stopWorking := context.WithCancel(r.t.Context())

@@ -35,12 +35,12 @@ type workload struct {
 }
 
 // newWorkload creates the producers and consumers. perSecond is the total record rate of all producers.
-func newWorkload(seeds []string, topic string, partitions, perSecond int, producerOptions ...kgo.Opt) (*workload, error) {
+func newWorkload(seeds []string, topic string, partitions, perSecond int) (*workload, error) {
 	w := &workload{partitions: partitions}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond / producers, ValueBytes: valueBytes,
-			Client: append([]kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])}, producerOptions...),
+			Client: []kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])},
 		})
 		if err != nil {
 			return nil, err
