@@ -58,7 +58,7 @@ func TestCommittedOffsetsOutliveTheirCoordinator(t *testing.T) {
 	var told map[int32]int64
 	// The client may still hold a connection to the dead broker, and does not retry the lookups that precede the
 	// request.
-	harness.Eventually(t, patience, "the offsets are told", func() (err error) {
+	harness.Eventually(t, patience, "the offsets are returned", func() (err error) {
 		if told, err = committed(t.Context(), admin, topic, group); err == nil && len(told) == 0 {
 			err = errors.New("there are none")
 		}

@@ -37,7 +37,7 @@ func leaderEpochs(t *testing.T, c *harness.Cluster, topic string) map[int32]int3
 	epochs := map[int32]int32{}
 	leaders := map[int32]bool{}
 	admin := adminClient(t, c.BootstrapServers()...)
-	harness.Eventually(t, patience, "the partitions are told", func() error {
+	harness.Eventually(t, patience, "the partitions are listed", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		detail, err := topicDetail(ctx, admin, topic)
