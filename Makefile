@@ -39,10 +39,12 @@ RACE := $(if $(HAVE_CC),-race,)
 # Packages that start real clusters run last and one at a time, because two clusters on a small machine slow each other down.
 # The simulator runs in parallel with the other packages. It has one goroutine, so the race detector would only slow it down.
 # Every part runs even if another one has failed.
-PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e))$$
+PROCESS_TESTS := /cmd/(skiff|localcluster|test/(harness|conformance|crash|restore|moves|torture|e2e|operations|security))$$
 SIMULATOR := /cmd/sim$$
-# `make test` must stay under 15 minutes on two cores. So the fault injection suites have their own target, and their own step in CI.
+# `make test` must stay under 15 minutes on two cores. So the longer suites have their own targets, and their own steps in CI.
 FAULT_TESTS := ./cmd/sim ./cmd/test/crash ./cmd/test/mutants ./cmd/test/torture
+OPERATIONS_TESTS := ./cmd/test/operations
+SECURITY_TESTS := ./cmd/test/security
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
 export GORACE := atexit_sleep_ms=100
 define go_test
@@ -103,13 +105,21 @@ test-release: release ## install the packages under systemd, and compare two bui
 	RELEASE='$(RELEASE)' SOURCE_DATE_EPOCH='$(SOURCE_DATE_EPOCH)' go test -C packaging -count=1 -v -timeout $(TIMEOUT) -run '^TestRelease' ./test
 
 .PHONY: test
-test: ## run all tests except those of test-faults, under the race detector where there is a C compiler (PKG, RUN narrow it)
+test: ## run all tests except those of the next three targets, under the race detector where there is a C compiler (PKG, RUN narrow it)
 	@[ -n "$(RACE)" ] || { echo 'test: no C compiler found, so the race detector is off'; [ -z "$${SKIFF_CI:-}" ]; }
-	$(call go_test,$(RACE),,$(if $(filter file,$(origin PKG)),$(FAULT_TESTS)))
+	$(call go_test,$(RACE),,$(if $(filter file,$(origin PKG)),$(FAULT_TESTS) $(OPERATIONS_TESTS) $(SECURITY_TESTS)))
 
 .PHONY: test-faults
 test-faults: ## run the tests of the simulator, and short crash, mutation and torture runs
 	@$(MAKE) --no-print-directory test PKG='$(FAULT_TESTS)'
+
+.PHONY: test-operations
+test-operations: ## replace, move, recover and upgrade the quorum nodes of real clusters
+	@$(MAKE) --no-print-directory test PKG='$(OPERATIONS_TESTS)'
+
+.PHONY: test-security
+test-security: ## test TLS, SASL, ACLs and quotas on real clusters
+	@$(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)'
 
 .PHONY: race
 race: ## run every test under the race detector, or fail when there is no C compiler

@@ -83,6 +83,8 @@ var layers = []string{
 	"cmd/test/e2e",
 	"cmd/test/restore",
 	"cmd/test/moves",
+	"cmd/test/operations",
+	"cmd/test/security",
 	"cmd",
 }
 

@@ -1,0 +1,2 @@
+// Package operations replaces, moves, recovers and upgrades the quorum nodes of real clusters.
+package operations

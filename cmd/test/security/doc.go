@@ -1,0 +1,2 @@
+// Package security tests TLS, SASL, ACLs and quotas on real clusters with real clients.
+package security
