@@ -24,6 +24,8 @@ var layers = []string{
 	"connlimit",
 	"loglimit",
 	"privatefiles",
+	"security/pki",
+	"security/pki/pkitest",
 	"fsm/disk",
 	"fsm",
 	"fsm/topicconfig",

@@ -1,0 +1,63 @@
+package pki
+
+import (
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+)
+
+// expirySpreadDays spreads the expiry dates of nodes. If the renewal is forgotten, one node fails first instead of all
+// nodes at once.
+const expirySpreadDays = 31
+
+// Holder is the node or client that a certificate identifies.
+type Holder struct {
+	// Name is the certificate's common name, such as "broker-1" or "alice". The principal is User:CN=Name.
+	Name string
+	// Hosts are the DNS names and IP addresses of a node.
+	Hosts []string
+	role  string // empty for a client
+	id    int32
+}
+
+// Controller returns the holder for a quorum node.
+func Controller(id int32, hosts ...string) Holder { return node("controller", id, hosts) }
+
+// Broker returns the holder for a broker.
+func Broker(id int32, hosts ...string) Holder { return node("broker", id, hosts) }
+
+// Client returns the holder for a user.
+func Client(name string) Holder { return Holder{Name: name} }
+
+func node(role string, id int32, hosts []string) Holder {
+	return Holder{Name: fmt.Sprintf("%s-%d", role, id), Hosts: hosts, role: role, id: id}
+}
+
+// Template returns the certificate to issue for a holder. It is valid for about a year from now. A node may use it as
+// a server and as a client, and a user only as a client.
+func (a *Authority) Template(h Holder, now time.Time) *x509.Certificate {
+	template := &x509.Certificate{
+		Subject:   pkix.Name{CommonName: h.Name},
+		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(leafLifetime),
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+		BasicConstraintsValid: true,
+	}
+	if h.role == "" {
+		return template
+	}
+	// Consecutive ids expire a week apart, and 31 consecutive ids all expire on different days.
+	template.NotAfter = template.NotAfter.Add(-time.Duration(int64(h.id)*7%expirySpreadDays) * day)
+	template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
+	template.URIs = []*url.URL{{Scheme: "skiff", Host: a.Cluster, Path: fmt.Sprintf("/%s/%d", h.role, h.id)}}
+	for _, host := range h.Hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	return template
+}
