@@ -43,6 +43,7 @@ type conn struct {
 	server   *Server
 	nc       net.Conn
 	listener string
+	identity
 	// address is the client's IP address, if it has one. origin is its key in budgets; see originOf.
 	address netip.Addr
 	origin  netip.Prefix
@@ -77,7 +78,10 @@ type request struct {
 
 func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
-	return &conn{server: s, nc: nc, listener: listener, address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes)}
+	return &conn{
+		server: s, nc: nc, listener: listener, identity: identity{principal: anonymous},
+		address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
+	}
 }
 
 // serve handles requests until the connection ends, and returns why it ended.

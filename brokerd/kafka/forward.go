@@ -17,8 +17,6 @@ const (
 	adminTimeoutDefault = 30 * time.Second
 	// adminTimeoutMax caps the client's timeout.
 	adminTimeoutMax = 5 * time.Minute
-	// anonymous is Kafka's principal for an unauthenticated connection.
-	anonymous = "User:ANONYMOUS"
 )
 
 // requestContext builds the context of a forwarded request. It identifies the client, and includes this broker's
@@ -28,7 +26,7 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 	_, _ = rand.Read(id) // never returns an error
 	rc := &controllerv1.RequestContext{
 		RequestId: id,
-		Cause:     &metadatav1.Cause{Principal: anonymous, ClientAddress: c.peer, RequestKind: kind},
+		Cause:     &metadatav1.Cause{Principal: c.conn.principal, ClientAddress: c.peer, RequestKind: kind},
 		TimeoutMs: timeout.Milliseconds(),
 	}
 	if c.appliedOffset >= 0 {
