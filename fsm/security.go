@@ -235,12 +235,17 @@ func securityPosition(r *metadatav1.Record) (position, bool) {
 
 // Redacted returns a copy of the record without salts and keys. If the record has no secrets, it returns r itself.
 func Redacted(r *metadatav1.Record) *metadatav1.Record {
-	if r.GetUserScramCredential() == nil {
+	if r.GetUserScramCredential() == nil && len(r.GetDelegationToken().GetCredentials()) == 0 {
 		return r
 	}
 	shown := proto.CloneOf(r)
-	c := shown.GetUserScramCredential()
-	c.Salt, c.StoredKey, c.ServerKey = nil, nil, nil
+	credentials := shown.GetDelegationToken().GetCredentials()
+	if c := shown.GetUserScramCredential(); c != nil {
+		credentials = append(credentials, c)
+	}
+	for _, c := range credentials {
+		c.Salt, c.StoredKey, c.ServerKey = nil, nil, nil
+	}
 	return shown
 }
 

@@ -13,6 +13,8 @@ const (
 	MaxTokens = 100_000
 	// MaxRenewers bounds the renewers of one token.
 	MaxRenewers = 256
+	// maxTokenCredentials bounds the credentials of one token. There are two SCRAM mechanisms today.
+	maxTokenCredentials = 8
 )
 
 // Token is a delegation token (KIP-48). It is immutable. The token's HMAC is not stored: it is computed from ID and the
@@ -28,6 +30,9 @@ type Token struct {
 	Renewers []string
 	// The times are in Unix milliseconds. Only ExpiryTimeMs can change, and it never exceeds MaxTimeMs.
 	IssueTimeMs, ExpiryTimeMs, MaxTimeMs int64
+	// Credentials verify the HMAC in a SCRAM login. They are sorted by mechanism and never change. Tokens from older
+	// versions have none.
+	Credentials []ScramCredential
 }
 
 // Tokens yields the delegation tokens, by id.
@@ -39,8 +44,17 @@ func (img *Image) NumTokens() int { return img.tokens.Len() }
 // Token returns one delegation token.
 func (img *Image) Token(id string) (*Token, bool) { return img.tokens.Get(id) }
 
-// Record converts the token to a metadata record.
+// Record converts the token to a metadata record, including its secrets.
 func (t *Token) Record() *metadatav1.DelegationToken {
+	r := t.Description()
+	for _, c := range t.Credentials {
+		r.Credentials = append(r.Credentials, c.Record())
+	}
+	return r
+}
+
+// Description is like Record, but omits the credentials.
+func (t *Token) Description() *metadatav1.DelegationToken {
 	return &metadatav1.DelegationToken{
 		TokenId: t.ID, Owner: t.Owner, Requester: t.Requester, Renewers: slices.Clone(t.Renewers),
 		IssueTimeMs: t.IssueTimeMs, ExpiryTimeMs: t.ExpiryTimeMs, MaxTimeMs: t.MaxTimeMs,
@@ -72,7 +86,24 @@ func tokenFromRecord(r *metadatav1.DelegationToken) (*Token, error) {
 	if t.IssueTimeMs < 0 || t.ExpiryTimeMs < 0 || t.MaxTimeMs < t.IssueTimeMs || t.ExpiryTimeMs > t.MaxTimeMs {
 		return t, fmt.Errorf("inconsistent times: issued %d, expires %d, maximum %d", t.IssueTimeMs, t.ExpiryTimeMs, t.MaxTimeMs)
 	}
-	return t, nil
+	return t, t.readCredentials(r.GetCredentials())
+}
+
+func (t *Token) readCredentials(records []*metadatav1.UserScramCredential) error {
+	if len(records) > maxTokenCredentials {
+		return fmt.Errorf("%d credentials, the limit is %d", len(records), maxTokenCredentials)
+	}
+	for i, r := range records {
+		c, err := scramFromRecord(r)
+		if err != nil {
+			return err
+		}
+		if c.User != t.ID || i > 0 && c.Mechanism <= t.Credentials[i-1].Mechanism {
+			return fmt.Errorf("credential %s is out of order or does not have the token's id", c.ScramID)
+		}
+		t.Credentials = append(t.Credentials, c)
+	}
+	return nil
 }
 
 func (t *Token) sum() sum {
@@ -84,6 +115,9 @@ func (t *Token) sum() sum {
 		c = c.string(r)
 	}
 	c = c.int64(t.IssueTimeMs).int64(t.ExpiryTimeMs).int64(t.MaxTimeMs)
+	for _, k := range t.Credentials { // without a count, so that older tokens keep their digest
+		c = c.int32(int32(k.Mechanism)).int32(k.Iterations).string(string(k.Salt)).string(string(k.StoredKey)).string(string(k.ServerKey))
+	}
 	return c.sum()
 }
 
@@ -108,7 +142,7 @@ func (f *fold) delegationToken(r *metadatav1.DelegationToken) error {
 // renewedAs reports whether only the expiry differs.
 func (t *Token) renewedAs(now *Token) bool {
 	return t.Owner == now.Owner && t.Requester == now.Requester && slices.Equal(t.Renewers, now.Renewers) &&
-		t.IssueTimeMs == now.IssueTimeMs && t.MaxTimeMs == now.MaxTimeMs
+		t.IssueTimeMs == now.IssueTimeMs && t.MaxTimeMs == now.MaxTimeMs && slices.Equal(t.Credentials, now.Credentials)
 }
 
 func (f *fold) removeDelegationToken(r *metadatav1.RemoveDelegationToken) error {

@@ -246,7 +246,7 @@ func ListDelegationTokens(img *fsm.Image, env *Env, req *controllerv1.ListDelega
 	reply := &controllerv1.ListDelegationTokensResponse{}
 	for t := range img.Tokens() {
 		if len(req.GetOwners()) == 0 || slices.Contains(req.GetOwners(), t.Owner) {
-			reply.Tokens = append(reply.Tokens, t.Record())
+			reply.Tokens = append(reply.Tokens, t.Description())
 		}
 	}
 	return Decision[*controllerv1.ListDelegationTokensResponse]{Reply: reply}

@@ -1177,7 +1177,7 @@ func (x *CreateDelegationTokenRequest) GetValidateOnly() bool {
 // CreateDelegationTokenResponse is the token.
 type CreateDelegationTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// token as it is kept.
+	// token is the stored token without its credentials.
 	Token *v1.DelegationToken `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// hmac is the token's secret. It is not stored, but computed from the token id and the secret key.
 	Hmac []byte `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"`
@@ -1545,7 +1545,9 @@ type ListDelegationTokensRequest struct {
 	// context of the request.
 	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
 	// owners of the tokens; none for all.
-	Owners        []string `protobuf:"bytes,2,rep,name=owners,proto3" json:"owners,omitempty"`
+	Owners []string `protobuf:"bytes,2,rep,name=owners,proto3" json:"owners,omitempty"`
+	// own_hmacs requests the HMACs of the tokens that the caller owns.
+	OwnHmacs      bool `protobuf:"varint,3,opt,name=own_hmacs,json=ownHmacs,proto3" json:"own_hmacs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1594,6 +1596,13 @@ func (x *ListDelegationTokensRequest) GetOwners() []string {
 	return nil
 }
 
+func (x *ListDelegationTokensRequest) GetOwnHmacs() bool {
+	if x != nil {
+		return x.OwnHmacs
+	}
+	return false
+}
+
 // ListDelegationTokensResponse lists tokens.
 type ListDelegationTokensResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1601,8 +1610,10 @@ type ListDelegationTokensResponse struct {
 	Tokens []*v1.DelegationToken `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// hmacs is parallel to tokens if own_hmacs was set. The elements for tokens of other owners are empty.
+	Hmacs         [][]byte `protobuf:"bytes,3,rep,name=hmacs,proto3" json:"hmacs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListDelegationTokensResponse) Reset() {
@@ -1647,6 +1658,13 @@ func (x *ListDelegationTokensResponse) GetMetadataOffset() int64 {
 		return x.MetadataOffset
 	}
 	return 0
+}
+
+func (x *ListDelegationTokensResponse) GetHmacs() [][]byte {
+	if x != nil {
+		return x.Hmacs
+	}
+	return nil
 }
 
 var File_controller_v1_security_proto protoreflect.FileDescriptor
@@ -1762,13 +1780,15 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x1dExpireDelegationTokenResponse\x12$\n" +
 	"\x0eexpiry_time_ms\x18\x01 \x01(\x03R\fexpiryTimeMs\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"n\n" +
+	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x8b\x01\n" +
 	"\x1bListDelegationTokensRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x16\n" +
-	"\x06owners\x18\x02 \x03(\tR\x06owners\"}\n" +
+	"\x06owners\x18\x02 \x03(\tR\x06owners\x12\x1b\n" +
+	"\town_hmacs\x18\x03 \x01(\bR\bownHmacs\"\x98\x01\n" +
 	"\x1cListDelegationTokensResponse\x124\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x1c.metadata.v1.DelegationTokenR\x06tokens\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset2\xb3\a\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x19\n" +
+	"\x05hmacs\x18\x03 \x03(\fB\x03\x80\x01\x01R\x05hmacs2\xb3\a\n" +
 	"\x0fSecurityService\x12Q\n" +
 	"\n" +
 	"CreateAcls\x12 .controller.v1.CreateAclsRequest\x1a!.controller.v1.CreateAclsResponse\x12Q\n" +

@@ -54,7 +54,7 @@ type SecurityServiceClient interface {
 	RenewDelegationToken(ctx context.Context, in *RenewDelegationTokenRequest, opts ...grpc.CallOption) (*RenewDelegationTokenResponse, error)
 	// ExpireDelegationToken changes a token's expiry time or removes the token (Kafka's ExpireDelegationToken).
 	ExpireDelegationToken(ctx context.Context, in *ExpireDelegationTokenRequest, opts ...grpc.CallOption) (*ExpireDelegationTokenResponse, error)
-	// ListDelegationTokens lists tokens without their HMACs.
+	// ListDelegationTokens lists tokens. Only the owner of a token can get its HMAC.
 	ListDelegationTokens(ctx context.Context, in *ListDelegationTokensRequest, opts ...grpc.CallOption) (*ListDelegationTokensResponse, error)
 }
 
@@ -180,7 +180,7 @@ type SecurityServiceServer interface {
 	RenewDelegationToken(context.Context, *RenewDelegationTokenRequest) (*RenewDelegationTokenResponse, error)
 	// ExpireDelegationToken changes a token's expiry time or removes the token (Kafka's ExpireDelegationToken).
 	ExpireDelegationToken(context.Context, *ExpireDelegationTokenRequest) (*ExpireDelegationTokenResponse, error)
-	// ListDelegationTokens lists tokens without their HMACs.
+	// ListDelegationTokens lists tokens. Only the owner of a token can get its HMAC.
 	ListDelegationTokens(context.Context, *ListDelegationTokensRequest) (*ListDelegationTokensResponse, error)
 	mustEmbedUnimplementedSecurityServiceServer()
 }

@@ -3173,7 +3173,10 @@ type DelegationToken struct {
 	// expiry_time_ms is when the token expires unless it is renewed.
 	ExpiryTimeMs int64 `protobuf:"varint,6,opt,name=expiry_time_ms,json=expiryTimeMs,proto3" json:"expiry_time_ms,omitempty"`
 	// max_time_ms is the latest possible expiry time.
-	MaxTimeMs     int64 `protobuf:"varint,7,opt,name=max_time_ms,json=maxTimeMs,proto3" json:"max_time_ms,omitempty"`
+	MaxTimeMs int64 `protobuf:"varint,7,opt,name=max_time_ms,json=maxTimeMs,proto3" json:"max_time_ms,omitempty"`
+	// credentials let brokers verify the token's HMAC without the secret key: one for each SCRAM mechanism, sorted by
+	// mechanism, with token_id as the name. A token without credentials cannot log in.
+	Credentials   []*UserScramCredential `protobuf:"bytes,8,rep,name=credentials,proto3" json:"credentials,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3255,6 +3258,13 @@ func (x *DelegationToken) GetMaxTimeMs() int64 {
 		return x.MaxTimeMs
 	}
 	return 0
+}
+
+func (x *DelegationToken) GetCredentials() []*UserScramCredential {
+	if x != nil {
+		return x.Credentials
+	}
+	return nil
 }
 
 // RemoveDelegationToken removes a token (Kafka's RemoveDelegationTokenRecord).
@@ -3558,7 +3568,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"iterations\"M\n" +
 	"\x19RemoveUserScramCredential\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
-	"\tmechanism\x18\x02 \x01(\x05R\tmechanism\"\xe6\x01\n" +
+	"\tmechanism\x18\x02 \x01(\x05R\tmechanism\"\xaa\x02\n" +
 	"\x0fDelegationToken\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1c\n" +
@@ -3566,7 +3576,8 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\brenewers\x18\x04 \x03(\tR\brenewers\x12\"\n" +
 	"\rissue_time_ms\x18\x05 \x01(\x03R\vissueTimeMs\x12$\n" +
 	"\x0eexpiry_time_ms\x18\x06 \x01(\x03R\fexpiryTimeMs\x12\x1e\n" +
-	"\vmax_time_ms\x18\a \x01(\x03R\tmaxTimeMs\"2\n" +
+	"\vmax_time_ms\x18\a \x01(\x03R\tmaxTimeMs\x12B\n" +
+	"\vcredentials\x18\b \x03(\v2 .metadata.v1.UserScramCredentialR\vcredentials\"2\n" +
 	"\x15RemoveDelegationToken\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId*Z\n" +
 	"\n" +
@@ -3684,11 +3695,12 @@ var file_metadata_v1_record_proto_depIdxs = []int32{
 	3,  // 46: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
 	27, // 47: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
 	31, // 48: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	49, // [49:49] is the sub-list for method output_type
-	49, // [49:49] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	35, // 49: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
