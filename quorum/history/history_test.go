@@ -383,3 +383,23 @@ func FuzzSegment(f *testing.F) {
 		}
 	})
 }
+
+// Unrelated changes share a Raft entry if they arrive together. An image from before one of them must not contain it.
+func TestBatchesOfOneEntryAreSeparatePointsInTime(t *testing.T) {
+	l, w := open(t, Options{Dir: t.TempDir()}), newWriter(t, 1)
+	fill(t, l, w, 1, 10)
+	first, startMs := w.img.NextOffset(), w.timeMs
+	must(t, l.Append(w.entry(records(config("a", "1"), config("b", "1")), records(config("c", "1")), records(config("d", "1")))), l.Flush())
+	for asked, want := range []int64{0, 2, 2, 3, 4} {
+		img, err := l.At(t.Context(), first+int64(asked))
+		must(t, err)
+		if got := img.NextOffset() - first; got != want {
+			t.Errorf("asked for %d records of the entry: got %d, want %d", asked, got, want)
+		}
+	}
+	for batches, want := range []int64{0, 2, 3, 4} {
+		if next, err := l.OffsetAt(t.Context(), startMs+1000*int64(batches)); err != nil || next-first != want {
+			t.Errorf("at the time of batch %d: got %d records (%v), want %d", batches, next-first, err, want)
+		}
+	}
+}

@@ -28,8 +28,8 @@ type Visit func(before, after *fsm.Image, e *controllerv1.EntryApplied) error
 // ErrStop ends a walk without an error.
 var ErrStop = errors.New("stop")
 
-// At returns the image that contains all records before the offset next. Entries are atomic, so an offset inside an
-// entry is rounded up to the entry's end.
+// At returns the image that contains all records before the offset next. Batches are atomic, so an offset inside a
+// batch is rounded up to the batch's end.
 func (l *Log) At(ctx context.Context, next int64) (*fsm.Image, error) {
 	segments := l.copySegments()
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].First > next }) - 1
@@ -52,35 +52,54 @@ func (s segment) at(ctx context.Context, next int64) (*fsm.Image, error) {
 	if err != nil || image.NextOffset() == next {
 		return image, err
 	}
-	err = s.walk(ctx, func(before, after *fsm.Image, _ *controllerv1.EntryApplied) error {
-		if image = before; before.NextOffset() >= next {
-			return ErrStop
-		}
-		image = after
-		return nil
-	})
+	_, image, err = s.findBatch(ctx, func(img *fsm.Image) bool { return img.NextOffset() >= next })
 	return image, err
 }
 
-// OffsetAt returns the metadata offset after the last entry at or before timeMs (Unix milliseconds).
+// findBatch returns the images before and after the first batch whose result satisfies reached. Both are nil if the
+// segment has no such batch.
+//
+// It looks inside entries, because the controller puts unrelated changes into one entry if they arrive together.
+func (s segment) findBatch(ctx context.Context, reached func(*fsm.Image) bool) (before, after *fsm.Image, err error) {
+	err = s.walk(ctx, func(start, end *fsm.Image, e *controllerv1.EntryApplied) error {
+		if !reached(end) {
+			return nil
+		}
+		envelope, err := fsm.DecodeEnvelope(e.GetEnvelope())
+		if err != nil {
+			return err
+		}
+		before = start
+		for i := range len(envelope.GetBatches()) - 1 {
+			if after, _, err = foldBatch(before, envelope, i, e); err != nil {
+				return err
+			}
+			if reached(after) {
+				return ErrStop
+			}
+			before = after
+		}
+		after = end
+		return ErrStop
+	})
+	return before, after, err
+}
+
+// OffsetAt returns the metadata offset after the last batch at or before timeMs (Unix milliseconds).
 func (l *Log) OffsetAt(ctx context.Context, timeMs int64) (int64, error) {
 	segments := l.copySegments()
 	i := sort.Search(len(segments), func(i int) bool { return segments[i].FirstMs > timeMs }) - 1
 	if i < 0 {
 		return 0, tooOld("that time", segments)
 	}
-	next := segments[i].First
-	err := segments[i].walk(ctx, func(_, after *fsm.Image, _ *controllerv1.EntryApplied) error {
-		if after.LastBatchTimeMs() > timeMs {
-			return ErrStop
-		}
-		next = after.NextOffset()
-		return nil
-	})
+	before, _, err := segments[i].findBatch(ctx, func(img *fsm.Image) bool { return img.LastBatchTimeMs() > timeMs })
 	if err != nil && l.noteDamage(segments[i], err) {
 		return l.OffsetAt(ctx, timeMs) // retry without the damaged part
 	}
-	return next, err
+	if before == nil {
+		return segments[i].Next, err
+	}
+	return before.NextOffset(), err
 }
 
 // Walk visits the flushed entries in order, starting at the offset from. It skips holes and damaged blocks, so one

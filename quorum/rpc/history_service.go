@@ -152,6 +152,9 @@ func (a *historyQuery) visit(before, after *fsm.Image, e *controllerv1.EntryAppl
 		return err
 	}
 	for _, event := range events {
+		if event.GetNextMetadataOffset() <= a.from || event.GetMetadataOffset() >= a.until {
+			continue // the range starts or ends inside this entry
+		}
 		if n := len(event.GetChanges()); n > historyChangesMax {
 			event.Changes, event.ChangesLeftOut = event.GetChanges()[:historyChangesMax], int32(n-historyChangesMax) //nolint:gosec // at most a batch
 		}
