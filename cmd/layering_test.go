@@ -24,6 +24,7 @@ var layers = []string{
 	"connlimit",
 	"loglimit",
 	"privatefiles",
+	"security/principal",
 	"security/pki",
 	"security/pki/pkitest",
 	"fsm/disk",

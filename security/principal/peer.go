@@ -1,0 +1,88 @@
+package principal
+
+import (
+	"crypto/x509"
+	"fmt"
+	"slices"
+)
+
+// Peer is the authenticated other end of a connection.
+type Peer struct {
+	Principal Principal
+	// Nodes are the node names in its certificate. Use [NodePolicy] to check them, because they may be of another cluster.
+	Nodes []Node
+}
+
+// FromCertificate returns the holder of a certificate that the caller has verified. It fails if no rule matches the
+// subject, or if a node name is malformed.
+func FromCertificate(certificate *x509.Certificate, rules Rules) (Peer, error) {
+	name, err := DistinguishedName(certificate.RawSubject)
+	if err != nil {
+		return Peer{}, err
+	}
+	if name, err = rules.Apply(name); err != nil {
+		return Peer{}, err
+	}
+	nodes, err := NodesOf(certificate)
+	return Peer{Principal: User(name), Nodes: nodes}, err
+}
+
+// AnyID stands for any node of a role in the methods of [NodePolicy].
+const AnyID int32 = -1
+
+// NodePolicy decides whether a peer may act as a node of this cluster.
+type NodePolicy struct {
+	// Cluster is the cluster name in this process's own certificate. If it is empty, node names grant nothing.
+	Cluster string
+	// RequireName rejects certificates without a node name (node.identity=certificate).
+	RequireName bool
+	// SuperUsers are principals of the form Type:Name.
+	SuperUsers []string
+}
+
+// IsSuperUser reports whether super.users lists the principal.
+func (p NodePolicy) IsSuperUser(user Principal) bool {
+	return slices.Contains(p.SuperUsers, user.String())
+}
+
+// Check returns nil if the peer may act as the node with this role and id.
+//
+// A certificate with node names acts as those nodes only, even if it belongs to a super user. Without a name, a super
+// user may act as any node, as in Kafka. clusterAction says that an ACL allows ClusterAction, which suffices for a
+// broker. It does not for a controller, because ACLs are stored in the quorum that the controllers have yet to form.
+func (p NodePolicy) Check(peer Peer, role Role, id int32, clusterAction bool) error {
+	if err := p.CheckServer(peer, role, id); err != nil {
+		return err
+	}
+	if len(peer.Nodes) > 0 && p.Cluster != "" || p.IsSuperUser(peer.Principal) || clusterAction && role == Broker {
+		return nil
+	}
+	return fmt.Errorf("%s may not act as %s: it has no node certificate of this cluster, and is not in super.users", peer.Principal, p.describe(role, id))
+}
+
+// CheckServer is Check for a peer that this process has dialed. It accepts a certificate without node names, because
+// the handshake has compared that with the host name.
+func (p NodePolicy) CheckServer(peer Peer, role Role, id int32) error {
+	matches := func(n Node) bool {
+		return n.Role == role && (id == AnyID || n.ID == id) && (p.Cluster == "" || n.Cluster == p.Cluster)
+	}
+	switch {
+	case len(peer.Nodes) > 0 && !slices.ContainsFunc(peer.Nodes, matches):
+		return fmt.Errorf("the certificate of %s may not act as %s", peer.Nodes[0], p.describe(role, id))
+	case len(peer.Nodes) == 0 && p.RequireName:
+		return fmt.Errorf("%s may not act as %s: node.identity=certificate requires a node name in its certificate", peer.Principal, p.describe(role, id))
+	}
+	return nil
+}
+
+// describe returns, for example, "broker 1 of cluster prod" or "a controller".
+func (p NodePolicy) describe(role Role, id int32) string {
+	text := fmt.Sprintf("%s %d", role, id)
+	if id == AnyID {
+		text = "a " + string(role)
+	}
+	if p.Cluster != "" {
+		text += " of cluster " + p.Cluster
+	}
+	return text
+}
