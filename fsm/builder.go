@@ -12,6 +12,7 @@ import (
 type imageBuilder struct {
 	brokers     *immutable.SortedMapBuilder[int32, *Broker]
 	controllers *immutable.SortedMapBuilder[int32, *Controller]
+	voters      *immutable.SortedMapBuilder[int32, *QuorumVoter]
 	topics      topicMap[*Topic]
 	names       *immutable.SortedMapBuilder[string, UUID]
 	configs     *immutable.SortedMapBuilder[ConfigResource, []ConfigEntry]
@@ -32,6 +33,7 @@ func newImageBuilder() *imageBuilder {
 	return &imageBuilder{
 		brokers:     immutable.NewSortedMapBuilder[int32, *Broker](byID),
 		controllers: immutable.NewSortedMapBuilder[int32, *Controller](byID),
+		voters:      immutable.NewSortedMapBuilder[int32, *QuorumVoter](byID),
 		names:       immutable.NewSortedMapBuilder[string, UUID](byName),
 		configs:     immutable.NewSortedMapBuilder[ConfigResource, []ConfigEntry](byResource),
 		recoveries:  immutable.NewSortedMapBuilder[PartitionID, *RecoveryElection](byPartition),
@@ -86,7 +88,7 @@ func (a *imageBuilder) addConfig(r ConfigResource, e ConfigEntry) {
 func (a *imageBuilder) image(g guard, objects sum) *Image {
 	a.endTopic()
 	img := newImage(g)
-	img.brokers, img.controllers = a.brokers.Map(), a.controllers.Map()
+	img.brokers, img.controllers, img.voters = a.brokers.Map(), a.controllers.Map(), a.voters.Map()
 	img.topics, img.names = a.topics, a.names.Map()
 	img.configs, img.recoveries = a.configs.Map(), a.recoveries.Map()
 	img.features, img.quotas, img.responses = a.features.Map(), a.quotas.Map(), a.responses.Map()

@@ -28,8 +28,10 @@ type Delta struct {
 	Topics []TopicDelta
 	// Configs are the resources with a key that was set or removed.
 	Configs []ConfigResource
-	// Controllers are the quorum nodes that registered.
+	// Controllers are the quorum nodes whose registration changed.
 	Controllers []int32
+	// Voters are the node ids whose QuorumVoter changed.
+	Voters []int32
 	// Recoveries lists the partitions whose RecoveryElection was added, updated or removed.
 	Recoveries []PartitionID
 	// Features lists the features whose level was set.
@@ -71,7 +73,7 @@ type PartitionDelta struct {
 
 // Empty reports whether nothing but offsets changed.
 func (d *Delta) Empty() bool {
-	return len(d.Brokers)+len(d.Topics)+len(d.Configs)+len(d.Controllers)+len(d.Recoveries)+len(d.Features)+len(d.Quotas) == 0 &&
+	return len(d.Brokers)+len(d.Topics)+len(d.Configs)+len(d.Controllers)+len(d.Voters)+len(d.Recoveries)+len(d.Features)+len(d.Quotas) == 0 &&
 		d.Security.empty() && !d.ProducerIDs && !d.Claimed && !d.Confirmed && !d.Answered
 }
 
@@ -81,6 +83,7 @@ func (d *Delta) sort() {
 	slices.SortFunc(d.Topics, compareTopicDeltas)
 	slices.SortFunc(d.Configs, compareResources)
 	slices.Sort(d.Controllers)
+	slices.Sort(d.Voters)
 	slices.SortFunc(d.Recoveries, comparePartitions)
 	slices.Sort(d.Features)
 }

@@ -22,6 +22,9 @@ func Describe(img *Image) string {
 	for n := range img.Controllers() {
 		fmt.Fprintf(&b, "controller %d%s\n", n.ID, describeListeners(n.Listeners))
 	}
+	for v := range img.QuorumVoters() {
+		fmt.Fprintf(&b, "voter %d %s\n", v.ID, v)
+	}
 	for broker := range img.Brokers() {
 		fmt.Fprintf(&b, "broker %d epoch %d %s%s%s%s\n", broker.ID, broker.Epoch, broker.state(), describeRack(broker), describeListeners(broker.Listeners), describeCordonsAndHold(broker))
 	}

@@ -32,6 +32,11 @@ func Diff(old, now *Image) *Delta {
 			d.Controllers = append(d.Controllers, id)
 		}
 	})
+	merge(old.voters, now.voters, func(id int32, a, b *QuorumVoter) {
+		if a == nil || b == nil || *a != *b {
+			d.Voters = append(d.Voters, id)
+		}
+	})
 	merge(old.configs, now.configs, func(r ConfigResource, a, b []ConfigEntry) {
 		if !slices.Equal(a, b) {
 			d.Configs = append(d.Configs, r)

@@ -97,6 +97,9 @@ func (w *changeWalk) registrations() {
 			w.object("quorum node", fmt.Sprint(id), a.words(), b.words())
 		}
 	})
+	merge(w.old.voters, w.now.voters, func(id int32, a, b *QuorumVoter) {
+		w.setting("quorum node", fmt.Sprint(id), "voter", a.word(), b.word())
+	})
 	merge(w.old.brokers, w.now.brokers, func(id int32, a, b *Broker) {
 		if a != b {
 			w.object("broker", fmt.Sprint(id), a.words(), b.words())

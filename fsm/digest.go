@@ -91,6 +91,7 @@ const (
 	aclObject
 	scramObject
 	tokenObject
+	voterObject
 )
 
 // canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length

@@ -42,6 +42,7 @@ type fold struct {
 	// The maps are allocated lazily, because most entries change only one kind of object.
 	brokers     map[int32]*Broker
 	controllers map[int32]struct{}
+	voters      map[int32]struct{}
 	configs     map[ConfigResource]struct{}
 	recoveries  map[PartitionID]struct{}
 	features    map[string]struct{}
@@ -127,6 +128,8 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.controllerClaimed(k.ControllerClaimed)
 	case *metadatav1.Record_ControllerRegistered:
 		return f.controllerRegistered(k.ControllerRegistered)
+	case *metadatav1.Record_QuorumVoter:
+		return f.quorumVoter(k.QuorumVoter)
 	case *metadatav1.Record_FeatureLevel:
 		return f.featureLevel(k.FeatureLevel)
 	case *metadatav1.Record_ClearElr:
@@ -195,6 +198,9 @@ func (f *fold) fillDelta(d *Delta) {
 	}
 	for id := range f.controllers {
 		d.Controllers = append(d.Controllers, id)
+	}
+	for id := range f.voters {
+		d.Voters = append(d.Voters, id)
 	}
 	for r := range f.configs {
 		d.Configs = append(d.Configs, r)

@@ -28,6 +28,7 @@ type Image struct {
 	guard
 	brokers     *immutable.SortedMap[int32, *Broker]
 	controllers *immutable.SortedMap[int32, *Controller]
+	voters      *immutable.SortedMap[int32, *QuorumVoter]
 	topics      topicMap[*Topic]
 	// names maps a topic's name to its id. Invariant: one to one with topics (I10).
 	names   *immutable.SortedMap[string, UUID]
@@ -75,6 +76,7 @@ func newImage(g guard) *Image {
 		guard:       g,
 		brokers:     immutable.NewSortedMap[int32, *Broker](byID),
 		controllers: immutable.NewSortedMap[int32, *Controller](byID),
+		voters:      immutable.NewSortedMap[int32, *QuorumVoter](byID),
 		names:       immutable.NewSortedMap[string, UUID](byName),
 		configs:     immutable.NewSortedMap[ConfigResource, []ConfigEntry](byResource),
 		recoveries:  immutable.NewSortedMap[PartitionID, *RecoveryElection](byPartition),

@@ -70,7 +70,7 @@ type LineageParams struct {
 // Producer ids must jump because partition logs outlive the quorum. If a new producer got an id that a log remembers,
 // its batches could be dropped as duplicates.
 //
-// Registrations of quorum nodes and recovery elections are not copied.
+// Registrations of quorum nodes, QuorumVoter records and recovery elections are not copied.
 func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	g, err := img.guard.nextLineage(b)
 	if err != nil {
@@ -89,7 +89,8 @@ func StartLineage(img *Image, b LineageParams) (*Image, error) {
 	next := *img
 	next.guard = g
 	built := a.image(g, sum{})
-	next.brokers, next.controllers, next.recoveries = built.brokers, built.controllers, built.recoveries
+	next.brokers, next.recoveries = built.brokers, built.recoveries
+	next.controllers, next.voters = built.controllers, built.voters
 	next.topics, next.names, next.index = built.topics, built.names, built.index
 	next.objects = next.sumObjects()
 	next.seal()

@@ -160,6 +160,8 @@ func parseRecord(tb reporter, line string) record {
 		return &metadatav1.Record{Kind: &metadatav1.Record_ControllerRegistered{ControllerRegistered: &metadatav1.ControllerRegistered{
 			NodeId: f.int32("node", 0), DirectoryId: f.uuid("node"), IncarnationId: f.uuid("incarnation"), Listeners: f.listeners("listeners"),
 		}}}
+	case "voter":
+		return parseVoter(f)
 	case "claimed":
 		return &metadatav1.Record{Kind: &metadatav1.Record_ControllerClaimed{ControllerClaimed: &metadatav1.ControllerClaimed{
 			NodeId: f.int32("node", 0), DirectoryId: f.uuid("node"), IncarnationId: f.uuid("node"), Nonce: f.uuid("node"),

@@ -61,6 +61,7 @@ func fullImage(tb reporter) *Image {
 			id, w.img.NextOffset(), id+5, 10*id, 10*id+1, 10*id, id-4)))
 	}
 	w.fold(parseRecord(tb, fmt.Sprintf("broker id=6 epoch=%d cordoned=60,61", w.img.NextOffset()-1)))
+	w.fold(parseRecord(tb, "voter node=102 directory=74 address=c4:9093"), parseRecord(tb, "voter node=103"))
 	for _, line := range securityLines {
 		w.fold(parseRecord(tb, line))
 	}

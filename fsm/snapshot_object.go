@@ -11,6 +11,7 @@ type snapshotObject struct {
 	// sum is the object's hash. It is zero for producer ids, which are hashed with the guard state.
 	sum            sum
 	controller     *Controller
+	voter          *QuorumVoter
 	broker         *Broker
 	topic          string
 	id             PartitionID // set for topic, partition and recovery
@@ -34,6 +35,10 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 	case *metadatav1.Record_ControllerRegistered:
 		if o.controller, err = controllerFromRecord(k.ControllerRegistered); err == nil {
 			o.sum = o.controller.sum()
+		}
+	case *metadatav1.Record_QuorumVoter:
+		if o.voter, err = voterFromRecord(k.QuorumVoter); err == nil {
+			o.sum = o.voter.sum()
 		}
 	case *metadatav1.Record_RegisterBroker:
 		if o.broker, err = brokerFromRecord(k.RegisterBroker); err == nil {

@@ -87,6 +87,8 @@ func (o *recordOrder) position(r *metadatav1.Record) (position, error) {
 		return position{rank: 8, quota: quotaID{entity, k.ClientQuota.GetKey()}}, err
 	case *metadatav1.Record_RequestAnswered:
 		return position{rank: 9, id: k.RequestAnswered.GetMetadataOffset()}, nil
+	case *metadatav1.Record_QuorumVoter:
+		return position{rank: 13, id: int64(k.QuorumVoter.GetNodeId())}, nil
 	default:
 		if p, ok := securityPosition(r); ok {
 			return p, nil

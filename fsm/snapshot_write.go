@@ -43,6 +43,9 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	s.recoveries(img)
 	s.featuresQuotasResponses(img)
 	s.security(img)
+	for v := range img.QuorumVoters() {
+		s.record(v.Record())
+	}
 	s.flush()
 	s.frame(trailerFrame, s.trailer(img))
 	if s.err != nil {

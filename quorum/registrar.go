@@ -123,9 +123,9 @@ func (r *registrar) candidates(local string) []string {
 		return []string{configured}
 	}
 	var all []string
-	if v, ok := r.m.plan.Voter(r.m.self.NodeID); ok && v.Peer() == r.m.self {
-		if _, planned := splitAddress(v.Address); planned == port {
-			all = append(all, v.Address)
+	if address := r.m.plan.AddressOf(r.m.self); address != "" {
+		if _, planned := splitAddress(address); planned == port {
+			all = append(all, address)
 		}
 	}
 	all = append(all, configured)

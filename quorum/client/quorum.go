@@ -14,6 +14,11 @@ func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterC
 	return invoke(ctx, c, services.RegisterController, req, idempotent)
 }
 
+// ChangeQuorum starts to add, replace or remove a voter. It is idempotent, and returns before the change is done.
+func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
+	return invoke(ctx, c, services.ChangeQuorum, req, idempotent)
+}
+
 // QuorumStatus asks the node at addr for its status.
 func (c *Client) QuorumStatus(ctx context.Context, addr string) (*quorumv1.StatusResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{}, quorumv1.QuorumServiceClient.Status)

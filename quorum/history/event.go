@@ -237,7 +237,14 @@ func quorumChanges(d *fsm.Delta, before, after *fsm.Image) []*quorumv1.HistoryCh
 		list = append(list, &quorumv1.HistoryChange{Kind: kind, Subject: subject, After: text, Text: text})
 	}
 	for _, id := range d.Controllers {
-		add("controller", fmt.Sprint(id), fmt.Sprintf("quorum node %d registered", id))
+		if _, ok := after.Controller(id); ok {
+			add("controller", fmt.Sprint(id), fmt.Sprintf("quorum node %d registered", id))
+		}
+	}
+	for _, id := range d.Voters {
+		if v, ok := after.QuorumVoter(id); ok {
+			add("voter", fmt.Sprint(id), fmt.Sprintf("quorum voter %d: %s", id, v))
+		}
 	}
 	// Skip claims that keep the epoch: the controller repeats its claim only to prove that it still leads.
 	if claim, ok := after.Claim(); ok && d.Claimed && before.ControllerEpoch() != after.ControllerEpoch() {

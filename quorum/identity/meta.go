@@ -20,9 +20,11 @@ import (
 const (
 	MetaFile = "meta"
 	planFile = "plan"
-	// metaFormat is the newest supported version of both files. Version 2 adds the plan's snapshot. A file without one
-	// is still written as version 1, so that older releases can read it.
-	metaFormat = 2
+	// metaFormat is the newest supported version of both files. A file is written in the oldest version that can hold
+	// it, so that older releases can read it.
+	metaFormat = 3
+	// snapshotFormat is the version that added the plan's snapshot.
+	snapshotFormat = 2
 	// fileBytesMax limits both files. See planBytesMax.
 	fileBytesMax = 256 << 10
 )
@@ -159,8 +161,12 @@ func readJSON(path, magic string, into any) error {
 
 // format returns the oldest file version that can hold p, which may be nil.
 func (p *Plan) format() uint32 {
-	if p != nil && p.Snapshot != nil {
+	switch {
+	case p == nil:
+	case p.Join != nil:
 		return metaFormat
+	case p.Snapshot != nil:
+		return snapshotFormat
 	}
 	return 1
 }

@@ -27,6 +27,8 @@ type Plan struct {
 	Voters    []Voter `json:"voters"`
 	// Snapshot is the first image of a restore. It is nil for init.
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
+	// Join is set if the plan adds this one node to a running quorum. Voters are then the voters at that time.
+	Join *Voter `json:"join,omitempty"`
 }
 
 // Lineage is the JSON form of an fsm.LineageID.
@@ -61,6 +63,9 @@ func (p *Plan) check() error {
 			return err
 		}
 	}
+	if p.Join != nil {
+		return p.checkJoin()
+	}
 	return checkVoters(p.Voters)
 }
 
@@ -90,6 +95,9 @@ func checkVoters(voters []Voter) error {
 }
 
 func (p *Plan) equal(q *Plan) bool {
+	if p.Join != nil || q.Join != nil {
+		return p.sameJoin(q)
+	}
 	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage && slices.Equal(p.Voters, q.Voters) &&
 		(p.Snapshot == nil) == (q.Snapshot == nil) && (p.Snapshot == nil || p.Snapshot.equal(*q.Snapshot))
 }
@@ -132,7 +140,7 @@ func (p *Plan) Addresses() map[transport.PeerID]string {
 
 // createStore creates the Raft store in dir, with the plan's voters and first image.
 func (p *Plan) createStore(dir string, pin raftstore.Pin, logger hclog.Logger) error {
-	first := raftstore.Genesis{WriteImage: func(w io.Writer) error { return p.writeFirstImage(dir, w) }}
+	first := raftstore.Genesis{Seed: p.Join != nil, WriteImage: func(w io.Writer) error { return p.writeFirstImage(dir, w) }}
 	for _, v := range p.Voters {
 		first.Voters = append(first.Voters, v.Peer())
 	}
@@ -156,6 +164,9 @@ func (p *Plan) genesis() (*fsm.Image, error) {
 // checkVoter checks that the plan lists this node with this directory.
 func (m *meta) checkVoter(p *Plan) error {
 	voter, found := p.Voter(m.NodeID)
+	if p.Join != nil {
+		voter, found = *p.Join, p.Join.NodeID == m.NodeID
+	}
 	if !found {
 		return fmt.Errorf("node %d is not among the plan's voters", m.NodeID)
 	}
@@ -165,7 +176,7 @@ func (m *meta) checkVoter(p *Plan) error {
 	return nil
 }
 
-// writeFirstImage writes the staged snapshot for a restore, or an empty cluster's image for init.
+// writeFirstImage writes the staged snapshot for a restore, or an empty cluster's image for init and join.
 func (p *Plan) writeFirstImage(dir string, to io.Writer) error {
 	if p.Snapshot != nil {
 		return copyStaged(dir, p, to)
@@ -208,6 +219,9 @@ func PlanFromProto(p *quorumv1.Plan) (Plan, error) {
 	if out.Snapshot, err = SnapshotFromProto(p.GetSnapshot()); err != nil {
 		return Plan{}, err
 	}
+	if out.Join, err = joinFromProto(p.GetJoin()); err != nil {
+		return Plan{}, err
+	}
 	return out, out.check()
 }
 
@@ -217,6 +231,7 @@ func (p *Plan) Proto() *quorumv1.Plan {
 		return nil
 	}
 	out := &quorumv1.Plan{PlanId: uuidBytes(p.ID), ClusterId: p.ClusterID, Lineage: p.lineageProto(), Snapshot: p.Snapshot.toProto()}
+	out.Join = p.joinProto()
 	for _, v := range p.Voters {
 		out.Voters = append(out.Voters, &quorumv1.Voter{NodeId: v.NodeID, DirectoryId: uuidBytes(v.DirectoryID), Address: v.Address})
 	}

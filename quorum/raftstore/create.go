@@ -28,6 +28,17 @@ type Genesis struct {
 	Voters []transport.PeerID
 	// WriteImage writes the first image in snapshot format.
 	WriteImage func(io.Writer) error
+	// Seed marks the image as a placeholder, for a node that joins a running quorum. Its snapshot gets term 0, which no
+	// leader's log has. So the leader's appends do not match, and it sends its own snapshot first. With term 1, Raft
+	// would apply the log of a restored quorum to the empty image.
+	Seed bool
+}
+
+func (g Genesis) term() uint64 {
+	if g.Seed {
+		return 0
+	}
+	return genesisTerm
 }
 
 func (g Genesis) configuration() raft.Configuration {
@@ -88,7 +99,7 @@ func writeGenesisSnapshot(dir string, first Genesis, logger hclog.Logger) error 
 		return err
 	}
 	_, encoder := raft.NewInmemTransport("") // Create uses the transport only to encode peer addresses
-	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, genesisTerm, first.configuration(), genesisIndex, encoder)
+	sink, err := snapshots.Create(raft.SnapshotVersionMax, genesisIndex, first.term(), first.configuration(), genesisIndex, encoder)
 	if err != nil {
 		return fmt.Errorf("create the first snapshot: %w", err)
 	}

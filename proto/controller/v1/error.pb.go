@@ -70,6 +70,8 @@ const (
 	ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION             ErrorCode = 35
 	ErrorCode_ERROR_CODE_TOPIC_DELETION_DISABLED         ErrorCode = 73
 	ErrorCode_ERROR_CODE_INVALID_REGISTRATION            ErrorCode = 119
+	ErrorCode_ERROR_CODE_DUPLICATE_VOTER                 ErrorCode = 126
+	ErrorCode_ERROR_CODE_VOTER_NOT_FOUND                 ErrorCode = 127
 	ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN                 ErrorCode = 1001 // the request may or may not take effect; check the state before retrying
 	ErrorCode_ERROR_CODE_LINEAGE_BEHIND                  ErrorCode = 1002 // the caller's or the node's lineage is not the current one
 	ErrorCode_ERROR_CODE_UNFORMATTED                     ErrorCode = 1003 // the node has not been initialised
@@ -126,6 +128,8 @@ var (
 		35:   "ERROR_CODE_UNSUPPORTED_VERSION",
 		73:   "ERROR_CODE_TOPIC_DELETION_DISABLED",
 		119:  "ERROR_CODE_INVALID_REGISTRATION",
+		126:  "ERROR_CODE_DUPLICATE_VOTER",
+		127:  "ERROR_CODE_VOTER_NOT_FOUND",
 		1001: "ERROR_CODE_OUTCOME_UNKNOWN",
 		1002: "ERROR_CODE_LINEAGE_BEHIND",
 		1003: "ERROR_CODE_UNFORMATTED",
@@ -179,6 +183,8 @@ var (
 		"ERROR_CODE_UNSUPPORTED_VERSION":             35,
 		"ERROR_CODE_TOPIC_DELETION_DISABLED":         73,
 		"ERROR_CODE_INVALID_REGISTRATION":            119,
+		"ERROR_CODE_DUPLICATE_VOTER":                 126,
+		"ERROR_CODE_VOTER_NOT_FOUND":                 127,
 		"ERROR_CODE_OUTCOME_UNKNOWN":                 1001,
 		"ERROR_CODE_LINEAGE_BEHIND":                  1002,
 		"ERROR_CODE_UNFORMATTED":                     1003,
@@ -289,7 +295,7 @@ const file_controller_v1_error_proto_rawDesc = "" +
 	"\x05Error\x12,\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x18.controller.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12+\n" +
-	"\x11active_controller\x18\x03 \x01(\tR\x10activeController*\x83\x0f\n" +
+	"\x11active_controller\x18\x03 \x01(\tR\x10activeController*\xc3\x0f\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12,\n" +
 	"\x1fERROR_CODE_UNKNOWN_SERVER_ERROR\x10\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12)\n" +
@@ -333,7 +339,9 @@ const file_controller_v1_error_proto_rawDesc = "" +
 	"\x1dERROR_CODE_NEW_LEADER_ELECTED\x10l\x12\"\n" +
 	"\x1eERROR_CODE_UNSUPPORTED_VERSION\x10#\x12&\n" +
 	"\"ERROR_CODE_TOPIC_DELETION_DISABLED\x10I\x12#\n" +
-	"\x1fERROR_CODE_INVALID_REGISTRATION\x10w\x12\x1f\n" +
+	"\x1fERROR_CODE_INVALID_REGISTRATION\x10w\x12\x1e\n" +
+	"\x1aERROR_CODE_DUPLICATE_VOTER\x10~\x12\x1e\n" +
+	"\x1aERROR_CODE_VOTER_NOT_FOUND\x10\x7f\x12\x1f\n" +
 	"\x1aERROR_CODE_OUTCOME_UNKNOWN\x10\xe9\a\x12\x1e\n" +
 	"\x19ERROR_CODE_LINEAGE_BEHIND\x10\xea\a\x12\x1b\n" +
 	"\x16ERROR_CODE_UNFORMATTED\x10\xeb\a\x12\x16\n" +

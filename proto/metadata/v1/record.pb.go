@@ -577,6 +577,7 @@ type Record struct {
 	//	*Record_LineageConfirmed
 	//	*Record_RecoveryElected
 	//	*Record_RequestAnswered
+	//	*Record_QuorumVoter
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -835,6 +836,15 @@ func (x *Record) GetRequestAnswered() *RequestAnswered {
 	return nil
 }
 
+func (x *Record) GetQuorumVoter() *QuorumVoter {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_QuorumVoter); ok {
+			return x.QuorumVoter
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -959,6 +969,11 @@ type Record_RequestAnswered struct {
 	RequestAnswered *RequestAnswered `protobuf:"bytes,26,opt,name=request_answered,json=requestAnswered,proto3,oneof"`
 }
 
+type Record_QuorumVoter struct {
+	// quorum_voter: see QuorumVoter.
+	QuorumVoter *QuorumVoter `protobuf:"bytes,27,opt,name=quorum_voter,json=quorumVoter,proto3,oneof"`
+}
+
 func (*Record_PartitionChange) isRecord_Kind() {}
 
 func (*Record_Partition) isRecord_Kind() {}
@@ -1006,6 +1021,8 @@ func (*Record_LineageConfirmed) isRecord_Kind() {}
 func (*Record_RecoveryElected) isRecord_Kind() {}
 
 func (*Record_RequestAnswered) isRecord_Kind() {}
+
+func (*Record_QuorumVoter) isRecord_Kind() {}
 
 // BrokerIDs wraps a list of broker ids, so that an absent list differs from an empty one.
 type BrokerIDs struct {
@@ -2247,6 +2264,71 @@ func (x *ControllerRegistered) GetFeatures() []*Feature {
 	return nil
 }
 
+// QuorumVoter names the data directory that must vote under a node id. The active controller changes Raft's
+// configuration until it matches. The newest record of a node id counts.
+type QuorumVoter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// node_id of the quorum node.
+	NodeId int32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// directory_id (16 bytes) is empty to remove the node id. That also deletes its registration.
+	DirectoryId []byte `protobuf:"bytes,2,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
+	// address is the host:port at which the directory was found. It is empty for a removal.
+	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuorumVoter) Reset() {
+	*x = QuorumVoter{}
+	mi := &file_metadata_v1_record_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuorumVoter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuorumVoter) ProtoMessage() {}
+
+func (x *QuorumVoter) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuorumVoter.ProtoReflect.Descriptor instead.
+func (*QuorumVoter) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *QuorumVoter) GetNodeId() int32 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *QuorumVoter) GetDirectoryId() []byte {
+	if x != nil {
+		return x.DirectoryId
+	}
+	return nil
+}
+
+func (x *QuorumVoter) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // LineageStarted describes the start of a lineage. It is used to build the first image, and never appears in a Raft
 // entry.
 type LineageStarted struct {
@@ -2269,7 +2351,7 @@ type LineageStarted struct {
 
 func (x *LineageStarted) Reset() {
 	*x = LineageStarted{}
-	mi := &file_metadata_v1_record_proto_msgTypes[22]
+	mi := &file_metadata_v1_record_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2363,7 @@ func (x *LineageStarted) String() string {
 func (*LineageStarted) ProtoMessage() {}
 
 func (x *LineageStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[22]
+	mi := &file_metadata_v1_record_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2376,7 @@ func (x *LineageStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageStarted.ProtoReflect.Descriptor instead.
 func (*LineageStarted) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{22}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LineageStarted) GetClusterId() string {
@@ -2348,7 +2430,7 @@ type LineageConfirmed struct {
 
 func (x *LineageConfirmed) Reset() {
 	*x = LineageConfirmed{}
-	mi := &file_metadata_v1_record_proto_msgTypes[23]
+	mi := &file_metadata_v1_record_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2442,7 @@ func (x *LineageConfirmed) String() string {
 func (*LineageConfirmed) ProtoMessage() {}
 
 func (x *LineageConfirmed) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[23]
+	mi := &file_metadata_v1_record_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2455,7 @@ func (x *LineageConfirmed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LineageConfirmed.ProtoReflect.Descriptor instead.
 func (*LineageConfirmed) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{23}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{24}
 }
 
 // RecoveryElected records that a leader was elected from inventories before all replicas had reported. It follows the
@@ -2402,7 +2484,7 @@ type RecoveryElected struct {
 
 func (x *RecoveryElected) Reset() {
 	*x = RecoveryElected{}
-	mi := &file_metadata_v1_record_proto_msgTypes[24]
+	mi := &file_metadata_v1_record_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2496,7 @@ func (x *RecoveryElected) String() string {
 func (*RecoveryElected) ProtoMessage() {}
 
 func (x *RecoveryElected) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[24]
+	mi := &file_metadata_v1_record_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2427,7 +2509,7 @@ func (x *RecoveryElected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryElected.ProtoReflect.Descriptor instead.
 func (*RecoveryElected) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{24}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecoveryElected) GetTopicId() []byte {
@@ -2503,7 +2585,7 @@ type LateInventory struct {
 
 func (x *LateInventory) Reset() {
 	*x = LateInventory{}
-	mi := &file_metadata_v1_record_proto_msgTypes[25]
+	mi := &file_metadata_v1_record_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2597,7 @@ func (x *LateInventory) String() string {
 func (*LateInventory) ProtoMessage() {}
 
 func (x *LateInventory) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[25]
+	mi := &file_metadata_v1_record_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2610,7 @@ func (x *LateInventory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateInventory.ProtoReflect.Descriptor instead.
 func (*LateInventory) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{25}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LateInventory) GetBrokerId() int32 {
@@ -2572,7 +2654,7 @@ type FeatureLevel struct {
 
 func (x *FeatureLevel) Reset() {
 	*x = FeatureLevel{}
-	mi := &file_metadata_v1_record_proto_msgTypes[26]
+	mi := &file_metadata_v1_record_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2584,7 +2666,7 @@ func (x *FeatureLevel) String() string {
 func (*FeatureLevel) ProtoMessage() {}
 
 func (x *FeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[26]
+	mi := &file_metadata_v1_record_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2597,7 +2679,7 @@ func (x *FeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeatureLevel.ProtoReflect.Descriptor instead.
 func (*FeatureLevel) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{26}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FeatureLevel) GetName() string {
@@ -2625,7 +2707,7 @@ type ClearElr struct {
 
 func (x *ClearElr) Reset() {
 	*x = ClearElr{}
-	mi := &file_metadata_v1_record_proto_msgTypes[27]
+	mi := &file_metadata_v1_record_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2719,7 @@ func (x *ClearElr) String() string {
 func (*ClearElr) ProtoMessage() {}
 
 func (x *ClearElr) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[27]
+	mi := &file_metadata_v1_record_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2732,7 @@ func (x *ClearElr) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearElr.ProtoReflect.Descriptor instead.
 func (*ClearElr) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{27}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClearElr) GetTopicName() string {
@@ -2675,7 +2757,7 @@ type ClientQuota struct {
 
 func (x *ClientQuota) Reset() {
 	*x = ClientQuota{}
-	mi := &file_metadata_v1_record_proto_msgTypes[28]
+	mi := &file_metadata_v1_record_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2687,7 +2769,7 @@ func (x *ClientQuota) String() string {
 func (*ClientQuota) ProtoMessage() {}
 
 func (x *ClientQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[28]
+	mi := &file_metadata_v1_record_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2700,7 +2782,7 @@ func (x *ClientQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientQuota.ProtoReflect.Descriptor instead.
 func (*ClientQuota) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{28}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClientQuota) GetEntity() []*QuotaEntity {
@@ -2737,7 +2819,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_metadata_v1_record_proto_msgTypes[29]
+	mi := &file_metadata_v1_record_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2831,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[29]
+	mi := &file_metadata_v1_record_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2844,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{29}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *QuotaEntity) GetType() string {
@@ -2797,7 +2879,7 @@ type RequestAnswered struct {
 
 func (x *RequestAnswered) Reset() {
 	*x = RequestAnswered{}
-	mi := &file_metadata_v1_record_proto_msgTypes[30]
+	mi := &file_metadata_v1_record_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2809,7 +2891,7 @@ func (x *RequestAnswered) String() string {
 func (*RequestAnswered) ProtoMessage() {}
 
 func (x *RequestAnswered) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[30]
+	mi := &file_metadata_v1_record_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2822,7 +2904,7 @@ func (x *RequestAnswered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestAnswered.ProtoReflect.Descriptor instead.
 func (*RequestAnswered) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{30}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RequestAnswered) GetRequestId() []byte {
@@ -2880,7 +2962,7 @@ type AccessControlEntry struct {
 
 func (x *AccessControlEntry) Reset() {
 	*x = AccessControlEntry{}
-	mi := &file_metadata_v1_record_proto_msgTypes[31]
+	mi := &file_metadata_v1_record_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2892,7 +2974,7 @@ func (x *AccessControlEntry) String() string {
 func (*AccessControlEntry) ProtoMessage() {}
 
 func (x *AccessControlEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[31]
+	mi := &file_metadata_v1_record_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2905,7 +2987,7 @@ func (x *AccessControlEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessControlEntry.ProtoReflect.Descriptor instead.
 func (*AccessControlEntry) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{31}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AccessControlEntry) GetId() []byte {
@@ -2975,7 +3057,7 @@ type RemoveAccessControlEntry struct {
 
 func (x *RemoveAccessControlEntry) Reset() {
 	*x = RemoveAccessControlEntry{}
-	mi := &file_metadata_v1_record_proto_msgTypes[32]
+	mi := &file_metadata_v1_record_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2987,7 +3069,7 @@ func (x *RemoveAccessControlEntry) String() string {
 func (*RemoveAccessControlEntry) ProtoMessage() {}
 
 func (x *RemoveAccessControlEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[32]
+	mi := &file_metadata_v1_record_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3000,7 +3082,7 @@ func (x *RemoveAccessControlEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessControlEntry.ProtoReflect.Descriptor instead.
 func (*RemoveAccessControlEntry) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{32}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RemoveAccessControlEntry) GetId() []byte {
@@ -3032,7 +3114,7 @@ type UserScramCredential struct {
 
 func (x *UserScramCredential) Reset() {
 	*x = UserScramCredential{}
-	mi := &file_metadata_v1_record_proto_msgTypes[33]
+	mi := &file_metadata_v1_record_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3126,7 @@ func (x *UserScramCredential) String() string {
 func (*UserScramCredential) ProtoMessage() {}
 
 func (x *UserScramCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[33]
+	mi := &file_metadata_v1_record_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3139,7 @@ func (x *UserScramCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserScramCredential.ProtoReflect.Descriptor instead.
 func (*UserScramCredential) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{33}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UserScramCredential) GetName() string {
@@ -3115,7 +3197,7 @@ type RemoveUserScramCredential struct {
 
 func (x *RemoveUserScramCredential) Reset() {
 	*x = RemoveUserScramCredential{}
-	mi := &file_metadata_v1_record_proto_msgTypes[34]
+	mi := &file_metadata_v1_record_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3127,7 +3209,7 @@ func (x *RemoveUserScramCredential) String() string {
 func (*RemoveUserScramCredential) ProtoMessage() {}
 
 func (x *RemoveUserScramCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[34]
+	mi := &file_metadata_v1_record_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3140,7 +3222,7 @@ func (x *RemoveUserScramCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveUserScramCredential.ProtoReflect.Descriptor instead.
 func (*RemoveUserScramCredential) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{34}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RemoveUserScramCredential) GetName() string {
@@ -3183,7 +3265,7 @@ type DelegationToken struct {
 
 func (x *DelegationToken) Reset() {
 	*x = DelegationToken{}
-	mi := &file_metadata_v1_record_proto_msgTypes[35]
+	mi := &file_metadata_v1_record_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3277,7 @@ func (x *DelegationToken) String() string {
 func (*DelegationToken) ProtoMessage() {}
 
 func (x *DelegationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[35]
+	mi := &file_metadata_v1_record_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3290,7 @@ func (x *DelegationToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DelegationToken.ProtoReflect.Descriptor instead.
 func (*DelegationToken) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{35}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *DelegationToken) GetTokenId() string {
@@ -3278,7 +3360,7 @@ type RemoveDelegationToken struct {
 
 func (x *RemoveDelegationToken) Reset() {
 	*x = RemoveDelegationToken{}
-	mi := &file_metadata_v1_record_proto_msgTypes[36]
+	mi := &file_metadata_v1_record_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3372,7 @@ func (x *RemoveDelegationToken) String() string {
 func (*RemoveDelegationToken) ProtoMessage() {}
 
 func (x *RemoveDelegationToken) ProtoReflect() protoreflect.Message {
-	mi := &file_metadata_v1_record_proto_msgTypes[36]
+	mi := &file_metadata_v1_record_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3385,7 @@ func (x *RemoveDelegationToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDelegationToken.ProtoReflect.Descriptor instead.
 func (*RemoveDelegationToken) Descriptor() ([]byte, []int) {
-	return file_metadata_v1_record_proto_rawDescGZIP(), []int{36}
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RemoveDelegationToken) GetTokenId() string {
@@ -3352,7 +3434,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\frequest_kind\x18\x03 \x01(\tR\vrequestKind\"0\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xa0\x0e\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xdf\x0e\n" +
 	"\x06Record\x12I\n" +
 	"\x10partition_change\x18\x01 \x01(\v2\x1c.metadata.v1.PartitionChangeH\x00R\x0fpartitionChange\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x16.metadata.v1.PartitionH\x00R\tpartition\x12*\n" +
@@ -3378,7 +3460,8 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x17remove_delegation_token\x18\x17 \x01(\v2\".metadata.v1.RemoveDelegationTokenH\x00R\x15removeDelegationToken\x12L\n" +
 	"\x11lineage_confirmed\x18\x18 \x01(\v2\x1d.metadata.v1.LineageConfirmedH\x00R\x10lineageConfirmed\x12I\n" +
 	"\x10recovery_elected\x18\x19 \x01(\v2\x1c.metadata.v1.RecoveryElectedH\x00R\x0frecoveryElected\x12I\n" +
-	"\x10request_answered\x18\x1a \x01(\v2\x1c.metadata.v1.RequestAnsweredH\x00R\x0frequestAnsweredB\x06\n" +
+	"\x10request_answered\x18\x1a \x01(\v2\x1c.metadata.v1.RequestAnsweredH\x00R\x0frequestAnswered\x12=\n" +
+	"\fquorum_voter\x18\x1b \x01(\v2\x18.metadata.v1.QuorumVoterH\x00R\vquorumVoterB\x06\n" +
 	"\x04kind\"\x1d\n" +
 	"\tBrokerIDs\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x05R\x03ids\"$\n" +
@@ -3496,7 +3579,11 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12%\n" +
 	"\x0eincarnation_id\x18\x03 \x01(\fR\rincarnationId\x123\n" +
 	"\tlisteners\x18\x04 \x03(\v2\x15.metadata.v1.ListenerR\tlisteners\x120\n" +
-	"\bfeatures\x18\x05 \x03(\v2\x14.metadata.v1.FeatureR\bfeatures\"\x90\x02\n" +
+	"\bfeatures\x18\x05 \x03(\v2\x14.metadata.v1.FeatureR\bfeatures\"c\n" +
+	"\vQuorumVoter\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
+	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x90\x02\n" +
 	"\x0eLineageStarted\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
@@ -3603,7 +3690,7 @@ func file_metadata_v1_record_proto_rawDescGZIP() []byte {
 }
 
 var file_metadata_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_metadata_v1_record_proto_goTypes = []any{
 	(BrokerHold)(0),                   // 0: metadata.v1.BrokerHold
 	(ConfigResourceType)(0),           // 1: metadata.v1.ConfigResourceType
@@ -3629,21 +3716,22 @@ var file_metadata_v1_record_proto_goTypes = []any{
 	(*ProducerIDs)(nil),               // 21: metadata.v1.ProducerIDs
 	(*ControllerClaimed)(nil),         // 22: metadata.v1.ControllerClaimed
 	(*ControllerRegistered)(nil),      // 23: metadata.v1.ControllerRegistered
-	(*LineageStarted)(nil),            // 24: metadata.v1.LineageStarted
-	(*LineageConfirmed)(nil),          // 25: metadata.v1.LineageConfirmed
-	(*RecoveryElected)(nil),           // 26: metadata.v1.RecoveryElected
-	(*LateInventory)(nil),             // 27: metadata.v1.LateInventory
-	(*FeatureLevel)(nil),              // 28: metadata.v1.FeatureLevel
-	(*ClearElr)(nil),                  // 29: metadata.v1.ClearElr
-	(*ClientQuota)(nil),               // 30: metadata.v1.ClientQuota
-	(*QuotaEntity)(nil),               // 31: metadata.v1.QuotaEntity
-	(*RequestAnswered)(nil),           // 32: metadata.v1.RequestAnswered
-	(*AccessControlEntry)(nil),        // 33: metadata.v1.AccessControlEntry
-	(*RemoveAccessControlEntry)(nil),  // 34: metadata.v1.RemoveAccessControlEntry
-	(*UserScramCredential)(nil),       // 35: metadata.v1.UserScramCredential
-	(*RemoveUserScramCredential)(nil), // 36: metadata.v1.RemoveUserScramCredential
-	(*DelegationToken)(nil),           // 37: metadata.v1.DelegationToken
-	(*RemoveDelegationToken)(nil),     // 38: metadata.v1.RemoveDelegationToken
+	(*QuorumVoter)(nil),               // 24: metadata.v1.QuorumVoter
+	(*LineageStarted)(nil),            // 25: metadata.v1.LineageStarted
+	(*LineageConfirmed)(nil),          // 26: metadata.v1.LineageConfirmed
+	(*RecoveryElected)(nil),           // 27: metadata.v1.RecoveryElected
+	(*LateInventory)(nil),             // 28: metadata.v1.LateInventory
+	(*FeatureLevel)(nil),              // 29: metadata.v1.FeatureLevel
+	(*ClearElr)(nil),                  // 30: metadata.v1.ClearElr
+	(*ClientQuota)(nil),               // 31: metadata.v1.ClientQuota
+	(*QuotaEntity)(nil),               // 32: metadata.v1.QuotaEntity
+	(*RequestAnswered)(nil),           // 33: metadata.v1.RequestAnswered
+	(*AccessControlEntry)(nil),        // 34: metadata.v1.AccessControlEntry
+	(*RemoveAccessControlEntry)(nil),  // 35: metadata.v1.RemoveAccessControlEntry
+	(*UserScramCredential)(nil),       // 36: metadata.v1.UserScramCredential
+	(*RemoveUserScramCredential)(nil), // 37: metadata.v1.RemoveUserScramCredential
+	(*DelegationToken)(nil),           // 38: metadata.v1.DelegationToken
+	(*RemoveDelegationToken)(nil),     // 39: metadata.v1.RemoveDelegationToken
 }
 var file_metadata_v1_record_proto_depIdxs = []int32{
 	2,  // 0: metadata.v1.Envelope.lineage:type_name -> metadata.v1.LineageID
@@ -3662,45 +3750,46 @@ var file_metadata_v1_record_proto_depIdxs = []int32{
 	21, // 13: metadata.v1.Record.producer_ids:type_name -> metadata.v1.ProducerIDs
 	22, // 14: metadata.v1.Record.controller_claimed:type_name -> metadata.v1.ControllerClaimed
 	23, // 15: metadata.v1.Record.controller_registered:type_name -> metadata.v1.ControllerRegistered
-	24, // 16: metadata.v1.Record.lineage_started:type_name -> metadata.v1.LineageStarted
-	28, // 17: metadata.v1.Record.feature_level:type_name -> metadata.v1.FeatureLevel
-	29, // 18: metadata.v1.Record.clear_elr:type_name -> metadata.v1.ClearElr
-	30, // 19: metadata.v1.Record.client_quota:type_name -> metadata.v1.ClientQuota
-	33, // 20: metadata.v1.Record.access_control_entry:type_name -> metadata.v1.AccessControlEntry
-	34, // 21: metadata.v1.Record.remove_access_control_entry:type_name -> metadata.v1.RemoveAccessControlEntry
-	35, // 22: metadata.v1.Record.user_scram_credential:type_name -> metadata.v1.UserScramCredential
-	36, // 23: metadata.v1.Record.remove_user_scram_credential:type_name -> metadata.v1.RemoveUserScramCredential
-	37, // 24: metadata.v1.Record.delegation_token:type_name -> metadata.v1.DelegationToken
-	38, // 25: metadata.v1.Record.remove_delegation_token:type_name -> metadata.v1.RemoveDelegationToken
-	25, // 26: metadata.v1.Record.lineage_confirmed:type_name -> metadata.v1.LineageConfirmed
-	26, // 27: metadata.v1.Record.recovery_elected:type_name -> metadata.v1.RecoveryElected
-	32, // 28: metadata.v1.Record.request_answered:type_name -> metadata.v1.RequestAnswered
-	9,  // 29: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
-	9,  // 30: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 31: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 32: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 33: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 34: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
-	10, // 35: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
-	15, // 36: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
-	16, // 37: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
-	0,  // 38: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
-	10, // 39: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
-	10, // 40: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
-	0,  // 41: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
-	1,  // 42: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
-	15, // 43: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
-	16, // 44: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
-	2,  // 45: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
-	3,  // 46: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
-	27, // 47: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
-	31, // 48: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	35, // 49: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	25, // 16: metadata.v1.Record.lineage_started:type_name -> metadata.v1.LineageStarted
+	29, // 17: metadata.v1.Record.feature_level:type_name -> metadata.v1.FeatureLevel
+	30, // 18: metadata.v1.Record.clear_elr:type_name -> metadata.v1.ClearElr
+	31, // 19: metadata.v1.Record.client_quota:type_name -> metadata.v1.ClientQuota
+	34, // 20: metadata.v1.Record.access_control_entry:type_name -> metadata.v1.AccessControlEntry
+	35, // 21: metadata.v1.Record.remove_access_control_entry:type_name -> metadata.v1.RemoveAccessControlEntry
+	36, // 22: metadata.v1.Record.user_scram_credential:type_name -> metadata.v1.UserScramCredential
+	37, // 23: metadata.v1.Record.remove_user_scram_credential:type_name -> metadata.v1.RemoveUserScramCredential
+	38, // 24: metadata.v1.Record.delegation_token:type_name -> metadata.v1.DelegationToken
+	39, // 25: metadata.v1.Record.remove_delegation_token:type_name -> metadata.v1.RemoveDelegationToken
+	26, // 26: metadata.v1.Record.lineage_confirmed:type_name -> metadata.v1.LineageConfirmed
+	27, // 27: metadata.v1.Record.recovery_elected:type_name -> metadata.v1.RecoveryElected
+	33, // 28: metadata.v1.Record.request_answered:type_name -> metadata.v1.RequestAnswered
+	24, // 29: metadata.v1.Record.quorum_voter:type_name -> metadata.v1.QuorumVoter
+	9,  // 30: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
+	9,  // 31: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 32: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 33: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 34: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 35: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
+	10, // 36: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
+	15, // 37: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
+	16, // 38: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
+	0,  // 39: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
+	10, // 40: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
+	10, // 41: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
+	0,  // 42: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
+	1,  // 43: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
+	15, // 44: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
+	16, // 45: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
+	2,  // 46: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
+	3,  // 47: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
+	28, // 48: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
+	32, // 49: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
+	36, // 50: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
@@ -3734,20 +3823,21 @@ func file_metadata_v1_record_proto_init() {
 		(*Record_LineageConfirmed)(nil),
 		(*Record_RecoveryElected)(nil),
 		(*Record_RequestAnswered)(nil),
+		(*Record_QuorumVoter)(nil),
 	}
 	file_metadata_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[15].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[17].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[18].OneofWrappers = []any{}
-	file_metadata_v1_record_proto_msgTypes[28].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[29].OneofWrappers = []any{}
+	file_metadata_v1_record_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metadata_v1_record_proto_rawDesc), len(file_metadata_v1_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -153,7 +153,9 @@ type Plan struct {
 	// voters of the quorum, by node id.
 	Voters []*Voter `protobuf:"bytes,4,rep,name=voters,proto3" json:"voters,omitempty"`
 	// snapshot is the initial state of a restore. It is absent for init.
-	Snapshot      *PlanSnapshot `protobuf:"bytes,5,opt,name=snapshot,proto3,oneof" json:"snapshot,omitempty"`
+	Snapshot *PlanSnapshot `protobuf:"bytes,5,opt,name=snapshot,proto3,oneof" json:"snapshot,omitempty"`
+	// join is set if the plan adds one node to a running quorum. voters are then the current voters.
+	Join          *PlanJoin `protobuf:"bytes,10,opt,name=join,proto3,oneof" json:"join,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +221,13 @@ func (x *Plan) GetVoters() []*Voter {
 func (x *Plan) GetSnapshot() *PlanSnapshot {
 	if x != nil {
 		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *Plan) GetJoin() *PlanJoin {
+	if x != nil {
+		return x.Join
 	}
 	return nil
 }
@@ -418,6 +427,10 @@ type StatusResponse struct {
 	LeaderContactAgeMs int64 `protobuf:"varint,17,opt,name=leader_contact_age_ms,json=leaderContactAgeMs,proto3" json:"leader_contact_age_ms,omitempty"`
 	// voters as Raft's configuration has them, with the addresses that this node dials.
 	Voters []*Voter `protobuf:"bytes,18,rep,name=voters,proto3" json:"voters,omitempty"`
+	// learners are the members of Raft's configuration that do not vote yet.
+	Learners []*Voter `protobuf:"bytes,50,rep,name=learners,proto3" json:"learners,omitempty"`
+	// membership is set on the active controller.
+	Membership *Membership `protobuf:"bytes,51,opt,name=membership,proto3" json:"membership,omitempty"`
 	// snapshot_index of the last snapshot.
 	SnapshotIndex uint64 `protobuf:"varint,19,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
 	// ready is true if the node serves requests.
@@ -590,6 +603,20 @@ func (x *StatusResponse) GetLeaderContactAgeMs() int64 {
 func (x *StatusResponse) GetVoters() []*Voter {
 	if x != nil {
 		return x.Voters
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLearners() []*Voter {
+	if x != nil {
+		return x.Learners
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetMembership() *Membership {
+	if x != nil {
+		return x.Membership
 	}
 	return nil
 }
@@ -1520,19 +1547,22 @@ var File_quorum_v1_quorum_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\n" +
-	"\x16quorum/v1/quorum.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x17quorum/v1/history.proto\"]\n" +
+	"\x16quorum/v1/quorum.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x17quorum/v1/history.proto\x1a\x1aquorum/v1/membership.proto\"]\n" +
 	"\x05Voter\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xe1\x01\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x98\x02\n" +
 	"\x04Plan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x120\n" +
 	"\alineage\x18\x03 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12(\n" +
 	"\x06voters\x18\x04 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x128\n" +
-	"\bsnapshot\x18\x05 \x01(\v2\x17.quorum.v1.PlanSnapshotH\x00R\bsnapshot\x88\x01\x01B\v\n" +
-	"\t_snapshot\"\xe5\x02\n" +
+	"\bsnapshot\x18\x05 \x01(\v2\x17.quorum.v1.PlanSnapshotH\x00R\bsnapshot\x88\x01\x01\x12,\n" +
+	"\x04join\x18\n" +
+	" \x01(\v2\x13.quorum.v1.PlanJoinH\x01R\x04join\x88\x01\x01B\v\n" +
+	"\t_snapshotB\a\n" +
+	"\x05_join\"\xe5\x02\n" +
 	"\fPlanSnapshot\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -1544,7 +1574,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16known_controller_epoch\x18\a \x01(\x03R\x14knownControllerEpoch\x128\n" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xc7\a\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xac\b\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1565,7 +1595,11 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x06active\x18\x0f \x01(\bR\x06active\x12\x16\n" +
 	"\x06frozen\x18\x10 \x01(\tR\x06frozen\x121\n" +
 	"\x15leader_contact_age_ms\x18\x11 \x01(\x03R\x12leaderContactAgeMs\x12(\n" +
-	"\x06voters\x18\x12 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x12%\n" +
+	"\x06voters\x18\x12 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x12,\n" +
+	"\blearners\x182 \x03(\v2\x10.quorum.v1.VoterR\blearners\x125\n" +
+	"\n" +
+	"membership\x183 \x01(\v2\x15.quorum.v1.MembershipR\n" +
+	"membership\x12%\n" +
 	"\x0esnapshot_index\x18\x13 \x01(\x04R\rsnapshotIndex\x12\x14\n" +
 	"\x05ready\x18\x14 \x01(\bR\x05ready\x12(\n" +
 	"\x10not_ready_reason\x18\x15 \x01(\tR\x0enotReadyReason\x12+\n" +
@@ -1631,12 +1665,14 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NODE_STATE_UNFORMATTED\x10\x01\x12\x17\n" +
 	"\x13NODE_STATE_PREPARED\x10\x02\x12\x18\n" +
-	"\x14NODE_STATE_FORMATTED\x10\x032\xbe\x04\n" +
+	"\x14NODE_STATE_FORMATTED\x10\x032\xcb\x05\n" +
 	"\rQuorumService\x12=\n" +
 	"\x06Status\x12\x18.quorum.v1.StatusRequest\x1a\x19.quorum.v1.StatusResponse\x12@\n" +
 	"\aPrepare\x12\x19.quorum.v1.PrepareRequest\x1a\x1a.quorum.v1.PrepareResponse\x12=\n" +
 	"\x06Commit\x12\x18.quorum.v1.CommitRequest\x1a\x19.quorum.v1.CommitResponse\x12a\n" +
-	"\x12TransferLeadership\x12$.quorum.v1.TransferLeadershipRequest\x1a%.quorum.v1.TransferLeadershipResponse\x12a\n" +
+	"\x12TransferLeadership\x12$.quorum.v1.TransferLeadershipRequest\x1a%.quorum.v1.TransferLeadershipResponse\x12O\n" +
+	"\fChangeQuorum\x12\x1e.quorum.v1.ChangeQuorumRequest\x1a\x1f.quorum.v1.ChangeQuorumResponse\x12:\n" +
+	"\x05Reach\x12\x17.quorum.v1.ReachRequest\x1a\x18.quorum.v1.ReachResponse\x12a\n" +
 	"\x12RegisterController\x12$.quorum.v1.RegisterControllerRequest\x1a%.quorum.v1.RegisterControllerResponse\x12Q\n" +
 	"\fSaveSnapshot\x12\x1e.quorum.v1.SaveSnapshotRequest\x1a\x1f.quorum.v1.SaveSnapshotResponse0\x01\x12T\n" +
 	"\rStageSnapshot\x12\x1f.quorum.v1.StageSnapshotRequest\x1a .quorum.v1.StageSnapshotResponse(\x01B3Z1github.com/skiffmq/skiff/proto/quorum/v1;quorumv1b\x06proto3"
@@ -1678,49 +1714,62 @@ var file_quorum_v1_quorum_proto_goTypes = []any{
 	(*StageSnapshotRequest)(nil),       // 19: quorum.v1.StageSnapshotRequest
 	(*StageSnapshotResponse)(nil),      // 20: quorum.v1.StageSnapshotResponse
 	(*v1.LineageID)(nil),               // 21: metadata.v1.LineageID
-	(*v1.LineageAncestor)(nil),         // 22: metadata.v1.LineageAncestor
-	(*v1.ControllerRegistered)(nil),    // 23: metadata.v1.ControllerRegistered
-	(*AsOf)(nil),                       // 24: quorum.v1.AsOf
+	(*PlanJoin)(nil),                   // 22: quorum.v1.PlanJoin
+	(*v1.LineageAncestor)(nil),         // 23: metadata.v1.LineageAncestor
+	(*Membership)(nil),                 // 24: quorum.v1.Membership
+	(*v1.ControllerRegistered)(nil),    // 25: metadata.v1.ControllerRegistered
+	(*AsOf)(nil),                       // 26: quorum.v1.AsOf
+	(*ChangeQuorumRequest)(nil),        // 27: quorum.v1.ChangeQuorumRequest
+	(*ReachRequest)(nil),               // 28: quorum.v1.ReachRequest
+	(*ChangeQuorumResponse)(nil),       // 29: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 30: quorum.v1.ReachResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	21, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
 	1,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
 	3,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
-	22, // 3: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
-	0,  // 4: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
-	2,  // 5: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
-	21, // 6: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
-	1,  // 7: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
-	6,  // 8: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
-	2,  // 9: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
-	5,  // 10: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
-	5,  // 11: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	23, // 12: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	24, // 13: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
-	17, // 14: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
-	18, // 15: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	21, // 16: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	3,  // 17: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
-	5,  // 18: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
-	4,  // 19: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
-	7,  // 20: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
-	9,  // 21: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
-	11, // 22: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
-	13, // 23: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	15, // 24: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	19, // 25: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 26: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	8,  // 27: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	10, // 28: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	12, // 29: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	14, // 30: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	16, // 31: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	20, // 32: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	22, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
+	23, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
+	0,  // 5: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
+	2,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
+	21, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
+	1,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
+	1,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
+	24, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
+	6,  // 11: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
+	2,  // 12: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
+	5,  // 13: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
+	5,  // 14: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
+	25, // 15: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	26, // 16: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	17, // 17: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
+	18, // 18: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
+	21, // 19: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	3,  // 20: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
+	5,  // 21: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
+	4,  // 22: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
+	7,  // 23: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
+	9,  // 24: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
+	11, // 25: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
+	27, // 26: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	28, // 27: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	13, // 28: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
+	15, // 29: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	19, // 30: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	5,  // 31: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	8,  // 32: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	10, // 33: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	12, // 34: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	29, // 35: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	30, // 36: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	14, // 37: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	16, // 38: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	20, // 39: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	31, // [31:40] is the sub-list for method output_type
+	22, // [22:31] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_quorum_proto_init() }
@@ -1729,6 +1778,7 @@ func file_quorum_v1_quorum_proto_init() {
 		return
 	}
 	file_quorum_v1_history_proto_init()
+	file_quorum_v1_membership_proto_init()
 	file_quorum_v1_quorum_proto_msgTypes[1].OneofWrappers = []any{}
 	file_quorum_v1_quorum_proto_msgTypes[14].OneofWrappers = []any{}
 	file_quorum_v1_quorum_proto_msgTypes[15].OneofWrappers = []any{

@@ -25,6 +25,8 @@ const (
 	QuorumService_Prepare_FullMethodName            = "/quorum.v1.QuorumService/Prepare"
 	QuorumService_Commit_FullMethodName             = "/quorum.v1.QuorumService/Commit"
 	QuorumService_TransferLeadership_FullMethodName = "/quorum.v1.QuorumService/TransferLeadership"
+	QuorumService_ChangeQuorum_FullMethodName       = "/quorum.v1.QuorumService/ChangeQuorum"
+	QuorumService_Reach_FullMethodName              = "/quorum.v1.QuorumService/Reach"
 	QuorumService_RegisterController_FullMethodName = "/quorum.v1.QuorumService/RegisterController"
 	QuorumService_SaveSnapshot_FullMethodName       = "/quorum.v1.QuorumService/SaveSnapshot"
 	QuorumService_StageSnapshot_FullMethodName      = "/quorum.v1.QuorumService/StageSnapshot"
@@ -44,6 +46,11 @@ type QuorumServiceClient interface {
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// TransferLeadership hands the active controller's role to another voter.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// ChangeQuorum starts to add, replace or remove a voter. It is idempotent. Nodes other than the active controller
+	// return NOT_CONTROLLER.
+	ChangeQuorum(ctx context.Context, in *ChangeQuorumRequest, opts ...grpc.CallOption) (*ChangeQuorumResponse, error)
+	// Reach tests the connections from this node to other members. The controller calls it before a learner may vote.
+	Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error)
 	// RegisterController records a quorum node's address. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	RegisterController(ctx context.Context, in *RegisterControllerRequest, opts ...grpc.CallOption) (*RegisterControllerResponse, error)
@@ -95,6 +102,26 @@ func (c *quorumServiceClient) TransferLeadership(ctx context.Context, in *Transf
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TransferLeadershipResponse)
 	err := c.cc.Invoke(ctx, QuorumService_TransferLeadership_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *quorumServiceClient) ChangeQuorum(ctx context.Context, in *ChangeQuorumRequest, opts ...grpc.CallOption) (*ChangeQuorumResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeQuorumResponse)
+	err := c.cc.Invoke(ctx, QuorumService_ChangeQuorum_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *quorumServiceClient) Reach(ctx context.Context, in *ReachRequest, opts ...grpc.CallOption) (*ReachResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReachResponse)
+	err := c.cc.Invoke(ctx, QuorumService_Reach_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -157,6 +184,11 @@ type QuorumServiceServer interface {
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// TransferLeadership hands the active controller's role to another voter.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// ChangeQuorum starts to add, replace or remove a voter. It is idempotent. Nodes other than the active controller
+	// return NOT_CONTROLLER.
+	ChangeQuorum(context.Context, *ChangeQuorumRequest) (*ChangeQuorumResponse, error)
+	// Reach tests the connections from this node to other members. The controller calls it before a learner may vote.
+	Reach(context.Context, *ReachRequest) (*ReachResponse, error)
 	// RegisterController records a quorum node's address. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	RegisterController(context.Context, *RegisterControllerRequest) (*RegisterControllerResponse, error)
@@ -185,6 +217,12 @@ func (UnimplementedQuorumServiceServer) Commit(context.Context, *CommitRequest) 
 }
 func (UnimplementedQuorumServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedQuorumServiceServer) ChangeQuorum(context.Context, *ChangeQuorumRequest) (*ChangeQuorumResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ChangeQuorum not implemented")
+}
+func (UnimplementedQuorumServiceServer) Reach(context.Context, *ReachRequest) (*ReachResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Reach not implemented")
 }
 func (UnimplementedQuorumServiceServer) RegisterController(context.Context, *RegisterControllerRequest) (*RegisterControllerResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method RegisterController not implemented")
@@ -288,6 +326,42 @@ func _QuorumService_TransferLeadership_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QuorumService_ChangeQuorum_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeQuorumRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).ChangeQuorum(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_ChangeQuorum_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).ChangeQuorum(ctx, req.(*ChangeQuorumRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QuorumService_Reach_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReachRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).Reach(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_Reach_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).Reach(ctx, req.(*ReachRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QuorumService_RegisterController_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RegisterControllerRequest)
 	if err := dec(in); err != nil {
@@ -346,6 +420,14 @@ var QuorumService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _QuorumService_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "ChangeQuorum",
+			Handler:    _QuorumService_ChangeQuorum_Handler,
+		},
+		{
+			MethodName: "Reach",
+			Handler:    _QuorumService_Reach_Handler,
 		},
 		{
 			MethodName: "RegisterController",
