@@ -30,6 +30,8 @@ var layers = []string{
 	"fsm/disk",
 	"fsm",
 	"fsm/topicconfig",
+	"fsm/authorizer",
+	"security/access",
 
 	"quorum/controller",
 	"quorum/active",

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/security/access"
 )
 
 // Node holds the settings that quorumd and brokerd share.
@@ -24,6 +26,8 @@ type Node struct {
 	SessionTimeout time.Duration
 	Topic          TopicDefaults
 	Logging        Logging
+	// Access configures authorization.
+	Access access.Settings
 	// Warnings should be logged once at startup.
 	Warnings []string
 	// Values are all keys with their sources.
@@ -97,7 +101,9 @@ func (v *Values) node() (Node, error) {
 	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {
 		c.Warnings = append(c.Warnings, v.checkMinISR("offsets.topic.replication.factor")...)
 	}
-	return c, nil
+	settings, warnings, err := v.authorizer(nil)
+	c.Access, c.Warnings = settings, append(c.Warnings, warnings...)
+	return c, err
 }
 
 // checkMinISR returns a warning if min.insync.replicas is above a replication factor. The effective minimum is capped

@@ -22,9 +22,7 @@ type protection struct {
 }
 
 var protections = []protection{
-	{key: "authorizer.class.name", lacks: "every client may do everything"},
 	{key: "super.users", lacks: "every client may do everything"},
-	{key: "allow.everyone.if.no.acl.found", without: []string{"true"}, lacks: "every client may do everything"},
 	{key: "ssl.client.auth", without: []string{"none"}, lacks: "clients are not asked for certificates"},
 	{key: "security.inter.broker.protocol", without: []string{"PLAINTEXT"}, lacks: "brokers talk to each other in plain text"},
 	{key: "max.connections.per.ip.overrides", lacks: "the same limit applies to all addresses", instead: "set max.connections.per.ip to the largest of the limits"},

@@ -7,11 +7,8 @@ import (
 
 // A setting that makes Kafka reject clients must not silently start a broker that admits them.
 func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
-	const authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 	for key, value := range map[string]string{
-		"authorizer.class.name":                  authorizer,
 		"super.users":                            "User:admin",
-		"allow.everyone.if.no.acl.found":         "false",
 		"ssl.client.auth":                        "required",
 		"listener.name.internal.ssl.client.auth": "requested",
 		"security.inter.broker.protocol":         "SSL",
@@ -36,9 +33,9 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 		})
 	}
 	quorum := quorumFlags()
-	quorum.Env = []string{"KAFKA_AUTHORIZER_CLASS_NAME=" + authorizer}
+	quorum.Env = []string{"KAFKA_ALTER_CONFIG_POLICY_CLASS_NAME=com.example.Policy"}
 	_, err := LoadQuorum(quorum)
-	refused(t, err, ExitUsage, "authorizer.class.name")
+	refused(t, err, ExitUsage, "alter.config.policy.class.name")
 }
 
 // Security keys are accepted if their effective value turns the protection off.

@@ -10,7 +10,7 @@ import (
 
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
-	"authorizer.", "confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
+	"confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
 	"principal.", "producer.id.", "remote.", "sasl.", "security.", "share.", "ssl.", "telemetry.", "transaction.", "zookeeper.",
 }
 
@@ -18,7 +18,7 @@ var unusedPrefixes = []string{
 // would also accept typos in keys that Skiff does use.
 var unusedKeys = []string{
 	"add.partitions.to.txn.retry.backoff.ms", "add.partitions.to.txn.retry.backoff.max.ms",
-	"advertised.host.name", "advertised.port", "allow.everyone.if.no.acl.found",
+	"advertised.host.name", "advertised.port",
 	"alter.config.policy.class.name", "alter.log.dirs.replication.quota.window.num", "alter.log.dirs.replication.quota.window.size.seconds",
 	"auto.include.jmx.reporter", "background.threads", "broker.id.generation.enable",
 	"client.quota.callback.class", "compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level",
