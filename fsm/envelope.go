@@ -30,7 +30,7 @@ const (
 //	    Record
 //
 // Because decoding is strict, a new field or enum value is not a compatible change. It may be written only when every
-// quorum node and broker can read it. See FeatureVersion.
+// quorum node and broker can read it. See CheckLevel.
 func DecodeEnvelope(entry []byte) (*metadatav1.Envelope, error) {
 	if len(entry) > MaxEntryBytes {
 		return nil, fmt.Errorf("decode envelope: %d bytes, the limit is %d", len(entry), MaxEntryBytes)

@@ -28,7 +28,7 @@ const KafkaVersionLevel = 27
 // Supported returns the feature levels that this build supports, sorted by name. Processes send them when they
 // register.
 func Supported() []Feature {
-	return []Feature{{Name: FeatureELR, Min: 0, Max: 1}, {Name: FeatureVersion, Min: 1, Max: 1}}
+	return []Feature{{Name: FeatureELR, Min: 0, Max: 1}, {Name: FeatureVersion, Min: Level1, Max: NewestLevel}}
 }
 
 // maxFeatureLevels bounds the features that have a level (I20).
@@ -85,6 +85,12 @@ func (f *fold) featureLevel(r *metadatav1.FeatureLevel) error {
 	name, level := r.GetName(), r.GetLevel()
 	if err := checkFeatureLevel(name, level); err != nil {
 		return violation(0, "feature", "%v", err)
+	}
+	if name == FeatureVersion {
+		// A level can also change how old records are folded, so it is not safe to continue until an unknown one.
+		if err := CheckReadable(level); err != nil {
+			return violation(0, "cluster", "%v", err)
+		}
 	}
 	if old, ok := f.img.features.Get(name); ok {
 		f.remove(featureSum(name, old))

@@ -114,14 +114,23 @@ func Genesis(r *metadatav1.LineageStarted) (*Image, error) {
 	if r.GetUnconfirmed() && len(lineage.Ancestors) == 0 {
 		return nil, errors.New("genesis: an unconfirmed lineage must have an ancestor")
 	}
-	return newImage(guard{
+	if err := CheckReadable(r.GetLevel()); err != nil {
+		return nil, fmt.Errorf("genesis: the cluster %w", err)
+	}
+	img := newImage(guard{
 		clusterID:   r.GetClusterId(),
 		lineage:     lineage,
 		nextOffset:  r.GetNextMetadataOffset(),
 		epochBase:   r.GetEpochBase(),
 		claimOffset: -1,
 		unconfirmed: r.GetUnconfirmed(),
-	}), nil
+	})
+	if level := r.GetLevel(); level > Level1 {
+		img.features = img.features.Set(FeatureVersion, level)
+		img.objects = img.objects.add(featureSum(FeatureVersion, level))
+		img.seal()
+	}
+	return img, nil
 }
 
 // ClusterID returns the cluster's id, the text form of a uuid.

@@ -86,7 +86,7 @@ func (s *snapshotStream) header(payload []byte) error {
 		return fmt.Errorf("header: format %d is not supported; this build supports %d", h.GetFormat(), snapshotFormat)
 	}
 	if h.GetFeatureLevel() > featureLevel {
-		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "reader level", Needs: int64(h.GetFeatureLevel()), Knows: featureLevel})
+		return fmt.Errorf("header: %w", &NewerSnapshotError{What: "reader level", Needs: int64(h.GetFeatureLevel()), Knows: int64(featureLevel)})
 	}
 	if v := DigestVersion(h.GetDigestVersion()); v < 0 || v > NewestDigest || v != digestSHA256 && h.GetFeatureLevel() < digestLevel {
 		return fmt.Errorf("header: digest version %d at reader level %d is not known", v, h.GetFeatureLevel())

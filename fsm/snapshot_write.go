@@ -15,8 +15,9 @@ import (
 const (
 	// snapshotFormat is the format in a snapshot's header.
 	snapshotFormat = 1
-	// featureLevel is the highest feature level that this build reads or writes in a snapshot header.
-	featureLevel = digestLevel
+	// featureLevel is the highest feature level that this build reads or writes in a snapshot header. Each
+	// level of FeatureVersion above the first adds one.
+	featureLevel = digestLevel + NewestLevel - Level1
 	// digestLevel is the feature level of snapshots that use digestXXH3. Older builds then report a newer format
 	// instead of a wrong digest.
 	digestLevel = 2
@@ -216,6 +217,9 @@ func (img *Image) header() *metadatav1.SnapshotHeader {
 	}
 	if img.digestVersion != digestSHA256 {
 		h.FeatureLevel = digestLevel
+	}
+	if level := img.Level(); level > Level1 {
+		h.FeatureLevel = digestLevel + level - Level1
 	}
 	if claim, ok := img.Claim(); ok {
 		h.Claim = claim.record()

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum"
@@ -442,6 +443,7 @@ func manyFaults(t *testing.T, dice *rand.Rand) {
 // registration returns the registration request of a broker.
 func registration(broker int32) *controllerv1.RegisterRequest {
 	return &controllerv1.RegisterRequest{
+		Features: fsm.FeaturesProto(fsm.Supported()),
 		BrokerId: broker, IncarnationId: idOf(1, broker).Bytes(), PreviousBrokerEpoch: -1,
 		Directories: [][]byte{idOf(2, broker).Bytes()},
 		Listeners:   []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(broker)}},

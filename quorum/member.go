@@ -68,6 +68,8 @@ type member struct {
 	digestVersion atomic.Int32
 	// frozen wakes followLeadership when the image freezes.
 	frozen signal
+	// featuresChanged wakes storeLevel.
+	featuresChanged signal
 	// superseded is set once a restore is known to have replaced this quorum.
 	superseded atomic.Bool
 	// successorHint wakes confirmSuccessor.
@@ -93,7 +95,7 @@ func openMember(n *Node) (*member, error) {
 		node: n, cfg: n.cfg, logger: n.logger, self: id.Self(), plan: id.Plan(),
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1),
-		successorHint: make(signal, 1),
+		successorHint: make(signal, 1), featuresChanged: make(signal, 1),
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.machine = m.newMachine()
@@ -123,10 +125,16 @@ func (m *member) newMachine() *stateMachine {
 		clusterID: m.plan.ClusterID,
 		lineage:   m.plan.LineageID(),
 		published: m.feed.Publish,
-		observed:  func(r fsm.Result, e *metadatav1.Envelope) { m.loop.Observe(r, e) },
+		observed: func(r fsm.Result, e *metadatav1.Envelope) {
+			m.loop.Observe(r, e)
+			if r.Delta != nil && len(r.Delta.Features) > 0 {
+				m.featuresChanged.set()
+			}
+		},
 		restored: func(img *fsm.Image) {
 			m.feed.Reset(img)
 			m.loop.Restored()
+			m.featuresChanged.set()
 		},
 		froze:          m.frozen.set,
 		beforeSnapshot: func() error { return m.history.syncBeforeSnapshot() },
@@ -259,6 +267,7 @@ func (m *member) run() {
 	m.wg.Go(m.confirmSuccessor)
 	m.wg.Go(m.watchStore)
 	m.wg.Go(m.space.run)
+	m.wg.Go(m.storeLevel)
 	m.wg.Go(m.registrar.run)
 	m.wg.Go(m.failover.locateLeader)
 	m.wg.Go(m.snaps.run)

@@ -36,6 +36,7 @@ func fill(t *testing.T, c *quorumtest.Cluster) {
 	rack := strings.Repeat("r", 30_000)
 	for id := int32(1); id <= 60; id++ {
 		req := &controllerv1.RegisterRequest{
+			Features: fsm.FeaturesProto(fsm.Supported()),
 			BrokerId: id, IncarnationId: idOf(1, id).Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{idOf(2, id).Bytes()}, Rack: &rack,
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}

@@ -139,7 +139,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		LeaderContactAgeMs: -1, Ready: s.Ready, NotReadyReason: s.NotReady,
 	}
 	if !n.cfg.hideDigestVersion {
-		out.NewestDigestVersion = int32(fsm.NewestDigest)
+		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}
 	if s.LeaderContactAge >= 0 {
 		out.LeaderContactAgeMs = s.LeaderContactAge.Milliseconds()
@@ -148,7 +148,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		id, digest := img.Lineage().ID, img.Digest()
 		out.Lineage = &metadatav1.LineageID{Number: id.Number, Uuid: id.UUID.Bytes()}
 		out.NextMetadataOffset, out.ControllerEpoch, out.Digest = img.NextOffset(), img.ControllerEpoch(), digest[:]
-		out.Unconfirmed = !img.Confirmed()
+		out.Unconfirmed, out.Level = !img.Confirmed(), img.Level()
 	}
 	if m := n.member.Load(); m != nil {
 		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()

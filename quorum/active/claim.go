@@ -78,7 +78,7 @@ func (c *Core) renewClaim(now time.Time) {
 
 func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 	nonce := c.nonce()
-	entry, err := fsm.EncodeEnvelope(c.claimEnvelope(now, img, nonce))
+	entry, err := encodeAtLevel(c.claimEnvelope(now, img, nonce), img.Level())
 	if err != nil {
 		c.retryClaim(now, fmt.Sprintf("encode the claim: %v", err))
 		return
@@ -88,6 +88,14 @@ func (c *Core) proposeClaim(now time.Time, img *fsm.Image, renews *tip) {
 	c.barriers = nil
 	c.phase = Claiming
 	c.emit(Propose{ID: c.claim.id, Claim: true, Entry: entry, Timeout: c.cfg.ProposeTimeout})
+}
+
+// encodeAtLevel encodes an envelope that every build of the given level can decode.
+func encodeAtLevel(env *metadatav1.Envelope, level int32) ([]byte, error) {
+	if err := fsm.CheckLevel(env, level); err != nil {
+		return nil, err
+	}
+	return fsm.EncodeEnvelope(env)
 }
 
 // claimEnvelope builds the entry of a claim. It has no offsets and no epoch, because the node cannot know where in the

@@ -132,7 +132,8 @@ func (c *Core) attachRetry(op *Op, d *decided) {
 // controller.
 //
 // Folding before proposing limits such a bug to one failed request (ADR 0004). A committed batch that does not fold
-// would freeze every node, and freeze it again after each restart.
+// would freeze every node, and freeze it again after each restart. A batch above the cluster's level would do the same
+// to nodes with an older build, so it is refused (ADR 0057).
 func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, parts []staged, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -151,6 +152,9 @@ func (c *Core) decideAndFold(op *Op, env *controller.Env) (v untypedDecision, pa
 			return untypedDecision{refused: refuse(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION,
 				"%s needs a batch of %d bytes; the limit is %d, so split the request", op.kind, size, c.entryBytes)}, nil, nil
 		}
+		if err := fsm.CheckLevel(b, img.Level()); err != nil {
+			return untypedDecision{refused: refuse(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "%s: %v", op.kind, err)}, nil, nil
+		}
 		after, err := fsm.Advance(img, []*metadatav1.Batch{b}, c.tip.epoch)
 		if err != nil {
 			return untypedDecision{}, nil, fmt.Errorf("the controller produced invalid records: %w", err)
@@ -168,7 +172,7 @@ func (c *Core) propose(now time.Time) {
 	f, batches := c.tip.nextProposal(c.nextID, c.entryBytes)
 	f.waiters = append(f.waiters, c.tip.held.drain()...)
 	f.barriers, c.barriers = c.barriers, nil
-	entry, err := fsm.EncodeEnvelope(&metadatav1.Envelope{
+	entry, err := encodeAtLevel(&metadatav1.Envelope{
 		Format:              fsm.EnvelopeFormat,
 		ClusterId:           before.ClusterID(),
 		Lineage:             before.Lineage().ID.Proto(),
@@ -177,7 +181,7 @@ func (c *Core) propose(now time.Time) {
 		FirstMetadataOffset: proto.Int64(f.first),
 		DigestBefore:        proto.Uint64(before.Digest().Prefix()),
 		Batches:             batches,
-	})
+	}, f.after.Level())
 	if err != nil {
 		c.log(hclog.Error, "failed to encode a metadata entry", "error", err)
 		c.endClaim(now, "failed to encode a metadata entry")

@@ -24,6 +24,8 @@ type Voter struct {
 type Options struct {
 	// ClusterID is generated if it is empty.
 	ClusterID string
+	// Level is the level of skiff.version for Init. 0 means the highest level that every voter supports.
+	Level int32
 	// Dial connects to host:port. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Progress, if set, receives progress messages.

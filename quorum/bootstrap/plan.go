@@ -149,7 +149,7 @@ func (f *flow) wanted(plan *quorumv1.Plan) bool {
 	if f.restore == nil && plan.GetSnapshot() != nil || f.restore != nil && f.restore.differs(plan) != "" {
 		return false
 	}
-	return slices.EqualFunc(plan.GetVoters(), f.wantedVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
+	return f.hasWantedLevel(plan) && slices.EqualFunc(plan.GetVoters(), f.wantedVoters(), func(a, b *quorumv1.Voter) bool { return proto.Equal(a, b) })
 }
 
 // preparedPlan returns the matching plan that the most voters have prepared, or nil. For a restore, this build must
@@ -238,6 +238,9 @@ func (f *flow) newPlan() (*quorumv1.Plan, error) {
 		ClusterId: clusterID,
 		Lineage:   &metadatav1.LineageID{Number: 1, Uuid: fsm.RandomUUID(rand.Reader).Bytes()},
 		Voters:    f.wantedVoters(),
+	}
+	if err := f.setLevel(plan); err != nil {
+		return nil, err
 	}
 	if f.restore == nil {
 		return plan, nil

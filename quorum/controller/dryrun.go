@@ -236,6 +236,9 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 	}
 	lines = append(lines, e.pendingUncleanElections(before, after)...)
 	lines = append(lines, lostELRs(before, records)...)
+	if after.Level() > before.Level() {
+		lines = append(lines, fmt.Sprintf("%s cannot be downgraded, and builds that do not support level %d will refuse to start", FeatureName, after.Level()))
+	}
 	return append(lines, raisedELR(before, after, records)...)
 }
 

@@ -45,7 +45,7 @@ func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image)
 		return fmt.Sprintf("%s of %s", q.GetKey(), entity), func(img *fsm.Image) string { return quotaValue(img, entity, q.GetKey()) }
 	}
 	if f := r.GetFeatureLevel(); f != nil {
-		return "feature " + f.GetName(), func(img *fsm.Image) string { return fmt.Sprintf("level %d", finalizedLevel(img, f.GetName())) }
+		return "feature " + f.GetName(), func(img *fsm.Image) string { return fmt.Sprintf("level %d", img.FinalizedLevel(f.GetName())) }
 	}
 	if b := r.GetBrokerRegistrationChange(); b != nil && b.Hold != nil {
 		return fmt.Sprintf("hold of broker %d", b.GetBrokerId()), func(img *fsm.Image) string { return holdValue(img, b.GetBrokerId()) }

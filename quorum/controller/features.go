@@ -11,12 +11,13 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// finalizedLevel returns the cluster's level of a feature. [FeatureName] is always at level 1 and has no record.
-func finalizedLevel(img *fsm.Image, name string) int32 {
-	if name == FeatureName {
-		return FeatureLevel
+// requireLevel refuses a change that needs a higher level of [FeatureName]. what is the subject of the message, for
+// example "changing voters".
+func requireLevel(img *fsm.Image, level int32, what string) *Refusal {
+	if img.Level() >= level {
+		return nil
 	}
-	return img.FeatureLevel(name)
+	return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION, "%v", &fsm.LevelError{What: what, Needs: level, Level: img.Level()})
 }
 
 // UpdateFeatures implements Kafka's UpdateFeatures version 2 (KIP-584): either all updates apply or none does.
@@ -73,7 +74,7 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 	if why := e.unsupported(img, name, level); why != "" {
 		return itemError(invalid, "%s", why)
 	}
-	now := finalizedLevel(img, name)
+	now := img.FinalizedLevel(name)
 	for _, id := range e.Voters {
 		// A voter that does not support the new level would freeze at the first record that needs it.
 		if _, registered := img.Controller(id); !registered && level > now {
@@ -131,12 +132,18 @@ func supports(features []fsm.Feature, name string, level int32) bool {
 			return f.Min <= level && level <= f.Max
 		}
 	}
-	return level == 0 || (name == FeatureName && level == FeatureLevel)
+	return level == 0 || (name == FeatureName && level == fsm.Level1)
 }
 
 // checkDowngrade refuses to turn ELR off while a partition has an empty ISR. Only the ELR records which replicas of
 // that partition are complete, so it could never again have a clean election (I8).
+//
+// [FeatureName] is never lowered, because logs and snapshots may already have records of the higher level.
 func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Error {
+	if name == FeatureName && level < img.Level() {
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION,
+			"%s cannot be downgraded from %d to %d: the nodes may have stored data that older builds cannot read", name, img.Level(), level)
+	}
 	if name != fsm.FeatureELR || level > 0 {
 		return nil
 	}
@@ -158,7 +165,7 @@ func checkDowngrade(img *fsm.Image, name string, level int32) *controllerv1.Erro
 // (KIP-966).
 func (e *Env) updateRecords(img *fsm.Image, update *controllerv1.FeatureUpdate) []*metadatav1.Record {
 	name, level := update.GetName(), update.GetLevel()
-	if level == finalizedLevel(img, name) {
+	if level == img.FinalizedLevel(name) {
 		return nil
 	}
 	records := []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: name, Level: level}}}}
@@ -172,7 +179,7 @@ func (e *Env) updateRecords(img *fsm.Image, update *controllerv1.FeatureUpdate) 
 }
 
 // beginELR returns the records that turn ELR on in a new cluster, as Kafka does since 4.1. It returns nil if the
-// cluster was restored, or has a broker, a topic, a feature level or its own min.insync.replicas.
+// cluster was restored, or has a broker, a topic, ELR or its own min.insync.replicas.
 //
 // This happens at the first registration and not at init. The cluster-wide min.insync.replicas overrides the brokers'
 // files, and only a broker knows the value in its file. The higher of that value and the controller's is used.
@@ -185,7 +192,7 @@ func (e *Env) beginELR(img *fsm.Image, req *controllerv1.RegisterRequest) []*met
 	for range img.Topics() {
 		return nil
 	}
-	for range img.FeatureLevels() {
+	if img.FeatureLevel(fsm.FeatureELR) > 0 {
 		return nil
 	}
 	_, configured := img.ConfigValue(cluster, key)

@@ -220,9 +220,6 @@ func (e *Env) checkEndpoints(img *fsm.Image, req *controllerv1.RegisterRequest) 
 // FeatureName is the feature that controls which records may be written, like Kafka's metadata.version.
 const FeatureName = fsm.FeatureVersion
 
-// FeatureLevel is the level of FeatureName that this controller writes.
-const FeatureLevel = 1
-
 // checkFeatures refuses a broker that does not support the cluster's level of every feature, because it could not fold
 // the metadata. A broker that lists no features supports only level 1 of [FeatureName].
 func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
@@ -235,7 +232,7 @@ func checkFeatures(img *fsm.Image, req *controllerv1.RegisterRequest) *Refusal {
 		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION, "broker %d did not send its supported levels of %s", id, FeatureName)
 	}
 	for _, f := range features {
-		if level := finalizedLevel(img, f.Name); !supports(features, f.Name, level) {
+		if level := img.FinalizedLevel(f.Name); !supports(features, f.Name, level) {
 			return refusal(controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
 				"broker %d supports %s levels %d to %d, but the cluster is at level %d; run a version that supports it", id, f.Name, f.Min, f.Max, level)
 		}

@@ -20,11 +20,12 @@ import (
 const (
 	MetaFile = "meta"
 	planFile = "plan"
-	// metaFormat is the newest supported version of both files. A file is written in the oldest version that can hold
-	// it, so that older releases can read it.
-	metaFormat = 3
-	// snapshotFormat is the version that added the plan's snapshot.
-	snapshotFormat = 2
+	// Versions of both files. A file is written in the oldest version that can hold it, so that older releases can
+	// read it. formatSnapshot adds the plan's snapshot, and formatLevel2 the fields that came with skiff.version 2.
+	formatSnapshot = 2
+	formatLevel2   = 3
+	// metaFormat is the newest supported version.
+	metaFormat = formatLevel2
 	// fileBytesMax limits both files. See planBytesMax.
 	fileBytesMax = 256 << 10
 )
@@ -36,13 +37,15 @@ const (
 )
 
 // meta is the content of the meta file. The first start writes the node id and directory id. The commit adds the plan
-// and the store's pin. After that the file never changes.
+// and the store's pin. The file is written again when the cluster's level rises.
 type meta struct {
 	NodeID int32 `json:"node_id"`
 	// Directory is a random id. A wiped disk gets a new one, so it cannot vote as the old member.
 	Directory fsm.UUID `json:"-"`
 	// Plan is nil before init.
 	Plan *Plan `json:"plan,omitempty"`
+	// Level is the cluster's level of skiff.version, if it was raised above the plan's.
+	Level int32 `json:"level,omitempty"`
 	// Store is zero before init.
 	Store raftstore.Pin `json:"-"`
 
@@ -116,7 +119,7 @@ func (m *meta) save(dir string) error {
 	if m.formatted() {
 		m.StoreKind, m.StoreText, m.StoreFormat = m.Store.Kind, m.Store.UUID.String(), m.Store.Format
 	}
-	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.Plan.format(), m)
+	return writeJSON(filepath.Join(dir, MetaFile), metaMagic, m.format(), m)
 }
 
 // loadPlan reads the plan file. It returns nil if the file does not exist.
@@ -148,6 +151,9 @@ func readJSON(path, magic string, into any) error {
 	if err != nil {
 		return exit.Refused(fix, "%w", err)
 	}
+	if err := refuseNewerLevel(path, payload); err != nil {
+		return err
+	}
 	if version > metaFormat {
 		return exit.Refused("run the newer Skiff version that wrote this directory", "%s has format %d; this version supports up to %d", path, version, metaFormat)
 	}
@@ -163,10 +169,10 @@ func readJSON(path, magic string, into any) error {
 func (p *Plan) format() uint32 {
 	switch {
 	case p == nil:
-	case p.Join != nil:
-		return metaFormat
+	case p.Level != 0, p.Join != nil:
+		return formatLevel2
 	case p.Snapshot != nil:
-		return snapshotFormat
+		return formatSnapshot
 	}
 	return 1
 }

@@ -25,6 +25,8 @@ type Plan struct {
 	ClusterID string  `json:"cluster_id"`
 	Lineage   Lineage `json:"lineage"`
 	Voters    []Voter `json:"voters"`
+	// Level is the first image's level of skiff.version. It is 0 for level 1.
+	Level int32 `json:"level,omitempty"`
 	// Snapshot is the first image of a restore. It is nil for init.
 	Snapshot *Snapshot `json:"snapshot,omitempty"`
 	// Join is set if the plan adds this one node to a running quorum. Voters are then the voters at that time.
@@ -54,6 +56,9 @@ func (p *Plan) check() error {
 	}
 	if _, err := fsm.ParseUUID(p.Lineage.UUID); err != nil || p.Lineage.Number == 0 {
 		return fmt.Errorf("invalid lineage %d/%q", p.Lineage.Number, p.Lineage.UUID)
+	}
+	if err := fsm.CheckReadable(p.Level); err != nil {
+		return fmt.Errorf("the plan %w", err)
 	}
 	if n := len(p.Voters); n == 0 || n > votersMax {
 		return fmt.Errorf("the plan has %d voters, want 1 to %d", n, votersMax)
@@ -98,7 +103,7 @@ func (p *Plan) equal(q *Plan) bool {
 	if p.Join != nil || q.Join != nil {
 		return p.sameJoin(q)
 	}
-	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage && slices.Equal(p.Voters, q.Voters) &&
+	return p.ID == q.ID && p.ClusterID == q.ClusterID && p.Lineage == q.Lineage && p.Level == q.Level && slices.Equal(p.Voters, q.Voters) &&
 		(p.Snapshot == nil) == (q.Snapshot == nil) && (p.Snapshot == nil || p.Snapshot.equal(*q.Snapshot))
 }
 
@@ -154,6 +159,7 @@ func (p *Plan) genesis() (*fsm.Image, error) {
 		ClusterId:          p.ClusterID,
 		Lineage:            &metadatav1.LineageID{Number: lineage.Number, Uuid: lineage.UUID.Bytes()},
 		NextMetadataOffset: 1,
+		Level:              p.Level,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create the first image: %w", err)
@@ -206,7 +212,7 @@ func PlanFromProto(p *quorumv1.Plan) (Plan, error) {
 		return Plan{}, fmt.Errorf("lineage: %w", err)
 	}
 	out := Plan{
-		ID: id.String(), ClusterID: p.GetClusterId(),
+		ID: id.String(), ClusterID: p.GetClusterId(), Level: p.GetLevel(),
 		Lineage: Lineage{Number: p.GetLineage().GetNumber(), UUID: lineage.String()},
 	}
 	for _, v := range p.GetVoters() {
@@ -230,7 +236,7 @@ func (p *Plan) Proto() *quorumv1.Plan {
 	if p == nil {
 		return nil
 	}
-	out := &quorumv1.Plan{PlanId: uuidBytes(p.ID), ClusterId: p.ClusterID, Lineage: p.lineageProto(), Snapshot: p.Snapshot.toProto()}
+	out := &quorumv1.Plan{PlanId: uuidBytes(p.ID), ClusterId: p.ClusterID, Lineage: p.lineageProto(), Level: p.Level, Snapshot: p.Snapshot.toProto()}
 	out.Join = p.joinProto()
 	for _, v := range p.Voters {
 		out.Voters = append(out.Voters, &quorumv1.Voter{NodeId: v.NodeID, DirectoryId: uuidBytes(v.DirectoryID), Address: v.Address})

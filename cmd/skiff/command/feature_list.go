@@ -27,10 +27,7 @@ func (f *finder) featureList() *cobra.Command {
 			list := []listedFeature{}
 			table := output.Rows{Head: []string{"feature", "level", "min supported", "max supported"}}
 			for _, feature := range fsm.Supported() {
-				l := listedFeature{Name: feature.Name, Level: img.FeatureLevel(feature.Name), Min: feature.Min, Max: feature.Max}
-				if feature.Name == fsm.FeatureVersion {
-					l.Level = max(1, l.Level) // level 1 is implicit and has no record
-				}
+				l := listedFeature{Name: feature.Name, Level: img.FinalizedLevel(feature.Name), Min: feature.Min, Max: feature.Max}
 				l.narrow(img)
 				list = append(list, l)
 				table.Add(l.Name, l.Level, l.Min, l.Max)

@@ -177,6 +177,7 @@ func (q *lagging) change() {
 	for id := int32(1); id <= 30; id++ {
 		uuid := fsm.UUID{1, byte(id)}
 		req := &controllerv1.RegisterRequest{
+			Features: fsm.FeaturesProto(fsm.Supported()),
 			BrokerId: id, IncarnationId: uuid.Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{uuid.Bytes()}, Rack: &rack,
 			Listeners: []*metadatav1.Listener{{Name: "PLAINTEXT", Host: "b", Port: 10000 + uint32(id)}},
 		}

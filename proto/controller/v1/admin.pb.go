@@ -4102,7 +4102,9 @@ type UpdateFeaturesRequest struct {
 	// updates of features.
 	Updates []*FeatureUpdate `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// validate_only requests a dry run.
-	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// without lists quorum nodes that need not support the new levels. Each must have been unreachable for a minute.
+	Without       []int32 `protobuf:"varint,4,rep,packed,name=without,proto3" json:"without,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4156,6 +4158,13 @@ func (x *UpdateFeaturesRequest) GetValidateOnly() bool {
 		return x.ValidateOnly
 	}
 	return false
+}
+
+func (x *UpdateFeaturesRequest) GetWithout() []int32 {
+	if x != nil {
+		return x.Without
+	}
+	return nil
 }
 
 // FeatureUpdate is the requested change of one feature.
@@ -5369,11 +5378,12 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"q\n" +
 	"\x11AlterQuotasResult\x120\n" +
 	"\x06entity\x18\x01 \x03(\v2\x18.metadata.v1.QuotaEntityR\x06entity\x12*\n" +
-	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xad\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xc7\x01\n" +
 	"\x15UpdateFeaturesRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x126\n" +
 	"\aupdates\x18\x02 \x03(\v2\x1c.controller.v1.FeatureUpdateR\aupdates\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"o\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12\x18\n" +
+	"\awithout\x18\x04 \x03(\x05R\awithout\"o\n" +
 	"\rFeatureUpdate\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\x05R\x05level\x124\n" +

@@ -2344,7 +2344,9 @@ type LineageStarted struct {
 	// epoch_base is added to the Raft term to give the controller epoch.
 	EpochBase int64 `protobuf:"varint,5,opt,name=epoch_base,json=epochBase,proto3" json:"epoch_base,omitempty"`
 	// unconfirmed means that users' changes are refused until LineageConfirmed. True only for a lineage with ancestors.
-	Unconfirmed   bool `protobuf:"varint,6,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Unconfirmed bool `protobuf:"varint,6,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// level of skiff.version that the cluster starts at. 0 means 1.
+	Level         int32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2419,6 +2421,13 @@ func (x *LineageStarted) GetUnconfirmed() bool {
 		return x.Unconfirmed
 	}
 	return false
+}
+
+func (x *LineageStarted) GetLevel() int32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 // LineageConfirmed ends the read-only phase after a restore. A new cluster does not need it.
@@ -3583,7 +3592,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\vQuorumVoter\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x90\x02\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xa6\x02\n" +
 	"\x0eLineageStarted\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
@@ -3592,7 +3601,8 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x14next_metadata_offset\x18\x04 \x01(\x03R\x12nextMetadataOffset\x12\x1d\n" +
 	"\n" +
 	"epoch_base\x18\x05 \x01(\x03R\tepochBase\x12 \n" +
-	"\vunconfirmed\x18\x06 \x01(\bR\vunconfirmed\"\x12\n" +
+	"\vunconfirmed\x18\x06 \x01(\bR\vunconfirmed\x12\x14\n" +
+	"\x05level\x18\a \x01(\x05R\x05level\"\x12\n" +
 	"\x10LineageConfirmed\"\xa6\x02\n" +
 	"\x0fRecoveryElected\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +

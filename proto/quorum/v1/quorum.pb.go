@@ -152,6 +152,8 @@ type Plan struct {
 	Lineage *v1.LineageID `protobuf:"bytes,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	// voters of the quorum, by node id.
 	Voters []*Voter `protobuf:"bytes,4,rep,name=voters,proto3" json:"voters,omitempty"`
+	// level of skiff.version of the first image. It is absent for level 1.
+	Level int32 `protobuf:"varint,15,opt,name=level,proto3" json:"level,omitempty"`
 	// snapshot is the initial state of a restore. It is absent for init.
 	Snapshot *PlanSnapshot `protobuf:"bytes,5,opt,name=snapshot,proto3,oneof" json:"snapshot,omitempty"`
 	// join is set if the plan adds one node to a running quorum. voters are then the current voters.
@@ -216,6 +218,13 @@ func (x *Plan) GetVoters() []*Voter {
 		return x.Voters
 	}
 	return nil
+}
+
+func (x *Plan) GetLevel() int32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
 }
 
 func (x *Plan) GetSnapshot() *PlanSnapshot {
@@ -428,9 +437,9 @@ type StatusResponse struct {
 	// voters as Raft's configuration has them, with the addresses that this node dials.
 	Voters []*Voter `protobuf:"bytes,18,rep,name=voters,proto3" json:"voters,omitempty"`
 	// learners are the members of Raft's configuration that do not vote yet.
-	Learners []*Voter `protobuf:"bytes,50,rep,name=learners,proto3" json:"learners,omitempty"`
+	Learners []*Voter `protobuf:"bytes,48,rep,name=learners,proto3" json:"learners,omitempty"`
 	// membership is set on the active controller.
-	Membership *Membership `protobuf:"bytes,51,opt,name=membership,proto3" json:"membership,omitempty"`
+	Membership *Membership `protobuf:"bytes,49,opt,name=membership,proto3" json:"membership,omitempty"`
 	// snapshot_index of the last snapshot.
 	SnapshotIndex uint64 `protobuf:"varint,19,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
 	// ready is true if the node serves requests.
@@ -443,6 +452,24 @@ type StatusResponse struct {
 	Unconfirmed bool `protobuf:"varint,23,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	// disk_low means that the free space under the node's data is so low that it should not lead.
 	DiskLow bool `protobuf:"varint,24,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
+	// level is the cluster's level of skiff.version, as far as this node has applied it. It is 0 before init.
+	Level int32 `protobuf:"varint,50,opt,name=level,proto3" json:"level,omitempty"`
+	// newest_level is the highest level of skiff.version that the node supports. Builds of level 1 leave it at 0.
+	NewestLevel int32 `protobuf:"varint,51,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	// build is the node's release, for example "1.4.0".
+	Build string `protobuf:"bytes,52,opt,name=build,proto3" json:"build,omitempty"`
+	// time_ms is the node's wall clock in Unix milliseconds.
+	TimeMs int64 `protobuf:"varint,53,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// disk_stalled describes the disk operation that is hanging, or is empty.
+	DiskStalled string `protobuf:"bytes,54,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	// refusal is set if the process does not run as a quorum node, and stays up only because of refusal.stay.
+	Refusal *NodeRefusal `protobuf:"bytes,55,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// peer_problems lists the members that this node failed to connect to at its last attempt.
+	PeerProblems []*PeerProblem `protobuf:"bytes,56,rep,name=peer_problems,json=peerProblems,proto3" json:"peer_problems,omitempty"`
+	// certificate_expires_ms is the end of the validity of the node's certificate in Unix milliseconds, or 0 without TLS.
+	CertificateExpiresMs int64 `protobuf:"varint,57,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
+	// not_registered explains why the node cannot register its address, or is empty.
+	NotRegistered string `protobuf:"bytes,58,opt,name=not_registered,json=notRegistered,proto3" json:"not_registered,omitempty"`
 	// observers are the registered brokers, if they were asked for and this node is the active controller.
 	Observers []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
 	// newest_digest_version is the highest digest version that the node can read. Older builds leave it at 0.
@@ -663,6 +690,69 @@ func (x *StatusResponse) GetDiskLow() bool {
 	return false
 }
 
+func (x *StatusResponse) GetLevel() int32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetNewestLevel() int32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetBuild() string {
+	if x != nil {
+		return x.Build
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetDiskStalled() string {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetRefusal() *NodeRefusal {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetPeerProblems() []*PeerProblem {
+	if x != nil {
+		return x.PeerProblems
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetCertificateExpiresMs() int64 {
+	if x != nil {
+		return x.CertificateExpiresMs
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetNotRegistered() string {
+	if x != nil {
+		return x.NotRegistered
+	}
+	return ""
+}
+
 func (x *StatusResponse) GetObservers() []*Observer {
 	if x != nil {
 		return x.Observers
@@ -760,6 +850,134 @@ func (x *Observer) GetCaughtUpMs() int64 {
 	return 0
 }
 
+// NodeRefusal says why a process refuses to run with its configuration and data.
+type NodeRefusal struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cause of the refusal, in one line.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// fix is the operator's next step.
+	Fix           string `protobuf:"bytes,2,opt,name=fix,proto3" json:"fix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeRefusal) Reset() {
+	*x = NodeRefusal{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeRefusal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeRefusal) ProtoMessage() {}
+
+func (x *NodeRefusal) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeRefusal.ProtoReflect.Descriptor instead.
+func (*NodeRefusal) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *NodeRefusal) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *NodeRefusal) GetFix() string {
+	if x != nil {
+		return x.Fix
+	}
+	return ""
+}
+
+// PeerProblem describes why a quorum node cannot connect to a member.
+type PeerProblem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// peer is the member, with its advertised address.
+	Peer *Voter `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	// error is the last failure.
+	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// age_ms is the time since the first of the consecutive failures.
+	AgeMs int64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// handshake_result is the number in docs/formats/raft-transport.md, or 0 if there was no handshake.
+	HandshakeResult uint32 `protobuf:"varint,4,opt,name=handshake_result,json=handshakeResult,proto3" json:"handshake_result,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *PeerProblem) Reset() {
+	*x = PeerProblem{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerProblem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerProblem) ProtoMessage() {}
+
+func (x *PeerProblem) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerProblem.ProtoReflect.Descriptor instead.
+func (*PeerProblem) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PeerProblem) GetPeer() *Voter {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
+func (x *PeerProblem) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *PeerProblem) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *PeerProblem) GetHandshakeResult() uint32 {
+	if x != nil {
+		return x.HandshakeResult
+	}
+	return 0
+}
+
 // PrepareRequest carries the plan.
 type PrepareRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -771,7 +989,7 @@ type PrepareRequest struct {
 
 func (x *PrepareRequest) Reset() {
 	*x = PrepareRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[6]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +1001,7 @@ func (x *PrepareRequest) String() string {
 func (*PrepareRequest) ProtoMessage() {}
 
 func (x *PrepareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[6]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +1014,7 @@ func (x *PrepareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareRequest.ProtoReflect.Descriptor instead.
 func (*PrepareRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{6}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PrepareRequest) GetPlan() *Plan {
@@ -819,7 +1037,7 @@ type PrepareResponse struct {
 
 func (x *PrepareResponse) Reset() {
 	*x = PrepareResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[7]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -831,7 +1049,7 @@ func (x *PrepareResponse) String() string {
 func (*PrepareResponse) ProtoMessage() {}
 
 func (x *PrepareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[7]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -844,7 +1062,7 @@ func (x *PrepareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareResponse.ProtoReflect.Descriptor instead.
 func (*PrepareResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{7}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PrepareResponse) GetStatus() *StatusResponse {
@@ -872,7 +1090,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[8]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1102,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[8]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1115,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{8}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommitRequest) GetPlanId() []byte {
@@ -920,7 +1138,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[9]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1150,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[9]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1163,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{9}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CommitResponse) GetStatus() *StatusResponse {
@@ -973,7 +1191,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[10]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1203,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[10]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1216,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{10}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TransferLeadershipRequest) GetNodeId() int32 {
@@ -1019,7 +1237,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[11]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1249,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[11]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1262,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{11}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() int32 {
@@ -1065,7 +1283,7 @@ type RegisterControllerRequest struct {
 
 func (x *RegisterControllerRequest) Reset() {
 	*x = RegisterControllerRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[12]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1295,7 @@ func (x *RegisterControllerRequest) String() string {
 func (*RegisterControllerRequest) ProtoMessage() {}
 
 func (x *RegisterControllerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[12]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1308,7 @@ func (x *RegisterControllerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterControllerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterControllerRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{12}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RegisterControllerRequest) GetRegistration() *v1.ControllerRegistered {
@@ -1111,7 +1329,7 @@ type RegisterControllerResponse struct {
 
 func (x *RegisterControllerResponse) Reset() {
 	*x = RegisterControllerResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[13]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1341,7 @@ func (x *RegisterControllerResponse) String() string {
 func (*RegisterControllerResponse) ProtoMessage() {}
 
 func (x *RegisterControllerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[13]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1354,7 @@ func (x *RegisterControllerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterControllerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterControllerResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{13}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisterControllerResponse) GetMetadataOffset() int64 {
@@ -1157,7 +1375,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1387,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1400,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{14}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SaveSnapshotRequest) GetAsOf() *AsOf {
@@ -1209,7 +1427,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1439,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1452,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{15}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SaveSnapshotResponse) GetKind() isSaveSnapshotResponse_Kind {
@@ -1315,7 +1533,7 @@ type SaveSnapshotBegin struct {
 
 func (x *SaveSnapshotBegin) Reset() {
 	*x = SaveSnapshotBegin{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1545,7 @@ func (x *SaveSnapshotBegin) String() string {
 func (*SaveSnapshotBegin) ProtoMessage() {}
 
 func (x *SaveSnapshotBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1558,7 @@ func (x *SaveSnapshotBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotBegin.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotBegin) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{16}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SaveSnapshotBegin) GetNodeId() int32 {
@@ -1389,7 +1607,7 @@ type SaveSnapshotEnd struct {
 
 func (x *SaveSnapshotEnd) Reset() {
 	*x = SaveSnapshotEnd{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1619,7 @@ func (x *SaveSnapshotEnd) String() string {
 func (*SaveSnapshotEnd) ProtoMessage() {}
 
 func (x *SaveSnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1632,7 @@ func (x *SaveSnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{17}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SaveSnapshotEnd) GetSizeBytes() int64 {
@@ -1439,7 +1657,7 @@ type StageSnapshotRequest struct {
 
 func (x *StageSnapshotRequest) Reset() {
 	*x = StageSnapshotRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1669,7 @@ func (x *StageSnapshotRequest) String() string {
 func (*StageSnapshotRequest) ProtoMessage() {}
 
 func (x *StageSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1682,7 @@ func (x *StageSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*StageSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{18}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StageSnapshotRequest) GetPlanId() []byte {
@@ -1501,7 +1719,7 @@ type StageSnapshotResponse struct {
 
 func (x *StageSnapshotResponse) Reset() {
 	*x = StageSnapshotResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1513,7 +1731,7 @@ func (x *StageSnapshotResponse) String() string {
 func (*StageSnapshotResponse) ProtoMessage() {}
 
 func (x *StageSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1526,7 +1744,7 @@ func (x *StageSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*StageSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{19}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StageSnapshotResponse) GetStatus() *StatusResponse {
@@ -1551,13 +1769,14 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x05Voter\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\x98\x02\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xae\x02\n" +
 	"\x04Plan\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x120\n" +
 	"\alineage\x18\x03 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12(\n" +
-	"\x06voters\x18\x04 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x128\n" +
+	"\x06voters\x18\x04 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x12\x14\n" +
+	"\x05level\x18\x0f \x01(\x05R\x05level\x128\n" +
 	"\bsnapshot\x18\x05 \x01(\v2\x17.quorum.v1.PlanSnapshotH\x00R\bsnapshot\x88\x01\x01\x12,\n" +
 	"\x04join\x18\n" +
 	" \x01(\v2\x13.quorum.v1.PlanJoinH\x01R\x04join\x88\x01\x01B\v\n" +
@@ -1574,7 +1793,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16known_controller_epoch\x18\a \x01(\x03R\x14knownControllerEpoch\x128\n" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xac\b\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x83\v\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1596,16 +1815,25 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x06frozen\x18\x10 \x01(\tR\x06frozen\x121\n" +
 	"\x15leader_contact_age_ms\x18\x11 \x01(\x03R\x12leaderContactAgeMs\x12(\n" +
 	"\x06voters\x18\x12 \x03(\v2\x10.quorum.v1.VoterR\x06voters\x12,\n" +
-	"\blearners\x182 \x03(\v2\x10.quorum.v1.VoterR\blearners\x125\n" +
+	"\blearners\x180 \x03(\v2\x10.quorum.v1.VoterR\blearners\x125\n" +
 	"\n" +
-	"membership\x183 \x01(\v2\x15.quorum.v1.MembershipR\n" +
+	"membership\x181 \x01(\v2\x15.quorum.v1.MembershipR\n" +
 	"membership\x12%\n" +
 	"\x0esnapshot_index\x18\x13 \x01(\x04R\rsnapshotIndex\x12\x14\n" +
 	"\x05ready\x18\x14 \x01(\bR\x05ready\x12(\n" +
 	"\x10not_ready_reason\x18\x15 \x01(\tR\x0enotReadyReason\x12+\n" +
 	"\x11active_controller\x18\x16 \x01(\tR\x10activeController\x12 \n" +
 	"\vunconfirmed\x18\x17 \x01(\bR\vunconfirmed\x12\x19\n" +
-	"\bdisk_low\x18\x18 \x01(\bR\adiskLow\x121\n" +
+	"\bdisk_low\x18\x18 \x01(\bR\adiskLow\x12\x14\n" +
+	"\x05level\x182 \x01(\x05R\x05level\x12!\n" +
+	"\fnewest_level\x183 \x01(\x05R\vnewestLevel\x12\x14\n" +
+	"\x05build\x184 \x01(\tR\x05build\x12\x17\n" +
+	"\atime_ms\x185 \x01(\x03R\x06timeMs\x12!\n" +
+	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x120\n" +
+	"\arefusal\x187 \x01(\v2\x16.quorum.v1.NodeRefusalR\arefusal\x12;\n" +
+	"\rpeer_problems\x188 \x03(\v2\x16.quorum.v1.PeerProblemR\fpeerProblems\x124\n" +
+	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12%\n" +
+	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
 	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\"\xb9\x01\n" +
 	"\bObserver\x12\x1b\n" +
@@ -1615,6 +1843,14 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\bheard_ms\x18\x04 \x01(\x03R\aheardMs\x12 \n" +
 	"\fcaught_up_ms\x18\x05 \x01(\x03R\n" +
 	"caughtUpMs\"5\n" +
+	"\vNodeRefusal\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x10\n" +
+	"\x03fix\x18\x02 \x01(\tR\x03fix\"\x8b\x01\n" +
+	"\vPeerProblem\x12$\n" +
+	"\x04peer\x18\x01 \x01(\v2\x10.quorum.v1.VoterR\x04peer\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x15\n" +
+	"\x06age_ms\x18\x03 \x01(\x03R\x05ageMs\x12)\n" +
+	"\x10handshake_result\x18\x04 \x01(\rR\x0fhandshakeResult\"5\n" +
 	"\x0ePrepareRequest\x12#\n" +
 	"\x04plan\x18\x01 \x01(\v2\x0f.quorum.v1.PlanR\x04plan\"^\n" +
 	"\x0fPrepareResponse\x121\n" +
@@ -1690,7 +1926,7 @@ func file_quorum_v1_quorum_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_quorum_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_quorum_v1_quorum_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: quorum.v1.NodeState
 	(*Voter)(nil),                      // 1: quorum.v1.Voter
@@ -1699,77 +1935,82 @@ var file_quorum_v1_quorum_proto_goTypes = []any{
 	(*StatusRequest)(nil),              // 4: quorum.v1.StatusRequest
 	(*StatusResponse)(nil),             // 5: quorum.v1.StatusResponse
 	(*Observer)(nil),                   // 6: quorum.v1.Observer
-	(*PrepareRequest)(nil),             // 7: quorum.v1.PrepareRequest
-	(*PrepareResponse)(nil),            // 8: quorum.v1.PrepareResponse
-	(*CommitRequest)(nil),              // 9: quorum.v1.CommitRequest
-	(*CommitResponse)(nil),             // 10: quorum.v1.CommitResponse
-	(*TransferLeadershipRequest)(nil),  // 11: quorum.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 12: quorum.v1.TransferLeadershipResponse
-	(*RegisterControllerRequest)(nil),  // 13: quorum.v1.RegisterControllerRequest
-	(*RegisterControllerResponse)(nil), // 14: quorum.v1.RegisterControllerResponse
-	(*SaveSnapshotRequest)(nil),        // 15: quorum.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),       // 16: quorum.v1.SaveSnapshotResponse
-	(*SaveSnapshotBegin)(nil),          // 17: quorum.v1.SaveSnapshotBegin
-	(*SaveSnapshotEnd)(nil),            // 18: quorum.v1.SaveSnapshotEnd
-	(*StageSnapshotRequest)(nil),       // 19: quorum.v1.StageSnapshotRequest
-	(*StageSnapshotResponse)(nil),      // 20: quorum.v1.StageSnapshotResponse
-	(*v1.LineageID)(nil),               // 21: metadata.v1.LineageID
-	(*PlanJoin)(nil),                   // 22: quorum.v1.PlanJoin
-	(*v1.LineageAncestor)(nil),         // 23: metadata.v1.LineageAncestor
-	(*Membership)(nil),                 // 24: quorum.v1.Membership
-	(*v1.ControllerRegistered)(nil),    // 25: metadata.v1.ControllerRegistered
-	(*AsOf)(nil),                       // 26: quorum.v1.AsOf
-	(*ChangeQuorumRequest)(nil),        // 27: quorum.v1.ChangeQuorumRequest
-	(*ReachRequest)(nil),               // 28: quorum.v1.ReachRequest
-	(*ChangeQuorumResponse)(nil),       // 29: quorum.v1.ChangeQuorumResponse
-	(*ReachResponse)(nil),              // 30: quorum.v1.ReachResponse
+	(*NodeRefusal)(nil),                // 7: quorum.v1.NodeRefusal
+	(*PeerProblem)(nil),                // 8: quorum.v1.PeerProblem
+	(*PrepareRequest)(nil),             // 9: quorum.v1.PrepareRequest
+	(*PrepareResponse)(nil),            // 10: quorum.v1.PrepareResponse
+	(*CommitRequest)(nil),              // 11: quorum.v1.CommitRequest
+	(*CommitResponse)(nil),             // 12: quorum.v1.CommitResponse
+	(*TransferLeadershipRequest)(nil),  // 13: quorum.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 14: quorum.v1.TransferLeadershipResponse
+	(*RegisterControllerRequest)(nil),  // 15: quorum.v1.RegisterControllerRequest
+	(*RegisterControllerResponse)(nil), // 16: quorum.v1.RegisterControllerResponse
+	(*SaveSnapshotRequest)(nil),        // 17: quorum.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),       // 18: quorum.v1.SaveSnapshotResponse
+	(*SaveSnapshotBegin)(nil),          // 19: quorum.v1.SaveSnapshotBegin
+	(*SaveSnapshotEnd)(nil),            // 20: quorum.v1.SaveSnapshotEnd
+	(*StageSnapshotRequest)(nil),       // 21: quorum.v1.StageSnapshotRequest
+	(*StageSnapshotResponse)(nil),      // 22: quorum.v1.StageSnapshotResponse
+	(*v1.LineageID)(nil),               // 23: metadata.v1.LineageID
+	(*PlanJoin)(nil),                   // 24: quorum.v1.PlanJoin
+	(*v1.LineageAncestor)(nil),         // 25: metadata.v1.LineageAncestor
+	(*Membership)(nil),                 // 26: quorum.v1.Membership
+	(*v1.ControllerRegistered)(nil),    // 27: metadata.v1.ControllerRegistered
+	(*AsOf)(nil),                       // 28: quorum.v1.AsOf
+	(*ChangeQuorumRequest)(nil),        // 29: quorum.v1.ChangeQuorumRequest
+	(*ReachRequest)(nil),               // 30: quorum.v1.ReachRequest
+	(*ChangeQuorumResponse)(nil),       // 31: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 32: quorum.v1.ReachResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
-	21, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
+	23, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
 	1,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
 	3,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
-	22, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
-	23, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
+	24, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
+	25, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
 	0,  // 5: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
 	2,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
-	21, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
+	23, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
 	1,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
 	1,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
-	24, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
-	6,  // 11: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
-	2,  // 12: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
-	5,  // 13: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
-	5,  // 14: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	25, // 15: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	26, // 16: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
-	17, // 17: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
-	18, // 18: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	21, // 19: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	3,  // 20: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
-	5,  // 21: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
-	4,  // 22: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
-	7,  // 23: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
-	9,  // 24: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
-	11, // 25: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
-	27, // 26: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
-	28, // 27: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
-	13, // 28: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	15, // 29: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	19, // 30: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 31: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	8,  // 32: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	10, // 33: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	12, // 34: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	29, // 35: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	30, // 36: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	14, // 37: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	16, // 38: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	20, // 39: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	26, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
+	7,  // 11: quorum.v1.StatusResponse.refusal:type_name -> quorum.v1.NodeRefusal
+	8,  // 12: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
+	6,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
+	1,  // 14: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
+	2,  // 15: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
+	5,  // 16: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
+	5,  // 17: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
+	27, // 18: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	28, // 19: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	19, // 20: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
+	20, // 21: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
+	23, // 22: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	3,  // 23: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
+	5,  // 24: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
+	4,  // 25: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
+	9,  // 26: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
+	11, // 27: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
+	13, // 28: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
+	29, // 29: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	30, // 30: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	15, // 31: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
+	17, // 32: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	21, // 33: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	5,  // 34: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	10, // 35: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	12, // 36: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	14, // 37: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	31, // 38: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	32, // 39: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	16, // 40: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	18, // 41: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	22, // 42: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	34, // [34:43] is the sub-list for method output_type
+	25, // [25:34] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_quorum_proto_init() }
@@ -1780,20 +2021,20 @@ func file_quorum_v1_quorum_proto_init() {
 	file_quorum_v1_history_proto_init()
 	file_quorum_v1_membership_proto_init()
 	file_quorum_v1_quorum_proto_msgTypes[1].OneofWrappers = []any{}
-	file_quorum_v1_quorum_proto_msgTypes[14].OneofWrappers = []any{}
-	file_quorum_v1_quorum_proto_msgTypes[15].OneofWrappers = []any{
+	file_quorum_v1_quorum_proto_msgTypes[16].OneofWrappers = []any{}
+	file_quorum_v1_quorum_proto_msgTypes[17].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Begin)(nil),
 		(*SaveSnapshotResponse_Data)(nil),
 		(*SaveSnapshotResponse_End)(nil),
 	}
-	file_quorum_v1_quorum_proto_msgTypes[18].OneofWrappers = []any{}
+	file_quorum_v1_quorum_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_quorum_proto_rawDesc), len(file_quorum_v1_quorum_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

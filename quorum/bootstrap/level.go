@@ -1,0 +1,42 @@
+package bootstrap
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// setLevel chooses the level of skiff.version for a new plan. A restore keeps the level of its image. Init uses
+// Options.Level, or else the highest level that this build and every voter support.
+func (f *flow) setLevel(plan *quorumv1.Plan) error {
+	required := f.opts.Level
+	if f.restore != nil {
+		required = f.restore.Image.Level()
+	}
+	if required < 0 || required > fsm.NewestLevel {
+		return refuse("choose a supported level", "this build supports %s from 1 to %d, not %d", fsm.FeatureVersion, fsm.NewestLevel, required)
+	}
+	level := cmp.Or(required, fsm.NewestLevel)
+	for _, v := range f.voters {
+		newest := max(fsm.Level1, f.status[v.NodeID].GetNewestLevel())
+		if newest < required {
+			return refuse("upgrade that node first", "node %d at %s runs an older build: it supports %s up to %d, not %d",
+				v.NodeID, v.Address, fsm.FeatureVersion, newest, required)
+		}
+		if newest < level {
+			level = newest
+			f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("node %d runs an older build, so the cluster starts at %s %d", v.NodeID, fsm.FeatureVersion, level))
+		}
+	}
+	if level > fsm.Level1 { // builds of level 1 drop the field, and their plan would then differ from the others
+		plan.Level = level
+	}
+	return nil
+}
+
+// hasWantedLevel reports whether a plan has the level that was requested, if one was.
+func (f *flow) hasWantedLevel(plan *quorumv1.Plan) bool {
+	return f.opts.Level == 0 || f.opts.Level == max(fsm.Level1, plan.GetLevel())
+}

@@ -1,0 +1,29 @@
+package quorum
+
+import "time"
+
+// storeLevelRetry is the delay after a failed write of the level, for example on a full disk.
+const storeLevelRetry = 10 * time.Second
+
+// storeLevel copies the cluster's level of skiff.version into the meta file whenever it rises. An older build then
+// refuses the directory before it opens the Raft store.
+//
+// The state machine cannot do this, because it must not wait for the disk. A crash in between is harmless: an older
+// build freezes at the first record that it cannot read (I3), and this build repeats the write.
+func (m *member) storeLevel() {
+	for {
+		level := m.machine.image.Load().Level()
+		err := m.node.exclusively(m.ctx, func() error { return m.node.identity.RaiseLevel(level) })
+		var retry <-chan time.Time
+		if err != nil && m.ctx.Err() == nil {
+			m.logger.Warn("failed to store the feature level", "feature_level", level, "error", err)
+			retry = time.After(storeLevelRetry)
+		}
+		select {
+		case <-m.featuresChanged:
+		case <-retry:
+		case <-m.ctx.Done():
+			return
+		}
+	}
+}
