@@ -1765,7 +1765,7 @@ var File_quorum_v1_quorum_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\n" +
-	"\x16quorum/v1/quorum.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x17quorum/v1/history.proto\x1a\x1aquorum/v1/membership.proto\"]\n" +
+	"\x16quorum/v1/quorum.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x17quorum/v1/history.proto\x1a\x14quorum/v1/join.proto\x1a\x1aquorum/v1/membership.proto\"]\n" +
 	"\x05Voter\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
@@ -1901,7 +1901,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NODE_STATE_UNFORMATTED\x10\x01\x12\x17\n" +
 	"\x13NODE_STATE_PREPARED\x10\x02\x12\x18\n" +
-	"\x14NODE_STATE_FORMATTED\x10\x032\xcb\x05\n" +
+	"\x14NODE_STATE_FORMATTED\x10\x032\xc9\x06\n" +
 	"\rQuorumService\x12=\n" +
 	"\x06Status\x12\x18.quorum.v1.StatusRequest\x1a\x19.quorum.v1.StatusResponse\x12@\n" +
 	"\aPrepare\x12\x19.quorum.v1.PrepareRequest\x1a\x1a.quorum.v1.PrepareResponse\x12=\n" +
@@ -1909,7 +1909,9 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x12TransferLeadership\x12$.quorum.v1.TransferLeadershipRequest\x1a%.quorum.v1.TransferLeadershipResponse\x12O\n" +
 	"\fChangeQuorum\x12\x1e.quorum.v1.ChangeQuorumRequest\x1a\x1f.quorum.v1.ChangeQuorumResponse\x12:\n" +
 	"\x05Reach\x12\x17.quorum.v1.ReachRequest\x1a\x18.quorum.v1.ReachResponse\x12a\n" +
-	"\x12RegisterController\x12$.quorum.v1.RegisterControllerRequest\x1a%.quorum.v1.RegisterControllerResponse\x12Q\n" +
+	"\x12RegisterController\x12$.quorum.v1.RegisterControllerRequest\x1a%.quorum.v1.RegisterControllerResponse\x12C\n" +
+	"\bAnnounce\x12\x1a.quorum.v1.AnnounceRequest\x1a\x1b.quorum.v1.AnnounceResponse\x127\n" +
+	"\x04Join\x12\x16.quorum.v1.JoinRequest\x1a\x17.quorum.v1.JoinResponse\x12Q\n" +
 	"\fSaveSnapshot\x12\x1e.quorum.v1.SaveSnapshotRequest\x1a\x1f.quorum.v1.SaveSnapshotResponse0\x01\x12T\n" +
 	"\rStageSnapshot\x12\x1f.quorum.v1.StageSnapshotRequest\x1a .quorum.v1.StageSnapshotResponse(\x01B3Z1github.com/skiffmq/skiff/proto/quorum/v1;quorumv1b\x06proto3"
 
@@ -1959,8 +1961,12 @@ var file_quorum_v1_quorum_proto_goTypes = []any{
 	(*AsOf)(nil),                       // 28: quorum.v1.AsOf
 	(*ChangeQuorumRequest)(nil),        // 29: quorum.v1.ChangeQuorumRequest
 	(*ReachRequest)(nil),               // 30: quorum.v1.ReachRequest
-	(*ChangeQuorumResponse)(nil),       // 31: quorum.v1.ChangeQuorumResponse
-	(*ReachResponse)(nil),              // 32: quorum.v1.ReachResponse
+	(*AnnounceRequest)(nil),            // 31: quorum.v1.AnnounceRequest
+	(*JoinRequest)(nil),                // 32: quorum.v1.JoinRequest
+	(*ChangeQuorumResponse)(nil),       // 33: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 34: quorum.v1.ReachResponse
+	(*AnnounceResponse)(nil),           // 35: quorum.v1.AnnounceResponse
+	(*JoinResponse)(nil),               // 36: quorum.v1.JoinResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	23, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
@@ -1995,19 +2001,23 @@ var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	29, // 29: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
 	30, // 30: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
 	15, // 31: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	17, // 32: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	21, // 33: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 34: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	10, // 35: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	12, // 36: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	14, // 37: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	31, // 38: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	32, // 39: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	16, // 40: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	18, // 41: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	22, // 42: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	34, // [34:43] is the sub-list for method output_type
-	25, // [25:34] is the sub-list for method input_type
+	31, // 32: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
+	32, // 33: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
+	17, // 34: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	21, // 35: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	5,  // 36: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	10, // 37: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	12, // 38: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	14, // 39: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	33, // 40: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	34, // 41: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	16, // 42: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	35, // 43: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
+	36, // 44: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
+	18, // 45: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	22, // 46: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	36, // [36:47] is the sub-list for method output_type
+	25, // [25:36] is the sub-list for method input_type
 	25, // [25:25] is the sub-list for extension type_name
 	25, // [25:25] is the sub-list for extension extendee
 	0,  // [0:25] is the sub-list for field type_name
@@ -2019,6 +2029,7 @@ func file_quorum_v1_quorum_proto_init() {
 		return
 	}
 	file_quorum_v1_history_proto_init()
+	file_quorum_v1_join_proto_init()
 	file_quorum_v1_membership_proto_init()
 	file_quorum_v1_quorum_proto_msgTypes[1].OneofWrappers = []any{}
 	file_quorum_v1_quorum_proto_msgTypes[16].OneofWrappers = []any{}

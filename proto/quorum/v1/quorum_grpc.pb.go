@@ -28,6 +28,8 @@ const (
 	QuorumService_ChangeQuorum_FullMethodName       = "/quorum.v1.QuorumService/ChangeQuorum"
 	QuorumService_Reach_FullMethodName              = "/quorum.v1.QuorumService/Reach"
 	QuorumService_RegisterController_FullMethodName = "/quorum.v1.QuorumService/RegisterController"
+	QuorumService_Announce_FullMethodName           = "/quorum.v1.QuorumService/Announce"
+	QuorumService_Join_FullMethodName               = "/quorum.v1.QuorumService/Join"
 	QuorumService_SaveSnapshot_FullMethodName       = "/quorum.v1.QuorumService/SaveSnapshot"
 	QuorumService_StageSnapshot_FullMethodName      = "/quorum.v1.QuorumService/StageSnapshot"
 )
@@ -54,6 +56,11 @@ type QuorumServiceClient interface {
 	// RegisterController records a quorum node's address. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	RegisterController(ctx context.Context, in *RegisterControllerRequest, opts ...grpc.CallOption) (*RegisterControllerResponse, error)
+	// Announce makes the node connect to a member at a new address, and use that address if the member responds.
+	Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error)
+	// Join lets an empty node replace the lost directory of its node id. Nodes other than the active controller return
+	// NOT_CONTROLLER.
+	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// SaveSnapshot sends a snapshot of the metadata that the node has applied. Any formatted node that is not frozen serves it.
 	SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error)
 	// StageSnapshot uploads the snapshot of a restore plan. It must precede Prepare.
@@ -138,6 +145,26 @@ func (c *quorumServiceClient) RegisterController(ctx context.Context, in *Regist
 	return out, nil
 }
 
+func (c *quorumServiceClient) Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AnnounceResponse)
+	err := c.cc.Invoke(ctx, QuorumService_Announce_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *quorumServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(JoinResponse)
+	err := c.cc.Invoke(ctx, QuorumService_Join_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *quorumServiceClient) SaveSnapshot(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveSnapshotResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &QuorumService_ServiceDesc.Streams[0], QuorumService_SaveSnapshot_FullMethodName, cOpts...)
@@ -192,6 +219,11 @@ type QuorumServiceServer interface {
 	// RegisterController records a quorum node's address. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	RegisterController(context.Context, *RegisterControllerRequest) (*RegisterControllerResponse, error)
+	// Announce makes the node connect to a member at a new address, and use that address if the member responds.
+	Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error)
+	// Join lets an empty node replace the lost directory of its node id. Nodes other than the active controller return
+	// NOT_CONTROLLER.
+	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// SaveSnapshot sends a snapshot of the metadata that the node has applied. Any formatted node that is not frozen serves it.
 	SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error
 	// StageSnapshot uploads the snapshot of a restore plan. It must precede Prepare.
@@ -226,6 +258,12 @@ func (UnimplementedQuorumServiceServer) Reach(context.Context, *ReachRequest) (*
 }
 func (UnimplementedQuorumServiceServer) RegisterController(context.Context, *RegisterControllerRequest) (*RegisterControllerResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method RegisterController not implemented")
+}
+func (UnimplementedQuorumServiceServer) Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Announce not implemented")
+}
+func (UnimplementedQuorumServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Join not implemented")
 }
 func (UnimplementedQuorumServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc.ServerStreamingServer[SaveSnapshotResponse]) error {
 	return status.Errorf(codes.Unimplemented, "method SaveSnapshot not implemented")
@@ -380,6 +418,42 @@ func _QuorumService_RegisterController_Handler(srv interface{}, ctx context.Cont
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QuorumService_Announce_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AnnounceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).Announce(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_Announce_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).Announce(ctx, req.(*AnnounceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QuorumService_Join_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(JoinRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).Join(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_Join_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).Join(ctx, req.(*JoinRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QuorumService_SaveSnapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SaveSnapshotRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -432,6 +506,14 @@ var QuorumService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RegisterController",
 			Handler:    _QuorumService_RegisterController_Handler,
+		},
+		{
+			MethodName: "Announce",
+			Handler:    _QuorumService_Announce_Handler,
+		},
+		{
+			MethodName: "Join",
+			Handler:    _QuorumService_Join_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
