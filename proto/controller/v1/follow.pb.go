@@ -446,6 +446,11 @@ type Beat struct {
 	Behind bool `protobuf:"varint,4,opt,name=behind,proto3" json:"behind,omitempty"`
 	// active_controller is the host:port of the active controller, if the source knows it.
 	ActiveController string `protobuf:"bytes,5,opt,name=active_controller,json=activeController,proto3" json:"active_controller,omitempty"`
+	// lineage of the source's image. Older builds omit it.
+	Lineage *v1.LineageID `protobuf:"bytes,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// leader_verified_ms is a time at which the source was certainly the active controller, in Unix milliseconds on its
+	// clock, or 0. Every change that was acknowledged before that time is below next_metadata_offset.
+	LeaderVerifiedMs int64 `protobuf:"varint,7,opt,name=leader_verified_ms,json=leaderVerifiedMs,proto3" json:"leader_verified_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -515,6 +520,20 @@ func (x *Beat) GetActiveController() string {
 	return ""
 }
 
+func (x *Beat) GetLineage() *v1.LineageID {
+	if x != nil {
+		return x.Lineage
+	}
+	return nil
+}
+
+func (x *Beat) GetLeaderVerifiedMs() int64 {
+	if x != nil {
+		return x.LeaderVerifiedMs
+	}
+	return 0
+}
+
 var File_controller_v1_follow_proto protoreflect.FileDescriptor
 
 const file_controller_v1_follow_proto_rawDesc = "" +
@@ -542,13 +561,15 @@ const file_controller_v1_follow_proto_rawDesc = "" +
 	"\fEntryApplied\x122\n" +
 	"\x15first_metadata_offset\x18\x01 \x01(\x03R\x13firstMetadataOffset\x12)\n" +
 	"\x10controller_epoch\x18\x02 \x01(\x03R\x0fcontrollerEpoch\x12\x1a\n" +
-	"\benvelope\x18\x03 \x01(\fR\benvelope\"\xdb\x01\n" +
+	"\benvelope\x18\x03 \x01(\fR\benvelope\"\xbb\x02\n" +
 	"\x04Beat\x120\n" +
 	"\x14next_metadata_offset\x18\x01 \x01(\x03R\x12nextMetadataOffset\x12)\n" +
 	"\x10controller_epoch\x18\x02 \x01(\x03R\x0fcontrollerEpoch\x121\n" +
 	"\x15leader_contact_age_ms\x18\x03 \x01(\x03R\x12leaderContactAgeMs\x12\x16\n" +
 	"\x06behind\x18\x04 \x01(\bR\x06behind\x12+\n" +
-	"\x11active_controller\x18\x05 \x01(\tR\x10activeController2Z\n" +
+	"\x11active_controller\x18\x05 \x01(\tR\x10activeController\x120\n" +
+	"\alineage\x18\x06 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x12,\n" +
+	"\x12leader_verified_ms\x18\a \x01(\x03R\x10leaderVerifiedMs2Z\n" +
 	"\x0fMetadataService\x12G\n" +
 	"\x06Follow\x12\x1c.controller.v1.FollowRequest\x1a\x1d.controller.v1.FollowResponse0\x01B;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
 
@@ -583,13 +604,14 @@ var file_controller_v1_follow_proto_depIdxs = []int32{
 	5, // 4: controller.v1.FollowResponse.entry:type_name -> controller.v1.EntryApplied
 	6, // 5: controller.v1.FollowResponse.beat:type_name -> controller.v1.Beat
 	7, // 6: controller.v1.SnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	0, // 7: controller.v1.MetadataService.Follow:input_type -> controller.v1.FollowRequest
-	1, // 8: controller.v1.MetadataService.Follow:output_type -> controller.v1.FollowResponse
-	8, // [8:9] is the sub-list for method output_type
-	7, // [7:8] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	7, // 7: controller.v1.Beat.lineage:type_name -> metadata.v1.LineageID
+	0, // 8: controller.v1.MetadataService.Follow:input_type -> controller.v1.FollowRequest
+	1, // 9: controller.v1.MetadataService.Follow:output_type -> controller.v1.FollowResponse
+	9, // [9:10] is the sub-list for method output_type
+	8, // [8:9] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_follow_proto_init() }

@@ -260,7 +260,9 @@ type PlanSnapshot struct {
 	// known_controller_epoch is the greatest controller epoch that a witness showed, 0 for none.
 	KnownControllerEpoch int64 `protobuf:"varint,7,opt,name=known_controller_epoch,json=knownControllerEpoch,proto3" json:"known_controller_epoch,omitempty"`
 	// replaced lists the witnesses' lineages that are not in the snapshot. Their brokers follow the new lineage.
-	Replaced      []*v1.LineageAncestor `protobuf:"bytes,8,rep,name=replaced,proto3" json:"replaced,omitempty"`
+	Replaced []*v1.LineageAncestor `protobuf:"bytes,8,rep,name=replaced,proto3" json:"replaced,omitempty"`
+	// ends_running means that the old quorum must stop even if it has a leader.
+	EndsRunning   bool `protobuf:"varint,9,opt,name=ends_running,json=endsRunning,proto3" json:"ends_running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +351,13 @@ func (x *PlanSnapshot) GetReplaced() []*v1.LineageAncestor {
 		return x.Replaced
 	}
 	return nil
+}
+
+func (x *PlanSnapshot) GetEndsRunning() bool {
+	if x != nil {
+		return x.EndsRunning
+	}
+	return false
 }
 
 // StatusRequest asks for the status.
@@ -474,8 +483,12 @@ type StatusResponse struct {
 	Observers []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
 	// newest_digest_version is the highest digest version that the node can read. Older builds leave it at 0.
 	NewestDigestVersion int32 `protobuf:"varint,26,opt,name=newest_digest_version,json=newestDigestVersion,proto3" json:"newest_digest_version,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// second_quorum describes a quorum that was recovered or restored from this one while this one was working.
+	SecondQuorum string `protobuf:"bytes,59,opt,name=second_quorum,json=secondQuorum,proto3" json:"second_quorum,omitempty"`
+	// rolled_back is set while a broker has committed metadata that this quorum has lost. It describes the evidence.
+	RolledBack    string `protobuf:"bytes,60,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -765,6 +778,20 @@ func (x *StatusResponse) GetNewestDigestVersion() int32 {
 		return x.NewestDigestVersion
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetSecondQuorum() string {
+	if x != nil {
+		return x.SecondQuorum
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetRolledBack() string {
+	if x != nil {
+		return x.RolledBack
+	}
+	return ""
 }
 
 // Observer describes a broker's progress in the metadata log, based on its heartbeats.
@@ -1650,7 +1677,9 @@ type StageSnapshotRequest struct {
 	// snapshot that follows, in the first part.
 	Snapshot *PlanSnapshot `protobuf:"bytes,2,opt,name=snapshot,proto3,oneof" json:"snapshot,omitempty"`
 	// data of the stream.
-	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// recovery lets a member without an active controller accept the snapshot, in the first part.
+	Recovery      bool `protobuf:"varint,4,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1704,6 +1733,13 @@ func (x *StageSnapshotRequest) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *StageSnapshotRequest) GetRecovery() bool {
+	if x != nil {
+		return x.Recovery
+	}
+	return false
 }
 
 // StageSnapshotResponse says whether the node holds the snapshot.
@@ -1781,7 +1817,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x04join\x18\n" +
 	" \x01(\v2\x13.quorum.v1.PlanJoinH\x01R\x04join\x88\x01\x01B\v\n" +
 	"\t_snapshotB\a\n" +
-	"\x05_join\"\xe5\x02\n" +
+	"\x05_join\"\x88\x03\n" +
 	"\fPlanSnapshot\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x1d\n" +
 	"\n" +
@@ -1791,9 +1827,10 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\rsource_digest\x18\x05 \x01(\fR\fsourceDigest\x12;\n" +
 	"\x1aknown_next_metadata_offset\x18\x06 \x01(\x03R\x17knownNextMetadataOffset\x124\n" +
 	"\x16known_controller_epoch\x18\a \x01(\x03R\x14knownControllerEpoch\x128\n" +
-	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\"-\n" +
+	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
+	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x83\v\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xc9\v\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1835,7 +1872,10 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
-	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\"\xb9\x01\n" +
+	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\x12#\n" +
+	"\rsecond_quorum\x18; \x01(\tR\fsecondQuorum\x12\x1f\n" +
+	"\vrolled_back\x18< \x01(\tR\n" +
+	"rolledBack\"\xb9\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +
@@ -1888,11 +1928,12 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"partitions\"0\n" +
 	"\x0fSaveSnapshotEnd\x12\x1d\n" +
 	"\n" +
-	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\"\x8a\x01\n" +
+	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\"\xa6\x01\n" +
 	"\x14StageSnapshotRequest\x12\x17\n" +
 	"\aplan_id\x18\x01 \x01(\fR\x06planId\x128\n" +
 	"\bsnapshot\x18\x02 \x01(\v2\x17.quorum.v1.PlanSnapshotH\x00R\bsnapshot\x88\x01\x01\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04dataB\v\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x1a\n" +
+	"\brecovery\x18\x04 \x01(\bR\brecoveryB\v\n" +
 	"\t_snapshot\"d\n" +
 	"\x15StageSnapshotResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.quorum.v1.StatusResponseR\x06status\x12\x18\n" +
