@@ -11,6 +11,19 @@ import (
 // fileBytesMax bounds a configuration file; Kafka's own example has 7 KB.
 const fileBytesMax = 1 << 20
 
+// readFiles returns the settings of several files, in order.
+func readFiles(paths []string) ([]Setting, error) {
+	var all []Setting
+	for _, path := range paths {
+		settings, err := readFile(path)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, settings...)
+	}
+	return all, nil
+}
+
 // readFile reads a configuration file. A missing or empty file is an error, because a node that fell back to the
 // defaults could join the wrong cluster.
 func readFile(path string) ([]Setting, error) {

@@ -10,7 +10,7 @@ import (
 // Flags are the flags of a command that starts or checks a node.
 type Flags struct {
 	set       *pflag.FlagSet
-	file      string
+	files     []string
 	settings  []string
 	shortcuts []shortcut
 }
@@ -24,7 +24,7 @@ type shortcut struct {
 // AddFlags adds --config, --set and the shortcuts of a role to the flags of a command.
 func AddFlags(set *pflag.FlagSet, role Role) *Flags {
 	f := &Flags{set: set}
-	set.StringVarP(&f.file, "config", "c", "", "configuration `FILE`: Kafka's .properties, or YAML with the same keys")
+	set.StringArrayVarP(&f.files, "config", "c", nil, "configuration `FILE`: Kafka's .properties, or YAML with the same keys (repeatable; a later file takes precedence)")
 	set.StringArrayVar(&f.settings, "set", nil, "set a config key, as `KEY=VALUE` (repeatable)")
 	f.add("node-id", "node.id", "unique `ID` of this node")
 	f.add("listeners", "listeners", "addresses to listen on, as `NAME://host:port`")
@@ -52,7 +52,10 @@ func (f *Flags) add(flag, key, usage string) {
 
 // Input returns the settings of the command line together with the environment of this process.
 func (f *Flags) Input() (Input, error) {
-	in := Input{File: f.file, FileGiven: f.set.Changed("config"), Env: os.Environ()}
+	in := Input{Env: os.Environ()}
+	if len(f.files) > 0 {
+		in.File, in.FileGiven, in.MoreFiles = f.files[0], true, f.files[1:]
+	}
 	seen := make(map[string]string)
 	for _, text := range f.settings {
 		key, value, found := strings.Cut(text, "=")

@@ -16,6 +16,8 @@ type Input struct {
 	File string
 	// FileGiven distinguishes an empty --config, which is an error, from no --config.
 	FileGiven bool
+	// MoreFiles are read after File. A later file takes precedence.
+	MoreFiles []string
 	// Env is the environment, in the format of os.Environ.
 	Env []string
 	// Flags are the settings of the command line.
@@ -60,7 +62,7 @@ func Load(role Role, in Input) (*Values, error) {
 	var file []Setting
 	if in.FileGiven {
 		var err error
-		if file, err = readFile(in.File); err != nil {
+		if file, err = readFiles(append([]string{in.File}, in.MoreFiles...)); err != nil {
 			return nil, err
 		}
 	}
