@@ -19,6 +19,10 @@ type Filter struct {
 	Brokers []int32
 	// Registrations limits the result to changes of broker registrations.
 	Registrations bool
+	// Security limits the result to changes of ACLs, SCRAM credentials and delegation tokens.
+	Security bool
+	// Principal limits the result to the requests of one principal.
+	Principal string
 }
 
 func (f Filter) all() bool { return f.Topic == "" && len(f.Brokers) == 0 }
@@ -72,6 +76,9 @@ func foldBatch(img *fsm.Image, envelope *metadatav1.Envelope, i int, e *controll
 
 // eventOf describes the changes of one batch. It returns nil if none matches f.
 func eventOf(before, after *fsm.Image, d *fsm.Delta, b *metadatav1.Batch, f Filter) *quorumv1.HistoryEvent {
+	if f.Principal != "" && b.GetCause().GetPrincipal() != f.Principal {
+		return nil
+	}
 	event := &quorumv1.HistoryEvent{
 		MetadataOffset: before.NextOffset(), NextMetadataOffset: after.NextOffset(), TimeMs: b.GetTimeMs(),
 		Cause: b.GetCause(), Reason: b.GetReason(), Changes: changesOf(d, before, after, f),
@@ -84,6 +91,9 @@ func eventOf(before, after *fsm.Image, d *fsm.Delta, b *metadatav1.Batch, f Filt
 
 // changesOf describes the parts of d that match f.
 func changesOf(d *fsm.Delta, before, after *fsm.Image, f Filter) []*quorumv1.HistoryChange {
+	if f.Security {
+		return securityChanges(&d.Security, before, after)
+	}
 	var list []*quorumv1.HistoryChange
 	for _, b := range d.Brokers {
 		if f.all() || slices.Contains(f.Brokers, b.ID) {

@@ -125,7 +125,10 @@ func boundary(ctx context.Context, l *history.Log, at *quorumv1.AsOf) (int64, er
 }
 
 func filterOf(req *quorumv1.HistoryRequest) history.Filter {
-	f := history.Filter{Topic: req.GetTopic(), Partition: -1, Brokers: req.GetBrokerIds(), Registrations: req.GetRegistrations()}
+	f := history.Filter{
+		Topic: req.GetTopic(), Partition: -1, Brokers: req.GetBrokerIds(), Registrations: req.GetRegistrations(),
+		Security: req.GetSecurity(), Principal: req.GetPrincipal(),
+	}
 	if req.PartitionId != nil {
 		f.Partition = req.GetPartitionId()
 	}

@@ -35,7 +35,7 @@ type historyLine struct {
 
 func historyCommand() *cobra.Command {
 	var since, until moment
-	newest := int32(100)
+	newest, by := int32(100), ""
 	cmd := &cobra.Command{
 		Use:   "history [TOPIC[-PARTITION] | broker ID]",
 		Short: "Show metadata changes with their time and reason",
@@ -47,7 +47,7 @@ one, name the topic or use -o json.
 
 --since and --until accept a metadata offset, a time (RFC 3339), or a duration (15m means 15 minutes
 ago).`,
-		Example: "  skiff history\n  skiff history orders-3 --since 1h\n  skiff history broker 2 -o json",
+		Example: "  skiff history\n  skiff history orders-3 --since 1h\n  skiff history broker 2 -o json\n  skiff history --by User:alice",
 		Args: func(_ *cobra.Command, args []string) error {
 			_, err := historyRequest(args, "", "")
 			return err
@@ -59,7 +59,7 @@ ago).`,
 		if err != nil {
 			return err
 		}
-		req.Newest = newest
+		req.Newest, req.Principal = newest, by
 		ctx, cancel := f.withTimeout(cmd)
 		defer cancel()
 		if err := f.findPartition(ctx, req); err != nil {
@@ -69,29 +69,38 @@ ago).`,
 		if err != nil {
 			return err
 		}
-		for _, g := range result.gaps {
-			fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", result.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
-		}
-		if first := result.end.GetFirstMetadataOffset(); result.beginsLate(req) {
-			fmt.Fprintf(cmd.ErrOrStderr(), "the history of node %d starts at metadata offset %d\n", result.end.GetNodeId(), first)
-		}
-		if n := result.end.GetLeftOut(); n > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are not shown; raise --newest or use --until\n", n)
-		}
-		note, err := explainEmpty(req, result)
-		if err != nil {
-			return err
-		}
-		if note != "" {
-			fmt.Fprintln(cmd.ErrOrStderr(), note)
-		}
-		lines, table := historyLines(result.events, req.GetTopic())
-		return output.Print(cmd.OutOrStdout(), f.format, lines, table)
+		return f.printHistory(cmd, req, result)
 	}
 	cmd.Flags().Var(&since, "since", "start at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
 	cmd.Flags().Var(&until, "until", "stop at this `MOMENT`: a metadata offset, a time, or a duration such as 15m")
+	cmd.Flags().StringVar(&by, "by", "", "show only the changes that this `PRINCIPAL` requested, for example User:alice")
 	cmd.Flags().Int32Var(&newest, "newest", newest, "show only this many of the newest events")
 	return cmd
+}
+
+// printHistory prints the events, and notes about the events that are missing.
+func (f *finder) printHistory(cmd *cobra.Command, req *quorumv1.HistoryRequest, result historyResult) error {
+	if by := req.GetPrincipal(); by != "" { // an older quorum node ignores this filter
+		result.events = slices.DeleteFunc(result.events, func(e *quorumv1.HistoryEvent) bool { return e.GetCause().GetPrincipal() != by })
+	}
+	for _, g := range result.gaps {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: node %d has no events from metadata offset %d to %d: %s\n", result.end.GetNodeId(), g.GetFrom(), g.GetNext()-1, g.GetReason())
+	}
+	if first := result.end.GetFirstMetadataOffset(); result.beginsLate(req) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "the history of node %d starts at metadata offset %d\n", result.end.GetNodeId(), first)
+	}
+	if n := result.end.GetLeftOut(); n > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%d older events are not shown; raise --newest or use --until\n", n)
+	}
+	note, err := explainEmpty(req, result)
+	if err != nil {
+		return err
+	}
+	if note != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), note)
+	}
+	lines, table := historyLines(result.events, req.GetTopic())
+	return output.Print(cmd.OutOrStdout(), f.format, lines, table)
 }
 
 // historyRequest builds a request from the arguments, --since and --until.
@@ -197,6 +206,9 @@ func addEventNotes(table *output.Rows, e *quorumv1.HistoryEvent) {
 		note("reason: " + reason)
 	}
 	if request := strings.TrimSpace(e.GetCause().GetRequestKind() + " " + e.GetCause().GetClientAddress()); request != "" {
+		if principal := e.GetCause().GetPrincipal(); strings.Contains(principal, ":") { // automatic changes have no Type:name
+			request += " by " + principal
+		}
 		note("request: " + request)
 	}
 }
@@ -297,6 +309,8 @@ func explainEmpty(req *quorumv1.HistoryRequest, t historyResult) (string, error)
 	case !end.GetKnown() && len(t.events) == 0:
 		return "", config.Failed("check the name with `skiff topic list` or `skiff broker list`; `skiff history` without arguments shows all changes",
 			"%s not found %s", subjectOf(req), searched)
+	case len(t.events) == 0 && req.GetPrincipal() != "":
+		return fmt.Sprintf("no changes to %s by %s %s", subjectOf(req), req.GetPrincipal(), searched), nil
 	case len(t.events) == 0:
 		return fmt.Sprintf("no changes to %s %s", subjectOf(req), searched), nil
 	}

@@ -130,6 +130,10 @@ type HistoryRequest struct {
 	BrokerIds []int32 `protobuf:"varint,7,rep,packed,name=broker_ids,json=brokerIds,proto3" json:"broker_ids,omitempty"`
 	// registrations excludes the selected brokers' partitions and configs.
 	Registrations bool `protobuf:"varint,8,opt,name=registrations,proto3" json:"registrations,omitempty"`
+	// principal selects the changes that this principal requested, for example "User:alice".
+	Principal string `protobuf:"bytes,9,opt,name=principal,proto3" json:"principal,omitempty"`
+	// security selects only changes of ACLs, SCRAM credentials and delegation tokens.
+	Security      bool `protobuf:"varint,10,opt,name=security,proto3" json:"security,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +220,20 @@ func (x *HistoryRequest) GetBrokerIds() []int32 {
 func (x *HistoryRequest) GetRegistrations() bool {
 	if x != nil {
 		return x.Registrations
+	}
+	return false
+}
+
+func (x *HistoryRequest) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *HistoryRequest) GetSecurity() bool {
+	if x != nil {
+		return x.Security
 	}
 	return false
 }
@@ -808,7 +826,7 @@ const file_quorum_v1_history_proto_rawDesc = "" +
 	"\x04AsOf\x12)\n" +
 	"\x0fmetadata_offset\x18\x01 \x01(\x03H\x00R\x0emetadataOffset\x12\x19\n" +
 	"\atime_ms\x18\x02 \x01(\x03H\x00R\x06timeMsB\b\n" +
-	"\x06moment\"\xd5\x02\n" +
+	"\x06moment\"\x8f\x03\n" +
 	"\x0eHistoryRequest\x12(\n" +
 	"\x04from\x18\x01 \x01(\v2\x0f.quorum.v1.AsOfH\x00R\x04from\x88\x01\x01\x12*\n" +
 	"\x05until\x18\x02 \x01(\v2\x0f.quorum.v1.AsOfH\x01R\x05until\x88\x01\x01\x12\x14\n" +
@@ -818,7 +836,10 @@ const file_quorum_v1_history_proto_rawDesc = "" +
 	"\x06newest\x18\x06 \x01(\x05R\x06newest\x12\x1d\n" +
 	"\n" +
 	"broker_ids\x18\a \x03(\x05R\tbrokerIds\x12$\n" +
-	"\rregistrations\x18\b \x01(\bR\rregistrationsB\a\n" +
+	"\rregistrations\x18\b \x01(\bR\rregistrations\x12\x1c\n" +
+	"\tprincipal\x18\t \x01(\tR\tprincipal\x12\x1a\n" +
+	"\bsecurity\x18\n" +
+	" \x01(\bR\bsecurityB\a\n" +
 	"\x05_fromB\b\n" +
 	"\x06_untilB\x0f\n" +
 	"\r_partition_idB\f\n" +
