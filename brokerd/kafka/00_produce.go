@@ -78,6 +78,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	}
 	if req.Acks == replica.AcksAll {
 		c.frame.release() // the records are in the log; free them before waiting for followers
+		defer c.conn.usage.excludeWait(time.Now())
 		s.awaitReplicated(ctx, partitions, req.TimeoutMillis)
 	}
 	if resp.Version >= produceHintsVersion {

@@ -72,7 +72,7 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		}
 		return resp, nil
 	}
-	if resp.ErrorCode = c.conn.updateSession(req, ask); resp.ErrorCode != 0 {
+	if resp.ErrorCode = c.conn.updateSession(req, ask); !c.conn.limitFetch(&ask) || resp.ErrorCode != 0 {
 		resp.Topics = []kmsg.FetchResponseTopic{}
 		return resp, nil
 	}

@@ -39,6 +39,7 @@ func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataReques
 	if started := s.autoCreate.start(unknown, c); len(started) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, metadataCreateWait)
 		defer cancel()
+		defer c.conn.usage.excludeWait(time.Now())
 		s.autoCreate.await(ctx, started[0].GetName()) // one controller request creates them all
 	}
 	// Check for running creations before reading the image, or a topic created in between would appear in neither.

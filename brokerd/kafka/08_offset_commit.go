@@ -19,6 +19,7 @@ var offsetCommitAPI = api{
 	key:        8,
 	advertised: versions(1, 8),
 	served:     versions(1, 8),
+	waits:      true,
 	handle:     handled((*Server).offsetCommit),
 }
 

@@ -21,6 +21,7 @@ var findCoordinatorAPI = api{
 	key:        10,
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
+	waits:      true,
 	handle:     handled((*Server).findCoordinator),
 }
 

@@ -12,6 +12,7 @@ var joinGroupAPI = api{
 	key:        11,
 	advertised: versions(0, 9),
 	served:     versions(0, 9),
+	waits:      true,
 	handle:     handled((*Server).joinGroup),
 }
 

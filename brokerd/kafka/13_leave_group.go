@@ -11,6 +11,7 @@ var leaveGroupAPI = api{
 	key:        13,
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
+	waits:      true,
 	handle:     handled((*Server).leaveGroup),
 }
 

@@ -11,6 +11,7 @@ var syncGroupAPI = api{
 	key:        14,
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
+	waits:      true,
 	handle:     handled((*Server).syncGroup),
 }
 

@@ -17,6 +17,7 @@ var initProducerIDAPI = api{
 	key:        22,
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
+	waits:      true,
 	handle:     handled((*Server).initProducerID),
 }
 

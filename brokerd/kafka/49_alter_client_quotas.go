@@ -11,8 +11,7 @@ import (
 )
 
 // AlterClientQuotas, key 49, versions 0 and 1: sets and removes quotas (KIP-546). The request is forwarded to the
-// active controller, and each entity succeeds or fails separately. Only controller_mutation_rate is enforced; the other
-// quotas are just stored.
+// active controller, and each entity succeeds or fails separately.
 var alterClientQuotasAPI = api{
 	key:        49,
 	advertised: versions(0, 1),

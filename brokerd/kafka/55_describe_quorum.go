@@ -19,6 +19,7 @@ var describeQuorumAPI = api{
 	key:        55,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	waits:      true,
 	handle:     handled((*Server).describeQuorum),
 }
 

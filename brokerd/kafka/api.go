@@ -28,6 +28,9 @@ type api struct {
 	detached bool
 	// alters is set for admin APIs that change the cluster. Their requests are dropped if the client has disconnected.
 	alters bool
+	// waits is set if the handler mostly waits for other group members, replicas or the controller. That time does not
+	// count against request_percentage. alters implies it.
+	waits bool
 	// handle serves a request, which has the kmsg type for key.
 	handle handler
 }

@@ -64,6 +64,8 @@ type conn struct {
 	records fetchMemory
 	// session is nil unless the peer is a follower that has opened a fetch session.
 	session *fetchSession
+	// usage is what the current request counts against quotas.
+	usage quotaUsage
 }
 
 // request is a request whose body has not been decoded yet.
@@ -107,6 +109,7 @@ func (c *conn) serve(ctx context.Context) error {
 func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error) {
 	defer req.frame.release()
 	defer c.records.Release()
+	c.beginUsage(req)
 	resp, err := c.handle(ctx, req)
 	if err != nil {
 		return 0, err
@@ -115,14 +118,14 @@ func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error)
 	if invariants.Enabled {
 		c.assertInOrder(req)
 	}
+	pause := c.endUsage(resp)
 	if resp == nil {
-		return 0, nil
+		return pause, nil
 	}
 	if req.header.Key != kmsg.ApiVersions.Int16() {
 		c.resetOnClose(false)
 	}
 	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
-	pause := throttleTime(resp)
 	return pause, c.write(resp, req.header.CorrelationID)
 }
 
@@ -223,11 +226,13 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if isUnknownApiVersions(req.header) {
 		return c.server.apiVersionsFallback(), nil
 	}
+	received := time.Now()
 	body := kmsg.RequestForKey(req.header.Key)
 	body.SetVersion(req.header.Version)
 	if err := c.server.decode(ctx, body, req.frame.body); err != nil {
 		return nil, err
 	}
+	c.usage.work = time.Since(received)
 	if req.api.detached {
 		req.frame.release()
 	}
@@ -251,7 +256,11 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	}
 	defer endTurn()
 	begun := time.Now()
-	defer func() { req.api.counters.observe(time.Since(begun)) }()
+	defer func() {
+		took := time.Since(begun)
+		req.api.counters.observe(took)
+		c.usage.addHandlerTime(req.api.api, took)
+	}()
 	return req.api.handle(ctx, c.server, &call{
 		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, conn: c,
 	}, body)

@@ -1,6 +1,9 @@
 package kafka
 
-import "time"
+import (
+	"net/netip"
+	"time"
+)
 
 // Limits bounds the connections, memory and time that peers can use (I20). Zero values select the defaults.
 type Limits struct {
@@ -11,8 +14,18 @@ type Limits struct {
 	// n connections are available only to addresses that have at most n open. Default 0.
 	ConnectionsReserved int
 	// ConnectionsPerAddressMax bounds the connections from one IP address (max.connections.per.ip). Default
-	// ConnectionsMax.
+	// ConnectionsMax. A negative value admits only the addresses in ConnectionsByAddress.
 	ConnectionsPerAddressMax int
+	// ConnectionsByAddress replaces ConnectionsPerAddressMax for some addresses (max.connections.per.ip.overrides).
+	ConnectionsByAddress map[netip.Addr]int
+	// ConnectionRateMax bounds the new connections per second (max.connection.creation.rate). Default: no limit.
+	ConnectionRateMax int
+	// Listeners holds further limits for single listeners, by name.
+	Listeners map[string]ListenerLimits
+	// QuotaWindow is the longest throttle time for request_percentage and connection_creation_rate. Default 1 s.
+	QuotaWindow time.Duration
+	// QuotaBurst is how much unused quota a client can save up. Default 10 s.
+	QuotaBurst time.Duration
 	// RequestBytesMax caps a Produce request (socket.request.max.bytes). Default 100 MiB.
 	RequestBytesMax int
 	// SmallRequestBytesMax caps all other requests, which can grow a hundredfold when decoded. Default 4 MiB.
@@ -36,12 +49,27 @@ type Limits struct {
 	TransferTimeout time.Duration
 }
 
+// ListenerLimits bounds the open connections of one listener, and its new connections per second. 0 means no limit.
+type ListenerLimits struct {
+	ConnectionsMax, ConnectionRateMax int
+}
+
+// connectionsFrom returns how many connections an address may have.
+func (l Limits) connectionsFrom(address netip.Addr) int {
+	if n, ok := l.ConnectionsByAddress[address]; ok {
+		return n
+	}
+	return l.ConnectionsPerAddressMax
+}
+
 // slowestBytesPerSecond is the minimum transfer speed for large frames.
 const slowestBytesPerSecond = 64 << 10
 
 func (l Limits) withDefaults() Limits {
 	setDefault(&l.ConnectionsMax, 10_000)
 	setDefault(&l.ConnectionsPerAddressMax, l.ConnectionsMax)
+	setDefault(&l.QuotaWindow, time.Second)
+	setDefault(&l.QuotaBurst, 10*time.Second)
 	setDefault(&l.RequestBytesMax, 100<<20)
 	setDefault(&l.SmallRequestBytesMax, 4<<20)
 	setDefault(&l.FirstRequestBytesMax, 64<<10)

@@ -12,7 +12,8 @@ func (s *Server) addConn(c *conn) error {
 	defer s.mu.Unlock()
 	reserved := s.limits.ConnectionsReserved
 	protected := c.listener == s.config.ProtectedListener
-	exempt := protected && s.protected < max(protectedConnectionsMin, s.limits.ConnectionsMax/16)
+	exempt := protected && s.byListener[c.listener] < max(protectedConnectionsMin, s.limits.ConnectionsMax/16)
+	listenerMax := s.limits.Listeners[c.listener].ConnectionsMax
 	switch {
 	case s.draining.Err() != nil:
 		return ErrServerClosed
@@ -20,14 +21,14 @@ func (s *Server) addConn(c *conn) error {
 		return fmt.Errorf("reached max.connections (%d)", s.limits.ConnectionsMax)
 	case !exempt && len(s.conns) >= s.limits.ConnectionsMax-reserved && s.byAddress[c.address] > reserved:
 		return fmt.Errorf("nearly reached max.connections (%d), and this address already has %d", s.limits.ConnectionsMax, s.byAddress[c.address])
-	case c.address.IsValid() && s.byAddress[c.address] >= s.limits.ConnectionsPerAddressMax:
+	case listenerMax > 0 && s.byListener[c.listener] >= listenerMax:
+		return fmt.Errorf("reached max.connections of listener %s (%d)", c.listener, listenerMax)
+	case c.address.IsValid() && s.byAddress[c.address] >= s.limits.connectionsFrom(c.address):
 		return fmt.Errorf("reached max.connections.per.ip (%d)", s.byAddress[c.address])
 	}
 	s.conns[c] = struct{}{}
 	s.byAddress[c.address]++
-	if protected {
-		s.protected++
-	}
+	s.byListener[c.listener]++
 	s.running.Add(1)
 	return nil
 }
@@ -37,9 +38,7 @@ func (s *Server) removeConn(c *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.conns, c)
-	if c.listener == s.config.ProtectedListener {
-		s.protected--
-	}
+	s.byListener[c.listener]--
 	if s.byAddress[c.address]--; s.byAddress[c.address] == 0 {
 		delete(s.byAddress, c.address)
 	}

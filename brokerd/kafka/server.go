@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"golang.org/x/time/rate"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
@@ -46,6 +47,14 @@ type Server struct {
 	producerIDs                      *producerIDs
 	unreachable                      unreachableHint
 
+	// quotas holds the usage of client and IP quotas, and throttleLog reports throttling once a minute.
+	quotas      *quotaBuckets
+	throttleLog loglimit.Logger
+	// acceptLimiter enforces Limits.ConnectionRateMax.
+	acceptLimiter *rate.Limiter
+	// held is a semaphore for connections above their IP quota; see closeAfter.
+	held chan struct{}
+
 	// decoding is a semaphore for decoding large requests; see decode.
 	decoding chan struct{}
 	// expanding is a semaphore for handling requests with many items; see awaitTurn.
@@ -64,8 +73,8 @@ type Server struct {
 	conns     map[*conn]struct{}
 	// byAddress counts the connections of each IP address.
 	byAddress map[netip.Addr]int
-	// protected counts the connections of Config.ProtectedListener.
-	protected int
+	// byListener counts the connections of each listener.
+	byListener map[string]int
 	// running counts the connections. Add is called only under mu and before draining.
 	running sync.WaitGroup
 }
@@ -76,19 +85,20 @@ func New(config Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		config:    config,
-		limits:    config.Limits.withDefaults(),
-		logger:    config.Logger,
-		limited:   loglimit.New(config.Logger, time.Second),
-		panics:    loglimit.NewPanics(config.Logger),
-		apis:      allAPIs(),
-		byKey:     map[int16]servedAPI{},
-		listeners: map[net.Listener]struct{}{},
-		conns:     map[*conn]struct{}{},
-		byAddress: map[netip.Addr]int{},
-		decoding:  make(chan struct{}, 1),
-		expanding: make(chan struct{}, 1),
-		opened:    make(chan struct{}),
+		config:     config,
+		limits:     config.Limits.withDefaults(),
+		logger:     config.Logger,
+		limited:    loglimit.New(config.Logger, time.Second),
+		panics:     loglimit.NewPanics(config.Logger),
+		apis:       allAPIs(),
+		byKey:      map[int16]servedAPI{},
+		listeners:  map[net.Listener]struct{}{},
+		conns:      map[*conn]struct{}{},
+		byAddress:  map[netip.Addr]int{},
+		byListener: map[string]int{},
+		decoding:   make(chan struct{}, 1),
+		expanding:  make(chan struct{}, 1),
+		opened:     make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
 	s.counters.traffic.byTopic = map[fsm.UUID]Traffic{}
@@ -99,6 +109,9 @@ func New(config Config) (*Server, error) {
 	s.dataBudget = newBudget(s.limits.InFlightBytesMax - s.limits.InFlightBytesMax/adminBudgetDivisor)
 	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
 	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
+	s.quotas, s.throttleLog = newQuotaBuckets(s.limits.QuotaBurst), loglimit.New(config.Logger, time.Minute)
+	s.acceptLimiter = newAcceptLimiter(s.limits.ConnectionRateMax)
+	s.held = make(chan struct{}, min(heldConnectionsMax, s.limits.ConnectionsMax/8))
 	s.autoCreate = newAutoCreator(s)
 	s.producerIDs = newProducerIDs(s.reserveProducerIDs)
 	s.draining, s.drain = context.WithCancel(context.Background())
@@ -113,13 +126,13 @@ func (s *Server) Serve(name string, l net.Listener) error {
 		_ = l.Close() // never used
 		return ErrServerClosed
 	}
-	pause := acceptPauseMin
+	pause, limiters := acceptPauseMin, s.acceptLimiters(name)
 	for {
 		nc, err := l.Accept()
 		switch {
 		case err == nil:
 			pause = acceptPauseMin
-			s.start(nc, name)
+			s.accept(nc, name, limiters)
 		case s.draining.Err() != nil:
 			return ErrServerClosed
 		case errors.Is(err, net.ErrClosed):

@@ -16,6 +16,9 @@ type Stats struct {
 	ConnectionsRefused int64
 	// ConnectionsBroken counts the connections closed because of an invalid or slow request.
 	ConnectionsBroken int64
+	// Throttled counts the requests and connections that exceeded a quota, and ThrottleTime is the sum of their pauses.
+	Throttled    int64
+	ThrottleTime time.Duration
 	// Panics counts the panics in request handlers.
 	Panics int64
 	// InFlightBytes is the memory held by large requests; see Limits.InFlightBytesMax.
@@ -43,8 +46,9 @@ var LatencyBuckets = [...]float64{.0001, .00025, .0005, .001, .0025, .005, .01, 
 
 // counters are the sources of Stats.
 type counters struct {
-	refused, broken atomic.Int64
-	traffic         trafficCounters
+	refused, broken                atomic.Int64
+	throttled, throttleNanoseconds atomic.Int64
+	traffic                        trafficCounters
 	// apis is parallel to Server.apis.
 	apis []apiCounters
 }
@@ -82,6 +86,8 @@ func (s *Server) Stats() Stats {
 		Connections:        open,
 		ConnectionsRefused: s.counters.refused.Load(),
 		ConnectionsBroken:  s.counters.broken.Load(),
+		Throttled:          s.counters.throttled.Load(),
+		ThrottleTime:       time.Duration(s.counters.throttleNanoseconds.Load()),
 		Traffic:            s.counters.traffic.sum(),
 		Panics:             s.panics.Count(),
 		InFlightBytes:      s.dataBudget.inUse() + s.adminBudget.inUse(),

@@ -35,6 +35,9 @@ func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 	if pass.complete && pass.needed == 0 || len(req.Partitions) == 0 {
 		return pass.results
 	}
+	if req.Waited != nil {
+		defer req.Waited(time.Now())
+	}
 	w := newWaiter()
 	defer m.removeWaiter(w, req)
 	if req.MaxWait > 0 && !m.addWaiter(w, req) {

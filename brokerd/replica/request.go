@@ -55,6 +55,8 @@ type FetchRequest struct {
 	Partitions []FetchPartition
 	// Buffers supplies the memory for the records. If it is nil, Fetch allocates.
 	Buffers Buffers
+	// Waited, if not nil, is called at the end of a fetch that had to wait, with the time at which the wait began.
+	Waited func(begun time.Time)
 }
 
 // FetchPartition is one partition of a fetch.

@@ -9,9 +9,6 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
-// mutationRate is the quota key for partitions created or deleted per second (KIP-599).
-const mutationRate = "controller_mutation_rate"
-
 // MutationWindow sets the burst size of controller_mutation_rate: a client can save up Samples * Length of its rate.
 type MutationWindow struct {
 	// Samples is controller.quota.window.num. Zero selects Kafka's default, 11.
@@ -43,13 +40,7 @@ const maxMutationBuckets = 10_000
 //
 // Buckets are refilled when they are read, so they need no timer.
 type MutationQuotas struct {
-	buckets map[mutationClient]mutationBucket
-}
-
-// mutationClient is the key of a bucket. Depending on the quota's entity, it is a user, a client id, or both.
-type mutationClient struct {
-	byUser, byClientID bool
-	user, clientID     string
+	buckets map[fsm.QuotaEntity]mutationBucket
 }
 
 // mutationBucket holds the credits left at a point in time. As in Kafka, credits can go negative. Otherwise a topic
@@ -61,14 +52,14 @@ type mutationBucket struct {
 
 // NewMutationQuotas returns quotas with no usage.
 func NewMutationQuotas() *MutationQuotas {
-	return &MutationQuotas{buckets: map[mutationClient]mutationBucket{}}
+	return &MutationQuotas{buckets: map[fsm.QuotaEntity]mutationBucket{}}
 }
 
 // Reset refills all buckets.
 func (q *MutationQuotas) Reset() { clear(q.buckets) }
 
 // store saves a bucket. At the limit it evicts the least recently used one, which refills that client's quota.
-func (q *MutationQuotas) store(c mutationClient, b mutationBucket) {
+func (q *MutationQuotas) store(c fsm.QuotaEntity, b mutationBucket) {
 	q.buckets[c] = b
 	if len(q.buckets) <= maxMutationBuckets {
 		return
@@ -84,7 +75,7 @@ func (q *MutationQuotas) store(c mutationClient, b mutationBucket) {
 
 // mutationMeter tracks the quota during one request. It works on a copy of the bucket until commit.
 type mutationMeter struct {
-	client mutationClient
+	client fsm.QuotaEntity
 	bucket mutationBucket
 	// rate is 0 if the client has no quota. Lenient requests are throttled but never refused, because their API version
 	// has no error code for it.
@@ -102,7 +93,8 @@ func (e *Env) meter(img *fsm.Image, rc *controllerv1.RequestContext) *mutationMe
 	if !isUser {
 		return m // the skiff tool and the controller itself have no quota
 	}
-	if m.rate, m.client = mutationQuotaOf(img, user, rc.GetClientId()); m.rate == 0 {
+	quota := img.ClientQuota(user, rc.GetClientId(), fsm.ControllerMutationRate)
+	if m.rate, m.client = quota.Value, quota.Entity; m.rate == 0 {
 		return m
 	}
 	burst := m.rate * e.Defaults.MutationWindow.seconds()
@@ -115,32 +107,6 @@ func (e *Env) meter(img *fsm.Image, rc *controllerv1.RequestContext) *mutationMe
 		m.bucket.credits = min(burst, b.credits+m.rate*elapsed)
 	}
 	return m
-}
-
-// mutationQuotaOf returns a client's rate and bucket key. Precedence is as in Kafka's DefaultQuotaCallback: the named
-// user, the default user, then no user. Within each: the named client id, the default client id, then no client id.
-func mutationQuotaOf(img *fsm.Image, user, clientID string) (float64, mutationClient) {
-	named := func(name string) fsm.QuotaPart { return fsm.QuotaPart{Given: true, Name: name} }
-	anyone := fsm.QuotaPart{Given: true, Default: true}
-	for _, e := range []fsm.QuotaEntity{
-		{User: named(user), ClientID: named(clientID)}, {User: named(user), ClientID: anyone}, {User: named(user)},
-		{User: anyone, ClientID: named(clientID)}, {User: anyone, ClientID: anyone}, {User: anyone},
-		{ClientID: named(clientID)}, {ClientID: anyone},
-	} {
-		rate, ok := img.Quota(e, mutationRate)
-		if !ok {
-			continue
-		}
-		c := mutationClient{byUser: e.User.Given, byClientID: e.ClientID.Given}
-		if c.byUser {
-			c.user = user
-		}
-		if c.byClientID {
-			c.clientID = clientID
-		}
-		return rate, c
-	}
-	return 0, mutationClient{}
 }
 
 // charge deducts n partitions. It refuses only if the credits are already negative and the request is not lenient. For

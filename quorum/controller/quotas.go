@@ -18,17 +18,15 @@ type quotaKey struct {
 	whole bool
 }
 
-const connectionRate = "connection_creation_rate"
-
 // clientQuotas are the keys for users and client ids. ipQuotas are the keys for IP addresses.
 var (
 	clientQuotas = map[string]quotaKey{
-		"producer_byte_rate":       {max: math.MaxInt64, whole: true},
-		"consumer_byte_rate":       {max: math.MaxInt64, whole: true},
-		"request_percentage":       {max: math.MaxFloat64},
-		"controller_mutation_rate": {max: math.MaxFloat64},
+		fsm.ProducerByteRate:       {max: math.MaxInt64, whole: true},
+		fsm.ConsumerByteRate:       {max: math.MaxInt64, whole: true},
+		fsm.RequestPercentage:      {max: math.MaxFloat64},
+		fsm.ControllerMutationRate: {max: math.MaxFloat64},
 	}
-	ipQuotas = map[string]quotaKey{connectionRate: {max: math.MaxInt32, whole: true}}
+	ipQuotas = map[string]quotaKey{fsm.ConnectionCreationRate: {max: math.MaxInt32, whole: true}}
 )
 
 // wholeTolerance is the rounding error allowed in integer quotas, which the protocol sends as floats. Kafka's
@@ -73,7 +71,7 @@ func alterQuotas(img *fsm.Image, entry *controllerv1.AlterQuotas, times map[fsm.
 	if n := times[entity]; n > 1 {
 		return nil, itemError(invalid, "%s is in the request %d times", entity, n)
 	}
-	if e := checkAddress(entity); e != nil {
+	if e := checkAddress(img, entity); e != nil {
 		return nil, e
 	}
 	wanted := map[string]*float64{}
@@ -90,13 +88,19 @@ func alterQuotas(img *fsm.Image, entry *controllerv1.AlterQuotas, times map[fsm.
 	return quotaRecords(img, entity, wanted), nil
 }
 
-// checkAddress requires a literal IP address. A host name could resolve differently on each broker.
-func checkAddress(entity fsm.QuotaEntity) *controllerv1.Error {
+// checkAddress requires a literal IP address. A host name could resolve differently on each broker. A new quota
+// must also use a spelling that brokers look up, or it would have no effect.
+func checkAddress(img *fsm.Image, entity fsm.QuotaEntity) *controllerv1.Error {
 	if !entity.IP.Given || entity.IP.Default {
 		return nil
 	}
-	if _, err := netip.ParseAddr(entity.IP.Name); err != nil {
+	address, err := netip.ParseAddr(entity.IP.Name)
+	if err != nil {
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%.60q is not an IP address", entity.IP.Name)
+	}
+	_, exists := img.Quota(entity, fsm.ConnectionCreationRate)
+	if names := fsm.QuotaAddressNames(address); !exists && !slices.Contains(names, entity.IP.Name) {
+		return itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "write the IP address %.60q as %s", entity.IP.Name, names[0])
 	}
 	return nil
 }

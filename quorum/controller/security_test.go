@@ -131,13 +131,13 @@ func TestQuotaBucketsAreBounded(t *testing.T) {
 	q := NewMutationQuotas()
 	start := time.Unix(0, 0)
 	for i := range maxMutationBuckets + 5 {
-		q.store(mutationClient{byClientID: true, clientID: fmt.Sprint(i)}, mutationBucket{credits: -1, at: start.Add(time.Duration(i))})
+		q.store(fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: fmt.Sprint(i)}}, mutationBucket{credits: -1, at: start.Add(time.Duration(i))})
 	}
 	if len(q.buckets) != maxMutationBuckets {
 		t.Fatalf("%d buckets", len(q.buckets))
 	}
 	for i, want := range map[int]bool{4: false, 5: true, maxMutationBuckets + 4: true} {
-		if _, has := q.buckets[mutationClient{byClientID: true, clientID: fmt.Sprint(i)}]; has != want {
+		if _, has := q.buckets[fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: fmt.Sprint(i)}}]; has != want {
 			t.Errorf("bucket %d: kept %t", i, has)
 		}
 	}

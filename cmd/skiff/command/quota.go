@@ -12,9 +12,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// enforcedQuota is the only quota that throttles clients. The others are only stored.
-const enforcedQuota = "controller_mutation_rate"
-
 // quotaClients is the syntax of a quota entity in usage texts.
 const quotaClients = "user NAME|client-id NAME|ip ADDRESS"
 

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -27,7 +26,7 @@ default-user, default-client-id and default-ip apply to clients without a quota 
 Keys for users and client ids: producer_byte_rate, consumer_byte_rate, request_percentage and
 controller_mutation_rate. Key for IP addresses: connection_creation_rate.
 
-Only controller_mutation_rate is enforced. The other quotas are stored, but have no effect yet.`,
+Rates are per second. controller_mutation_rate applies to the whole cluster, the others to each broker.`,
 		Example: map[string]string{
 			"set":   "  skiff quota set user alice controller_mutation_rate=10\n  skiff quota set default-user client-id batch producer_byte_rate=1048576 --dry-run",
 			"unset": "  skiff quota unset user alice controller_mutation_rate",
@@ -46,8 +45,6 @@ Only controller_mutation_rate is enforced. The other quotas are stored, but have
 			if err := f.noteUnset(cmd, target); err != nil {
 				return err
 			}
-		} else if slices.ContainsFunc(changes, func(c *controllerv1.QuotaChange) bool { return c.GetKey() != enforcedQuota }) {
-			notEnforced(cmd, "quotas other than "+enforcedQuota)
 		}
 		return f.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
 	}

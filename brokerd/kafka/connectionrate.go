@@ -1,0 +1,76 @@
+package kafka
+
+import (
+	"net"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// heldConnectionsMax bounds the connections that are above their IP quota and wait to be closed (I20).
+const heldConnectionsMax = 1000
+
+// newAcceptLimiter returns a limiter for max.connection.creation.rate. 0 means no limit.
+func newAcceptLimiter(perSecond int) *rate.Limiter {
+	if perSecond <= 0 {
+		return rate.NewLimiter(rate.Inf, 0)
+	}
+	return rate.NewLimiter(rate.Limit(perSecond), perSecond)
+}
+
+// acceptLimiters returns the limiters of a listener: its own, and the broker's. As in Kafka, the broker's does not apply
+// to a separate inter-broker listener, so clients cannot delay the connections of followers.
+func (s *Server) acceptLimiters(listener string) []*rate.Limiter {
+	own := newAcceptLimiter(s.limits.Listeners[listener].ConnectionRateMax)
+	if listener == s.config.ProtectedListener {
+		return []*rate.Limiter{own}
+	}
+	return []*rate.Limiter{own, s.acceptLimiter}
+}
+
+// accept starts serving a new connection if the connection rates allow it (KIP-612). Above max.connection.creation.rate
+// it blocks, so further connections wait in the kernel's queue.
+func (s *Server) accept(nc net.Conn, listener string, limiters []*rate.Limiter) {
+	if s.rejectAboveQuota(nc) {
+		return
+	}
+	for _, limiter := range limiters {
+		if wait := limiter.Reserve().Delay(); wait > 0 {
+			s.throttleLog.Warn("connection delayed by max.connection.creation.rate", "listener", listener, "duration", wait)
+			s.pause(wait)
+		}
+	}
+	s.start(nc, listener)
+}
+
+// rejectAboveQuota reports whether nc exceeds the connection_creation_rate of its address. If so, it closes nc after the
+// throttle time. Closing it at once would only make the client reconnect faster.
+func (s *Server) rejectAboveQuota(nc net.Conn) bool {
+	if !s.isOpen() {
+		return false
+	}
+	quota := s.config.Image().ConnectionQuota(addressOf(nc.RemoteAddr()))
+	wait := min(s.quotas.record(quota, 1, byteThrottleMax), s.limits.QuotaWindow)
+	if wait == 0 {
+		return false
+	}
+	s.quotas.record(quota, -1, byteThrottleMax) // otherwise a client that retries quickly would never get in
+	s.counters.refused.Add(1)
+	s.countThrottle(quota, wait)
+	s.closeAfter(nc, wait)
+	return true
+}
+
+// closeAfter closes nc after wait or at shutdown. It closes nc at once if too many connections are waiting.
+func (s *Server) closeAfter(nc net.Conn, wait time.Duration) {
+	select {
+	case s.held <- struct{}{}:
+		go func() {
+			s.pause(wait)
+			_ = nc.Close() // never used
+			<-s.held
+		}()
+	default:
+		_ = nc.Close() // never used
+	}
+}

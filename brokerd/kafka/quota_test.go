@@ -1,0 +1,153 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/fsm"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+)
+
+var eachClientID = fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Default: true}}
+
+func (ts *testServer) setQuota(t *testing.T, entity fsm.QuotaEntity, key string, value float64) {
+	t.Helper()
+	record := fsm.Quota{Entity: entity, Key: key, Value: value}.Record()
+	ts.setImage(fold(t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_ClientQuota{ClientQuota: record}}}))
+}
+
+// produceKB returns a request with a record of about n thousand bytes.
+func produceKB(t *testing.T, n int, acks int16) *kmsg.ProduceRequest {
+	t.Helper()
+	req := produceTo("foo", 0, acks, batchOf(t, recordbatch.BuildOptions{}, strings.Repeat("x", 1000*n)))
+	req.SetVersion(9)
+	return req
+}
+
+// The clients ignore the throttle time, and all tests here run in virtual time.
+func TestProducerQuotaHoldsForAnyNumberOfConnections(t *testing.T) {
+	for _, connections := range []int{1, 20} {
+		for _, acks := range []int16{0, 1} {
+			synctest.Test(t, func(t *testing.T) {
+				ts := newTestServer(t, nil)
+				ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
+				var appended atomic.Int64
+				ts.replicas.appending = func() { appended.Add(1) }
+				raw := rawRequest(0, 7, 1, "c", func() []byte { req := produceKB(t, 10, acks); req.Version = 7; return req.AppendTo(nil) }())
+				var clients sync.WaitGroup
+				for range connections {
+					c := ts.pipe("PLAINTEXT")
+					time.AfterFunc(100*time.Second, func() { _ = c.Close() })
+					clients.Go(func() { repeatUntilError(c.Write, raw) })
+					clients.Go(func() { repeatUntilError(c.Read, make([]byte, 100)) })
+				}
+				clients.Wait()
+				// 100 s of the rate, the burst of 10 s, and the last request of each connection.
+				if n := int(appended.Load()); n < 105 || n > 110+connections {
+					t.Errorf("%d connections with acks=%d appended %d batches, want 105 to %d", connections, acks, n, 110+connections)
+				}
+			})
+		}
+	}
+}
+
+func repeatUntilError(transfer func([]byte) (int, error), buf []byte) {
+	for err := error(nil); err == nil; {
+		_, err = transfer(buf)
+	}
+}
+
+func TestThrottledProducerGetsItsResponseAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
+		begun := time.Now()
+		resp := ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 130, 1), 9)
+		if resp.ThrottleMillis/100 != 30 || time.Since(begun) != 0 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+			t.Errorf("got %+v after %s, want success and a throttle time of 3 s at once", resp, time.Since(begun))
+		}
+		other := wire.NewConn(ts.pipe("PLAINTEXT"), wire.Options{ClientID: "other", Timeout: time.Minute})
+		defer other.Close()
+		if resp, err := other.Request(t.Context(), produceKB(t, 1, 1)); err != nil || throttleTime(resp) != 0 {
+			t.Errorf("another client id got %+v, %v", resp, err)
+		}
+		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 1_000_000)
+		if ms := ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 1, 1), 9).ThrottleMillis; ms != 0 {
+			t.Errorf("throttled for %d ms after the quota was raised", ms)
+		}
+		if lines := strings.Join(ts.logged.all(), ""); ts.Stats().Throttled != 1 || !strings.Contains(lines, "client-id tester") {
+			t.Errorf("counted %d throttled requests, and logged %q", ts.Stats().Throttled, lines)
+		}
+	})
+}
+
+func TestConsumerQuotaLimitsConsumersButNotFollowers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		withRecords(t, ts, strings.Repeat("x", 15_000), strings.Repeat("y", 15_000))
+		ts.setQuota(t, eachClientID, fsm.ConsumerByteRate, 1000)
+		fetch := func() *kmsg.FetchResponse { return ask[*kmsg.FetchResponse](t, ts, fetchOf("foo", 7, 0, 0), 12) }
+		first := fetch()
+		if recordBytes(first)/1000 != 15 || first.ThrottleMillis/1000 != 5 {
+			t.Errorf("got %d bytes and a throttle time of %d ms, want one batch and 5 s", recordBytes(first), first.ThrottleMillis)
+		}
+		if again := fetch(); len(again.Topics) != 0 || again.ThrottleMillis != first.ThrottleMillis {
+			t.Errorf("a new connection got %d bytes and a throttle time of %d ms, want none and the same time", recordBytes(again), again.ThrottleMillis)
+		}
+		follower := fetchOf("foo", 7, 0, 0)
+		follower.ReplicaState.ID, follower.ReplicaState.Epoch = 2, 1
+		if resp := ask[*kmsg.FetchResponse](t, ts, follower, 15); recordBytes(resp) < 30_000 || resp.ThrottleMillis != 0 {
+			t.Errorf("a follower got %d bytes and a throttle time of %d ms", recordBytes(resp), resp.ThrottleMillis)
+		}
+		time.Sleep(throttleTime(first))
+		if recordBytes(fetch()) == 0 {
+			t.Error("no records after the throttle time")
+		}
+	})
+}
+
+func TestRequestQuotaCountsWorkButNotWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		ts.setQuota(t, eachClientID, fsm.RequestPercentage, 10) // the burst is 1 s of work
+		work := make(chan time.Duration, 1)
+		ts.replicas.appending = func() { time.Sleep(<-work) }
+		ts.replicas.await = func(context.Context, []replica.Appended) []error {
+			time.Sleep(20 * time.Second)
+			return []error{nil}
+		}
+		for _, step := range []struct{ work, want time.Duration }{{0, 0}, {1050 * time.Millisecond, 500 * time.Millisecond}, {5 * time.Second, time.Second}} {
+			work <- step.work
+			if got := throttleTime(ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 1, -1), 9)); got != step.want {
+				t.Errorf("%s of work: throttle time %s, want %s", step.work, got, step.want)
+			}
+		}
+	})
+}
+
+func TestManyClientIDsNeitherGrowNorResetQuotaUsage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		buckets := newQuotaBuckets(time.Second)
+		quota := func(n int) fsm.Quota {
+			return fsm.Quota{Entity: fsm.QuotaEntity{ClientID: fsm.QuotaPart{Given: true, Name: fmt.Sprint(n)}}, Value: 1}
+		}
+		buckets.record(quota(-1), 61, time.Hour)
+		for n := range 5 * quotaBucketsMax {
+			buckets.record(quota(n), 1, time.Hour)
+		}
+		if wait := buckets.record(quota(-1), 0, time.Hour); wait != time.Minute || len(buckets.buckets) > quotaBucketsMax {
+			t.Errorf("%d buckets, and the throttled client waits for %s", len(buckets.buckets), wait)
+		}
+	})
+}
