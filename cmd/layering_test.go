@@ -25,6 +25,7 @@ var layers = []string{
 	"loglimit",
 	"privatefiles",
 	"security/principal",
+	"security/tlsfiles",
 	"security/pki",
 	"security/pki/pkitest",
 	"fsm/disk",

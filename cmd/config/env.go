@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 )
@@ -48,7 +49,7 @@ func readEnv(environ []string) envFound {
 }
 
 func (f *envFound) add(names map[string]string, prefix, rest, value string) {
-	s := Setting{Key: names[rest], Value: strings.TrimSpace(value), Source: Source{Kind: SourceEnv, Name: prefix + rest}}
+	s := Setting{Key: cmp.Or(names[rest], scopedEnv(rest)), Value: strings.TrimSpace(value), Source: Source{Kind: SourceEnv, Name: prefix + rest}}
 	if s.Key != "" {
 		f.settings = append(f.settings, s)
 		return

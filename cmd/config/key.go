@@ -49,6 +49,8 @@ type Key struct {
 	kind    kind
 	roles   Role
 	aliases []string // other Kafka names of the same key, such as broker.id for node.id
+	// perListener allows the prefix listener.name.NAME, which takes precedence for that listener.
+	perListener bool
 }
 
 const (
@@ -72,6 +74,29 @@ var keys = []Key{
 	{Name: "controller.quorum.bootstrap.servers", kind: addressList, roles: roleBoth, Doc: "Addresses used to find the quorum, as host:port,..."},
 	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static voter list, as id@host:port,... Used only as a fallback for controller.quorum.bootstrap.servers; `skiff quorum init` sets the actual voters."},
 	{Name: "controller.quorum.peers", kind: peerList, roles: RoleQuorum, Doc: "Addresses to try first when connecting to other quorum nodes, as id@host:port,..."},
+	{Name: "tls.cert.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with this node's TLS certificate, followed by any intermediate CAs. It is reloaded when it changes."},
+	{Name: "tls.key.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with the private key of tls.cert.file."},
+	{Name: "tls.ca.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with the CAs that sign the certificates of other nodes and of clients. It is reloaded when it changes."},
+	{Name: "ssl.keystore.location", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM, PKCS12 or JKS file with this node's private key and certificate. It is an alternative to tls.cert.file and tls.key.file."},
+	{Name: "ssl.keystore.type", kind: storeType, roles: roleBoth, perListener: true, Doc: "Format of ssl.keystore.location: PEM, PKCS12 or JKS. It is optional, because the format is detected from the content."},
+	{Name: "ssl.keystore.password", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "Password of a PKCS12 or JKS keystore."},
+	{Name: "ssl.key.password", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "Password of the private key in a JKS keystore or in PEM. Default: ssl.keystore.password."},
+	{Name: "ssl.keystore.key", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "This node's private key as PEM text. It is an alternative to tls.key.file, and is not reloaded."},
+	{Name: "ssl.keystore.certificate.chain", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "The certificate of ssl.keystore.key as PEM text, followed by any intermediate CAs."},
+	{Name: "ssl.truststore.location", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM, PKCS12 or JKS file with the trusted CAs. It is an alternative to tls.ca.file."},
+	{Name: "ssl.truststore.type", kind: storeType, roles: roleBoth, perListener: true, Doc: "Format of ssl.truststore.location: PEM, PKCS12 or JKS. It is optional, because the format is detected from the content."},
+	{Name: "ssl.truststore.password", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "Password of a PKCS12 or JKS truststore."},
+	{Name: "ssl.truststore.certificates", kind: anyText, roles: roleBoth, perListener: true, Secret: true, Doc: "The trusted CAs as PEM text. It is an alternative to tls.ca.file, and is not reloaded."},
+	{Name: "ssl.client.auth", Default: "none", kind: oneOf("none", "requested", "required"), roles: roleBoth, perListener: true, Doc: "Whether clients of an SSL listener need a certificate: none, requested or required. On SASL_SSL it applies only with the listener's prefix. The quorum port always requires one."},
+	{Name: "ssl.enabled.protocols", Default: "TLSv1.2,TLSv1.3", kind: anyList, roles: roleBoth, perListener: true, Doc: "Allowed TLS versions: TLSv1.2, TLSv1.3 or both."},
+	{Name: "ssl.cipher.suites", kind: anyList, roles: roleBoth, perListener: true, Doc: "Allowed TLS cipher suites, by their Java names. Default: those with forward secrecy and AES-GCM or ChaCha20."},
+	{Name: "ssl.endpoint.identification.algorithm", Default: "https", kind: anyText, roles: roleBoth, perListener: true, Doc: "With https, the certificate of a dialed node must contain its host name. An empty value checks only the CA and the node name."},
+	{Name: "ssl.principal.mapping.rules", Default: "DEFAULT", kind: anyText, roles: roleBoth, perListener: true, Doc: "Rules that turn the subject of a client certificate into a user name, such as RULE:^CN=([^,]*).*$/$1/L,DEFAULT. A client that matches no rule is rejected."},
+	{Name: "ssl.allow.dn.changes", Default: "false", kind: boolean, roles: roleBoth, perListener: true, Doc: "Accept a reloaded certificate that has a different subject."},
+	{Name: "ssl.allow.san.changes", Default: "false", kind: boolean, roles: roleBoth, perListener: true, Doc: "Accept a reloaded certificate that lacks some host names of the previous one."},
+	{Name: "tls.reload.interval.ms", Default: "30000", kind: integer(100, maxInt32), roles: roleBoth, Doc: "How often the certificate files are checked for changes. SIGHUP checks them at once."},
+	{Name: "node.identity", Default: "principal", kind: oneOf("principal", "certificate"), roles: roleBoth, Doc: "With certificate, another node must have a name such as skiff://prod/broker/1 in its certificate. With principal, a super user without such a name may act as any node, as in Kafka."},
+	{Name: "super.users", kind: principalList, roles: roleBoth, Doc: "Principals that may do everything, separated by semicolons: User:admin;User:CN=ops,O=Acme. Use the same value on all nodes."},
 	{Name: "log.dirs", aliases: []string{"log.dir"}, kind: someText, roles: roleBoth, Doc: "Data directory. A broker may have several, separated by commas; a new replica goes to the directory with the fewest replicas."},
 	{Name: "cordoned.log.dirs", kind: anyList, roles: RoleBroker, Doc: "Log directories that get no new replicas, or * for all (KIP-1066)."},
 	{Name: "log.dir.failure.timeout.ms", Default: "30000", kind: integer(1, maxInt64), roles: RoleBroker, Doc: "The broker shuts down if it cannot report a failed log directory to the controller within this time."},

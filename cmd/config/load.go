@@ -46,13 +46,14 @@ func (v Value) Shown() string {
 type Values struct {
 	role     Role
 	values   map[string]Value
+	scoped   map[string]string // the names in values that have a listener prefix, by foldKey
 	warnings []string
 	hostname func() (string, error)
 }
 
 // Load resolves every key of a role. The error is an [*ExitError] with [ExitUsage] that lists all invalid keys.
 func Load(role Role, in Input) (*Values, error) {
-	v := &Values{role: role, values: make(map[string]Value), hostname: in.Hostname}
+	v := &Values{role: role, values: make(map[string]Value), scoped: make(map[string]string), hostname: in.Hostname}
 	if v.hostname == nil {
 		v.hostname = os.Hostname
 	}
@@ -142,7 +143,7 @@ type layers struct {
 func (l *layers) apply(v *Values, settings []Setting) {
 	for _, s := range settings {
 		s = l.readSecret(s)
-		key, known := keysByName[s.Key]
+		key, known := lookupKey(s.Key)
 		switch {
 		case known && key.roles&v.role != 0:
 			l.set(v, *key, s)
@@ -157,7 +158,7 @@ func (l *layers) apply(v *Values, settings []Setting) {
 // readSecret replaces the setting KEY.file=path with KEY=contents, if KEY is a secret.
 func (l *layers) readSecret(s Setting) Setting {
 	name, isFile := strings.CutSuffix(s.Key, secretFileSuffix)
-	key, known := keysByName[name]
+	key, known := lookupKey(name)
 	if !known || !key.Secret {
 		return s
 	}
@@ -180,6 +181,10 @@ func (l *layers) readSecret(s Setting) Setting {
 
 // set assigns a value. Within one source the key's own name wins over an alias; otherwise the last value wins.
 func (l *layers) set(v *Values, key Key, s Setting) {
+	if strings.HasPrefix(key.Name, listenerPrefix) {
+		key.Name = v.scopedName(key.Name)
+		s.Key = key.Name
+	}
 	before := v.values[key.Name]
 	if before.Source.Kind == s.Source.Kind && s.Source.Kind != SourceDefault {
 		if s.Key != key.Name && before.Source.Name == s.Source.Name {
@@ -216,7 +221,7 @@ func (l *layers) validate(v *Values) error {
 			fix = fmt.Sprintf("did you mean %s?", near)
 		}
 	}
-	for _, k := range Keys(v.role) {
+	for _, k := range append(Keys(v.role), v.scopedKeys()...) {
 		value := v.values[k.Name]
 		if quoted(value.Text) {
 			wrong = append(wrong, fmt.Sprintf("%s = %s (%s): the quotes would be part of the value", k.Name, value.Shown(), value.Source))
@@ -281,10 +286,10 @@ func formatSettings(settings []Setting) string {
 	return strings.Join(slices.Compact(names), ", ")
 }
 
-// All returns the values in the order of [Keys].
+// All returns the values in the order of [Keys], followed by those with a listener prefix.
 func (v *Values) All() []Value {
 	list := make([]Value, 0, len(v.values))
-	for _, k := range Keys(v.role) {
+	for _, k := range append(Keys(v.role), v.scopedKeys()...) {
 		list = append(list, v.values[k.Name])
 	}
 	return list

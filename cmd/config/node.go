@@ -28,6 +28,8 @@ type Node struct {
 	Logging        Logging
 	// Access configures authorization.
 	Access access.Settings
+	// SuperUsers are principals of the form Type:Name.
+	SuperUsers []string
 	// Warnings should be logged once at startup.
 	Warnings []string
 	// Values are all keys with their sources.
@@ -82,6 +84,7 @@ func (v *Values) node() (Node, error) {
 		SessionTimeout:   v.millis("broker.session.timeout.ms"),
 		Topic:            v.topicDefaults(),
 		Logging:          Logging{JSON: v.word("log.format") == "json", Level: v.word("log.level")},
+		SuperUsers:       v.superUsers(),
 		Warnings:         slices.Clone(v.warnings),
 		Values:           v,
 	}

@@ -22,8 +22,8 @@ type protection struct {
 }
 
 var protections = []protection{
-	{key: "super.users", lacks: "every client may do everything"},
-	{key: "ssl.client.auth", without: []string{"none"}, lacks: "clients are not asked for certificates"},
+	{key: "ssl.engine.factory.class", without: []string{"org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"}, lacks: "the class is not loaded"},
+	{key: "principal.builder.class", without: []string{"org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"}, lacks: "the class is not loaded, so users get other names", instead: "set ssl.principal.mapping.rules"},
 	{key: "security.inter.broker.protocol", without: []string{"PLAINTEXT"}, lacks: "brokers talk to each other in plain text"},
 	{key: "max.connections.per.ip.overrides", lacks: "the same limit applies to all addresses", instead: "set max.connections.per.ip to the largest of the limits"},
 	{key: "max.connection.creation.rate", without: []string{"2147483647"}, lacks: "the rate of new connections is not limited", instead: "set max.connections.per.ip"},

@@ -8,14 +8,13 @@ import (
 // A setting that makes Kafka reject clients must not silently start a broker that admits them.
 func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 	for key, value := range map[string]string{
-		"super.users":                            "User:admin",
-		"ssl.client.auth":                        "required",
-		"listener.name.internal.ssl.client.auth": "requested",
-		"security.inter.broker.protocol":         "SSL",
-		"max.connections.per.ip.overrides":       "10.0.0.1:5",
-		"max.connection.creation.rate":           "10",
-		"create.topic.policy.class.name":         "com.example.Policy",
-		"alter.config.policy.class.name":         "com.example.Policy",
+		"ssl.engine.factory.class":                "com.example.Engine",
+		"listener.name.a.principal.builder.class": "com.example.Builder",
+		"security.inter.broker.protocol":          "SSL",
+		"max.connections.per.ip.overrides":        "10.0.0.1:5",
+		"max.connection.creation.rate":            "10",
+		"create.topic.policy.class.name":          "com.example.Policy",
+		"alter.config.policy.class.name":          "com.example.Policy",
 	} {
 		t.Run(key, func(t *testing.T) {
 			path := write(t, "server.properties", key+"="+value+"\n")
@@ -40,8 +39,8 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 
 // Security keys are accepted if their effective value turns the protection off.
 func TestKeysThatAskForNoProtectionAreIgnored(t *testing.T) {
-	path := write(t, "server.properties", "authorizer.class.name=\nssl.client.auth=none\nsecurity.inter.broker.protocol=PLAINTEXT\nsuper.users=User:a\n")
-	in := brokerFlags(flagged("super.users", ""))
+	path := write(t, "server.properties", "authorizer.class.name=\nssl.client.auth=none\nsecurity.inter.broker.protocol=PLAINTEXT\nprincipal.builder.class=a\n")
+	in := brokerFlags(flagged("principal.builder.class", ""))
 	in.File, in.FileGiven = path, true
 	if _, err := LoadBroker(in); err != nil {
 		t.Error(err)

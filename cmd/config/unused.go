@@ -56,7 +56,7 @@ var unusedKeys = []string{
 	"replica.socket.timeout.ms", "replication.quota.window.num", "replication.quota.window.size.seconds",
 	"request.timeout.ms", "reserved.broker.max.id", "server.max.startup.time.ms",
 	"socket.connection.setup.timeout.max.ms", "socket.connection.setup.timeout.ms", "socket.listen.backlog.size",
-	"socket.receive.buffer.bytes", "socket.send.buffer.bytes", "super.users", "unclean.leader.election.interval.ms",
+	"socket.receive.buffer.bytes", "socket.send.buffer.bytes", "unclean.leader.election.interval.ms",
 	"transactional.id.expiration.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",
 }
 

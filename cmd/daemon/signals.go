@@ -12,7 +12,7 @@ import (
 // Signals returns a context that is cancelled by the first SIGTERM or SIGINT. A second signal kills the process. The
 // caller must call stop.
 //
-// SIGHUP is logged and ignored, because log rotation scripts send it and Go's default is to exit.
+// SIGHUP only reloads certificates ([WatchTLS]). Log rotation scripts send it too, and Go's default is to exit.
 func Signals(logger hclog.Logger) (ctx context.Context, stop func()) {
 	ctx, release := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, release)
@@ -23,7 +23,7 @@ func Signals(logger hclog.Logger) (ctx context.Context, stop func()) {
 		for {
 			select {
 			case <-hangups:
-				logger.Info("SIGHUP ignored", "fix", "the log goes to stderr; rotate its file with copytruncate, and restart the process to read its configuration again")
+				logger.Info("SIGHUP received, reloading only TLS certificates", "fix", "the log goes to stderr; rotate its file with copytruncate, and restart the process to read its configuration again")
 			case <-done:
 				return
 			}

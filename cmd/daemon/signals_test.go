@@ -32,7 +32,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// SIGHUP, which log rotation scripts send, is logged and otherwise ignored.
+// SIGHUP, which log rotation scripts send, is logged and does not stop the process.
 func TestOnlyTermAndInterruptStopADaemon(t *testing.T) {
 	log := &lines{written: make(chan struct{}, 1)}
 	ctx, stop := Signals(hclog.New(&hclog.LoggerOptions{Output: io.Writer(log)}))
@@ -49,7 +49,7 @@ func TestOnlyTermAndInterruptStopADaemon(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("SIGHUP was not logged")
 	}
-	if !strings.Contains(log.text.String(), "SIGHUP ignored") || ctx.Err() != nil {
+	if !strings.Contains(log.text.String(), "SIGHUP received") || ctx.Err() != nil {
 		t.Fatalf("after SIGHUP: context %v, log %q", ctx.Err(), log.text.String())
 	}
 	send(syscall.SIGTERM)

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Status is the body of /status. Either QuorumStatus or BrokerStatus is set.
@@ -26,6 +27,8 @@ type Status struct {
 	NotReadyReason string `json:"not_ready_reason"`
 	// Version of the binary.
 	Version string `json:"version"`
+	// TLS describes the certificate and the CAs of each listener that uses TLS.
+	TLS []tlsfiles.Status `json:"tls,omitempty"`
 
 	*QuorumStatus
 	*BrokerStatus

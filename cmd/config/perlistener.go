@@ -1,0 +1,73 @@
+package config
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// listenerPrefix starts a key that applies to one listener, such as listener.name.internal.ssl.client.auth. The part
+// between the prefix and the key is the scope: a listener, or a listener and a SASL mechanism.
+const listenerPrefix = "listener.name."
+
+// lookupKey returns the key with this name or alias. For a name with a listener prefix it returns a copy of the key
+// under that name.
+func lookupKey(name string) (*Key, bool) {
+	if key, known := keysByName[name]; known {
+		return key, true
+	}
+	rest, found := strings.CutPrefix(name, listenerPrefix)
+	for found {
+		_, rest, found = strings.Cut(rest, ".")
+		if key, known := keysByName[rest]; known && key.perListener {
+			scoped := *key
+			scoped.Name = name
+			return &scoped, true
+		}
+	}
+	return nil, false
+}
+
+var separators = regexp.MustCompile(`[._-]+`)
+
+// foldKey makes all spellings of a key equal. The name of an environment variable does not show which of its underscores
+// are dots, so SASL_SSL may arrive as sasl.ssl.
+func foldKey(name string) string { return separators.ReplaceAllString(strings.ToLower(name), ".") }
+
+// scopedEnv returns the key that the variable KAFKA_<name> sets, if that is a known key with a listener prefix.
+func scopedEnv(name string) string {
+	key := foldKey(name)
+	for _, candidate := range []string{key, strings.TrimSuffix(key, secretFileSuffix)} {
+		if _, known := lookupKey(candidate); known && strings.HasPrefix(key, listenerPrefix) {
+			return key
+		}
+	}
+	return ""
+}
+
+// scopedName registers a key with a listener prefix, and returns the spelling under which its value is stored.
+func (v *Values) scopedName(name string) string {
+	if _, seen := v.scoped[foldKey(name)]; !seen {
+		v.scoped[foldKey(name)] = name
+	}
+	return v.scoped[foldKey(name)]
+}
+
+// forListener returns the name under which the value of key for a scope is stored: the name with the listener prefix if
+// that is set, otherwise key. A scope is a listener such as "INTERNAL", or a listener and a mechanism: "INTERNAL.PLAIN".
+func (v *Values) forListener(scope, key string) string {
+	if name, set := v.scoped[foldKey(listenerPrefix+scope+"."+key)]; set {
+		return name
+	}
+	return key
+}
+
+// scopedKeys returns the keys that are set with a listener prefix, sorted by name.
+func (v *Values) scopedKeys() []Key {
+	var list []Key
+	for _, name := range slices.Sorted(maps.Values(v.scoped)) {
+		list = append(list, v.values[name].Key)
+	}
+	return list
+}

@@ -1,0 +1,45 @@
+package config
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+var (
+	storeType     = oneOf("PEM", "PKCS12", "JKS")
+	principalList = kind{want: "a list of Type:Name separated by semicolons, such as User:admin;User:CN=ops,O=Acme", ok: func(s string) bool {
+		_, err := principal.ParseSuperUsers(s)
+		return err == nil
+	}}
+)
+
+// superUsers returns the principals in super.users.
+func (v *Values) superUsers() []string {
+	users, _ := principal.ParseSuperUsers(v.text("super.users")) // Load has validated the value
+	return users
+}
+
+// tls returns the TLS settings of a listener. It requires a certificate, but opens no file.
+func (v *Values) tls(listener string) (tlsfiles.Config, error) {
+	scoped := func(key string) bool { return v.forListener(listener, key) != key }
+	c, err := tlsfiles.ParseConfig(func(key string) (string, bool) {
+		// For example, a listener's own ssl.keystore.location replaces the general tls.cert.file.
+		if !scoped(key) && slices.ContainsFunc(tlsfiles.Alternatives(key), scoped) {
+			return "", false
+		}
+		return v.text(v.forListener(listener, key)), true
+	})
+	if invalid, ok := errors.AsType[*tlsfiles.KeyError](err); ok {
+		return c, v.problem(v.forListener(listener, invalid.Key), invalid.Fix, "%s", invalid.Problem)
+	}
+	if !c.Key.IsSet() {
+		return c, Usage("set tls.cert.file and tls.key.file, or ssl.keystore.location; `skiff pki create` makes certificates",
+			"configuration: listener %s uses TLS and has no certificate", listener)
+	}
+	c.Listener, c.ReloadInterval = listener, v.millis("tls.reload.interval.ms")
+	c.RequireNodeName, c.SuperUsers = v.word("node.identity") == "certificate", v.superUsers()
+	return c, err
+}

@@ -1,0 +1,140 @@
+package tlsfiles
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skiffmq/skiff/security/principal"
+)
+
+// Config describes the TLS settings of one listener or one client.
+type Config struct {
+	// Listener names the store in logs and metrics.
+	Listener string
+	// Key has the private key, and Chain the certificate with its intermediates. Chain is empty if Key has both. A client
+	// without a certificate leaves both empty.
+	Key, Chain Source
+	// KeyPassword decrypts the key. It defaults to Key.Password.
+	KeyPassword string
+	// Trust has the CAs. If it is empty, servers are checked against the system's roots. Clients never are.
+	Trust Source
+	// ClientAuth is NoClientCert, VerifyClientCertIfGiven or RequireAndVerifyClientCert.
+	ClientAuth tls.ClientAuthType
+	// MinVersion and MaxVersion default to TLS 1.2 and TLS 1.3.
+	MinVersion, MaxVersion uint16
+	// CipherSuites are for TLS 1.2. The default is those with forward secrecy and authenticated encryption.
+	CipherSuites []uint16
+	// SkipHostCheck accepts a server whose certificate lacks the dialed host. The chain is still verified.
+	SkipHostCheck bool
+	// Rules map the subject of a client's certificate to its user name.
+	Rules principal.Rules
+	// AllowDNChanges lets a reload change the subject. AllowSANChanges lets it drop alternative names.
+	AllowDNChanges, AllowSANChanges bool
+	// ReloadInterval is how often [Store.Watch] reads the files. The default is 30 s.
+	ReloadInterval time.Duration
+
+	// BetweenNodes says that the peers have the same CAs. The store then rejects an own certificate that they would reject.
+	BetweenNodes bool
+	// RequireNodeName and SuperUsers go into [Store.NodePolicy].
+	RequireNodeName bool
+	SuperUsers      []string
+	// Optional is controller.tls=accept: plaintext is allowed too, so a bad certificate does not fail the handshake. It
+	// is only reported, in [Conn.Unverified].
+	Optional bool
+}
+
+// KeyError is returned by [ParseConfig] for an invalid setting.
+type KeyError struct {
+	Key string
+	// Problem says what is wrong, and Fix what to write instead.
+	Problem, Fix string
+}
+
+func (e *KeyError) Error() string { return fmt.Sprintf("%s: %s; %s", e.Key, e.Problem, e.Fix) }
+
+// The ways to give the own certificate, and the CAs. The keys of one way go together, and exclude the other ways.
+var (
+	keyForms   = [][]string{{"tls.key.file", "tls.cert.file"}, {"ssl.keystore.location"}, {"ssl.keystore.key", "ssl.keystore.certificate.chain"}}
+	trustForms = [][]string{{"tls.ca.file"}, {"ssl.truststore.location"}, {"ssl.truststore.certificates"}}
+)
+
+// Alternatives returns the keys that exclude key. For tls.ca.file, one of them is ssl.truststore.location.
+func Alternatives(key string) []string {
+	for _, forms := range [][][]string{keyForms, trustForms} {
+		for i, form := range forms {
+			if slices.Contains(form, key) {
+				return slices.Concat(slices.Concat(forms[:i], forms[i+1:])...)
+			}
+		}
+	}
+	return nil
+}
+
+// ParseConfig reads the ssl.* and tls.*.file keys. lookup returns the value of a key, and whether it is set. No file is
+// opened. The error is a [*KeyError].
+func ParseConfig(lookup func(key string) (string, bool)) (Config, error) {
+	get := func(key string) string {
+		value, _ := lookup(key)
+		return value
+	}
+	if err := checkForms(get); err != nil {
+		return Config{}, err
+	}
+	c := Config{
+		Key:             Source{File: cmp.Or(get("tls.key.file"), get("ssl.keystore.location")), Text: get("ssl.keystore.key"), Password: get("ssl.keystore.password")},
+		Chain:           Source{File: get("tls.cert.file"), Text: get("ssl.keystore.certificate.chain")},
+		KeyPassword:     get("ssl.key.password"),
+		Trust:           Source{File: cmp.Or(get("tls.ca.file"), get("ssl.truststore.location")), Text: get("ssl.truststore.certificates"), Password: get("ssl.truststore.password")},
+		AllowDNChanges:  strings.EqualFold(get("ssl.allow.dn.changes"), "true"),
+		AllowSANChanges: strings.EqualFold(get("ssl.allow.san.changes"), "true"),
+	}
+	algorithm, set := lookup("ssl.endpoint.identification.algorithm")
+	if algorithm != "" && !strings.EqualFold(algorithm, "https") {
+		return c, &KeyError{"ssl.endpoint.identification.algorithm", "unknown algorithm", "write https, or an empty value to skip the host name check"}
+	}
+	c.SkipHostCheck = set && algorithm == ""
+	switch strings.ToLower(get("ssl.client.auth")) {
+	case "", "none":
+	case "requested":
+		c.ClientAuth = tls.VerifyClientCertIfGiven
+	case "required":
+		c.ClientAuth = tls.RequireAndVerifyClientCert
+	default:
+		return c, &KeyError{"ssl.client.auth", "unknown value", "write none, requested or required"}
+	}
+	var err error
+	if c.Rules, err = principal.ParseRules(get("ssl.principal.mapping.rules")); err != nil {
+		return c, &KeyError{"ssl.principal.mapping.rules", err.Error(), "write rules such as RULE:^CN=([^,]*).*$/$1/L,DEFAULT"}
+	}
+	if err := c.parseProtocols(get("ssl.enabled.protocols")); err != nil {
+		return c, err
+	}
+	err = c.parseSuites(get("ssl.cipher.suites"))
+	return c, err
+}
+
+// checkForms rejects half a key pair, and two sources for the same thing.
+func checkForms(get func(string) string) error {
+	for _, form := range slices.Concat(keyForms, trustForms) {
+		for _, key := range form {
+			if get(key) == "" {
+				continue
+			}
+			for _, other := range Alternatives(key) {
+				if get(other) != "" {
+					return &KeyError{key, other + " is set too", "remove one of the two"}
+				}
+			}
+			for _, other := range form {
+				if get(other) == "" {
+					return &KeyError{key, other + " is missing", "set both"}
+				}
+			}
+		}
+	}
+	return nil
+}

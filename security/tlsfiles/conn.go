@@ -1,0 +1,209 @@
+package tlsfiles
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/skiffmq/skiff/security/principal"
+)
+
+const (
+	// HandshakeTimeout bounds [Store.Accept] and [Store.Connect].
+	HandshakeTimeout = 10 * time.Second
+	// closeTimeout bounds the write of the closing alert. Package tls would wait 5 s for a peer that does not read.
+	closeTimeout = 50 * time.Millisecond
+)
+
+// Conn is a TLS connection after its handshake. It must be closed with its own Close, which removes it from its store.
+type Conn struct {
+	*tls.Conn
+	// Peer is [principal.Anonymous] if the peer has no verified certificate.
+	Peer principal.Peer
+	// Unverified is why the handshake would have failed without [Config.Optional], or nil.
+	Unverified error
+
+	store *Store
+	chain []*x509.Certificate // of the peer; nil unless it was verified
+	usage x509.ExtKeyUsage
+}
+
+// Close closes the connection.
+func (c *Conn) Close() error {
+	c.store.mu.Lock()
+	delete(c.store.conns, c)
+	c.store.mu.Unlock()
+	timer := time.AfterFunc(closeTimeout, func() { _ = c.NetConn().Close() })
+	defer timer.Stop()
+	return c.Conn.Close()
+}
+
+func (s *Store) baseConfig(protocols []string) *tls.Config {
+	config := &tls.Config{
+		MinVersion: cmp.Or(s.config.MinVersion, tls.VersionTLS12), MaxVersion: s.config.MaxVersion,
+		CipherSuites: s.config.CipherSuites, NextProtos: protocols, SessionTicketsDisabled: true,
+	}
+	if config.CipherSuites == nil {
+		config.CipherSuites = defaultSuites
+	}
+	return config
+}
+
+// ServerConfig returns a configuration that follows reloads, for a server that does its own handshakes. protocols are
+// ALPN names. Prefer [Store.Accept], which also notices when the CA of an open connection is withdrawn.
+func (s *Store) ServerConfig(protocols ...string) *tls.Config {
+	config := s.baseConfig(protocols)
+	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		return s.serverConfig(s.current.Load(), protocols), nil
+	}
+	return config
+}
+
+func (s *Store) serverConfig(current *credentials, protocols []string) *tls.Config {
+	config := s.baseConfig(protocols)
+	config.ClientAuth, config.ClientCAs = s.config.ClientAuth, current.roots
+	if current.pair.Leaf != nil {
+		config.Certificates = []tls.Certificate{current.pair}
+	}
+	return config
+}
+
+// ClientConfig is like [Store.ServerConfig], for connections to host.
+func (s *Store) ClientConfig(host string, protocols ...string) *tls.Config {
+	config := s.baseConfig(protocols)
+	config.ServerName = host
+	// The certificate is sent even if the server names other CAs, so that the server can log what is wrong with it.
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &s.current.Load().pair, nil }
+	// VerifyConnection replaces the built-in check, which can neither follow a reload nor skip only the host name.
+	config.InsecureSkipVerify = true
+	config.VerifyConnection = func(state tls.ConnectionState) error { return s.verifyServer(state.PeerCertificates, host) }
+	return config
+}
+
+func (s *Store) verifyServer(chain []*x509.Certificate, host string) error {
+	_, err := s.current.Load().verify(chain, x509.ExtKeyUsageServerAuth)
+	if err == nil && !s.config.SkipHostCheck {
+		err = chain[0].VerifyHostname(host)
+	}
+	if err != nil {
+		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
+	}
+	return nil
+}
+
+// Accept does the server's side of the handshake. A peer that connects and closes without a byte, as probes do, causes
+// io.EOF. After an error the caller closes raw.
+func (s *Store) Accept(ctx context.Context, raw net.Conn, protocols ...string) (*Conn, error) {
+	current := s.current.Load()
+	config := s.serverConfig(current, protocols)
+	if s.config.Optional {
+		config.ClientAuth = tls.RequestClientCert
+	}
+	c := &Conn{store: s, usage: x509.ExtKeyUsageClientAuth}
+	config.VerifyConnection = c.identify(func(chain []*x509.Certificate) (principal.Peer, error) {
+		if s.config.Optional { // otherwise package tls has verified the chain
+			if _, err := current.verify(chain, c.usage); err != nil {
+				return principal.Peer{}, err
+			}
+		}
+		if len(chain) == 0 {
+			return principal.Peer{Principal: principal.Anonymous}, nil
+		}
+		return principal.FromCertificate(chain[0], s.config.Rules)
+	})
+	c.Conn = tls.Server(raw, config)
+	if err := c.handshake(ctx, current); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Connect does the client's side of the handshake on raw, which is connected to address (host:port). After an error the
+// caller closes raw.
+//
+// In TLS 1.3 the client finishes before the server has checked its certificate. So a rejection arrives as the error of
+// the first read: pass that to [Explain].
+func (s *Store) Connect(ctx context.Context, raw net.Conn, address string, protocols ...string) (*Conn, error) {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return nil, err
+	}
+	current, config := s.current.Load(), s.ClientConfig(host, protocols...)
+	c := &Conn{store: s, usage: x509.ExtKeyUsageServerAuth}
+	config.VerifyConnection = c.identify(func(chain []*x509.Certificate) (principal.Peer, error) {
+		if err := s.verifyServer(chain, host); err != nil {
+			return principal.Peer{}, err
+		}
+		if peer, err := principal.FromCertificate(chain[0], s.config.Rules); err == nil {
+			return peer, nil
+		}
+		return principal.FromCertificate(chain[0], principal.Rules{}) // as in Kafka, the rules need not cover servers
+	})
+	c.Conn = tls.Client(raw, config)
+	if err := c.handshake(ctx, current); err != nil {
+		return nil, Explain(err)
+	}
+	return c, nil
+}
+
+// identify returns a function for tls.Config.VerifyConnection that stores the result of check in c.
+func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error)) func(tls.ConnectionState) error {
+	return func(state tls.ConnectionState) error {
+		peer, err := check(state.PeerCertificates)
+		switch {
+		case err == nil:
+			c.Peer, c.chain = peer, state.PeerCertificates
+		case c.store.config.Optional:
+			c.Peer, c.Unverified = principal.Peer{Principal: principal.Anonymous}, err
+		default:
+			return err
+		}
+		return nil
+	}
+}
+
+// handshake runs the handshake and registers the connection. before is what the store held when it began.
+func (c *Conn) handshake(ctx context.Context, before *credentials) error {
+	ctx, cancel := context.WithTimeout(ctx, HandshakeTimeout)
+	defer cancel()
+	if err := c.HandshakeContext(ctx); err != nil || len(c.chain) == 0 {
+		return err
+	}
+	c.store.mu.Lock()
+	c.store.conns[c] = struct{}{}
+	c.store.mu.Unlock()
+	// A reload during the handshake has not seen this connection.
+	if now := c.store.current.Load(); now != before {
+		if _, err := now.verify(c.chain, c.usage); err != nil {
+			_ = c.Close()
+			return err
+		}
+	}
+	return nil
+}
+
+// ErrCertificateRefused is wrapped by [Explain] if the peer did not accept this process's certificate.
+var ErrCertificateRefused = errors.New("the peer refused our certificate")
+
+// IsAlert reports whether err is a fatal TLS alert from the peer. Package tls does not export the type of alerts.
+func IsAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
+}
+
+// Explain adds the likely cause to an alert that a dialer has received. It returns other errors unchanged.
+func Explain(err error) error {
+	switch {
+	case !IsAlert(err) || errors.Is(err, ErrCertificateRefused):
+		return err
+	case strings.Contains(err.Error(), "certificate"):
+		return fmt.Errorf("%w: %w", ErrCertificateRefused, err)
+	}
+	return fmt.Errorf("%w (the port may be plaintext, or have other TLS settings)", err)
+}

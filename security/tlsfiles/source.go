@@ -1,0 +1,198 @@
+package tlsfiles
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/pavlo-v-chernykh/keystore-go/v4"
+	"github.com/youmark/pkcs8"
+	"software.sslmate.com/src/go-pkcs12"
+)
+
+// fileBytesMax bounds a store. A bundle of all public CAs has about 200 KB.
+const fileBytesMax = 4 << 20
+
+// Source is a file in the format PEM, PKCS12 or JKS, or PEM text from a config value. The format is detected from the
+// content, because keytool writes PKCS12 even to a file named .jks.
+type Source struct {
+	File, Text string
+	// Password opens a PKCS12 or JKS file.
+	Password string
+}
+
+// IsSet reports whether there is a file or a text.
+func (s Source) IsSet() bool { return s.File != "" || s.Text != "" }
+
+// String names the source without revealing a secret.
+func (s Source) String() string { return cmp.Or(s.File, "the PEM text in the configuration") }
+
+func (s Source) read() ([]byte, error) {
+	if s.File == "" {
+		return []byte(s.Text), nil
+	}
+	f, err := os.Open(s.File)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	if len(data) > fileBytesMax {
+		return nil, fmt.Errorf("%s is larger than %d bytes", s.File, fileBytesMax)
+	}
+	return data, err
+}
+
+// decoder reads either private keys with their chains, or certificates alone.
+type decoder struct {
+	source      Source
+	wantKey     bool
+	keyPassword string
+
+	keys         []any
+	certificates []*x509.Certificate
+}
+
+// jksMagic starts a JKS file. A PKCS12 file starts with the tag of an ASN.1 SEQUENCE.
+const jksMagic, pkcs12Magic = "\xfe\xed\xfe\xed", "\x30"
+
+func (d *decoder) decode(data []byte) (err error) {
+	switch {
+	case !d.source.IsSet():
+	case bytes.Contains(data, []byte(pemStart)):
+		err = d.decodePEM(string(data))
+	case bytes.HasPrefix(data, []byte(jksMagic)):
+		err = d.withFix(d.decodeJKS(data))
+	case bytes.HasPrefix(data, []byte(pkcs12Magic)):
+		err = d.withFix(d.decodePKCS12(data))
+	default:
+		err = errors.New("the format is not PEM, PKCS12 or JKS")
+	}
+	if err != nil {
+		return fmt.Errorf("read %s: %w", d.source, err)
+	}
+	return nil
+}
+
+// withFix adds the next step to an error from a Java store.
+func (d *decoder) withFix(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case d.wantKey:
+		return fmt.Errorf("%w; check ssl.keystore.password and ssl.key.password, or extract one key: keytool -importkeystore -srckeystore %s -srcalias ALIAS -destkeystore new.p12", err, d.source)
+	}
+	return fmt.Errorf("%w; check ssl.truststore.password, or convert the file: keytool -list -rfc -keystore %s > ca.pem", err, d.source)
+}
+
+const pemStart = "-----BEGIN "
+
+// pemBlock is more lenient than package pem, because a properties file joins the lines of a value.
+var pemBlock = regexp.MustCompile(pemStart + `([A-Z0-9 ]+)-----([^-]*)-----END [A-Z0-9 ]+-----`)
+
+func (d *decoder) decodePEM(text string) error {
+	if strings.Contains(text, "Proc-Type: 4,ENCRYPTED") {
+		return errors.New("the key has OpenSSL's legacy encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW")
+	}
+	blocks := pemBlock.FindAllStringSubmatch(text, -1)
+	if len(blocks) != strings.Count(text, pemStart) {
+		return errors.New("a PEM block is incomplete") // a half-written bundle must not withdraw its last CAs
+	}
+	for _, block := range blocks {
+		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(block[2]), ""))
+		switch kind := block[1]; {
+		case err != nil:
+		case kind == "CERTIFICATE":
+			err = d.addCertificate(der)
+		case d.wantKey && strings.HasSuffix(kind, "PRIVATE KEY"):
+			err = d.addKey(kind, der)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", block[1], err)
+		}
+	}
+	return nil
+}
+
+func (d *decoder) addCertificate(der []byte) error {
+	certificate, err := x509.ParseCertificate(der)
+	if err == nil {
+		d.certificates = append(d.certificates, certificate)
+	}
+	return err
+}
+
+func (d *decoder) addKey(kind string, der []byte) (err error) {
+	var key any
+	switch kind {
+	case "RSA PRIVATE KEY":
+		key, err = x509.ParsePKCS1PrivateKey(der)
+	case "EC PRIVATE KEY":
+		key, err = x509.ParseECPrivateKey(der)
+	case "ENCRYPTED PRIVATE KEY":
+		if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(d.keyPassword)); err != nil {
+			err = fmt.Errorf("%w; check ssl.key.password, or remove the password: openssl pkcs8 -in OLD -out NEW", err)
+		}
+	default:
+		key, err = x509.ParsePKCS8PrivateKey(der)
+	}
+	if err == nil {
+		d.keys = append(d.keys, key)
+	}
+	return err
+}
+
+func (d *decoder) decodePKCS12(data []byte) (err error) {
+	if !d.wantKey {
+		d.certificates, err = pkcs12.DecodeTrustStore(data, d.source.Password)
+		return err
+	}
+	key, first, others, err := pkcs12.DecodeChain(data, d.source.Password)
+	if err == nil {
+		d.keys, d.certificates = []any{key}, append([]*x509.Certificate{first}, others...)
+	}
+	return err
+}
+
+func (d *decoder) decodeJKS(data []byte) error {
+	store := keystore.New(keystore.WithOrderedAliases())
+	if err := store.Load(bytes.NewReader(data), []byte(d.source.Password)); err != nil {
+		return err
+	}
+	for _, alias := range store.Aliases() {
+		if err := d.addEntry(store, alias); err != nil {
+			return fmt.Errorf("entry %s: %w", alias, err)
+		}
+	}
+	return nil
+}
+
+func (d *decoder) addEntry(store keystore.KeyStore, alias string) error {
+	switch {
+	case !d.wantKey && store.IsTrustedCertificateEntry(alias):
+		entry, err := store.GetTrustedCertificateEntry(alias)
+		if err != nil {
+			return err
+		}
+		return d.addCertificate(entry.Certificate.Content)
+	case d.wantKey && store.IsPrivateKeyEntry(alias):
+		entry, err := store.GetPrivateKeyEntry(alias, []byte(d.keyPassword))
+		if err != nil {
+			return err
+		}
+		for _, c := range entry.CertificateChain {
+			if err := d.addCertificate(c.Content); err != nil {
+				return err
+			}
+		}
+		return d.addKey("PRIVATE KEY", entry.PrivateKey)
+	}
+	return nil
+}

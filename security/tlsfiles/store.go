@@ -1,0 +1,159 @@
+package tlsfiles
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/security/principal"
+)
+
+const (
+	defaultReloadInterval = 30 * time.Second
+	// ExpiryWarning is how long before a certificate expires the daily warnings start.
+	ExpiryWarning = 30 * 24 * time.Hour
+)
+
+// Store holds the current certificate and CAs of one listener or client. It is safe for concurrent use.
+type Store struct {
+	config  Config
+	logger  hclog.Logger
+	daily   loglimit.Logger
+	current atomic.Pointer[credentials]
+
+	mu          sync.Mutex         // guards the following
+	conns       map[*Conn]struct{} // the open connections with a verified certificate
+	failures    uint64
+	lastFailure string // empty after a successful reload
+}
+
+// Open loads the files. It fails if they cannot be read, if key and certificate do not match, or if the certificate is
+// not valid now. logger may be nil.
+func Open(config Config, logger hclog.Logger) (*Store, error) {
+	if logger == nil {
+		logger = hclog.NewNullLogger()
+	}
+	logger = logger.With("listener", config.Listener)
+	s := &Store{config: config, logger: logger, daily: loglimit.New(logger, 24*time.Hour), conns: make(map[*Conn]struct{})}
+	f, err := config.read()
+	if err != nil {
+		return nil, err
+	}
+	loaded, err := config.load(f)
+	if err != nil {
+		return nil, err
+	}
+	s.current.Store(loaded)
+	return s, nil
+}
+
+// Optional returns [Config.Optional].
+func (s *Store) Optional() bool { return s.config.Optional }
+
+// NodePolicy returns the rules by which peers act as nodes of the cluster that the own certificate names.
+func (s *Store) NodePolicy() principal.NodePolicy {
+	policy := principal.NodePolicy{RequireName: s.config.RequireNodeName, SuperUsers: s.config.SuperUsers}
+	if nodes := s.current.Load().nodes; len(nodes) > 0 {
+		policy.Cluster = nodes[0].Cluster
+	}
+	return policy
+}
+
+// CheckSelf returns an error if peers with the same settings would not let the own certificate act as this node. It
+// assumes that a broker has ClusterAction, because only the quorum has the ACLs.
+func (s *Store) CheckSelf(role principal.Role, id int32) error {
+	leaf := s.current.Load().pair.Leaf
+	if leaf == nil {
+		return fmt.Errorf("%s %d has no certificate", role, id)
+	}
+	self, err := principal.FromCertificate(leaf, s.config.Rules)
+	if err != nil {
+		return err
+	}
+	return s.NodePolicy().Check(self, role, id, true)
+}
+
+// Watch calls Reload at the configured interval and for each signal, until ctx ends. It also warns of expiry.
+//
+// It polls because file notifications are unreliable here: Kubernetes replaces a symbolic link two levels above the file.
+func (s *Store) Watch(ctx context.Context, signals <-chan os.Signal) {
+	ticker := time.NewTicker(cmp.Or(s.config.ReloadInterval, defaultReloadInterval))
+	defer ticker.Stop()
+	for {
+		if expires := s.current.Load().status.Expires; !expires.IsZero() && time.Until(expires) < ExpiryWarning {
+			s.daily.Warn("TLS certificate or its CA expires soon", "expires", expires.Format(time.RFC3339), "fix", "replace the files, for example with `skiff pki renew`; no restart is needed")
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+		case <-signals:
+		}
+		s.recordReload(s.Reload())
+	}
+}
+
+// recordReload counts every failure, and logs the first of a series.
+func (s *Store) recordReload(err error) {
+	s.mu.Lock()
+	first := s.lastFailure == ""
+	s.lastFailure = ""
+	if err != nil {
+		s.failures++
+		s.lastFailure = err.Error()
+	}
+	s.mu.Unlock()
+	if err != nil && first {
+		s.logger.Error("TLS reload failed, keeping the previous certificates", "error", err)
+	}
+}
+
+// Reload reads the files again. After an error the previous certificate and CAs stay in use.
+//
+// If the CAs have changed, it closes the connections whose peer no longer verifies. Connections live for months, and a
+// withdrawn CA would otherwise stay trusted on them.
+func (s *Store) Reload() error {
+	old := s.current.Load()
+	f, err := s.config.read()
+	if err != nil || f == old.files {
+		return err
+	}
+	next, err := s.config.load(f)
+	if err != nil {
+		return err
+	}
+	if err := s.config.checkSuccessor(old, next); err != nil {
+		return err
+	}
+	if !s.current.CompareAndSwap(old, next) {
+		return nil // a concurrent call was faster
+	}
+	closed := 0
+	if f.trust != old.files.trust {
+		closed = s.closeUnverified(next)
+	}
+	s.logger.Info("TLS certificates reloaded", "expires", next.status.Expires.Format(time.RFC3339), "cas", len(next.cas), "closed_connections", closed)
+	return nil
+}
+
+func (s *Store) closeUnverified(current *credentials) (closed int) {
+	s.mu.Lock()
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		if _, err := current.verify(c.chain, c.usage); err != nil {
+			_ = c.Close() // the owner sees the error of its next read
+			closed++
+		}
+	}
+	return closed
+}
