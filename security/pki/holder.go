@@ -6,6 +6,10 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -34,6 +38,45 @@ func Client(name string) Holder { return Holder{Name: name} }
 
 func node(role string, id int32, hosts []string) Holder {
 	return Holder{Name: fmt.Sprintf("%s-%d", role, id), Hosts: hosts, role: role, id: id}
+}
+
+var (
+	// clientName matches names that are safe as a directory, and that need no escapes in a principal.
+	clientName = regexp.MustCompile(`^[A-Za-z0-9][\w.@-]{0,63}$`)
+	// reservedName matches the names that nodes and the CA use in a Directory.
+	reservedName = regexp.MustCompile(`^(?i)((broker|controller)-\d+|ca(\.crt|\.key)?)$`)
+	hostName     = regexp.MustCompile(`^(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*$`)
+)
+
+// Validate returns an error if the name or a host cannot be used in a certificate.
+func (h Holder) Validate() error {
+	switch {
+	case h.role == "" && !clientName.MatchString(h.Name):
+		return fmt.Errorf("invalid client name %q: use at most 64 letters, digits and ._@-", h.Name)
+	case h.role == "" && reservedName.MatchString(h.Name):
+		return fmt.Errorf("the client name %q is reserved", h.Name)
+	}
+	for _, host := range h.Hosts {
+		if net.ParseIP(host) == nil && !hostName.MatchString(host) {
+			return fmt.Errorf("invalid host %q of %s: want a DNS name or an IP address", host, h.Name)
+		}
+	}
+	return nil
+}
+
+// holderOf is the inverse of [Authority.Template].
+func holderOf(cert *x509.Certificate) Holder {
+	hosts := slices.Clone(cert.DNSNames)
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	if len(cert.URIs) == 1 {
+		role, number, _ := strings.Cut(strings.TrimPrefix(cert.URIs[0].Path, "/"), "/")
+		if id, err := strconv.ParseInt(number, 10, 32); err == nil {
+			return node(role, int32(id), hosts)
+		}
+	}
+	return Client(cert.Subject.CommonName)
 }
 
 // Template returns the certificate to issue for a holder. It is valid for about a year from now. A node may use it as

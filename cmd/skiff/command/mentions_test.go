@@ -68,7 +68,7 @@ func findCommands(text string) (whole, begun []string) {
 		whole = append(whole, m[1])
 	}
 	rest := quoted.ReplaceAllString(text, "")
-	for _, m := range regexp.MustCompile(`\bskiff( [a-z]+)( [a-z]+)?( --[a-z-]+)*`).FindAllStringSubmatch(rest, -1) {
+	for _, m := range regexp.MustCompile(`\bskiff( [a-z]+)( [a-z][a-z-]*)?( --[a-z-]+)*`).FindAllStringSubmatch(rest, -1) {
 		begun = append(begun, m[0])
 	}
 	return whole, begun

@@ -1,0 +1,211 @@
+package pki
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// RenewBefore is how long before its expiry a certificate is due for renewal.
+const RenewBefore = 60 * day
+
+// Directory is the path of a directory with a CA, and with one subdirectory for each holder (docs/formats/pki.md).
+// Every method can be repeated after an interruption. Only one process may change a directory at a time.
+type Directory string
+
+// Path returns the path of a holder's file. An empty holder selects the CA's files.
+func (d Directory) Path(holder, file string) string { return filepath.Join(string(d), holder, file) }
+
+// Authority reads the CA that signs new certificates.
+func (d Directory) Authority() (*Authority, error) {
+	ca, _, err := d.open()
+	return ca, err
+}
+
+// open returns the signing CA and all trusted CAs, newest first. It skips certificates before the one that matches
+// the key, because an interrupted NewCA leaves one behind.
+func (d Directory) open() (*Authority, []*x509.Certificate, error) {
+	trusted, err := readCertificates(d.Path("", CAFile))
+	if err != nil {
+		return nil, nil, err
+	}
+	key, err := os.ReadFile(d.Path("", CAKeyFile))
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the CA's key: %w", err)
+	}
+	for i, cert := range trusted {
+		if pair, err := parseKeyPair(encodeCertificates(cert), key); err == nil && len(cert.Subject.Organization) == 1 {
+			return &Authority{KeyPair: *pair, Cluster: cert.Subject.Organization[0]}, trusted[i:], nil
+		}
+	}
+	return nil, nil, fmt.Errorf("%s is not the key of a Skiff CA in %s", d.Path("", CAKeyFile), d.Path("", CAFile))
+}
+
+// CreateOptions are the arguments of [Directory.Create].
+type CreateOptions struct {
+	// Cluster is the cluster's name. It may be empty if the CA exists.
+	Cluster string
+	Holders []Holder
+	// NodeDir is the directory in which nodes find their files. If it is empty, they use them where they are created.
+	NodeDir string
+}
+
+// Create creates the CA and the holders' certificates, unless they exist. It returns the names of the new holders.
+func (d Directory) Create(o CreateOptions, now time.Time) (created []string, err error) {
+	missing, err := d.missing(o.Holders)
+	if err != nil {
+		return nil, err
+	}
+	if err := d.maybeCreateAuthority(o.Cluster, now); err != nil {
+		return nil, err
+	}
+	ca, trusted, err := d.open()
+	if err != nil {
+		return nil, err
+	}
+	if o.Cluster != "" && o.Cluster != ca.Cluster {
+		return nil, fmt.Errorf("%s contains the CA of cluster %q, not of %q", d, ca.Cluster, o.Cluster)
+	}
+	for _, h := range missing {
+		if err := d.writeConfigs(h, o.NodeDir); err != nil {
+			return created, err
+		}
+		if err := d.issue(ca, trusted, h, now); err != nil {
+			return created, err
+		}
+		created = append(created, h.Name)
+	}
+	return created, nil
+}
+
+// missing validates the holders, and returns those that have no certificate yet.
+func (d Directory) missing(holders []Holder) (missing []Holder, err error) {
+	for i, h := range holders {
+		if err := h.Validate(); err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(holders[:i], func(other Holder) bool { return other.Name == h.Name }) {
+			return nil, fmt.Errorf("%s is listed twice", h.Name)
+		}
+		certs, err := readCertificates(d.Path(h.Name, CertFile))
+		if errors.Is(err, fs.ErrNotExist) {
+			missing = append(missing, h)
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, host := range h.Hosts {
+			if certs[0].VerifyHostname(host) != nil {
+				return nil, fmt.Errorf("the existing certificate of %s is not valid for %s; remove %s to get a new one", h.Name, host, d.Path(h.Name, ""))
+			}
+		}
+	}
+	return missing, nil
+}
+
+// maybeCreateAuthority creates a CA if neither of its files exists. A missing key alone is normal, because operators
+// keep it offline.
+func (d Directory) maybeCreateAuthority(cluster string, now time.Time) error {
+	for _, name := range []string{CAFile, CAKeyFile} {
+		if _, err := os.Lstat(d.Path("", name)); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	ca, err := NewAuthority(cluster, now)
+	if err != nil {
+		return err
+	}
+	return d.write("", file{CAFile, ca.CertPEM}, file{CAKeyFile, ca.KeyPEM})
+}
+
+// issue gives a holder a new key and certificate. It writes the certificate last, which marks the holder as complete.
+func (d Directory) issue(ca *Authority, trusted []*x509.Certificate, h Holder, now time.Time) error {
+	pair, err := ca.Issue(ca.Template(h, now))
+	if err != nil {
+		return err
+	}
+	return d.write(h.Name, file{CAFile, encodeCertificates(trusted...)}, file{KeystoreFile, slices.Concat(pair.KeyPEM, pair.CertPEM)},
+		file{KeyFile, pair.KeyPEM}, file{CertFile, pair.CertPEM})
+}
+
+// Renew replaces the keys and certificates that are invalid or expire within [RenewBefore], or else all of them. It
+// returns the names of their holders.
+func (d Directory) Renew(all bool, now time.Time) (renewed []string, err error) {
+	ca, trusted, err := d.open()
+	if err != nil {
+		return nil, err
+	}
+	leaves, err := d.leaves()
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range leaves {
+		if !all && d.check(l, trusted, now) == nil {
+			continue
+		}
+		if err := d.issue(ca, trusted, l.Holder, now); err != nil {
+			return renewed, err
+		}
+		renewed = append(renewed, l.Name)
+	}
+	return renewed, nil
+}
+
+// NewCA starts to replace the CA. The new CA signs from now on, and all holders trust both. If a replacement is in
+// progress, NewCA does not create a third CA.
+func (d Directory) NewCA(now time.Time) error {
+	old, trusted, err := d.open()
+	if err != nil {
+		return err
+	}
+	if len(trusted) == 1 {
+		ca, err := NewAuthority(old.Cluster, now)
+		if err != nil {
+			return err
+		}
+		trusted = []*x509.Certificate{ca.TLS.Leaf, old.TLS.Leaf}
+		if err := d.write("", file{CAFile, encodeCertificates(trusted...)}, file{CAKeyFile, ca.KeyPEM}); err != nil {
+			return err
+		}
+	}
+	return d.trust(trusted)
+}
+
+// DropOldCA completes the replacement of the CA. It fails if a holder still has a certificate of the old one.
+func (d Directory) DropOldCA() error {
+	ca, trusted, err := d.open()
+	if err != nil {
+		return err
+	}
+	leaves, err := d.leaves()
+	if err != nil {
+		return err
+	}
+	for _, l := range leaves {
+		if l.cert.CheckSignatureFrom(ca.TLS.Leaf) != nil {
+			return fmt.Errorf("%s still has a certificate of the old CA; run `skiff pki renew --all` and install the new certificates first", l.Name)
+		}
+	}
+	return d.trust(trusted[:1])
+}
+
+// trust replaces every list of trusted CAs.
+func (d Directory) trust(trusted []*x509.Certificate) error {
+	leaves, err := d.leaves()
+	if err != nil {
+		return err
+	}
+	list := file{CAFile, encodeCertificates(trusted...)}
+	for _, l := range leaves {
+		if err := d.write(l.Name, list); err != nil {
+			return err
+		}
+	}
+	return d.write("", list)
+}
