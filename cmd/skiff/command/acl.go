@@ -1,7 +1,8 @@
 package command
 
 import (
-	"fmt"
+	"regexp"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -13,32 +14,16 @@ import (
 )
 
 func aclCommand() *cobra.Command {
-	cmd := parentCommand("acl", "Manage ACLs (stored, but not enforced yet)")
+	cmd := parentCommand("acl", "Manage ACLs, with the flags of kafka-acls.sh")
 	f := addFinder(cmd)
-	cmd.AddCommand(f.aclCreate(), f.aclList(), f.aclDelete())
+	cmd.AddCommand(f.aclAdd(), f.aclList(), f.aclRemove())
 	return cmd
 }
 
-// notEnforced prints a warning with every change, so that operators do not assume that the cluster is protected.
-func notEnforced(cmd *cobra.Command, what string) {
-	fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s are stored, not enforced: they have no effect on clients yet\n", what)
-}
-
-// aclFlags describes ACL entries or filters. In a filter, an omitted flag matches everything.
+// aclFlags describes the ACLs of one resource, principal and host. In a filter, an omitted flag matches everything.
 type aclFlags struct {
 	resource, name, pattern, principal, host, permission string
 	operations                                           []string
-}
-
-func (a *aclFlags) add(cmd *cobra.Command, what string) {
-	flags := cmd.Flags()
-	flags.StringVar(&a.resource, "resource", "", "resource type: "+aclWords["resource"]+what)
-	flags.StringVar(&a.name, "name", "", "resource name, or a name prefix with --pattern prefixed"+what)
-	flags.StringVar(&a.pattern, "pattern", "", "pattern type: \"literal\" (default for create) or \"prefixed\". To list or delete all ACLs that apply to --name, use \"match\"")
-	flags.StringVar(&a.principal, "principal", "", "principal, for example User:alice"+what)
-	flags.StringVar(&a.host, "host", "", "client IP address, or * for all hosts (default for create)")
-	flags.StringVar(&a.permission, "permission", "", "allow (default for create) or deny")
-	flags.StringSliceVar(&a.operations, "operation", nil, "comma-separated `OPERATIONS`: "+aclWords["operation"]+what)
 }
 
 // aclWords lists the valid values of each ACL flag.
@@ -50,12 +35,15 @@ var aclWords = map[string]string{
 	"permission": "allow, deny",
 }
 
+// wordBoundary converts Kafka's spellings, DescribeConfigs and DESCRIBE_CONFIGS, to describe-configs.
+var wordBoundary = regexp.MustCompile(`([a-z])([A-Z])|_`)
+
 // aclNumber returns Kafka's code for a flag value. If the value is empty, it returns otherwise.
 func aclNumber(enumeration, word string, otherwise int32) (int32, error) {
 	if word == "" {
 		return otherwise, nil
 	}
-	n, ok := fsm.ACLNumber(enumeration, word)
+	n, ok := fsm.ACLNumber(enumeration, strings.ToLower(wordBoundary.ReplaceAllString(word, "$1-$2")))
 	if !ok {
 		return 0, config.Usage("use one of "+aclWords[enumeration], "%q is not a valid ACL %s", word, enumeration)
 	}
@@ -97,7 +85,7 @@ func (a *aclFlags) numbers(any, pattern, permission int32) (resource, patternTyp
 // entries returns one ACL entry per operation.
 func (a *aclFlags) entries() ([]*metadatav1.AccessControlEntry, error) {
 	if a.resource == "" || a.principal == "" || len(a.operations) == 0 || (a.name == "" && a.resource != "cluster") {
-		return nil, config.Usage("skiff acl create --resource topic --name orders --principal User:alice --operation read", "an ACL needs --resource, --name, --principal and --operation")
+		return nil, config.Usage("skiff acl add --allow-principal User:alice --operation read --topic orders", "an ACL needs a principal, an operation and a resource")
 	}
 	resource, pattern, permission, operations, err := a.numbers(0, aclLiteral, aclAllow)
 	if err != nil {

@@ -1,10 +1,11 @@
 package command
 
 import (
+	"encoding/base64"
+
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
-	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -19,33 +20,31 @@ type listedACL struct {
 var listACLs = query[*controllerv1.ListAclsRequest, *controllerv1.ListAclsResponse]{"list access control entries", (*client.Client).ListAcls, controller.ListAcls}
 
 func (f *finder) aclList() *cobra.Command {
-	var flags aclFlags
+	var flags kafkaACLFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the ACLs that match the flags", Args: noArgs,
+		Example: "  skiff acl list --principal User:alice\n  skiff acl list --topic orders --resource-pattern-type match",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			filters, err := flags.filters()
+			filters, err := expandACLs(&flags, aclFlags{}, (*aclFlags).filters)
 			if err != nil {
 				return err
 			}
 			list := []listedACL{}
 			table := output.Rows{Head: []string{"id", "entry"}}
 			for _, filter := range filters {
-				resp, err := listACLs.run(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter})
+				resp, err := listACLs.runAnywhere(f, cmd, &controllerv1.ListAclsRequest{Context: requestContext("ListAcls"), Filter: filter}, viaBroker.ListAcls)
 				if err != nil {
 					return err
 				}
 				for _, e := range resp.GetEntries() {
-					id, err := fsm.UUIDFromBytes(e.GetId())
-					if err != nil {
-						return err
-					}
-					list = append(list, listedACL{ID: id.String(), Entry: aclText(e)})
-					table.Add(id.String(), aclText(e))
+					l := listedACL{ID: base64.RawURLEncoding.EncodeToString(e.GetId()), Entry: aclText(e)}
+					list = append(list, l)
+					table.Add(l.ID, l.Entry)
 				}
 			}
 			return output.Print(cmd.OutOrStdout(), f.format, list, table)
 		},
 	}
-	flags.add(cmd, "")
+	flags.add(cmd)
 	return f.asOfFlag(cmd)
 }

@@ -38,6 +38,8 @@ func fixFor(err error) string {
 		return ""
 	case refused.Code == kerr.NonEmptyGroup.Code:
 		return "stop the consumers that `skiff group describe GROUP` lists; for static members (group.instance.id), also wait for the session timeout"
+	case refused.Code == kerr.SaslAuthenticationFailed.Code || refused.Code == kerr.UnsupportedSaslMechanism.Code:
+		return "check sasl.mechanism and sasl.jaas.config in the file of --command-config"
 	case refused.Code == kerr.GroupIDNotFound.Code:
 		return "`skiff group list` shows the existing groups"
 	}
@@ -71,7 +73,12 @@ func fixForCode(code controllerv1.ErrorCode) string {
 	case controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION:
 		return "`skiff feature list` shows the supported levels"
 	case controllerv1.ErrorCode_ERROR_CODE_RESOURCE_NOT_FOUND:
-		return "`skiff scram list` shows the existing credentials"
+		return "`skiff user list` shows the existing credentials"
+	case controllerv1.ErrorCode(kerr.TopicAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.GroupAuthorizationFailed.Code),
+		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code):
+		return "the broker's audit log names the missing right; a super user can grant it with `skiff acl add`"
+	case controllerv1.ErrorCode(kerr.SecurityDisabled.Code):
+		return "set authorizer.class.name on the brokers; to prepare ACLs before that, pass --controllers"
 	case controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED:
 		return "check `skiff quorum awaiting`, then run `skiff quorum confirm`"
 	}

@@ -54,6 +54,11 @@ func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 	if err != nil {
 		return quorumError(what.verb, err)
 	}
+	return f.printOutcome(cmd, dryRun, what.verb, out)
+}
+
+// printOutcome prints the result of a mutation, and returns an error if an item was rejected.
+func (f *finder) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out outcome) (err error) {
 	for _, note := range out.notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), note)
 	}
@@ -66,13 +71,13 @@ func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 		}
 		err = output.Print(cmd.OutOrStdout(), f.format, out.items, table)
 		if len(out.items) == 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "%s: there is nothing to do\n", what.verb)
+			fmt.Fprintf(cmd.ErrOrStderr(), "%s: there is nothing to do\n", verb)
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return out.failed(what.verb)
+	return out.failed(verb)
 }
 
 // validate does a dry run, and returns an error if the controller would reject the mutation.

@@ -54,6 +54,9 @@ Partitions that are waiting for brokers continue to wait.`,
 				fmt.Fprintf(cmd.ErrOrStderr(), "%s is not in the snapshot, and confirming recovers it from the brokers; of its %d partitions, %d start empty and lose their committed offsets\n",
 					back.GetName(), back.GetNumPartitions(), len(back.GetEmptyPartitions()))
 			}
+			if !resp.GetAlready() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "users, ACLs and tokens are those of the snapshot: later removals and deny ACLs are lost; check them with `skiff security review`")
+			}
 			switch {
 			case resp.GetAlready():
 				fmt.Fprintln(cmd.ErrOrStderr(), "already confirmed, nothing changed")

@@ -40,7 +40,7 @@ func Command() *cobra.Command {
 	})
 	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), scramCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), benchCommand(), configCommand(), versionCommand())
 	root.AddCommand(containerCommand(), healthCommand())
-	root.AddCommand(pkiCommand())
+	root.AddCommand(pkiCommand(), userCommand(), securityCommand())
 	root.AddCommand(daemons()...)
 	refuseEmpty(root)
 	return root

@@ -11,7 +11,7 @@ import (
 )
 
 func tokenCommand() *cobra.Command {
-	cmd := parentCommand("token", "Manage delegation tokens (stored, but SASL is not supported yet)")
+	cmd := parentCommand("token", "Manage delegation tokens")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.tokenCreate(), f.tokenList(), f.tokenRenew(), f.tokenExpire())
 	return cmd

@@ -23,7 +23,6 @@ func (f *finder) tokenCreate() *cobra.Command {
 			if err := principalsOrUsage(append([]string{owner}, renewers...)...); err != nil {
 				return err
 			}
-			notEnforced(cmd, "delegation tokens")
 			req := &controllerv1.CreateDelegationTokenRequest{Owner: owner, Renewers: renewers, MaxLifetimeMs: lifetime.Milliseconds(), ValidateOnly: dryRun}
 			if dryRun {
 				return f.mutate(cmd, dryRun, mutation{verb: "create a delegation token", send: func(ctx context.Context, c *client.Client, _ bool) (outcome, error) {

@@ -40,8 +40,7 @@ func (a *administration) must(t *testing.T, args ...string) string {
 	return out
 }
 
-// accessIsKept checks that ACLs, credentials and tokens are stored, that each change warns that they are not enforced,
-// and that no output shows a key.
+// accessIsKept checks that ACLs, credentials and tokens are stored, and that no output shows a key.
 func accessIsKept(t *testing.T, a *administration) {
 	aclsAreKept(t, a)
 	scramsAreKept(t, a)
@@ -70,10 +69,10 @@ func justBefore(t *testing.T, a *administration, change string) string {
 
 func aclsAreKept(t *testing.T, a *administration) {
 	create := []string{"acl", "create", "--resource", "topic", "--name", "orders", "--principal", "User:ann", "--operation", "read,write"}
-	if out := a.must(t, append(create, "--dry-run")...); !strings.Contains(out, "not enforced") || strings.Contains(a.must(t, "acl", "list"), "orders") {
+	if out := a.must(t, append(create, "--dry-run")...); strings.Contains(a.must(t, "acl", "list"), "orders") {
 		t.Errorf("the dry run printed\n%s", out)
 	}
-	if out := a.must(t, create...); !strings.Contains(out, "stored, not enforced") {
+	if out := a.must(t, create...); !strings.Contains(out, "enforced only by nodes that set authorizer.class.name") {
 		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	const read = "allow User:ann from * to read topic literal orders"
@@ -97,9 +96,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 }
 
 func scramsAreKept(t *testing.T, a *administration) {
-	if out := a.must(t, "scram", "set", "bob", "--mechanism", "SCRAM-SHA-512"); !strings.Contains(out, "not enforced") {
-		t.Errorf("no warning that this is not enforced:\n%s", out)
-	}
+	a.must(t, "scram", "set", "bob", "--mechanism", "SCRAM-SHA-512")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	admin := a.admin(t)

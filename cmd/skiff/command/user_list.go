@@ -24,11 +24,11 @@ var listScram = query[*controllerv1.ListScramCredentialsRequest, *controllerv1.L
 	"list SCRAM credentials", (*client.Client).ListScramCredentials, controller.ListScramCredentials,
 }
 
-func (f *finder) scramList() *cobra.Command {
+func (f *finder) userList() *cobra.Command {
 	return f.asOfFlag(&cobra.Command{
-		Use: "list [USER...]", Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
+		Use: "list [USER...]", Aliases: []string{"describe"}, Short: "List users and their SCRAM mechanisms", Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			resp, err := listScram.run(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args})
+			resp, err := listScram.runAnywhere(f, cmd, &controllerv1.ListScramCredentialsRequest{Context: requestContext("ListScramCredentials"), Names: args}, viaBroker.ListScramCredentials)
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ func (f *finder) scramList() *cobra.Command {
 			}
 			for _, name := range args {
 				if !slices.ContainsFunc(list, func(l listedScram) bool { return l.User == name }) {
-					return config.Failed("`skiff scram list` shows all users", "user %q has no credential", name)
+					return config.Failed("`skiff user list` shows all users", "user %q has no credential", name)
 				}
 			}
 			return nil

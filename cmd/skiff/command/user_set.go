@@ -2,6 +2,7 @@ package command
 
 import (
 	"bufio"
+	"context"
 	"crypto/pbkdf2"
 	"crypto/rand"
 	"crypto/sha256"
@@ -39,6 +40,18 @@ func upsertion(user string, m fsm.ScramMechanism, iterations int32, password str
 	return &controllerv1.ScramUpsertion{Name: user, Mechanism: int32(m), Iterations: iterations, Salt: salt, SaltedPassword: salted}, nil
 }
 
+// passwordRequests returns one request for each mechanism.
+func passwordRequests(user string, mechanism mechanismFlag, iterations int32, password string) (requests []*controllerv1.AlterScramCredentialsRequest, err error) {
+	for _, m := range mechanism.selected() {
+		u, err := upsertion(user, m, iterations, password)
+		if err != nil {
+			return nil, err
+		}
+		requests = append(requests, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{u}})
+	}
+	return requests, nil
+}
+
 // readPassword reads the first line of r. There is no password flag, because other users can read command lines.
 func readPassword(r io.Reader) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(r, passwordBytesMax)).ReadString('\n')
@@ -46,16 +59,16 @@ func readPassword(r io.Reader) (string, error) {
 		return "", config.Failed("", "read the password: %v", err)
 	}
 	if line = strings.TrimRight(line, "\r\n"); line == "" {
-		return "", config.Usage("printf %s \"$PASSWORD\" | skiff scram set USER", "there is no password on the standard input")
+		return "", config.Usage("printf %s \"$PASSWORD\" | skiff user set USER", "there is no password on the standard input")
 	}
 	return line, nil
 }
 
-func (f *finder) scramSet() *cobra.Command {
-	mechanism, iterations, dryRun := mechanismFlag(fsm.ScramSHA256), int32(scramIterations), false
+func (f *finder) userSet(mechanism mechanismFlag) *cobra.Command {
+	iterations, dryRun := int32(scramIterations), false
 	cmd := &cobra.Command{
-		Use: "set USER", Short: "Set a user's password, read from standard input", Args: oneArg,
-		Example: "  skiff scram set alice --mechanism SCRAM-SHA-512 <password-file",
+		Use: "set USER", Aliases: []string{"create", "add", "alter"}, Short: "Create a user or change a password, which is read from standard input", Args: oneArg,
+		Example: "  skiff user set alice <password-file",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			password, err := readPassword(cmd.InOrStdin())
 			if err != nil {
@@ -64,14 +77,16 @@ func (f *finder) scramSet() *cobra.Command {
 			if iterations < 1 || iterations > 1<<20 { // the controller checks the exact range; this only bounds the hashing time
 				return config.Usage("use a value from 4096 to 16384", "--iterations %d is out of range", iterations)
 			}
-			u, err := upsertion(args[0], fsm.ScramMechanism(mechanism), iterations, password)
+			requests, err := passwordRequests(args[0], mechanism, iterations, password)
 			if err != nil {
 				return err
 			}
-			return f.alterScram(cmd, dryRun, &controllerv1.AlterScramCredentialsRequest{Upsertions: []*controllerv1.ScramUpsertion{u}})
+			return f.mutateSecurity(cmd, dryRun, "set the password", func(ctx context.Context, c securityClient) (outcome, error) {
+				return alterScram(ctx, c, requests, dryRun)
+			})
 		},
 	}
-	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512")
+	cmd.Flags().Var(&mechanism, "mechanism", "SCRAM-SHA-256, SCRAM-SHA-512 or both")
 	cmd.Flags().Int32Var(&iterations, "iterations", scramIterations, "number of PBKDF2 iterations, from 4096 to 16384")
 	return dryRunFlag(cmd, &dryRun)
 }
