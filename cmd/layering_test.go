@@ -33,6 +33,7 @@ var layers = []string{
 	"fsm/topicconfig",
 	"fsm/authorizer",
 	"security/access",
+	"security/sasl",
 
 	"quorum/controller",
 	"quorum/active",

@@ -1,0 +1,192 @@
+package sasl
+
+import (
+	"cmp"
+	"context"
+	"crypto/rsa"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/loglimit"
+)
+
+const (
+	// keySetBytesMax bounds a key set. Real ones have a few kilobytes.
+	keySetBytesMax = 1 << 20
+	// keyFetchTimeout bounds one fetch of the key set.
+	keyFetchTimeout = 10 * time.Second
+	// unknownKeyInterval is the minimum time between fetches for unknown key ids, which any client can make up.
+	unknownKeyInterval = time.Minute
+	// rsaBitsMin is the smallest RSA key that RFC 7518 allows.
+	rsaBitsMin = 2048
+)
+
+// keySet caches the signing keys of an identity provider. It keeps the last keys while the provider is unreachable.
+type keySet struct {
+	config OAuthConfig
+	client *http.Client
+	logger loglimit.Logger
+	// wake asks run to fetch now.
+	wake chan struct{}
+
+	// mu guards the following.
+	mu   sync.Mutex
+	keys []jose.JSONWebKey
+	// failure is the error of the last fetch.
+	failure error
+	// fetching is set while logins should wait for a fetch, and is closed when that fetch ends.
+	fetching chan struct{}
+	// lastWake is when an unknown key id last caused a fetch.
+	lastWake time.Time
+}
+
+func newKeySet(config OAuthConfig, logger hclog.Logger) *keySet {
+	client := &http.Client{
+		Timeout:   keyFetchTimeout,
+		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: config.KeysCAs}, DisableKeepAlives: true},
+		// A redirect could lead from https to http.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return &keySet{config: config, client: client, logger: loglimit.New(logger, time.Minute), wake: make(chan struct{}, 1), fetching: make(chan struct{})}
+}
+
+// run fetches the keys until ctx is done.
+func (s *keySet) run(ctx context.Context) {
+	retry := s.config.RetryMin
+	for ctx.Err() == nil {
+		wait := s.config.Refresh
+		if err := s.refresh(ctx); err == nil {
+			retry = s.config.RetryMin
+		} else if ctx.Err() == nil {
+			s.logger.Warn("cannot fetch the signing keys for OAUTHBEARER", "url", s.config.KeysURL.Redacted(), "error", err)
+			wait, retry = retry, min(2*retry, s.config.RetryMax)
+		}
+		select {
+		case <-time.After(wait):
+		case <-s.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// refresh fetches the keys once, and releases the logins that wait for them.
+func (s *keySet) refresh(ctx context.Context) error {
+	keys, err := s.fetch(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failure = err; err == nil {
+		s.keys = keys
+	}
+	if s.fetching != nil {
+		close(s.fetching)
+		s.fetching = nil
+	}
+	return err
+}
+
+// find returns the keys with an id, or all keys for an empty id. For an unknown id it may wait for a fetch, because the
+// provider may have just added the key.
+func (s *keySet) find(ctx context.Context, id string) ([]jose.JSONWebKey, error) {
+	if keys, err := s.cached(id); err == nil {
+		return keys, nil
+	}
+	if fetching := s.requestFetch(); fetching != nil {
+		select {
+		case <-fetching:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: wait for the signing keys: %w", ErrUnavailable, ctx.Err())
+		}
+	}
+	return s.cached(id)
+}
+
+func (s *keySet) cached(id string) (keys []jose.JSONWebKey, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, key := range s.keys {
+		if id == "" || key.KeyID == id {
+			keys = append(keys, key)
+		}
+	}
+	switch {
+	case len(keys) > 0:
+		return keys, nil
+	case s.failure != nil:
+		return nil, fmt.Errorf("%w: fetch the signing keys: %w", ErrUnavailable, s.failure)
+	}
+	return nil, errors.New("the token is signed with an unknown key")
+}
+
+// requestFetch returns a channel that is closed after the next fetch, or nil if it is too early for another one.
+func (s *keySet) requestFetch() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.fetching == nil && time.Since(s.lastWake) >= unknownKeyInterval {
+		s.fetching, s.lastWake = make(chan struct{}), time.Now()
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+	return s.fetching
+}
+
+// fetch reads the key set. It skips keys that it cannot use, as RFC 7517, section 5 recommends.
+func (s *keySet) fetch(ctx context.Context) ([]jose.JSONWebKey, error) {
+	body, err := s.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	var set struct{ Keys []json.RawMessage }
+	if err := json.NewDecoder(io.LimitReader(body, keySetBytesMax)).Decode(&set); err != nil {
+		return nil, fmt.Errorf("decode the key set: %w", err)
+	}
+	var keys []jose.JSONWebKey
+	for _, raw := range set.Keys {
+		var key jose.JSONWebKey
+		if key.UnmarshalJSON(raw) == nil && canVerify(key) {
+			keys = append(keys, key)
+		}
+	}
+	if len(keys) == 0 {
+		return nil, errors.New("the key set has no public signing key")
+	}
+	return keys, nil
+}
+
+func canVerify(key jose.JSONWebKey) bool {
+	if public, ok := key.Key.(*rsa.PublicKey); ok && public.N.BitLen() < rsaBitsMin {
+		return false
+	}
+	return key.IsPublic() && cmp.Or(key.Use, "sig") == "sig"
+}
+
+func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
+	location := s.config.KeysURL
+	if location.Scheme == "file" {
+		return os.Open(cmp.Or(location.Path, location.Opaque))
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, location.String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return nil, errors.Join(fmt.Errorf("HTTP status %d, want 200", resp.StatusCode), resp.Body.Close())
+	}
+	return resp.Body, nil
+}
