@@ -1,6 +1,8 @@
 package quorum
 
 import (
+	"slices"
+
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -24,8 +26,9 @@ type loggedAddress struct {
 func (m *member) readHints() {
 	hints := map[transport.PeerID]loggedAddress{}
 	others := m.otherServers()
+	missing := func(p transport.PeerID) bool { return hints[p].address == "" }
 	applied, last := m.machine.index.Load(), m.raft.LastIndex()
-	for index := last; index > applied && last-index < hintsMax && len(hints) < len(others) && m.ctx.Err() == nil; index-- {
+	for index := last; index > applied && last-index < hintsMax && slices.ContainsFunc(others, missing) && m.ctx.Err() == nil; index-- {
 		var log raft.Log
 		if err := m.store.GetLog(index, &log); err != nil {
 			break // reached the start of the log
@@ -39,7 +42,7 @@ func (m *member) readHints() {
 	m.hints.Store(&hints)
 }
 
-// addressesIn returns the addresses of the quorum nodes that an entry registers.
+// addressesIn returns the addresses of the quorum nodes that an entry registers or adds.
 func addressesIn(log *raft.Log) map[transport.PeerID]string {
 	if log.Type != raft.LogCommand {
 		return nil
@@ -51,6 +54,11 @@ func addressesIn(log *raft.Log) map[transport.PeerID]string {
 	found := map[transport.PeerID]string{}
 	for _, b := range envelope.GetBatches() {
 		for _, r := range b.GetRecords() {
+			if v := r.GetQuorumVoter(); v.GetAddress() != "" {
+				if directory, err := fsm.UUIDFromBytes(v.GetDirectoryId()); err == nil {
+					found[transport.PeerID{NodeID: v.GetNodeId(), Directory: directory}] = v.GetAddress()
+				}
+			}
 			reg := r.GetControllerRegistered()
 			directory, err := fsm.UUIDFromBytes(reg.GetDirectoryId())
 			listeners, invalid := fsm.ListenersFromProto(reg.GetListeners())

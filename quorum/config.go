@@ -69,6 +69,9 @@ type Config struct {
 	Peers map[int32]string
 	// Bootstrap lists quorum nodes (host:port) to try if a peer has no working address.
 	Bootstrap []string
+	// AutoJoin lets an empty node ask for the place of its lost directory, and lets a node set an unusable directory
+	// aside.
+	AutoJoin bool
 	// LogStore defaults to bolt. It cannot be changed after init.
 	LogStore raftstore.Kind
 	// Multiplier scales Raft's timeouts. It is at least 1.

@@ -9,12 +9,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/rpc"
 )
 
 const (
 	// historyDir is relative to the data directory.
-	historyDir = "history"
+	historyDir = identity.HistoryDir
 	// historyLogFactor limits the Raft log, as a multiple of Config.SnapshotBytes, while snapshots wait for the
 	// history.
 	historyLogFactor = 4
@@ -66,7 +67,7 @@ func (h *nodeHistory) peers() []history.Peer {
 			if err != nil {
 				return nil, err
 			}
-			return h.m.dialQuorum(found.address)
+			return h.m.node.dialQuorum(found.address)
 		}
 		peers = append(peers, history.Peer{NodeID: p.NodeID, Name: p.String(), Dial: dial})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -197,5 +198,129 @@ func TestKilledLeaderThatHadMovedIsReplacedBeforeATimeout(t *testing.T) {
 		c.AwaitSame()
 		c.Crash(c.Active())
 		mustWriteWithin(t, c, 1, electionTimeout/2)
+	})
+}
+
+// moveAll stops all nodes and gives them new addresses.
+func moveAll(c *quorumtest.Cluster) {
+	c.Stop()
+	for _, n := range c.Nodes {
+		c.Move(n)
+	}
+}
+
+func startAll(c *quorumtest.Cluster) {
+	for _, n := range c.Nodes {
+		c.Start(n)
+	}
+}
+
+// mustLeadWithin fails unless a controller is active within d of virtual time.
+func mustLeadWithin(t *testing.T, c *quorumtest.Cluster, d time.Duration) {
+	t.Helper()
+	start := time.Now()
+	c.Await("a controller", func() bool { return c.Active() != nil })
+	if took := time.Since(start); took > d {
+		t.Errorf("the election took %s, want at most %s", took, d)
+	}
+}
+
+// Each node is configured with a silent host, followed by the new address of only one other node.
+func TestAllNodesMoveAndEachKnowsOneOther(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		next := map[int32][]string{}
+		c := quorumtest.New(t, 5, func(cfg *quorum.Config) { cfg.Bootstrap = next[cfg.NodeID] })
+		awaitRegistered(c)
+		moveAll(c)
+		for i, n := range c.Nodes {
+			next[n.ID] = []string{"off:9093", c.Nodes[(i+1)%len(c.Nodes)].Addr}
+			c.Net.Partition(n.Name, "off")
+		}
+		startAll(c)
+		mustLeadWithin(t, c, 10*time.Second)
+		awaitRegistered(c)
+	})
+}
+
+// All nodes move, and their new names do not resolve for a minute.
+func TestQuorumFormsWhenItsNamesAppear(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var missing atomic.Bool
+		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
+			cfg.Bootstrap = []string{"c1:9094", "c2:9094", "c3:9094"}
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if missing.Load() {
+					return nil, &net.DNSError{Err: "no such host", Name: address, IsNotFound: true}
+				}
+				return dial(ctx, address)
+			}
+		})
+		moveAll(c)
+		missing.Store(true)
+		startAll(c)
+		time.Sleep(time.Minute)
+		if reason := c.Nodes[0].Status().NotReady; !strings.Contains(reason, "peer 102") || !strings.Contains(reason, "no such host") {
+			t.Errorf("not ready because %q, want the peer and the DNS error", reason)
+		}
+		missing.Store(false)
+		mustLeadWithin(t, c, 5*time.Second)
+		c.Await("all nodes to be ready", func() bool {
+			return !slices.ContainsFunc(c.Nodes, func(n *quorumtest.Node) bool { return !n.Status().Ready })
+		})
+	})
+}
+
+// The nodes move one by one, and two of them restart. Their addresses are only in entries that need a leader to be
+// applied.
+func TestAddressesAreReadFromTheUnappliedLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		for _, n := range c.Nodes {
+			awaitRegistered(c)
+			c.Crash(n)
+			c.Move(n)
+			c.Start(n)
+		}
+		awaitRegistered(c)
+		c.Stop()
+		c.Move(c.Nodes[1]) // only this node can find the other, and its own registration is the newer one
+		c.Start(c.Nodes[0])
+		c.Start(c.Nodes[1])
+		mustLeadWithin(t, c, 10*time.Second)
+	})
+}
+
+// No node knows the new address of another. Announcing one node's address to the others is enough.
+func TestAnnounceReconnectsNodesThatCannotFindEachOther(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		moveAll(c)
+		startAll(c)
+		moved := c.Nodes[0]
+		announce := func(address string, dryRun, wantOK bool) {
+			for _, n := range c.Others(moved) {
+				conn := c.Conn("tool", n.Addr)
+				_, err := quorumv1.NewQuorumServiceClient(conn).Announce(t.Context(), &quorumv1.AnnounceRequest{
+					NodeId: moved.ID, DirectoryId: peerOf(moved).Directory.Bytes(), Address: address, DryRun: dryRun,
+				})
+				conn.Close()
+				if (err == nil) != wantOK {
+					t.Errorf("announce %q to %s: %v", address, n.Name, err)
+				}
+			}
+		}
+		for _, wrong := range []string{c.Nodes[1].Addr, "nowhere:1", ""} {
+			announce(wrong, false, false)
+		}
+		announce(moved.Addr, true, true)
+		time.Sleep(15 * time.Second)
+		if c.Active() != nil {
+			t.Fatal("a dry run or a wrong address has reconnected the nodes")
+		}
+		announce(moved.Addr, false, true)
+		awaitRegistered(c)
+		announce(moved.Addr, false, true)
+		c.AwaitSame()
 	})
 }

@@ -43,6 +43,8 @@ type Node struct {
 
 	fatal chan *exit.Error // capacity 1: only the first error is kept
 	wiped atomic.Pointer[wipedDisk]
+	// joining says why an empty node has not joined yet. It is nil unless the node has asked to join.
+	joining atomic.Pointer[string]
 
 	wg      sync.WaitGroup
 	closing sync.Once
@@ -94,7 +96,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 	n.publish()
 	if err := n.begin(); err != nil {
 		n.Close()
-		return nil, err
+		return nil, n.maybeRejoin(context.Background(), err)
 	}
 	n.wg.Go(func() {
 		if err := n.mux.Serve(); err != nil {
@@ -117,6 +119,9 @@ func (n *Node) begin() (err error) {
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.mux.HandleRaft(n.refuseRaft)
 	n.initServer.Store(n.serveUnformatted())
+	if rejoin := n.identity.Rejoin(); n.cfg.AutoJoin || rejoin != nil {
+		n.wg.Go(newJoiner(n, rejoin).run)
+	}
 	return nil
 }
 
@@ -141,8 +146,9 @@ func (n *Node) Run(ctx context.Context) error {
 		n.logger.Error(stop.Cause, "fix", stop.Fix, "exit_code", stop.Code)
 		if err := n.stop(false); err != nil {
 			n.logger.Error("the node did not stop cleanly", "error", err)
+			return stop
 		}
-		return stop
+		return n.maybeRejoin(ctx, stop)
 	}
 }
 
@@ -239,10 +245,10 @@ func (n *Node) refuseRaft(conn net.Conn) error {
 func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 	known := n.wipedDirectory()
 	n.wiped.Store(&wipedDisk{directory: p.To.Directory.String(), reported: time.Now()})
-	if known != "" {
+	if known != "" || n.cfg.AutoJoin || n.joining.Load() != nil {
 		return
 	}
-	n.logger.Error("disk was wiped or replaced; this node cannot rejoin the quorum", "node", self.NodeID, "cluster_id", p.ClusterID,
+	n.logger.Error("disk was wiped or replaced; this node does not vote", "node", self.NodeID, "cluster_id", p.ClusterID,
 		"directory_id", self.Directory.String(), "expected_directory_id", p.To.Directory.String(),
 		"peer", p.From.String(), "fix", transport.LostDisk(self.NodeID))
 }
@@ -257,6 +263,9 @@ func (n *Node) wipedDirectory() string {
 
 // unformattedReason explains why an uninitialised node is not ready.
 func (n *Node) unformattedReason() string {
+	if reason := n.joining.Load(); reason != nil && n.view.Load().plan == nil {
+		return "this directory is empty; waiting to join the quorum: " + *reason
+	}
 	if known := n.wipedDirectory(); known != "" {
 		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
 	}

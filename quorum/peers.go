@@ -70,8 +70,8 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	for _, p := range others {
 		next = append(next, m.node.book.Lookup(p)...)
 	}
-	next = append(next, m.cfg.Bootstrap...)
-	asked := []string{m.registrar.advertised()}
+	next = append(append(next, m.cfg.Bootstrap...), m.registrar.advertised()) // a cloned machine advertises the original
+	var asked []string
 	for range roundsMax {
 		var round []string
 		for _, address := range next {
@@ -80,15 +80,17 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 			}
 		}
 		next = nil
-		answers, errs := m.fetchStatuses(round)
+		answers, errs := m.node.fetchStatuses(m.ctx, round)
 		failures = append(failures, errs...)
 		for _, a := range answers {
 			peer := a.peer()
-			if !slices.Contains(others, peer) || slices.ContainsFunc(found, func(f peerStatus) bool { return f.peer() == peer }) {
+			if !m.inSameQuorum(a) || slices.ContainsFunc(found, func(f peerStatus) bool { return f.peer() == peer }) {
 				continue
 			}
 			found = append(found, a)
-			m.node.book.Seen(peer, a.address)
+			if slices.Contains(others, peer) {
+				m.node.book.Seen(peer, a.address)
+			}
 			next = append(next, a.status.GetActiveController())
 			for _, v := range a.status.GetVoters() {
 				next = append(next, v.GetAddress())
@@ -98,8 +100,16 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	return found, failures
 }
 
+// inSameQuorum reports whether a response comes from another process of this cluster and lineage. The local
+// configuration cannot decide that, because members may have changed while this node was down.
+func (m *member) inSameQuorum(a peerStatus) bool {
+	return a.status.GetPlan().GetClusterId() == m.plan.ClusterID &&
+		bytes.Equal(a.status.GetLineage().GetUuid(), m.plan.LineageID().UUID.Bytes()) &&
+		!bytes.Equal(a.status.GetIncarnationId(), m.node.incarnation.Bytes())
+}
+
 // fetchStatuses calls Status at all addresses concurrently.
-func (m *member) fetchStatuses(addresses []string) (answers []peerStatus, failures []error) {
+func (n *Node) fetchStatuses(ctx context.Context, addresses []string) (answers []peerStatus, failures []error) {
 	type answer struct {
 		peerStatus
 		err error
@@ -108,7 +118,7 @@ func (m *member) fetchStatuses(addresses []string) (answers []peerStatus, failur
 	var asking sync.WaitGroup
 	for i, address := range addresses {
 		asking.Go(func() {
-			s, err := m.fetchStatus(m.ctx, address)
+			s, err := n.fetchStatus(ctx, address)
 			all[i] = answer{peerStatus{address: address, status: s}, err}
 		})
 	}
@@ -130,7 +140,7 @@ func (m *member) find(ctx context.Context, peer transport.PeerID) (peerStatus, e
 		return peerStatus{}, fmt.Errorf("no address of node %d is known", peer.NodeID)
 	}
 	return transport.FirstOf(ctx, addresses, func(ctx context.Context, address string) (peerStatus, error) {
-		s, err := m.fetchStatus(ctx, address)
+		s, err := m.node.fetchStatus(ctx, address)
 		a := peerStatus{address: address, status: s}
 		if err == nil && a.peer() != peer {
 			err = fmt.Errorf("the address belongs to node %s, not %s", a.peer(), peer)
@@ -139,10 +149,10 @@ func (m *member) find(ctx context.Context, peer transport.PeerID) (peerStatus, e
 	}, func(peerStatus) {})
 }
 
-func (m *member) fetchStatus(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
+func (n *Node) fetchStatus(ctx context.Context, address string) (*quorumv1.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	conn, err := m.dialQuorum(address)
+	conn, err := n.dialQuorum(address)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +162,7 @@ func (m *member) fetchStatus(ctx context.Context, address string) (*quorumv1.Sta
 
 // requestRegistration sends a registration to the node at address and returns its metadata offset.
 func (m *member) requestRegistration(address string, registration *metadatav1.ControllerRegistered) (int64, error) {
-	conn, err := m.dialQuorum(address)
+	conn, err := m.node.dialQuorum(address)
 	if err != nil {
 		return 0, err
 	}
@@ -174,10 +184,10 @@ func refusalCode(err error) controllerv1.ErrorCode {
 }
 
 // dialQuorum returns a lazy gRPC connection to another quorum node.
-func (m *member) dialQuorum(address string) (*grpc.ClientConn, error) {
+func (n *Node) dialQuorum(address string) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}
-	if m.cfg.Dial != nil {
-		options = append(options, grpc.WithContextDialer(m.cfg.Dial))
+	if n.cfg.Dial != nil {
+		options = append(options, grpc.WithContextDialer(n.cfg.Dial))
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {

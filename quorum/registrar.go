@@ -19,6 +19,7 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/exit"
 )
 
 const (
@@ -150,15 +151,22 @@ func (r *registrar) run() {
 		if leaderless && r.m.hints.Load() == nil {
 			r.m.readHints()
 		}
+		var excluded *exit.Error
 		switch err := r.attempt(); {
 		case err == nil:
 			r.resolved()
 			pause = registerInterval
+		case errors.As(err, &excluded) && r.isLeaderless(): // a node that hears from a leader is a member
+			r.m.node.fail(excluded)
+			return
 		default:
 			if !registered {
 				r.failed(err)
 			}
 			pause = min(2*pause, registerRetryMax)
+			if leaderless {
+				pause = registerInterval // an election may depend on this node's address
+			}
 		}
 	}
 }
@@ -178,10 +186,10 @@ func (r *registrar) sleep(d time.Duration) bool {
 }
 
 // isRegistered reports whether this process is registered. It is also true while the image lags behind recordedAt, so
-// that a slow node does not register twice.
+// that a slow node does not register twice, and for a node that is leaving the quorum.
 func (r *registrar) isRegistered() bool {
 	img := r.m.machine.image.Load()
-	if img.NextOffset() <= r.recordedAt {
+	if img.NextOffset() <= r.recordedAt || isLeaving(img, r.m.self) {
 		return true
 	}
 	c, ok := img.Controller(r.m.self.NodeID)
@@ -245,6 +253,9 @@ func (r *registrar) propose(found []peerStatus, address string) error {
 	var failures []error
 	for _, f := range found {
 		offset, err := r.m.requestRegistration(f.address, r.recordFor(address))
+		if excluded := r.m.exclusionIn(err); excluded != nil {
+			return excluded
+		}
 		switch refusalCode(err) {
 		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // the peer verified the address but is not the controller
 			r.address.Store(&address)

@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,9 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
@@ -162,88 +159,6 @@ func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.P
 		return nil, status.Errorf(codes.FailedPrecondition, "node %d cannot lead: %s", nodeID, found.status.GetFrozen())
 	}
 	return &voters[i], nil
-}
-
-// RegisterController verifies a quorum node's address and records it. A follower returns NOT_CONTROLLER but remembers
-// the address, which it may need to elect a leader.
-//
-// If nothing changes, the response needs no proof of leadership, because the existing registration is committed.
-func (s *service) RegisterController(ctx context.Context, req *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
-	m := s.node.member.Load()
-	if m == nil {
-		return nil, answerUnformatted(nil, nil)
-	}
-	registration := req.GetRegistration()
-	who, err := m.checkVoter(registration)
-	if err != nil {
-		return nil, err
-	}
-	if err := m.checkReachable(ctx, who, registration); err != nil {
-		return nil, err
-	}
-	if _, err := s.leading(); err != nil {
-		return nil, err
-	}
-	cause := &metadatav1.Cause{Principal: "controller", RequestKind: "RegisterController", ClientAddress: callerOf(ctx)}
-	_, offset, err := active.DoAllowStale(ctx, m.loop, controller.RegisterController, registration, cause, fsm.RandomUUID(rand.Reader))
-	if err != nil {
-		return nil, m.refusalOf(err)
-	}
-	return &quorumv1.RegisterControllerResponse{MetadataOffset: offset}, nil
-}
-
-// checkVoter rejects a node that is not in Raft's configuration, for example one with a wiped disk.
-func (m *member) checkVoter(r *metadatav1.ControllerRegistered) (transport.PeerID, error) {
-	directory, err := fsm.UUIDFromBytes(r.GetDirectoryId())
-	if err != nil {
-		return transport.PeerID{}, status.Errorf(codes.InvalidArgument, "directory id: %v", err)
-	}
-	who := transport.PeerID{NodeID: r.GetNodeId(), Directory: directory}
-	for _, server := range m.servers() {
-		if server.ID == who.ServerID() {
-			return who, nil
-		}
-	}
-	return who, rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-		fmt.Sprintf("%s is not a member of this quorum", who), "")
-}
-
-// checkReachable checks that the member responds at the address in its registration.
-func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *metadatav1.ControllerRegistered) error {
-	listeners, err := fsm.ListenersFromProto(r.GetListeners())
-	if err != nil || len(listeners) == 0 {
-		return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			fmt.Sprintf("the registration of node %d has no valid address: %v", who.NodeID, err), "")
-	}
-	address := listeners[0].Address()
-	if err := m.checkMove(ctx, who, address); err != nil {
-		return err
-	}
-	if err := m.layer.Verify(ctx, who, address); err != nil {
-		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			fmt.Sprintf("node %d cannot reach node %d at %s: %v; set advertised.listeners of node %d to an address that the other quorum nodes can reach",
-				m.self.NodeID, who.NodeID, address, err, who.NodeID), "")
-	}
-	return nil
-}
-
-// checkMove prevents another process from taking over a member's address. Any client of the quorum port can send a
-// registration and pose as the member. So if the member still responds at its old address, it must confirm the new one.
-// Addresses given by an operator are trusted.
-func (m *member) checkMove(ctx context.Context, who transport.PeerID, address string) error {
-	if m.node.book.IsGiven(address) {
-		return nil
-	}
-	found, err := m.find(ctx, who)
-	if err != nil {
-		return nil //nolint:nilerr // the member has left its earlier address
-	}
-	if named := found.addressOf(who); found.address != address && named != address {
-		return rpc.Refusal(codes.PermissionDenied, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
-			fmt.Sprintf("node %d is running at %s and advertises %s, not %s; if two processes use copies of one data directory, stop one of them",
-				who.NodeID, found.address, named, address), "")
-	}
-	return nil
 }
 
 func (m *member) refusalOf(err error) error {

@@ -138,6 +138,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,
 		LeaderContactAgeMs: -1, Ready: s.Ready, NotReadyReason: s.NotReady,
 	}
+	out.IncarnationId = n.incarnation.Bytes()
 	if !n.cfg.hideDigestVersion {
 		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}

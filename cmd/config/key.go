@@ -73,6 +73,7 @@ var keys = []Key{
 	{Name: "controller.listener.names", kind: anyList, roles: roleBoth, Doc: "Name of the listener that quorumd uses. Brokers do not bind listeners named here."},
 	{Name: "controller.quorum.bootstrap.servers", kind: addressList, roles: roleBoth, Doc: "Addresses used to find the quorum, as host:port,..."},
 	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static voter list, as id@host:port,... Used only as a fallback for controller.quorum.bootstrap.servers; `skiff quorum init` sets the actual voters."},
+	{Name: "controller.quorum.auto.join.enable", Default: "false", kind: boolean, roles: RoleQuorum, Doc: "Let a quorum node whose disk is empty or damaged take its old place without an operator. A new or removed node id never joins by itself. Without TLS this trusts the network."},
 	{Name: "controller.quorum.peers", kind: peerList, roles: RoleQuorum, Doc: "Addresses to try first when connecting to other quorum nodes, as id@host:port,..."},
 	{Name: "tls.cert.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with this node's TLS certificate, followed by any intermediate CAs. It is reloaded when it changes."},
 	{Name: "tls.key.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with the private key of tls.cert.file."},

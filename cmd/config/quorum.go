@@ -20,6 +20,8 @@ type Quorum struct {
 	DataDir string
 	// Peers maps node ids to the addresses to try first.
 	Peers map[int32]string
+	// AutoJoin is controller.quorum.auto.join.enable.
+	AutoJoin bool
 	// LogStore is bolt or wal.
 	LogStore string
 	// Multiplier scales Raft's timeouts. It is at least 1.
@@ -97,6 +99,7 @@ func (v *Values) quorum() (*Quorum, error) {
 	}
 	q := &Quorum{
 		Node:             node,
+		AutoJoin:         v.flag("controller.quorum.auto.join.enable"),
 		LogStore:         v.word("raft.log.store"),
 		Multiplier:       int(v.int32("raft.multiplier")),
 		SnapshotBytes:    v.int64("metadata.log.max.record.bytes.between.snapshots"),

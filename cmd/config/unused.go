@@ -24,7 +24,7 @@ var unusedKeys = []string{
 	"client.quota.callback.class", "compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level",
 	"config.providers", "connection.failed.authentication.delay.ms", "connections.max.reauth.ms", "control.plane.listener.name",
 	"controlled.shutdown.max.retries", "controlled.shutdown.retry.backoff.ms",
-	"controller.performance.always.log.threshold.ms", "controller.performance.sample.period.ms", "controller.quorum.append.linger.ms", "controller.quorum.auto.join.enable",
+	"controller.performance.always.log.threshold.ms", "controller.performance.sample.period.ms", "controller.quorum.append.linger.ms",
 	"controller.quorum.election.backoff.max.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
 	"controller.quorum.fetch.max.bytes", "controller.quorum.fetch.snapshot.max.bytes", "controller.quorum.request.timeout.ms",
 	"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms",

@@ -29,7 +29,7 @@ func emptied(t *testing.T, c *quorumtest.Cluster) (old []string) {
 func wantSuperseded(t *testing.T, err error, lineages ...fsm.LineageID) {
 	t.Helper()
 	var stop *exit.Error
-	if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || !strings.Contains(stop.Fix, "cannot be replaced") {
+	if !errors.As(err, &stop) || stop.Code != exit.CodeRefused || !strings.Contains(stop.Fix, "skiff quorum rejoin") {
 		t.Fatalf("%v, want exit code 78 with the next step", err)
 	}
 	for _, id := range lineages {

@@ -29,6 +29,11 @@ func (c *Client) QuorumObservers(ctx context.Context, addr string) (*quorumv1.St
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{Observers: true}, quorumv1.QuorumServiceClient.Status)
 }
 
+// Announce gives the node at addr the new address of another member.
+func (c *Client) Announce(ctx context.Context, addr string, req *quorumv1.AnnounceRequest) (*quorumv1.AnnounceResponse, error) {
+	return callNode(ctx, c, addr, req, quorumv1.QuorumServiceClient.Announce)
+}
+
 // Prepare stores an init or restore plan on the node at addr.
 func (c *Client) Prepare(ctx context.Context, addr string, plan *quorumv1.Plan) (*quorumv1.PrepareResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.PrepareRequest{Plan: plan}, quorumv1.QuorumServiceClient.Prepare)

@@ -21,6 +21,8 @@ type Error struct {
 	Fix string
 	// Err is the wrapped error, or nil.
 	Err error
+	// Unusable is true if the data directory belongs to this node but can never vote again. An empty one could.
+	Unusable bool
 }
 
 // Error returns the cause.
@@ -30,12 +32,19 @@ func (e *Error) Error() string { return e.Cause }
 func (e *Error) Unwrap() error { return e.Err }
 
 // OrLeaveStopped is the second half of the Fix for a damaged or wrong data directory.
-const OrLeaveStopped = "or leave the node stopped and check the others with `skiff quorum status`; to give it a new disk, see \"Replace a quorum node\" in docs/restore.md"
+const OrLeaveStopped = "or run `skiff quorum rejoin --data-dir DIR`, so that the node copies the metadata from the others"
 
 // Refused returns an Error with CodeRefused. The cause is formatted as by fmt.Errorf.
 func Refused(fix, format string, args ...any) *Error {
 	err := fmt.Errorf(format, args...)
 	return &Error{Code: CodeRefused, Cause: err.Error(), Fix: fix, Err: err}
+}
+
+// Unusable is like Refused, and sets Error.Unusable.
+func Unusable(fix, format string, args ...any) *Error {
+	e := Refused(fix, format, args...)
+	e.Unusable = true
+	return e
 }
 
 // Broken returns an Error with CodeBroken. The cause is formatted as by fmt.Errorf.

@@ -39,6 +39,7 @@ type Directory struct {
 	plan *prepared // nil when no plan is prepared
 	// staged caches the last snapshot that this process verified. It may be nil.
 	staged *staged
+	rejoin *Rejoin // nil without a rejoin file
 	lock   *os.File
 }
 
@@ -51,17 +52,21 @@ func Open(cfg Config) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := []string{MetaFile, planFile, supersededFile, stagedPrefix + "*", raftstore.LockFile, raftstore.DirName, "*.tmp"}
+	own := []string{MetaFile, planFile, supersededFile, rejoinFile, stagedPrefix + "*", raftstore.LockFile, raftstore.DirName, "*.tmp"}
 	privatefiles.Correct(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
 	d := &Directory{cfg: cfg, lock: lock}
 	if err := d.load(); err != nil {
 		lock.Close()
 		return nil, err
 	}
+	d.updateProperties()
 	return d, nil
 }
 
 func (d *Directory) load() error {
+	if err := d.resumeRejoin(); err != nil {
+		return err
+	}
 	found, err := loadMeta(d.cfg.DataDir)
 	if err != nil {
 		return err
@@ -223,7 +228,8 @@ func (d *Directory) finish() error {
 	if err := os.Remove(filepath.Join(d.cfg.DataDir, planFile)); err != nil && !os.IsNotExist(err) {
 		return fmt.Errorf("remove the completed plan: %w", err)
 	}
-	return d.dropStaged()
+	d.updateProperties()
+	return errors.Join(d.dropRejoin(), d.dropStaged())
 }
 
 // Self returns the node's Raft identity: its node id and directory id.

@@ -18,8 +18,9 @@ import (
 
 // Files in the data directory. See docs/formats/quorum-meta.md.
 const (
-	MetaFile = "meta"
-	planFile = "plan"
+	MetaFile   = "meta"
+	HistoryDir = "history"
+	planFile   = "plan"
 	// Versions of both files. A file is written in the oldest version that can hold it, so that older releases can
 	// read it. formatSnapshot adds the plan's snapshot, and formatLevel2 the fields that came with skiff.version 2.
 	formatSnapshot = 2

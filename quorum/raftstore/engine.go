@@ -55,7 +55,7 @@ func openEngine(kind Kind, dir string, create bool, logger hclog.Logger) (Engine
 	path := enginePath(kind, dir)
 	if !create {
 		if _, err := os.Stat(path); err != nil {
-			return nil, exit.Refused("restore the file, "+exit.OrLeaveStopped,
+			return nil, exit.Unusable("mount the volume that has the file, "+exit.OrLeaveStopped,
 				"raft store %s is missing: %w", path, err)
 		}
 	}
@@ -87,6 +87,9 @@ func openBolt(path string) (Engine, error) {
 	})
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return nil, exit.Refused("stop the other process, or give this one another directory", "raft store %s is locked by another process", path)
+	}
+	if errors.Is(err, bolterrors.ErrInvalid) || errors.Is(err, bolterrors.ErrChecksum) {
+		return nil, exit.Unusable("replace the disk, "+exit.OrLeaveStopped, "raft store %s is damaged: %w", path, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open raft store %s: %w", path, err)
@@ -134,13 +137,13 @@ func (p Pin) write(e Engine) error {
 
 // check compares p with the pin in the store.
 func (p Pin) check(e Engine, path string) error {
-	const fix = "restore the directory that belongs to this node, " + exit.OrLeaveStopped
+	const fix = "mount the directory that belongs to this node, " + exit.OrLeaveStopped
 	value, err := e.Get(pinKey)
 	if err != nil && !isNotFound(err) {
 		return fmt.Errorf("read the id of raft store %s: %w", path, err)
 	}
 	if len(value) == 0 {
-		return exit.Refused(fix, "raft store %s has no store id; the meta file expects %s", path, p.UUID)
+		return exit.Unusable(fix, "raft store %s has no store id; the meta file expects %s", path, p.UUID)
 	}
 	if value[0] > Format {
 		return exit.Refused("run the newer Skiff version that wrote this directory", "raft store %s has format %d; this version supports up to %d", path, value[0], Format)

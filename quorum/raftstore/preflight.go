@@ -54,7 +54,7 @@ func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, 
 }
 
 func cannotStart(self transport.PeerID, format string, args ...any) *exit.Error {
-	return exit.Refused(transport.LostDisk(self.NodeID), format, args...)
+	return exit.Unusable(transport.LostDisk(self.NodeID), format, args...)
 }
 
 // LogBounds returns the first and last index of the log. Both are 0 if it is empty.

@@ -69,7 +69,7 @@ func IsRefused(err error, result Result) bool {
 
 // LostDisk returns the advice for an operator whose node has lost its disk or part of its log.
 func LostDisk(nodeID int32) string {
-	return fmt.Sprintf("Run `skiff quorum status` to check that the other nodes can go on without node %d. A disk cannot be replaced while the quorum runs; see \"Replace a quorum node\" in docs/restore.md", nodeID)
+	return fmt.Sprintf("If the node has a new, empty disk, run `skiff quorum replace %d`. Otherwise stop it, run `skiff quorum rejoin --data-dir DIR`, and start it", nodeID)
 }
 
 // Check returns the response to a preamble. It has no side effects.

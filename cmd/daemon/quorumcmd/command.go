@@ -111,6 +111,7 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 		Advertised:             quorum.Endpoint{Name: cfg.Advertised.Name, Host: cfg.Advertised.Host, Port: cfg.Advertised.Port, HostGuessed: cfg.Advertised.Guessed},
 		Peers:                  cfg.Peers,
 		Bootstrap:              cfg.BootstrapServers,
+		AutoJoin:               cfg.AutoJoin,
 		LogStore:               raftstore.Kind(cfg.LogStore),
 		Multiplier:             cfg.Multiplier,
 		SnapshotBytes:          cfg.SnapshotBytes,

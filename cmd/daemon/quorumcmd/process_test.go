@@ -283,7 +283,7 @@ func TestWipedDiskIsReportedOnceAndTheOthersServe(t *testing.T) {
 	if errors != 1 {
 		t.Errorf("%d errors, want one:\n%s", errors, wiped.log())
 	}
-	if s := wiped.status(); s.Ready || !strings.Contains(s.NotReadyReason, "cannot be replaced") {
+	if s := wiped.status(); s.Ready || !strings.Contains(s.NotReadyReason, "skiff quorum replace") {
 		t.Errorf("ready %t, %q", s.Ready, s.NotReadyReason)
 	}
 	for _, p := range ps[:2] {

@@ -8,5 +8,6 @@ func quorumCommand() *cobra.Command {
 	cmd := parentCommand("quorum", "Initialise, inspect and manage the metadata quorum")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.quorumInit(), f.quorumStatus(), f.quorumTransfer(), f.quorumAwaiting(), f.quorumConfirm())
+	cmd.AddCommand(f.quorumSetAddress(), f.quorumRejoin())
 	return cmd
 }

@@ -121,7 +121,7 @@ func TestDirectoryOfTheLostQuorumIsRefused(t *testing.T) {
 	c.StopNode("c3")
 	for range 2 {
 		output, code := run(t, refusal, "quorumd", "--config", filepath.Join(c.Dir(), "conf", "c3.properties"), "--data", filepath.Join(old, back.Name))
-		if code != config.ExitRefused || !strings.Contains(output, "superseded") || !strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "cannot be replaced") {
+		if code != config.ExitRefused || !strings.Contains(output, "superseded") || !strings.Contains(output, lost.UUID.String()) || !strings.Contains(output, "skiff quorum rejoin") {
 			t.Errorf("exit %d, want 78 and the reason:\n%s", code, output)
 		}
 	}

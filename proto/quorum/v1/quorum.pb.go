@@ -483,6 +483,8 @@ type StatusResponse struct {
 	Observers []*Observer `protobuf:"bytes,25,rep,name=observers,proto3" json:"observers,omitempty"`
 	// newest_digest_version is the highest digest version that the node can read. Older builds leave it at 0.
 	NewestDigestVersion int32 `protobuf:"varint,26,opt,name=newest_digest_version,json=newestDigestVersion,proto3" json:"newest_digest_version,omitempty"`
+	// incarnation_id identifies this run of the process (16 bytes). Older builds leave it empty.
+	IncarnationId []byte `protobuf:"bytes,47,opt,name=incarnation_id,json=incarnationId,proto3" json:"incarnation_id,omitempty"`
 	// second_quorum describes a quorum that was recovered or restored from this one while this one was working.
 	SecondQuorum string `protobuf:"bytes,59,opt,name=second_quorum,json=secondQuorum,proto3" json:"second_quorum,omitempty"`
 	// rolled_back is set while a broker has committed metadata that this quorum has lost. It describes the evidence.
@@ -778,6 +780,13 @@ func (x *StatusResponse) GetNewestDigestVersion() int32 {
 		return x.NewestDigestVersion
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetIncarnationId() []byte {
+	if x != nil {
+		return x.IncarnationId
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetSecondQuorum() string {
@@ -1830,7 +1839,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xc9\v\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xf0\v\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1872,7 +1881,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
-	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\x12#\n" +
+	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\x12%\n" +
+	"\x0eincarnation_id\x18/ \x01(\fR\rincarnationId\x12#\n" +
 	"\rsecond_quorum\x18; \x01(\tR\fsecondQuorum\x12\x1f\n" +
 	"\vrolled_back\x18< \x01(\tR\n" +
 	"rolledBack\"\xb9\x01\n" +
