@@ -53,6 +53,9 @@ type Broker struct {
 	reports       *reporter
 	assigner      *assigner
 
+	// identityWriter is the semaphore of changeIdentity.
+	identityWriter chan struct{}
+
 	// killed is closed by Kill.
 	killed   chan struct{}
 	killOnce sync.Once
@@ -66,6 +69,8 @@ type Broker struct {
 	past     *fsm.Image
 	// claimEpoch is the controller epoch of the last claim seen.
 	claimEpoch int64
+	// level is the highest level that was passed to storeLevel.
+	level int32
 }
 
 // MetadataName is the default subdirectory for the metadata log.
@@ -92,7 +97,7 @@ func Open(cfg Config) (_ *Broker, err error) {
 		cfg.MetadataDir = filepath.Join(cfg.Dirs[0], MetadataName)
 	}
 	cfg.logMemory()
-	b := &Broker{cfg: cfg, logger: cfg.Logger, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{})}
+	b := &Broker{cfg: cfg, logger: cfg.Logger, incarnation: fsm.RandomUUID(rand.Reader), killed: make(chan struct{}), identityWriter: make(chan struct{}, 1)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, b.release())
@@ -275,7 +280,8 @@ func (b *Broker) newSession() *session {
 		registrationTimeout: b.cfg.RegistrationTimeout, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, outages: b.outages,
 		registered: func(brokerEpoch int64) {
-			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure", b.directories.markBoots(b.cfg.BootID, brokerEpoch))
+			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure",
+				b.changeIdentity(func() error { return b.directories.markBoots(b.cfg.BootID, brokerEpoch) }))
 		},
 		epochChanged: func() {
 			b.reports.nudge()

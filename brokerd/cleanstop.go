@@ -22,7 +22,7 @@ type cleanStop struct {
 func readCleanStop(dir string) int64 {
 	version, payload, err := disk.ReadSealed(filepath.Join(dir, cleanFile), cleanMagic, metaBytesMax)
 	var c cleanStop
-	if err != nil || version != metaFormat || json.Unmarshal(payload, &c) != nil {
+	if err != nil || version != cleanFormat || json.Unmarshal(payload, &c) != nil {
 		return -1
 	}
 	return c.BrokerEpoch
@@ -48,7 +48,7 @@ func writeCleanStop(dir string, epoch int64) error {
 	if err != nil {
 		return fmt.Errorf("encode the clean stop marker: %w", err)
 	}
-	if err := disk.WriteSealed(filepath.Join(dir, cleanFile), cleanMagic, metaFormat, payload); err != nil {
+	if err := disk.WriteSealed(filepath.Join(dir, cleanFile), cleanMagic, cleanFormat, payload); err != nil {
 		return fmt.Errorf("write the clean stop marker: %w", err)
 	}
 	return nil

@@ -243,7 +243,7 @@ func (b *Broker) watchDirectories(ctx context.Context) error {
 				return fmt.Errorf("the directory of the metadata log is gone: %w: %w", replica.ErrStorage, err)
 			}
 		case f := <-b.replicas.Failures():
-			b.warnOnError("cannot remove the boot mark of a failed log directory", unmarkBoot(f))
+			b.warnOnError("cannot remove the boot mark of a failed log directory", b.changeIdentity(func() error { return unmarkBoot(f) }))
 			if err := b.fatal(f); err != nil {
 				return err
 			}

@@ -22,8 +22,9 @@ const (
 	metaMagic  = "SBMT"
 	cleanFile  = "clean-stop"
 	cleanMagic = "SBCS"
-	// metaFormat is the format version of both files. Newer versions are rejected.
-	metaFormat   = 1
+	// metaFormat is the newest version of the meta file. Version 2 adds the level. Newer versions are rejected.
+	metaFormat   = 2
+	cleanFormat  = 1
 	metaBytesMax = 64 << 10
 )
 
@@ -49,6 +50,8 @@ type meta struct {
 	DirectoryID string `json:"directory_id"`
 	// ClusterID is empty until the broker first reaches a quorum. It is stored before the broker registers.
 	ClusterID string `json:"cluster_id,omitempty"`
+	// Level is the highest level of skiff.version that the broker has seen. It is 0 for level 1.
+	Level int32 `json:"level,omitempty"`
 
 	directory fsm.UUID
 	path      string
@@ -79,8 +82,9 @@ func readMeta(dir string) (*meta, error) {
 		return nil, &RefusedError{Cause: fmt.Sprintf("%s is missing: %s is not a broker's data directory", m.path, dir), Fix: "use a directory from the broker's log.dirs", Err: err}
 	case err != nil:
 		return nil, refuseMeta(m.path, err)
-	case version > metaFormat:
-		return nil, &RefusedError{Cause: fmt.Sprintf("%s has format %d, but this version supports only up to %d", m.path, version, metaFormat), Fix: "start the newer version again"}
+	}
+	if err := refuseNewer(m.path, version, payload); err != nil {
+		return nil, err
 	}
 	return m, m.parse(payload)
 }
@@ -151,7 +155,7 @@ func (m *meta) save() error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", m.path, err)
 	}
-	if err := disk.WriteSealed(m.path, metaMagic, metaFormat, append(payload, '\n')); err != nil {
+	if err := disk.WriteSealed(m.path, metaMagic, m.format(), append(payload, '\n')); err != nil {
 		return &RefusedError{Cause: fmt.Sprintf("cannot write %s: %v", m.path, err), Fix: privatefiles.MakeWritableHint(), Err: err}
 	}
 	return nil

@@ -68,7 +68,7 @@ func (b *Broker) registration(ctx context.Context) (*controllerv1.RegisterReques
 			return nil, ctx.Err()
 		}
 	}
-	if err := b.directories.pin(b.client.ClusterID()); err != nil {
+	if err := b.changeIdentity(func() error { return b.directories.pin(b.client.ClusterID()) }); err != nil {
 		return nil, err
 	}
 	online, cordoned := b.usable()
@@ -123,6 +123,7 @@ func (b *Broker) reportProgress(err error) error {
 // metadataChanged is called for each new image. Images are ignored until they contain the registration of this process,
 // because acting on stale metadata could delete data (I22).
 func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
+	b.storeLevel(img.Level())
 	b.applyMetadata(d, img)
 	b.openServer(img)
 }
