@@ -225,6 +225,13 @@ baseline: tools ## save the current schema as the baseline for `make breaking`
 	buf breaking --against proto/baseline.binpb
 	buf build --as-file-descriptor-set -o proto/baseline.binpb
 
+LEVEL ?=
+
+.PHONY: level-schema
+level-schema: tools ## save the metadata schema of a released level of skiff.version, before adding the next (LEVEL=2)
+	test -n '$(LEVEL)' -a ! -e fsm/leveltest/testdata/level$(LEVEL).binpb
+	buf build --path proto/metadata --exclude-source-info --as-file-descriptor-set -o fsm/leveltest/testdata/level$(LEVEL).binpb
+
 .PHONY: tidy
 tidy: ## go mod tidy
 	go mod tidy

@@ -30,6 +30,7 @@ var layers = []string{
 	"security/pki/pkitest",
 	"fsm/disk",
 	"fsm",
+	"fsm/leveltest",
 	"fsm/topicconfig",
 	"fsm/authorizer",
 	"security/access",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/quorum/transport"
 )
 
 // Propose hands an entry to Raft as the active controller does.
@@ -47,11 +48,12 @@ func NeverFills(cfg *Config) { cfg.backfillInterval = never }
 // TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.
 func (n *Node) TransferUnchecked(nodeID int32) error {
 	m := n.member.Load()
-	return m.transferUnchecked(m.voters()[slices.Index(m.voterIDs(), nodeID)])
+	voters := m.voters()
+	return m.transferUnchecked(voters[slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })])
 }
 
-// HideDigestVersion makes a node report its status like a build that knows only digest version 0.
-func HideDigestVersion(cfg *Config) { cfg.hideDigestVersion = true }
+// ReportOlderBuild makes a node report its status like a build that knows only digest version 0 and level 1.
+func ReportOlderBuild(cfg *Config) { cfg.reportOlderBuild = true }
 
 // Campaign starts an election without a pre-vote, as the target of a leadership transfer does.
 func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campaignOnce() }

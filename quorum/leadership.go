@@ -91,15 +91,6 @@ func (m *member) replicatesTo(id raft.ServerID, term uint64) bool {
 	return m.leadsIn(term) && slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return s.ID == id })
 }
 
-// voterIDs returns the node ids of the voters.
-func (m *member) voterIDs() []int32 {
-	var ids []int32
-	for _, p := range m.voters() {
-		ids = append(ids, p.NodeID)
-	}
-	return ids
-}
-
 // servers returns the members in Raft's latest configuration.
 func (m *member) servers() []raft.Server {
 	future := m.raft.GetConfiguration() // does not block

@@ -1,6 +1,10 @@
 package quorum
 
-import "time"
+import (
+	"time"
+
+	"github.com/skiffmq/skiff/quorum/controller"
+)
 
 // storeLevelRetry is the delay after a failed write of the level, for example on a full disk.
 const storeLevelRetry = 10 * time.Second
@@ -26,4 +30,14 @@ func (m *member) storeLevel() {
 			return
 		}
 	}
+}
+
+// voterStates returns the voters that must support a new feature level.
+func (m *member) voterStates() []controller.Voter {
+	var list []controller.Voter
+	problems := m.layer.Problems()
+	for _, p := range m.voters() {
+		list = append(list, controller.Voter{ID: p.NodeID, Directory: p.Directory, UnreachableSince: problems[p].Since})
+	}
+	return list
 }

@@ -147,7 +147,7 @@ func (m *member) loopConfig() active.Config {
 		Log: m.log(), Depth: max(m.cfg.depth, raftstore.EntriesInFlight), Image: m.machine.image.Load, Env: m.env,
 		Registration:   m.registrar.own,
 		VerifyLeader:   m.verifyLeader,
-		Voters:         m.voterIDs,
+		Voters:         m.voterStates,
 		DigestVersion:  func() fsm.DigestVersion { return fsm.DigestVersion(m.digestVersion.Load()) },
 		SessionTimeout: m.cfg.SessionTimeout,
 		Dial:           m.dialBroker,

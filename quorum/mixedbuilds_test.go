@@ -19,7 +19,7 @@ func TestNewClusterUsesADigestThatEveryVoterCanRead(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
 					if older && cfg.NodeID == 103 {
-						quorum.HideDigestVersion(cfg)
+						quorum.ReportOlderBuild(cfg)
 						cfg.Multiplier = 20 // so that a newer node wins the election
 					}
 				})

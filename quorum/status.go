@@ -139,7 +139,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		LeaderContactAgeMs: -1, Ready: s.Ready, NotReadyReason: s.NotReady,
 	}
 	out.IncarnationId = n.incarnation.Bytes()
-	if !n.cfg.hideDigestVersion {
+	if !n.cfg.reportOlderBuild {
 		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}
 	if s.LeaderContactAge >= 0 {

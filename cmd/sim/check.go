@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/leveltest"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
@@ -136,6 +137,10 @@ func (c *checker) advance(n *node, env *metadatav1.Envelope, res fsm.Result) {
 	c.effective++
 	c.s.stats.entries++
 	c.s.tracef("%s applies metadata offsets %d to %d: %s", n.name, res.FirstOffset, res.Image.AppliedOffset(), describeEntry(env))
+	if err := leveltest.Check(env, c.head.Level()); err != nil {
+		c.s.fail(3, "the entry at metadata offset %d: %v", res.FirstOffset, err)
+		return
+	}
 	if c.head.NumPartitions() <= checkFullBelow || c.effective%checkInterval == 0 {
 		if err := fsm.Check(c.head); err != nil {
 			c.s.fail(0, "after metadata offset %d: %v", c.head.AppliedOffset(), err)

@@ -90,8 +90,8 @@ type Config struct {
 	// VerifyLeader returns nil if a majority of the voters accepts a heartbeat of term that is sent after the call. It must
 	// return in bounded time. If it is nil or fails, leadership is proved by renewing the claim; see readindex.go.
 	VerifyLeader func(ctx context.Context, term uint64) error
-	// Voters returns the node ids of the Raft voters, for [controller.Env.Voters]. It may be nil.
-	Voters func() []int32
+	// Voters returns the Raft voters, for [controller.Env.Voters]. It may be nil.
+	Voters func() []controller.Voter
 	// DigestVersion returns the digest version for the first claim of a lineage. The default is [fsm.NewestDigest].
 	DigestVersion func() fsm.DigestVersion
 	// SessionTimeout is how long a broker can miss heartbeats before it is fenced (broker.session.timeout.ms).

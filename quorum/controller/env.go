@@ -37,8 +37,8 @@ type SoftState struct {
 	Mutations *MutationQuotas
 	// Inventories holds the logs that brokers have reported. Nil counts as empty.
 	Inventories *Inventories
-	// Voters are the node ids of the Raft voters. If it is nil, the registered quorum nodes count as the voters.
-	Voters []int32
+	// Voters are the Raft voters. If it is nil, the registered quorum nodes count as the voters.
+	Voters []Voter
 }
 
 // Limits bounds the size of decisions (I20) and how long elections wait.

@@ -33,7 +33,7 @@ func UpdateFeatures(img *fsm.Image, env *Env, req *controllerv1.UpdateFeaturesRe
 	seen := map[string]bool{}
 	var failed *controllerv1.Error
 	for _, update := range req.GetUpdates() {
-		err := env.checkUpdate(img, update)
+		err := env.checkUpdate(img, update, req.GetWithout())
 		if err == nil && seen[update.GetName()] {
 			err = itemError(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "feature %.60s is updated twice", update.GetName())
 		}
@@ -65,22 +65,19 @@ func updateReason(req *controllerv1.UpdateFeaturesRequest) *metadatav1.Reason {
 	return reason("features_updated", "%d features were updated", len(req.GetUpdates()))
 }
 
-func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *controllerv1.Error {
+func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate, without []int32) *controllerv1.Error {
 	const invalid = controllerv1.ErrorCode_ERROR_CODE_INVALID_UPDATE_VERSION
 	name, level := update.GetName(), update.GetLevel()
 	if name == fsm.FeatureKafkaVersion {
 		return itemError(invalid, "%s is fixed at level %d and cannot be updated", name, fsm.KafkaVersionLevel)
 	}
-	if why := e.unsupported(img, name, level); why != "" {
+	if why := unsupportedByBuild(name, level); why != "" {
+		return itemError(invalid, "%s", why)
+	}
+	if why := e.obstacles(img, name, level, without); why != "" {
 		return itemError(invalid, "%s", why)
 	}
 	now := img.FinalizedLevel(name)
-	for _, id := range e.Voters {
-		// A voter that does not support the new level would freeze at the first record that needs it.
-		if _, registered := img.Controller(id); !registered && level > now {
-			return itemError(invalid, "quorum node %d has not registered, so it may not support level %d of %s; start it and retry", id, level, name)
-		}
-	}
 	switch update.GetType() {
 	case controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE:
 		if level < now {
@@ -99,27 +96,14 @@ func (e *Env) checkUpdate(img *fsm.Image, update *controllerv1.FeatureUpdate) *c
 	return nil
 }
 
-// unsupported names a process that does not support the level. It returns "" if all do.
-//
-// Fenced brokers count too, because they may return with their old build. A broker that is permanently gone must be
-// unregistered first. checkFeatures covers the other direction: an old build that registers after the upgrade.
-func (e *Env) unsupported(img *fsm.Image, name string, level int32) string {
+// unsupportedByBuild explains why this build cannot use the level, or returns "".
+func unsupportedByBuild(name string, level int32) string {
 	i := slices.IndexFunc(fsm.Supported(), func(f fsm.Feature) bool { return f.Name == name })
 	if i < 0 {
 		return fmt.Sprintf("feature %.60q is not known to this controller", name)
 	}
 	if f := fsm.Supported()[i]; level < f.Min || level > f.Max {
 		return fmt.Sprintf("this controller supports %s from %d to %d, not %d", name, f.Min, f.Max, level)
-	}
-	for n := range img.Controllers() {
-		if (e.Voters == nil || slices.Contains(e.Voters, n.ID)) && !supports(n.Features, name, level) {
-			return fmt.Sprintf("quorum node %d does not support level %d of %s", n.ID, level, name)
-		}
-	}
-	for b := range img.Brokers() {
-		if !supports(b.Features, name, level) {
-			return fmt.Sprintf("broker %d does not support level %d of %s", b.ID, level, name)
-		}
 	}
 	return ""
 }
@@ -197,7 +181,7 @@ func (e *Env) beginELR(img *fsm.Image, req *controllerv1.RegisterRequest) []*met
 	}
 	_, configured := img.ConfigValue(cluster, key)
 	own, err := fsm.FeaturesFromProto(req.GetFeatures())
-	if configured || len(img.Lineage().Ancestors) > 0 || req.GetMinInsyncReplicas() < 1 || err != nil || !supports(own, fsm.FeatureELR, 1) || e.unsupported(img, fsm.FeatureELR, 1) != "" {
+	if configured || len(img.Lineage().Ancestors) > 0 || req.GetMinInsyncReplicas() < 1 || err != nil || !supports(own, fsm.FeatureELR, 1) || len(e.unsupported(img, fsm.FeatureELR, 1, nil)) > 0 {
 		return nil
 	}
 	minISR := max(req.GetMinInsyncReplicas(), e.Defaults.Topics.MinInSyncReplicas())

@@ -34,7 +34,7 @@ func (w *world) registration(id int32) *controllerv1.RegisterRequest {
 		PreviousBrokerEpoch: -1,
 		Directories:         [][]byte{directory(id).Bytes()},
 		Listeners:           []*metadatav1.Listener{{Name: "PLAINTEXT", Host: fmt.Sprintf("b%d", id), Port: 9092}},
-		Features:            fsm.FeaturesProto(fsm.Supported()),
+		Features:            w.supported(),
 	}
 	if rack, ok := w.racks[id]; ok {
 		req.Rack = &rack
@@ -301,10 +301,16 @@ func (w *world) cmdRegisterController(d *datadriven.TestData) string {
 		Listeners:     []*metadatav1.Listener{{Name: "CONTROLLER", Host: o.text("host", "c"), Port: uint32(o.number("port", 9093))}},
 	}
 	if o.has("features") {
-		rec.Features = fsm.FeaturesProto(fsm.Supported())
+		rec.Features = w.supported()
 	}
 	if o.has("no-directory") {
 		rec.DirectoryId = nil
 	}
 	return commit(w, RegisterController(w.img, w.env, rec), nil)
+}
+
+// supported returns the features of a registration. It does not use fsm.Supported, because ids and placements depend on
+// the image's digest, and each new level would change every story.
+func (w *world) supported() []*metadatav1.Feature {
+	return fsm.FeaturesProto([]fsm.Feature{{Name: fsm.FeatureELR, Max: 1}, {Name: FeatureName, Min: fsm.Level1, Max: w.img.Level()}})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/leveltest"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -141,6 +142,9 @@ func commit[R any](w *world, d Decision[R], reply func(R) string) string {
 func (w *world) fold(batch *metadatav1.Batch) {
 	if batch.GetTimeMs() < w.img.LastBatchTimeMs() {
 		w.t.Fatalf("batch time %d is before %d", batch.GetTimeMs(), w.img.LastBatchTimeMs())
+	}
+	if err := leveltest.Check(batch, w.img.Level()); err != nil {
+		w.t.Fatalf("%v\n%v", err, batch)
 	}
 	img, _, err := fsm.FoldBatches(w.img, []*metadatav1.Batch{batch}, w.img.ControllerEpoch())
 	if err != nil {

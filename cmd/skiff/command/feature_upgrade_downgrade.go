@@ -14,6 +14,7 @@ import (
 
 func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpdateType) *cobra.Command {
 	dryRun := false
+	var without []int32
 	cmd := &cobra.Command{
 		Use: verb + " NAME=LEVEL...", Short: short, Args: atLeastOneArg,
 		Example: "  skiff feature " + verb + " eligible.leader.replicas.version=" + map[string]string{"upgrade": "1", "downgrade": "0"}[verb] + " --dry-run",
@@ -28,7 +29,7 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 				updates = append(updates, &controllerv1.FeatureUpdate{Name: name, Level: int32(level), Type: kind})
 			}
 			change := mutation{verb: verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
-				resp, err := c.UpdateFeatures(ctx, &controllerv1.UpdateFeaturesRequest{Context: requestContext("UpdateFeatures"), Updates: updates, ValidateOnly: dryRun})
+				resp, err := c.UpdateFeatures(ctx, &controllerv1.UpdateFeaturesRequest{Context: requestContext("UpdateFeatures"), Updates: updates, Without: without, ValidateOnly: dryRun})
 				out := outcome{dryRun: resp.GetRehearsal()}
 				for _, feature := range resp.GetFeatures() {
 					out.items = append(out.items, item("feature "+feature.GetName(), feature.GetError()))
@@ -40,6 +41,9 @@ func (f *finder) featureUpdate(verb, short string, kind controllerv1.FeatureUpda
 			}
 			return f.mutate(cmd, dryRun, change)
 		},
+	}
+	if kind == controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE {
+		cmd.Flags().Int32SliceVar(&without, "without", nil, "ignore these quorum nodes, as `ID,...`; each must have been unreachable for a minute")
 	}
 	return dryRunFlag(cmd, &dryRun)
 }

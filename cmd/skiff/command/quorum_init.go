@@ -25,7 +25,8 @@ type initResult struct {
 }
 
 func (f *finder) quorumInit() *cobra.Command {
-	var voters, clusterID string
+	var voters string
+	var opts bootstrap.Options
 	cmd := &cobra.Command{
 		Use:   "init --voters ID@HOST:PORT,...",
 		Short: "Create a new cluster from running, empty quorum nodes",
@@ -43,7 +44,8 @@ quorum.`,
 			}
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			result, err := initQuorum(ctx, list, clusterID, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
+			opts.Progress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) }
+			result, err := initQuorum(ctx, list, opts)
 			if err != nil {
 				return err
 			}
@@ -60,7 +62,8 @@ quorum.`,
 		},
 	}
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
-	cmd.Flags().StringVar(&clusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
+	cmd.Flags().StringVar(&opts.ClusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
+	cmd.Flags().Int32Var(&opts.Level, "level", 0, "start at this `LEVEL` of skiff.version, so that older brokers can join (default: the highest that all voters support)")
 	return cmd
 }
 
@@ -82,8 +85,8 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 }
 
 // initQuorum initialises a quorum and converts errors to exit errors.
-func initQuorum(ctx context.Context, voters []bootstrap.Voter, clusterID string, progress func(string)) (bootstrap.Result, error) {
-	result, err := bootstrap.Init(ctx, voters, bootstrap.Options{ClusterID: clusterID, Progress: progress})
+func initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (bootstrap.Result, error) {
+	result, err := bootstrap.Init(ctx, voters, opts)
 	if err == nil {
 		return result, nil
 	}
@@ -103,6 +106,6 @@ func initialise(ctx context.Context, nodes []localcluster.Spec) error {
 	for _, s := range nodes {
 		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
 	}
-	_, err := initQuorum(ctx, voters, "", nil)
+	_, err := initQuorum(ctx, voters, bootstrap.Options{})
 	return err
 }

@@ -471,8 +471,6 @@ type StatusResponse struct {
 	TimeMs int64 `protobuf:"varint,53,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// disk_stalled describes the disk operation that is hanging, or is empty.
 	DiskStalled string `protobuf:"bytes,54,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
-	// refusal is set if the process does not run as a quorum node, and stays up only because of refusal.stay.
-	Refusal *NodeRefusal `protobuf:"bytes,55,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	// peer_problems lists the members that this node failed to connect to at its last attempt.
 	PeerProblems []*PeerProblem `protobuf:"bytes,56,rep,name=peer_problems,json=peerProblems,proto3" json:"peer_problems,omitempty"`
 	// certificate_expires_ms is the end of the validity of the node's certificate in Unix milliseconds, or 0 without TLS.
@@ -740,13 +738,6 @@ func (x *StatusResponse) GetDiskStalled() string {
 	return ""
 }
 
-func (x *StatusResponse) GetRefusal() *NodeRefusal {
-	if x != nil {
-		return x.Refusal
-	}
-	return nil
-}
-
 func (x *StatusResponse) GetPeerProblems() []*PeerProblem {
 	if x != nil {
 		return x.PeerProblems
@@ -886,7 +877,8 @@ func (x *Observer) GetCaughtUpMs() int64 {
 	return 0
 }
 
-// NodeRefusal says why a process refuses to run with its configuration and data.
+// NodeRefusal says why a process refuses to run with its configuration and data. With refusal.stay the process
+// stays up, and every call fails with UNAVAILABLE and this message as a detail.
 type NodeRefusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// cause of the refusal, in one line.
@@ -1839,7 +1831,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xf0\v\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xbe\v\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1875,8 +1867,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\fnewest_level\x183 \x01(\x05R\vnewestLevel\x12\x14\n" +
 	"\x05build\x184 \x01(\tR\x05build\x12\x17\n" +
 	"\atime_ms\x185 \x01(\x03R\x06timeMs\x12!\n" +
-	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x120\n" +
-	"\arefusal\x187 \x01(\v2\x16.quorum.v1.NodeRefusalR\arefusal\x12;\n" +
+	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x12;\n" +
 	"\rpeer_problems\x188 \x03(\v2\x16.quorum.v1.PeerProblemR\fpeerProblems\x124\n" +
 	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
@@ -2031,47 +2022,46 @@ var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	1,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
 	1,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
 	26, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
-	7,  // 11: quorum.v1.StatusResponse.refusal:type_name -> quorum.v1.NodeRefusal
-	8,  // 12: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
-	6,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
-	1,  // 14: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
-	2,  // 15: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
-	5,  // 16: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
-	5,  // 17: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	27, // 18: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	28, // 19: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
-	19, // 20: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
-	20, // 21: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	23, // 22: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	3,  // 23: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
-	5,  // 24: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
-	4,  // 25: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
-	9,  // 26: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
-	11, // 27: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
-	13, // 28: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
-	29, // 29: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
-	30, // 30: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
-	15, // 31: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	31, // 32: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
-	32, // 33: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
-	17, // 34: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	21, // 35: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 36: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	10, // 37: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	12, // 38: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	14, // 39: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	33, // 40: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	34, // 41: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	16, // 42: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	35, // 43: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
-	36, // 44: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
-	18, // 45: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	22, // 46: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	36, // [36:47] is the sub-list for method output_type
-	25, // [25:36] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	8,  // 11: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
+	6,  // 12: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
+	1,  // 13: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
+	2,  // 14: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
+	5,  // 15: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
+	5,  // 16: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
+	27, // 17: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	28, // 18: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	19, // 19: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
+	20, // 20: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
+	23, // 21: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	3,  // 22: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
+	5,  // 23: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
+	4,  // 24: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
+	9,  // 25: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
+	11, // 26: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
+	13, // 27: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
+	29, // 28: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	30, // 29: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	15, // 30: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
+	31, // 31: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
+	32, // 32: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
+	17, // 33: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	21, // 34: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	5,  // 35: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	10, // 36: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	12, // 37: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	14, // 38: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	33, // 39: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	34, // 40: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	16, // 41: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	35, // 42: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
+	36, // 43: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
+	18, // 44: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	22, // 45: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	35, // [35:46] is the sub-list for method output_type
+	24, // [24:35] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_quorum_proto_init() }
