@@ -42,12 +42,13 @@ linters:
             - google.golang.org/protobuf
         controller:
           list-mode: strict
-          files: ["**/quorum/controller/**", "!$test"]
+          files: ["**/quorum/controller/**", "**/quorum/membership/**", "!$test"]
           allow:
             - $gostd
             - github.com/skiffmq/skiff/proto
             - github.com/skiffmq/skiff/fsm$
             - github.com/skiffmq/skiff/fsm/topicconfig
+            - github.com/skiffmq/skiff/quorum/membership
             - google.golang.org/protobuf
         partlog:
           list-mode: strict
@@ -127,7 +128,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/controller/[^/]+|brokerd/group/state/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership)/[^/]+|brokerd/group/state/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

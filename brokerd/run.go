@@ -125,6 +125,9 @@ func (b *Broker) reportProgress(err error) error {
 func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 	b.storeLevel(img.Level())
 	b.applyMetadata(d, img)
+	if b.applying && len(d.Controllers) > 0 {
+		b.client.LearnControllers(img)
+	}
 	b.openServer(img)
 }
 

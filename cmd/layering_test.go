@@ -36,6 +36,7 @@ var layers = []string{
 	"security/access",
 	"security/sasl",
 
+	"quorum/membership",
 	"quorum/controller",
 	"quorum/active",
 	"quorum/feed",

@@ -90,7 +90,7 @@ func earlierThan(voters []transport.PeerID, self, leader transport.PeerID) (earl
 		case p == leader:
 		case p == self:
 			votes = true
-		case p.NodeID < self.NodeID:
+		case p.NodeID < self.NodeID, p.NodeID == self.NodeID && p.String() < self.String(): // equal ids during a replacement
 			earlier = append(earlier, p)
 		}
 	}

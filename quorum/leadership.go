@@ -126,10 +126,7 @@ func (m *member) leaderAddress() string {
 	if !ok {
 		return ""
 	}
-	if peer == m.self {
-		return m.registrar.advertised()
-	}
-	return m.node.book.Public(peer)
+	return m.publicAddress(peer)
 }
 
 // otherServers returns all members except this node.

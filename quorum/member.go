@@ -56,6 +56,11 @@ type member struct {
 	history   *nodeHistory
 	failover  *fastFailover
 	space     *diskSpace
+	// committed is Raft's committed configuration, and reconciler changes it.
+	committed  committedConfiguration
+	reconciler *reconciler
+	// placeholder is true from a join until the leader's snapshot arrives. The image is empty in that time.
+	placeholder atomic.Bool
 	// observers tracks how far each broker has followed the metadata.
 	observers *rpc.Observers
 	server    *grpc.Server
@@ -100,6 +105,7 @@ func openMember(n *Node) (*member, error) {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.machine = m.newMachine()
 	m.registrar = newRegistrar(m)
+	m.reconciler = newReconciler(m)
 	m.failover, m.space = newFastFailover(m), &diskSpace{m: m}
 	m.loop = active.New(m.loopConfig())
 	m.archive = m.newArchive()
@@ -132,10 +138,13 @@ func (m *member) newMachine() *stateMachine {
 			}
 		},
 		restored: func(img *fsm.Image) {
-			m.feed.Reset(img)
+			if !m.placeholder.Load() { // the history would begin with the empty image
+				m.feed.Reset(img)
+			}
 			m.loop.Restored()
 			m.featuresChanged.set()
 		},
+		configured:     m.committed.store,
 		froze:          m.frozen.set,
 		beforeSnapshot: func() error { return m.history.syncBeforeSnapshot() },
 	}
@@ -201,6 +210,9 @@ func (m *member) openRaft() error {
 	m.lastIndex = state.LastIndex
 	m.snaps = newSnapshotter(m, state.Snapshot)
 	snapshots.Completed = m.snapshotCompleted
+	snapshots.OnConfiguration = m.committed.store
+	m.committed.store(state.Snapshot.ConfigurationIndex, state.Snapshot.Configuration)
+	m.placeholder.Store(state.Snapshot.Term == raftstore.SeedTerm)
 	m.store.OnAppend = func(took time.Duration, bytes int) {
 		m.metrics.appended(took, bytes)
 		m.snaps.wake()
@@ -269,6 +281,7 @@ func (m *member) run() {
 	m.wg.Go(m.space.run)
 	m.wg.Go(m.storeLevel)
 	m.wg.Go(m.registrar.run)
+	m.wg.Go(m.reconciler.run)
 	m.wg.Go(m.failover.locateLeader)
 	m.wg.Go(m.snaps.run)
 	if m.archive != nil {
@@ -300,12 +313,8 @@ func (m *member) runController() {
 func (m *member) exitIfWrongCluster(problems map[transport.PeerID]transport.Problem) {
 	strangers := map[string]int{}
 	voters := 0
-	for _, s := range m.servers() {
+	for _, peer := range m.voters() {
 		voters++
-		peer, err := transport.ParsePeerID(string(s.ID))
-		if err != nil {
-			continue
-		}
 		var refused *transport.RefusedError
 		if errors.As(problems[peer].Err, &refused) && refused.Result == transport.WrongCluster && m.node.book.IsGiven(refused.Address) {
 			strangers[refused.Theirs.ClusterID]++

@@ -272,7 +272,7 @@ func (n *Node) unformattedReason() string {
 	return "not initialised: run skiff quorum init to create a cluster, or skiff snapshot restore to recover one"
 }
 
-// registeredAddress returns the address that a peer has registered in the metadata.
+// registeredAddress returns the address that a peer has registered in the metadata, or else the one it joined with.
 func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
 	m := n.member.Load()
 	if m == nil {
@@ -285,11 +285,13 @@ func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
 	if img == nil {
 		return "", false
 	}
-	c, ok := img.Controller(peer.NodeID)
-	if !ok || c.DirectoryID != peer.Directory || len(c.Listeners) == 0 {
-		return "", false
+	if c, ok := img.Controller(peer.NodeID); ok && c.DirectoryID == peer.Directory && len(c.Listeners) > 0 {
+		return c.Listeners[0].Address(), true
 	}
-	return c.Listeners[0].Address(), true
+	if v, ok := img.QuorumVoter(peer.NodeID); ok && v.DirectoryID == peer.Directory {
+		return v.Address, true
+	}
+	return "", false
 }
 
 // Image returns the node's image, or nil before init. It may lag behind the leader's.

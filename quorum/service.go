@@ -148,6 +148,7 @@ func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.P
 		return nil, status.Errorf(codes.InvalidArgument, "node %d is already the leader", nodeID)
 	}
 	voters := m.voters()
+	slices.Reverse(voters) // during a replacement, prefer the new directory
 	i := slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })
 	if i < 0 {
 		return nil, status.Errorf(codes.NotFound, "node %d is not a voter of this quorum", nodeID)

@@ -39,6 +39,10 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
 			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.self.NodeID, f), m.leaderAddress())
 	}
+	if m.feed.Image() == nil {
+		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED,
+			fmt.Sprintf("node %d is joining the quorum and has no metadata yet", m.self.NodeID), m.leaderAddress())
+	}
 	select {
 	case s.node.saves <- struct{}{}:
 		defer func() { <-s.node.saves }()

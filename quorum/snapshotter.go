@@ -131,6 +131,7 @@ func (m *member) snapshotCompleted(index, term uint64) error {
 	}
 	if !differs {
 		m.snaps.index.Store(index)
+		m.placeholder.Store(false)
 		return m.dropOldLog(first, last, index)
 	}
 	if err := m.store.DeleteRange(first, last); err != nil {

@@ -26,6 +26,8 @@ type stateMachine struct {
 	published func(*controllerv1.EntryApplied, *fsm.Image)
 	observed  func(fsm.Result, *metadatav1.Envelope)
 	restored  func(*fsm.Image)
+	// configured receives each committed configuration, even while the image is frozen. It may be nil.
+	configured func(index uint64, configuration raft.Configuration)
 	// froze is called once when the image freezes.
 	froze func()
 	// beforeSnapshot runs before a snapshot is written, outside the FSM goroutine. It may block, and an error cancels
@@ -70,6 +72,9 @@ func (m *stateMachine) ApplyBatch(logs []*raft.Log) []any {
 // Apply applies one committed entry.
 func (m *stateMachine) Apply(log *raft.Log) any {
 	m.index.Store(log.Index)
+	if log.Type == raft.LogConfiguration && m.configured != nil {
+		m.configured(log.Index, raft.DecodeConfiguration(log.Data))
+	}
 	if log.Type != raft.LogCommand {
 		return nil
 	}

@@ -112,6 +112,8 @@ func (m *member) notReady(s *Status) string {
 		return "quorum: waiting for the first active controller"
 	case m.raft.State() == raft.Leader && !s.Active:
 		return "quorum: elected leader, not yet the active controller"
+	case !m.committed.votes(m.self): // a rolling restart must not go on to the next node yet
+		return "quorum: this node is not a voter"
 	}
 	return ""
 }
@@ -153,6 +155,10 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	}
 	if m := n.member.Load(); m != nil {
 		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
+		out.Learners = m.serversProto(raft.Nonvoter)
+		if s.Active {
+			out.Membership = m.membershipProto(m.reconciler.state(), fsm.QuorumVoter{})
+		}
 	}
 	return out
 }
@@ -168,11 +174,13 @@ func (v *view) state() quorumv1.NodeState {
 }
 
 // votersProto returns the voters with their advertised addresses.
-func (m *member) votersProto() []*quorumv1.Voter {
+func (m *member) votersProto() []*quorumv1.Voter { return m.serversProto(raft.Voter) }
+
+func (m *member) serversProto(suffrage raft.ServerSuffrage) []*quorumv1.Voter {
 	var out []*quorumv1.Voter
 	for _, server := range m.servers() {
 		peer, err := transport.ParsePeerID(string(server.ID))
-		if err != nil || server.Suffrage != raft.Voter {
+		if err != nil || server.Suffrage != suffrage {
 			continue
 		}
 		address := m.node.book.Public(peer)

@@ -61,11 +61,13 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 			continue
 		}
 		held := f.status[v.NodeID].GetPlan()
-		if plan != nil && !proto.Equal(plan, held) {
+		if plan != nil && (plan.GetClusterId() != held.GetClusterId() || !proto.Equal(plan.GetLineage(), held.GetLineage())) {
 			return nil, refuse("these nodes belong to different clusters; start the one that does not belong here with an empty directory",
 				"the voters are initialised by different plans: cluster %s and cluster %s", plan.GetClusterId(), held.GetClusterId())
 		}
-		plan = held
+		if plan == nil || plan.GetJoin() != nil {
+			plan = held
+		}
 	}
 	if plan == nil {
 		return nil, nil
@@ -75,12 +77,18 @@ func (f *flow) committedPlan() (*quorumv1.Plan, error) {
 
 // checkSame checks that a committed plan matches the request.
 func (f *flow) checkSame(plan *quorumv1.Plan) error {
-	const fix = "nothing was changed; the voters of a running quorum cannot be changed yet"
+	const fix = "nothing was changed; to change the voters of a running quorum, use `skiff quorum apply`"
 	if id := f.opts.ClusterID; id != "" && id != plan.GetClusterId() {
 		return refuse(fix, "the quorum is initialised with cluster id %s, not %s", plan.GetClusterId(), id)
 	}
 	if err := f.checkSameSource(plan); err != nil {
 		return err
+	}
+	if f.done() && slices.ContainsFunc(f.voters, f.seesWantedVoters) {
+		return nil
+	}
+	if plan.GetJoin() != nil {
+		return refuse(fix, "the quorum is initialised, and its voters are not %s", f.describeWanted())
 	}
 	if have, want := describeVoters(plan), f.describeWanted(); have != want {
 		return refuse(fix, "the quorum is initialised with voters %s, not %s", have, want)
@@ -94,6 +102,15 @@ func (f *flow) checkSame(plan *quorumv1.Plan) error {
 		}
 	}
 	return nil
+}
+
+// seesWantedVoters reports whether v's Raft configuration has exactly the requested directories. After a membership
+// change, the voters of a plan are only history.
+func (f *flow) seesWantedVoters(v Voter) bool {
+	current := f.status[v.NodeID].GetVoters()
+	return len(current) == len(f.voters) && !slices.ContainsFunc(current, func(c *quorumv1.Voter) bool {
+		return !bytes.Equal(c.GetDirectoryId(), f.status[c.GetNodeId()].GetDirectoryId())
+	})
 }
 
 // checkSameSource checks that a committed plan starts from the requested snapshot, or from none for init.

@@ -138,6 +138,9 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 		}
 		return fmt.Sprintf("node %d is already initialised by plan %s for cluster %s and cannot accept plan %s", d.meta.NodeID, held.ID, held.ClusterID, p.ID), nil
 	}
+	if want := d.cfg.ClusterID; p.Join != nil && want != "" && want != p.ClusterID {
+		return fmt.Sprintf("node %d is configured with cluster.id %s and cannot join cluster %s", d.meta.NodeID, want, p.ClusterID), nil
+	}
 	if refusal := d.checkStaged(&p); refusal != "" {
 		return refusal, nil
 	}

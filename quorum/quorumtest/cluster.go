@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +31,7 @@ const (
 type Cluster struct {
 	// Net connects the nodes.
 	Net *Network
-	// Nodes is sorted by id: node 101 is Nodes[0].
+	// Nodes is in the order of creation: node 101 is Nodes[0].
 	Nodes []*Node
 
 	t      testing.TB
@@ -73,15 +72,7 @@ func Start(t testing.TB, n int, change func(*quorum.Config)) *Cluster {
 	t.Helper()
 	c := &Cluster{Net: NewNetwork(), t: t, change: change}
 	for i := range n {
-		id := int32(firstNodeID + i)
-		name := fmt.Sprintf("c%d", i+1)
-		c.Nodes = append(c.Nodes, &Node{
-			ID: id, Name: name, Dir: filepath.Join(t.TempDir(), name),
-			Addr: net.JoinHostPort(name, fmt.Sprint(quorumPort)), Port: quorumPort, host: c.Net.Host(name),
-		})
-	}
-	for _, node := range c.Nodes {
-		c.Start(node)
+		c.Add(int32(firstNodeID + i))
 	}
 	t.Cleanup(c.Stop)
 	return c

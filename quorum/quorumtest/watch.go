@@ -26,7 +26,7 @@ func (c *Cluster) Watch() *History {
 	}
 	c.t.Cleanup(func() {
 		cancel()
-		for range c.Nodes {
+		for range cap(ended) {
 			<-ended
 		}
 	})

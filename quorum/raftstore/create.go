@@ -19,6 +19,9 @@ const (
 	genesisTerm  = 1
 )
 
+// SeedTerm is the term of a joining node's first snapshot; see [Genesis.Seed].
+const SeedTerm = 0
+
 // keyCurrentTerm is where hashicorp/raft keeps its term.
 var keyCurrentTerm = []byte("CurrentTerm")
 
@@ -36,7 +39,7 @@ type Genesis struct {
 
 func (g Genesis) term() uint64 {
 	if g.Seed {
-		return 0
+		return SeedTerm
 	}
 	return genesisTerm
 }

@@ -23,6 +23,8 @@ type Snapshots struct {
 	// Completed, if set, is called after a snapshot is on disk and before Raft uses it. An error is passed to Raft, but
 	// the files stay.
 	Completed func(index, term uint64) error
+	// OnConfiguration, if set, receives the configuration of each completed snapshot.
+	OnConfiguration func(index uint64, configuration raft.Configuration)
 }
 
 // OpenSnapshots opens the snapshots in a data directory.
@@ -44,8 +46,14 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 		return nil, err
 	}
 	sink := &verifyingSink{inner: inner, verifier: fsm.NewSnapshotVerifier()}
-	if s.Completed != nil {
-		sink.completed = func() error { return s.Completed(index, term) }
+	sink.completed = func() error {
+		if s.OnConfiguration != nil {
+			s.OnConfiguration(configurationIndex, configuration)
+		}
+		if s.Completed == nil {
+			return nil
+		}
+		return s.Completed(index, term)
 	}
 	return sink, nil
 }

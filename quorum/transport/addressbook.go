@@ -19,10 +19,12 @@ type AddressBook struct {
 
 	initial atomic.Pointer[map[PeerID]string]
 
-	// mu guards the following. Both maps contain only members of the quorum.
+	// mu guards the following. The maps contain only current and former members of the quorum.
 	mu        sync.Mutex
 	seen      map[PeerID]string       // the last address that worked
 	announced map[PeerID]announcement // the last address that the peer announced
+	// recorded is the last result of Registered. The metadata drops a member's address before the member has left.
+	recorded map[PeerID]string
 }
 
 // announcement is a verified address from a peer's registration request. It is valid until the address in the metadata
@@ -118,8 +120,16 @@ func (b *AddressBook) registered(peer PeerID) string {
 	if b.Registered == nil {
 		return ""
 	}
-	address, _ := b.Registered(peer)
-	return address
+	address, ok := b.Registered(peer)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.recorded == nil {
+		b.recorded = map[PeerID]string{}
+	}
+	if ok {
+		b.recorded[peer] = address
+	}
+	return b.recorded[peer]
 }
 
 func (b *AddressBook) lastSeen(peer PeerID) string {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -251,4 +252,11 @@ func (l *Layer) Problems() map[PeerID]Problem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return maps.Clone(l.problems)
+}
+
+// KeepProblemsOf forgets the problems of all other peers, which have left the quorum.
+func (l *Layer) KeepProblemsOf(members []PeerID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.problems, func(p PeerID, _ Problem) bool { return !slices.Contains(members, p) })
 }

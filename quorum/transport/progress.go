@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -20,7 +21,7 @@ type progress struct {
 	mu sync.Mutex
 	// sent is the number of the newest request.
 	sent uint64
-	// followers has at most one element for each member of the Raft configuration.
+	// followers has at most one element for each current or former member.
 	followers map[raft.ServerID]followerProgress
 	// changed is closed by the next response. It is nil while there are no waiters.
 	changed chan struct{}
@@ -35,6 +36,8 @@ type followerProgress struct {
 	accepted uint64
 	// match is described at Followers.
 	match uint64
+	// silentSince is the time of the last response, or else of the first failure in this term.
+	silentSince time.Time
 }
 
 // next returns a number that is higher than the number of every request sent so far.
@@ -55,6 +58,9 @@ func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntri
 	}
 	if req.Term > f.term {
 		f = followerProgress{term: req.Term}
+	}
+	if responded || f.silentSince.IsZero() {
+		f.silentSince = time.Now()
 	}
 	if responded {
 		f.responded = max(f.responded, number)
@@ -124,4 +130,16 @@ func (n *Network) AwaitFollowers(ctx context.Context, term uint64, sendHeartbeat
 			return ctx.Err()
 		}
 	}
+}
+
+// Progress returns a follower's match index (see Followers) and the time since its last response. Both are 0 until a
+// request of this term has completed.
+func (n *Network) Progress(peer PeerID, term uint64) (match uint64, silence time.Duration) {
+	n.progress.mu.Lock()
+	defer n.progress.mu.Unlock()
+	f, ok := n.progress.followers[peer.ServerID()]
+	if !ok || f.term != term {
+		return 0, 0
+	}
+	return f.match, time.Since(f.silentSince)
 }

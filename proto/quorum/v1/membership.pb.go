@@ -142,7 +142,7 @@ type ChangeQuorumRequest struct {
 	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
 	// accept_no_margin allows a removal after which one more failure stops the quorum.
 	AcceptNoMargin bool `protobuf:"varint,5,opt,name=accept_no_margin,json=acceptNoMargin,proto3" json:"accept_no_margin,omitempty"`
-	// dry_run checks the request and writes nothing. Repeat a request as a dry run to follow its progress.
+	// dry_run checks the request and writes nothing.
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// cause names the client for which a broker forwards the request.
 	Cause         *v1.Cause `protobuf:"bytes,7,opt,name=cause,proto3" json:"cause,omitempty"`
@@ -238,8 +238,8 @@ type ChangeQuorumResponse struct {
 	Done bool `protobuf:"varint,2,opt,name=done,proto3" json:"done,omitempty"`
 	// directory_id that will vote (16 bytes). It is empty for a removal.
 	DirectoryId []byte `protobuf:"bytes,3,opt,name=directory_id,json=directoryId,proto3" json:"directory_id,omitempty"`
-	// waiting says what the change is waiting for.
-	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// metadata_offset at which the target is recorded.
+	MetadataOffset int64 `protobuf:"varint,4,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// now is the current membership.
 	Now *Membership `protobuf:"bytes,5,opt,name=now,proto3" json:"now,omitempty"`
 	// after is the membership when all changes are done, if no other node fails or returns.
@@ -303,11 +303,11 @@ func (x *ChangeQuorumResponse) GetDirectoryId() []byte {
 	return nil
 }
 
-func (x *ChangeQuorumResponse) GetWaiting() string {
+func (x *ChangeQuorumResponse) GetMetadataOffset() int64 {
 	if x != nil {
-		return x.Waiting
+		return x.MetadataOffset
 	}
-	return ""
+	return 0
 }
 
 func (x *ChangeQuorumResponse) GetNow() *Membership {
@@ -408,7 +408,7 @@ type Member struct {
 	Leaving bool `protobuf:"varint,5,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// healthy is true if the member responds to the leader and keeps up with its log.
 	Healthy bool `protobuf:"varint,6,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	// waiting says why the member has not joined or left yet.
+	// waiting says why the member has not joined or left yet. It is empty only for a voter that stays.
 	Waiting       string `protobuf:"bytes,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -661,12 +661,12 @@ const file_quorum_v1_membership_proto_rawDesc = "" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12(\n" +
 	"\x10accept_no_margin\x18\x05 \x01(\bR\x0eacceptNoMargin\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12(\n" +
-	"\x05cause\x18\a \x01(\v2\x12.metadata.v1.CauseR\x05cause\"\x87\x02\n" +
+	"\x05cause\x18\a \x01(\v2\x12.metadata.v1.CauseR\x05cause\"\x96\x02\n" +
 	"\x14ChangeQuorumResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12!\n" +
-	"\fdirectory_id\x18\x03 \x01(\fR\vdirectoryId\x12\x18\n" +
-	"\awaiting\x18\x04 \x01(\tR\awaiting\x12'\n" +
+	"\fdirectory_id\x18\x03 \x01(\fR\vdirectoryId\x12'\n" +
+	"\x0fmetadata_offset\x18\x04 \x01(\x03R\x0emetadataOffset\x12'\n" +
 	"\x03now\x18\x05 \x01(\v2\x15.quorum.v1.MembershipR\x03now\x12+\n" +
 	"\x05after\x18\x06 \x01(\v2\x15.quorum.v1.MembershipR\x05after\x12\x14\n" +
 	"\x05steps\x18\a \x03(\tR\x05steps\x12\x18\n" +

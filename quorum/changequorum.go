@@ -1,0 +1,128 @@
+package quorum
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/active"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/quorum/membership"
+	"github.com/skiffmq/skiff/quorum/rpc"
+	"github.com/skiffmq/skiff/quorum/transport"
+)
+
+// ChangeQuorum records the target of a node id. The reconciler then changes Raft's configuration.
+func (s *service) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
+	m, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	return m.changeQuorum(ctx, req)
+}
+
+// changeQuorum implements ChangeQuorum. It returns gRPC errors.
+func (m *member) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
+	if !m.loop.Active() { // until the claim is applied, the committed configuration may be outdated
+		return nil, rpc.Refusal(codes.Unavailable, controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER,
+			fmt.Sprintf("node %d is not the active controller", m.self.NodeID), m.leaderAddress())
+	}
+	change, err := m.voterChange(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	cause := &metadatav1.Cause{
+		Principal: cmp.Or(req.GetCause().GetPrincipal(), "User:ANONYMOUS"), RequestKind: "ChangeQuorum",
+		ClientAddress: cmp.Or(req.GetCause().GetClientAddress(), callerOf(ctx)),
+	}
+	do := active.Do[controller.VoterChange, controller.VoterChangeResult]
+	if change.DryRun {
+		do = active.DoAllowStale // the proof of leadership may append an entry
+	}
+	result, offset, err := do(ctx, m.loop, controller.ChangeVoter, change, cause, fsm.RandomUUID(rand.Reader))
+	if err != nil {
+		return nil, m.refusalOf(err)
+	}
+	if result.Changed && !change.DryRun {
+		m.reconciler.wake.set()
+	}
+	resp := m.describeChange(result.State, change.Target)
+	resp.Changed, resp.MetadataOffset = result.Changed, offset
+	return resp, nil
+}
+
+// voterChange collects what the controller needs to decide a request.
+func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (change controller.VoterChange, err error) {
+	change = controller.VoterChange{
+		Target: fsm.QuorumVoter{ID: req.GetNodeId()}, Replace: req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE,
+		AcceptNoMargin: req.GetAcceptNoMargin(), DryRun: req.GetDryRun(),
+	}
+	if raw := req.GetDirectoryId(); len(raw) > 0 {
+		if change.OnlyDirectory, err = fsm.UUIDFromBytes(raw); err != nil || change.OnlyDirectory.IsZero() {
+			return change, invalidChange("the directory id must be non-zero and 16 bytes long")
+		}
+	}
+	healthy := m.reconciler.recentlyHealthy
+	switch {
+	case req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE:
+		healthy = m.reconciler.confirmHealth(ctx)
+	case req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD, change.Replace:
+		node, err := m.findNewNode(ctx, req)
+		if err != nil {
+			return change, err
+		}
+		change.Target.DirectoryID, change.Target.Address = node.peer().Directory, node.address
+	default:
+		return change, invalidChange("unknown change %d", req.GetChange())
+	}
+	change.Observed, _ = m.reconciler.observe(healthy)
+	return change, nil
+}
+
+// findNewNode returns the status of the node that a request names, if that node is a member or may become one.
+func (m *member) findNewNode(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (peerStatus, error) {
+	id, s := req.GetNodeId(), m.reconciler.state()
+	node := peerStatus{address: req.GetAddress()}
+	if node.address == "" {
+		current, ok := s.Target(id)
+		if !ok {
+			return node, m.refusalOf(controller.NoSuchVoter(id))
+		}
+		node.address = m.publicAddress(transport.PeerID(current.ID))
+	}
+	_, _, err := net.SplitHostPort(node.address)
+	if err != nil {
+		return node, invalidChange("address %.100q of node %d is not HOST:PORT", node.address, id)
+	}
+	if node.status, err = m.node.fetchStatus(ctx, node.address); err != nil {
+		return node, rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT,
+			fmt.Sprintf("node %d cannot reach node %d at %s (%s); start it there with an empty directory, or pass its address as %d@HOST:PORT",
+				m.self.NodeID, id, node.address, client.Reason(err), id), "")
+	}
+	switch found, want := node.peer(), req.GetDirectoryId(); {
+	case found.NodeID != id || found.Directory.IsZero():
+		return node, invalidChange("%s is node %d, not %d; correct the address, or node.id of that node", node.address, found.NodeID, id)
+	case len(want) > 0 && !bytes.Equal(want, found.Directory.Bytes()):
+		return node, invalidChange("node %d at %s has directory %s, not %s", id, node.address, found.Directory, fsm.UUID(want))
+	case s.Has(membership.ID(found)):
+		return node, nil
+	}
+	if err := m.checkJoinable(node); err != nil {
+		return node, invalidChange("%v", err)
+	}
+	return node, nil
+}
+
+func invalidChange(format string, args ...any) error {
+	return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, fmt.Sprintf(format, args...), "")
+}

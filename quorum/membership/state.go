@@ -1,0 +1,128 @@
+package membership
+
+import (
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// Role is the place of a data directory in Raft's configuration.
+type Role uint8
+
+// The roles, in the order in which a new node has them.
+const (
+	// Joining is a target that is not in the configuration yet.
+	Joining Role = iota
+	// Learner receives the log, but does not vote.
+	Learner
+	// Voter counts for majorities.
+	Voter
+)
+
+// ID identifies a member. A node with a new disk is a different member.
+type ID struct {
+	NodeID    int32
+	Directory fsm.UUID
+}
+
+// Member is a data directory that is in the configuration or is a target.
+type Member struct {
+	ID
+	Role Role
+	// Leaving is true if the target of the node id is another directory, or none.
+	Leaving bool
+	// Leader is true for the node that decides.
+	Leader bool
+	// Healthy is true if the member responds to the leader and keeps up with its log. A node with a frozen image is
+	// healthy, because it still stores entries and votes.
+	Healthy bool
+	// Ready is true if the member is fit for the next role: a joining node to learn, a learner to vote, a voter to lead.
+	Ready bool
+}
+
+// State is the input of [Next]. Its methods never modify it.
+type State struct {
+	// Members has the committed configuration and the joining nodes. Invariant: for each node id, at most one member is
+	// not leaving.
+	Members []Member
+	// Uncommitted is true while the leader's log has a newer configuration.
+	Uncommitted bool
+}
+
+// WithTargets applies all targets of an image.
+func (s State) WithTargets(img *fsm.Image) State {
+	for v := range img.QuorumVoters() {
+		s = s.WithTarget(ID{NodeID: v.ID, Directory: v.DirectoryID})
+	}
+	return s
+}
+
+// WithTarget makes target the only directory of its node id that stays. A zero directory removes the node id.
+func (s State) WithTarget(target ID) State {
+	members := make([]Member, 0, len(s.Members)+1)
+	missing := !target.Directory.IsZero()
+	for _, m := range s.Members {
+		if m.NodeID == target.NodeID {
+			m.Leaving = m.ID != target
+			missing = missing && m.Leaving
+		}
+		if m.Role != Joining || !m.Leaving {
+			members = append(members, m)
+		}
+	}
+	if missing {
+		members = append(members, Member{ID: target})
+	}
+	s.Members = members
+	return s
+}
+
+// Find returns the first member that matches.
+func (s State) Find(match func(Member) bool) (Member, bool) {
+	if i := slices.IndexFunc(s.Members, match); i >= 0 {
+		return s.Members[i], true
+	}
+	return Member{}, false
+}
+
+// Count returns the number of members that match.
+func (s State) Count(match func(Member) bool) int {
+	n := 0
+	for _, m := range s.Members {
+		if match(m) {
+			n++
+		}
+	}
+	return n
+}
+
+// Has reports whether the directory is a member in any role.
+func (s State) Has(id ID) bool { return s.Count(func(m Member) bool { return m.ID == id }) > 0 }
+
+// Target returns the member that must vote under a node id.
+func (s State) Target(nodeID int32) (Member, bool) {
+	return s.Find(func(m Member) bool { return m.NodeID == nodeID && !m.Leaving })
+}
+
+// Done reports whether the configuration matches all targets.
+func (s State) Done() bool { return s.Count(Member.changing) == 0 }
+
+// DoneFor reports whether the configuration matches the target of one node id.
+func (s State) DoneFor(nodeID int32) bool {
+	return s.Count(func(m Member) bool { return m.NodeID == nodeID && m.changing() }) == 0
+}
+
+// Voters returns the number of voters.
+func (s State) Voters() int { return s.Count(func(m Member) bool { return m.Role == Voter }) }
+
+// Margin returns how many healthy voters can fail before the quorum stops. It is 1 for three healthy voters, and
+// negative without a healthy majority.
+func (s State) Margin() int { return s.Count(Member.healthyVoter) - s.majority() }
+
+func (s State) majority() int { return s.Voters()/2 + 1 }
+
+func (m Member) changing() bool { return m.Leaving || m.Role != Voter }
+
+func (m Member) healthyVoter() bool { return m.Role == Voter && m.Healthy }
+
+func (m Member) promotable() bool { return m.Role == Learner && !m.Leaving && m.Healthy && m.Ready }

@@ -1,0 +1,81 @@
+package quorum
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/controller"
+)
+
+// seed formats an empty node with a join plan, in the same two steps as init. It is idempotent.
+//
+// The plan gives the node an identity and a configuration, but no data: Raft sends that. A node without a
+// configuration would grant its vote to any candidate (ADR 0060).
+func (m *member) seed(ctx context.Context, node peerStatus) error {
+	if node.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED && m.isOwnPlan(node.status.GetPlan()) {
+		return nil
+	}
+	if err := m.checkJoinable(node); err != nil {
+		return err
+	}
+	conn, err := m.node.dialQuorum(node.address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	service, plan := quorumv1.NewQuorumServiceClient(conn), m.joinPlan(node)
+	if err := joinPlanError(service.Prepare(ctx, &quorumv1.PrepareRequest{Plan: plan})); err != nil {
+		return err
+	}
+	return joinPlanError(service.Commit(ctx, &quorumv1.CommitRequest{PlanId: plan.GetPlanId()}))
+}
+
+func joinPlanError(resp interface{ GetRefusal() string }, err error) error {
+	switch {
+	case err != nil:
+		return fmt.Errorf("send the join plan: %s", oneLine(err))
+	case resp.GetRefusal() != "":
+		return errors.New(resp.GetRefusal())
+	}
+	return nil
+}
+
+// joinPlan returns the plan for a new node. Its voters need not be complete, because the leader's snapshot replaces
+// them.
+func (m *member) joinPlan(node peerStatus) *quorumv1.Plan {
+	voters := slices.DeleteFunc(m.votersProto(), func(v *quorumv1.Voter) bool { return v.GetAddress() == "" })
+	directory := node.status.GetDirectoryId()
+	return &quorumv1.Plan{
+		PlanId: directory, ClusterId: m.plan.ClusterID, Lineage: m.plan.LineageID().Proto(),
+		Voters: voters[:min(len(voters), controller.MaxVoters)], Level: m.machine.image.Load().Level(),
+		Join: &quorumv1.PlanJoin{NodeId: node.status.GetNodeId(), DirectoryId: directory, Address: m.node.book.Public(node.peer())},
+	}
+}
+
+// isOwnPlan reports whether a plan is for this cluster and lineage.
+func (m *member) isOwnPlan(p *quorumv1.Plan) bool {
+	return p.GetClusterId() == m.plan.ClusterID && proto.Equal(p.GetLineage(), m.plan.LineageID().Proto())
+}
+
+// checkJoinable returns an error unless the node is empty and can read the metadata. Because only an empty directory
+// can join, a removed one never returns, and no list of removed directories is needed.
+func (m *member) checkJoinable(node peerStatus) error {
+	st, img := node.status, m.machine.image.Load()
+	name := fmt.Sprintf("node %d at %s", st.GetNodeId(), node.address)
+	switch plan := st.GetPlan(); {
+	case plan != nil && plan.GetClusterId() != m.plan.ClusterID:
+		return fmt.Errorf("%s belongs to cluster %s; correct the address, or start the node with an empty directory", name, plan.GetClusterId())
+	case plan != nil && !m.isOwnPlan(plan):
+		return fmt.Errorf("%s has metadata of another restore; start it with an empty directory", name)
+	case st.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED:
+		return fmt.Errorf("%s has a directory that has left the quorum; start it with an empty directory", name)
+	case max(st.GetNewestLevel(), 1) < img.Level() || st.GetNewestDigestVersion() < int32(img.DigestVersion()):
+		return fmt.Errorf("%s runs an older version that cannot read this metadata (skiff.version %d); upgrade it first", name, img.Level())
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package quorum
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/membership"
+	"github.com/skiffmq/skiff/quorum/transport"
+)
+
+var memberRoles = map[membership.Role]quorumv1.MemberRole{
+	membership.Joining: quorumv1.MemberRole_MEMBER_ROLE_JOINING,
+	membership.Learner: quorumv1.MemberRole_MEMBER_ROLE_LEARNER,
+	membership.Voter:   quorumv1.MemberRole_MEMBER_ROLE_VOTER,
+}
+
+// publicAddress returns a member's address for brokers and tools, or "" if it is unknown.
+func (m *member) publicAddress(peer transport.PeerID) string {
+	if peer == m.self {
+		return m.registrar.advertised()
+	}
+	return m.node.book.Public(peer)
+}
+
+// membershipProto converts s to its wire form. requested supplies the address of a target that is not recorded yet. It
+// may be zero.
+func (m *member) membershipProto(s membership.State, requested fsm.QuorumVoter) *quorumv1.Membership {
+	out, checks := &quorumv1.Membership{Margin: int32(s.Margin())}, m.reconciler.checks.Load()
+	for _, who := range s.Members {
+		address := m.publicAddress(transport.PeerID(who.ID))
+		if who.Directory == requested.DirectoryID {
+			address = requested.Address
+		}
+		out.Members = append(out.Members, &quorumv1.Member{
+			NodeId: who.NodeID, DirectoryId: who.Directory.Bytes(), Address: address,
+			Role: memberRoles[who.Role], Leaving: who.Leaving, Healthy: who.Healthy, Waiting: checks.waiting(s, who),
+		})
+	}
+	slices.SortStableFunc(out.Members, func(a, b *quorumv1.Member) int { return cmp.Compare(a.GetNodeId(), b.GetNodeId()) })
+	return out
+}
+
+// waiting returns why a member has not joined or left yet. It is "" for a voter that stays.
+func (c *checkRound) waiting(s membership.State, who membership.Member) string {
+	next, replaced := s.Target(who.NodeID)
+	switch failed := c.results[who.ID].err; {
+	case !who.Leaving && who.Role == membership.Voter:
+		return ""
+	case !who.Leaving && failed != nil:
+		return oneLine(failed)
+	case who.Leaving && who.Role == membership.Voter && replaced && (next.Role != membership.Voter || !next.Healthy):
+		return "waiting for its replacement"
+	case s.Margin() < 0, who.Leaving && !s.CanSpare(who.ID):
+		return "too few other voters are healthy; start or replace the failed ones"
+	case who.Leaving && who.Leader:
+		return "transferring leadership to a voter that can lead"
+	case who.Leaving:
+		return "being removed"
+	case who.Role == membership.Joining:
+		return "initialising its directory"
+	}
+	return fmt.Sprintf("it votes after keeping up for %s", learnerStableFor)
+}
+
+// describeChange returns the response to an accepted change.
+func (m *member) describeChange(s membership.State, target fsm.QuorumVoter) *quorumv1.ChangeQuorumResponse {
+	steps, final := membership.Forecast(s)
+	resp := &quorumv1.ChangeQuorumResponse{
+		Done: s.DoneFor(target.ID), DirectoryId: target.Record().GetQuorumVoter().GetDirectoryId(),
+		Now: m.membershipProto(s, target), After: m.membershipProto(final, target),
+	}
+	for _, step := range steps {
+		resp.Steps = append(resp.Steps, describeStep(step))
+	}
+	switch n := final.Voters(); {
+	case !final.Done():
+		resp.Warning = "the change will wait until more voters are healthy"
+	case n <= 2:
+		resp.Warning = "with fewer than 3 voters, any failure stops the quorum"
+	case n%2 == 0:
+		resp.Warning = fmt.Sprintf("%d voters tolerate no more failures than %d; choose an odd number", n, n-1)
+	}
+	return resp
+}
+
+func describeStep(step membership.Step) string {
+	who := fmt.Sprintf("node %d (directory %s)", step.Member.NodeID, step.Member.Directory)
+	return map[membership.Action]string{
+		membership.AddLearner: "add " + who + " as a learner, and wait until it keeps up",
+		membership.Promote:    "make " + who + " a voter",
+		membership.Remove:     "remove " + who,
+		membership.Transfer:   "transfer leadership to " + who,
+	}[step.Action]
+}
