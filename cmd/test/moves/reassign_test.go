@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/skiff/explain"
+	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -28,19 +29,19 @@ type plannedMove struct {
 func reassignment(t *testing.T, m *moves) {
 	s := &stuck{moves: m, destination: fmt.Sprint("b", m.size.brokers), before: m.place()}
 	m.create(t, movedTopic, m.size.moved, 0, s.before, map[string]string{"min.insync.replicas": fmt.Sprint(m.size.movedReplicas - 1)})
-	work := startLoad(t, m.BootstrapServers(), movedTopic, m.size.moved, m.size.perSecond)
+	work := harness.StartLoad(t, m.BootstrapServers(), movedTopic, m.size.moved, m.size.perSecond)
 	s.plan(t)
 	s.offsetBefore = m.seen.image.Load().AppliedOffset()
 	s.begin(t)
 	s.kill(t)
-	work.awaitProgress(t)
+	work.AwaitProgress(t)
 	s.list(t)
 	s.explained(t)
 	s.cancel(t)
-	work.awaitProgress(t)
+	work.AwaitProgress(t)
 	s.restart(t)
-	work.awaitProgress(t)
-	work.end(t, m.BootstrapServers(), m.report)
+	work.AwaitProgress(t)
+	m.report.note("%s", work.End(t, m.BootstrapServers()))
 	m.checkHistory(t, movedTopic)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -17,7 +18,7 @@ func rollingRestart(t *testing.T, m *moves) {
 	if _, err := m.spread(m.seen.image.Load(), topic); err != nil {
 		t.Errorf("before anything was restarted: %v", err)
 	}
-	work := startLoad(t, m.BootstrapServers(), topic, m.size.rolled, m.size.perSecond)
+	work := harness.StartLoad(t, m.BootstrapServers(), topic, m.size.rolled, m.size.perSecond)
 	for _, name := range slices.Concat(m.ofRole(localcluster.Broker), m.ofRole(localcluster.Quorum)) {
 		began := time.Now()
 		m.StopNode(name)
@@ -41,8 +42,8 @@ func rollingRestart(t *testing.T, m *moves) {
 	}
 	words, _ := m.spread(m.seen.image.Load(), topic) // it was even a moment ago
 	m.report.note("leaders even and ISRs full %.2f s after the last restart: %s", took.Seconds(), words)
-	work.awaitProgress(t)
-	work.end(t, m.BootstrapServers(), m.report)
+	work.AwaitProgress(t)
+	m.report.note("%s", work.End(t, m.BootstrapServers()))
 	m.checkHistory(t, topic)
 }
 

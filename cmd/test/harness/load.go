@@ -1,4 +1,4 @@
-package moves
+package harness
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
@@ -18,8 +17,8 @@ const (
 	valueBytes = 100
 )
 
-// load runs idempotent producers with acks=all. They write to all partitions round-robin, including leaderless ones.
-type load struct {
+// Load runs idempotent producers with acks=all. They write to all partitions round-robin, including leaderless ones.
+type Load struct {
 	topic      string
 	partitions int
 	producers  []*records.Producer
@@ -27,12 +26,12 @@ type load struct {
 	stop       context.CancelFunc
 }
 
-// startLoad starts the producers and waits until every partition has acknowledged records.
-func startLoad(t *testing.T, seeds []string, topic string, partitions, perSecond int) *load {
+// StartLoad starts the producers and waits until every partition has acknowledged records.
+func StartLoad(t testing.TB, seeds []string, topic string, partitions, perSecond int) *Load {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	t.Cleanup(stop)
-	l := &load{topic: topic, partitions: partitions, done: make(chan error, producers), stop: stop}
+	l := &Load{topic: topic, partitions: partitions, done: make(chan error, producers), stop: stop}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond, ValueBytes: valueBytes,
@@ -48,7 +47,7 @@ func startLoad(t *testing.T, seeds []string, topic string, partitions, perSecond
 		l.producers = append(l.producers, p)
 		go func() { l.done <- p.Run(ctx, context.Background()) }()
 	}
-	l.awaitProgress(t)
+	l.AwaitProgress(t)
 	return l
 }
 
@@ -62,7 +61,7 @@ func inTurn(string) func(*kgo.Record, int) int {
 }
 
 // reached counts what was acknowledged in each partition.
-func (l *load) reached() map[int32]int {
+func (l *Load) reached() map[int32]int {
 	sum := map[int32]int{}
 	for _, p := range l.producers {
 		for partition, n := range p.Reached() {
@@ -72,11 +71,11 @@ func (l *load) reached() map[int32]int {
 	return sum
 }
 
-// awaitProgress waits until every partition has acknowledged more records.
-func (l *load) awaitProgress(t *testing.T) {
+// AwaitProgress waits until every partition has acknowledged more records.
+func (l *Load) AwaitProgress(t testing.TB) {
 	t.Helper()
 	before := l.reached()
-	harness.Eventually(t, patience, "every partition of "+l.topic+" takes records", func() error {
+	Eventually(t, readyTimeout, "every partition of "+l.topic+" takes records", func() error {
 		now := l.reached()
 		for partition := range int32(l.partitions) {
 			if now[partition] <= before[partition] {
@@ -87,8 +86,8 @@ func (l *load) awaitProgress(t *testing.T) {
 	})
 }
 
-// end stops the producers, reads the topic back and checks it.
-func (l *load) end(t *testing.T, seeds []string, r *report) {
+// End stops the producers, reads the topic back and checks it. It returns a summary.
+func (l *Load) End(t testing.TB, seeds []string) string {
 	t.Helper()
 	l.stop()
 	for range l.producers {
@@ -97,7 +96,7 @@ func (l *load) end(t *testing.T, seeds []string, r *report) {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(patience):
+		case <-time.After(readyTimeout):
 			t.Fatalf("records of %s got no response", l.topic)
 		}
 	}
@@ -105,7 +104,7 @@ func (l *load) end(t *testing.T, seeds []string, r *report) {
 	for _, p := range l.producers {
 		acked = append(acked, p.Acked()...)
 	}
-	ctx, cancel := within(t)
+	ctx, cancel := context.WithTimeout(context.Background(), readyTimeout)
 	defer cancel()
 	read, err := records.ReadAll(ctx, seeds, l.topic)
 	if err != nil {
@@ -115,5 +114,5 @@ func (l *load) end(t *testing.T, seeds []string, r *report) {
 	for _, v := range violations {
 		t.Error(v)
 	}
-	r.note("%s: %d records acknowledged, %d read, %d violations", l.topic, len(acked), len(read), len(violations))
+	return fmt.Sprintf("%s: %d records acknowledged, %d read, %d violations", l.topic, len(acked), len(read), len(violations))
 }
