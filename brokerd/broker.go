@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/privatefiles"
@@ -218,7 +219,7 @@ func (b *Broker) assemble() (err error) {
 		protected = b.cfg.InterBroker
 	}
 	b.server, err = kafka.New(kafka.Config{
-		NodeID: b.cfg.NodeID, BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,
+		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,
 		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, AutoCreateTopics: b.cfg.AutoCreateTopics, Static: b.cfg.Topics, Limits: b.cfg.Limits,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})
@@ -237,6 +238,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		FetchMemory: BudgetsFor(b.cfg.MemoryLimit).Replication, PlainBytesMax: plainBytesMax,
 		CleanInterval: b.cfg.CleanInterval, CleanMemory: b.cfg.CleanMemory, CleanBytesPerSecond: b.cfg.CleanBytesPerSecond,
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
+		Security:  wire.Security{TLS: b.cfg.security()[b.cfg.InterBroker].TLS, SASL: b.cfg.InterBrokerSASL},
 		Misplaced: b.assigner.nudge,
 		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS},
 		Logger:    b.logger.Named("replica"),

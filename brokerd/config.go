@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/brokerd/kafka"
@@ -24,6 +25,10 @@ type Listener struct {
 	AdvertisedPort uint16
 	// SecurityProtocol is Kafka's numeric id of the protocol, 0 for PLAINTEXT.
 	SecurityProtocol int32
+	// Security must match SecurityProtocol. The caller reloads its certificates.
+	Security kafka.ListenerSecurity
+	// Exposed says that the listener has no TLS and other hosts can reach it. It is only reported.
+	Exposed bool
 }
 
 // Config configures a Broker.
@@ -47,6 +52,8 @@ type Config struct {
 	// Listeners must not be empty. InterBroker names the listener for replication; the default is the first.
 	Listeners   []Listener
 	InterBroker string
+	// InterBrokerSASL logs in to other brokers. It must be set if InterBroker uses SASL.
+	InterBrokerSASL sasl.Mechanism
 	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
 	FollowerListeners []string
 	// Rack is the broker's rack. It is ignored unless HasRack is set.
@@ -129,6 +136,15 @@ func (c Config) withDefaults() Config {
 		c.Logger = hclog.NewNullLogger()
 	}
 	return c
+}
+
+// security returns the TLS and SASL settings by listener name.
+func (c Config) security() map[string]kafka.ListenerSecurity {
+	byName := make(map[string]kafka.ListenerSecurity, len(c.Listeners))
+	for _, l := range c.Listeners {
+		byName[l.Name] = l.Security
+	}
+	return byName
 }
 
 // dialTimeout bounds a connection attempt.

@@ -125,6 +125,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	for _, desc := range []*prometheus.Desc{
 		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, logSize, dirFree, dirCapacity,
+		listenerUnprotected, authSucceeded, authRenewed, authFailed, sessionsExpired, sessionsRevoked,
 	} {
 		out <- desc
 	}
@@ -147,6 +148,9 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(topicBytesIn, prometheus.CounterValue, float64(t.BytesIn), topic)
 		out <- prometheus.MustNewConstMetric(topicMessagesIn, prometheus.CounterValue, float64(t.MessagesIn), topic)
 		out <- prometheus.MustNewConstMetric(topicBytesOut, prometheus.CounterValue, float64(t.BytesOut), topic)
+	}
+	for _, l := range c.broker.cfg.Listeners {
+		collectListener(out, l, s.Kafka.Authentication[l.Name])
 	}
 	collectLogDirs(out, c.broker.replicas.LogDirs())
 }

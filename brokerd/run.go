@@ -27,7 +27,8 @@ type running struct {
 	// logs.
 	stopSession, stopMetadata context.CancelFunc
 	session, metadata         sync.WaitGroup
-	// reporting tracks the inventory reporter, the assigner and the directory watcher. They stop with the session.
+	// reporting tracks the inventory reporter, the assigner, the directory watcher and the fetchers of OAUTHBEARER
+	// keys. They stop with the session.
 	reporting sync.WaitGroup
 	servers   sync.WaitGroup
 }
@@ -48,6 +49,11 @@ func (b *Broker) start(ctx context.Context) *running {
 				report(fmt.Errorf("serve: %w", err))
 			}
 		})
+	}
+	for _, l := range b.cfg.Listeners {
+		if l.Security.SASL != nil {
+			r.reporting.Go(func() { l.Security.SASL.Run(sessionCtx) })
+		}
 	}
 	r.metadata.Go(func() { report(b.refuseMetadata(b.metadata.Run(metadataCtx))) })
 	r.session.Go(func() { report(b.session.run(sessionCtx)) })
@@ -124,6 +130,7 @@ func (b *Broker) reportProgress(err error) error {
 // because acting on stale metadata could delete data (I22).
 func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 	b.storeLevel(img.Level())
+	b.server.CloseRevoked(d, img)
 	b.applyMetadata(d, img)
 	if b.applying && len(d.Controllers) > 0 {
 		b.client.LearnControllers(img)

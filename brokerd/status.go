@@ -38,6 +38,8 @@ type Status struct {
 	NotReady string
 	// Address of the first listener.
 	Address string
+	// Exposed names the listeners that have no TLS and that other hosts can reach.
+	Exposed []string
 }
 
 // Status returns the broker's current state. It is safe for concurrent use.
@@ -51,6 +53,11 @@ func (b *Broker) Status() Status {
 		s.ClusterID = s.Image.ClusterID()
 		if me, ok := s.Image.Broker(b.cfg.NodeID); ok && me.IncarnationID == b.incarnation {
 			s.Fenced = me.Fenced
+		}
+	}
+	for _, l := range b.cfg.Listeners {
+		if l.Exposed {
+			s.Exposed = append(s.Exposed, l.Name)
 		}
 	}
 	s.HeardBy = b.session.lastHeardBy()

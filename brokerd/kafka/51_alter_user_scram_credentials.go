@@ -9,8 +9,8 @@ import (
 )
 
 // AlterUserScramCredentials, key 51, version 0: sets and removes SCRAM credentials (KIP-554). The request is forwarded
-// to the active controller, and each user succeeds or fails separately. The credentials are only stored, because Skiff
-// has no SASL yet.
+// to the active controller, and each user succeeds or fails separately. Removing a credential closes the connections
+// that logged in with it; see [Server.CloseRevoked].
 var alterScramsAPI = api{
 	key:        51,
 	advertised: versions(0, 0),

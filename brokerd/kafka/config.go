@@ -28,6 +28,8 @@ type Config struct {
 	Await func(ctx context.Context, metadataOffset int64) error
 	// Replicas are the partitions that this broker holds.
 	Replicas Replicas
+	// Security holds the TLS and SASL settings by listener name. Other listeners are PLAINTEXT.
+	Security map[string]ListenerSecurity
 	// FollowerListeners names the listeners that accept fetches from followers.
 	FollowerListeners []string
 	// ProtectedListener names a listener that still accepts some connections at Limits.ConnectionsMax, so that clients

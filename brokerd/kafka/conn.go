@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm/invariants"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 const (
@@ -40,10 +41,18 @@ func (e *unsupportedError) Error() string {
 // conn is a client connection. One goroutine owns it, and reads, handles and responds to one request at a time.
 // Responses are therefore in request order (I18), and pipelined batches are appended in order.
 type conn struct {
-	server   *Server
+	server *Server
+	// nc is the socket, for deadlines and for closing it. Data goes through br and send, which add TLS.
 	nc       net.Conn
 	listener string
 	identity
+	// security is nil on a PLAINTEXT listener. tls is set after the handshake, and writes to tlsSocket.
+	security  *securedListener
+	tls       *tlsfiles.Conn
+	tlsSocket *tlsSocket
+	sasl      saslSession
+	// authenticationTimer runs until the connection has authenticated.
+	authenticationTimer *time.Timer
 	// address is the client's IP address, if it has one. origin is its key in budgets; see originOf.
 	address netip.Addr
 	origin  netip.Prefix
@@ -81,7 +90,7 @@ type request struct {
 func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
-		server: s, nc: nc, listener: listener, identity: identity{principal: anonymous},
+		server: s, nc: nc, listener: listener, identity: identity{principal: anonymous}, security: s.secured[listener],
 		address: address, origin: originOf(address), br: bufio.NewReaderSize(nc, readBufferBytes),
 	}
 }
@@ -89,7 +98,13 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 // serve handles requests until the connection ends, and returns why it ended.
 func (c *conn) serve(ctx context.Context) error {
 	defer c.closeSession()
+	if err := c.handshake(ctx); err != nil {
+		return err
+	}
 	for {
+		if err := c.continueSASL(ctx); err != nil {
+			return err
+		}
 		if c.br.Buffered() == 0 {
 			c.appliedOffset = c.server.applied()
 		}
@@ -192,6 +207,9 @@ func (c *conn) expectBytes(within time.Duration) error {
 
 // admit checks a request's key, version and size.
 func (c *conn) admit(req request, size int) error {
+	if err := c.admitSASL(req.header, size); err != nil {
+		return err
+	}
 	limits := c.server.limits
 	if isUnknownApiVersions(req.header) {
 		return wire.CheckSize(size, limits.FirstRequestBytesMax)

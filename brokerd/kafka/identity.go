@@ -1,5 +1,16 @@
 package kafka
 
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skiffmq/skiff/connlimit"
+	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/security/sasl"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
 // anonymous is Kafka's principal for an unauthenticated connection.
 const anonymous = "User:ANONYMOUS"
 
@@ -9,8 +20,128 @@ type identity struct {
 	principal string
 	// byToken is set if the client logged in with a delegation token. The principal is then the token's owner.
 	byToken bool
-	// isBroker is set if the client's certificate names the broker brokerID of this cluster, and the listener is one of
+	// isBroker is set if the client's certificate names a broker of this cluster, and the listener is one of
 	// Config.FollowerListeners. Other listeners may trust a CA that is not ours, which could write any name.
 	isBroker bool
-	brokerID int32
 }
+
+// ListenerSecurity configures how a listener authenticates its clients. The zero value is PLAINTEXT.
+type ListenerSecurity struct {
+	// TLS is set for SSL and SASL_SSL.
+	TLS *tlsfiles.Store
+	// SASL is set for SASL_PLAINTEXT and SASL_SSL. The user's name then replaces the principal of a certificate.
+	SASL *sasl.Server
+	// SessionMax is how long a SASL login is valid, by mechanism (connections.max.reauth.ms). Zero means no limit.
+	SessionMax map[string]time.Duration
+	// FailureDelay delays the response to a failed SASL login.
+	FailureDelay time.Duration
+	// SASLBytesMax caps the frames before and during a SASL login. Default 64 KiB.
+	SASLBytesMax int
+}
+
+// securedListener holds the settings and the counters of a listener.
+type securedListener struct {
+	ListenerSecurity
+	succeeded, renewed, failed, expired, revoked atomic.Int64
+}
+
+// AuthenticationStats holds the counters of one listener with TLS or SASL.
+type AuthenticationStats struct {
+	// Succeeded counts authenticated connections, and Renewed their re-authentications.
+	Succeeded, Renewed int64
+	// Failed counts failed TLS handshakes and SASL logins. It excludes connections that sent nothing.
+	Failed int64
+	// Expired and Revoked count the connections that were closed because their session ended or their credential was removed.
+	Expired, Revoked int64
+}
+
+// The number of connections that may be authenticating is a quarter of Limits.ConnectionsMax, within these bounds.
+const authenticatingMin, authenticatingMax = 16, 4096
+
+// secureListeners sets up Config.Security.
+func (s *Server) secureListeners() {
+	size := min(max(s.limits.ConnectionsMax/4, authenticatingMin), authenticatingMax)
+	s.authenticating = connlimit.NewQueue(size, size/8)
+	s.secured = map[string]*securedListener{}
+	for name, security := range s.config.Security {
+		if security.TLS != nil || security.SASL != nil {
+			setDefault(&security.SASLBytesMax, freeFrameBytes)
+			s.secured[name] = &securedListener{ListenerSecurity: security}
+		}
+	}
+}
+
+func (s *Server) authenticationStats() map[string]AuthenticationStats {
+	stats := make(map[string]AuthenticationStats, len(s.secured))
+	for name, l := range s.secured {
+		stats[name] = AuthenticationStats{
+			Succeeded: l.succeeded.Load(), Renewed: l.renewed.Load(), Failed: l.failed.Load(), Expired: l.expired.Load(), Revoked: l.revoked.Load(),
+		}
+	}
+	return stats
+}
+
+// beginAuthentication bounds the time and the number of unauthenticated connections. At the limit it closes an old
+// connection instead of the new one, so that silent connections cannot block the listener.
+func (c *conn) beginAuthentication() {
+	s := c.server
+	if c.security == nil {
+		return
+	}
+	c.authenticationTimer = time.AfterFunc(s.limits.FirstRequestTimeout, func() { _ = c.nc.Close() })
+	if oldest := s.authenticating.Add(c.nc, c.listener == s.config.ProtectedListener); oldest != nil {
+		s.limited.Warn("connection closed: too many connections have not authenticated", "client", oldest.RemoteAddr().String())
+		_ = oldest.Close() // its goroutine sees the error of its next read
+	}
+}
+
+// endAuthentication undoes beginAuthentication. It is safe to call twice.
+func (c *conn) endAuthentication() {
+	if c.authenticationTimer != nil {
+		c.authenticationTimer.Stop()
+		c.authenticationTimer = nil
+		c.server.authenticating.Remove(c.nc)
+	}
+}
+
+// authenticated gives the connection its identity.
+func (c *conn) authenticated(user string, byToken bool) {
+	c.endAuthentication()
+	c.identity = identity{principal: user, byToken: byToken}
+	if c.tls != nil && slices.Contains(c.server.config.FollowerListeners, c.listener) {
+		cluster := c.security.TLS.NodePolicy().Cluster
+		c.isBroker = slices.ContainsFunc(c.tls.Peer.Nodes, func(n principal.Node) bool { return n.Cluster == cluster && n.Role == principal.Broker })
+	}
+	c.security.succeeded.Add(1)
+	c.server.logger.Debug("client authenticated", "client", c.peer(), "listener", c.listener, "principal", user)
+}
+
+// checkBrokerCertificate returns an error if the client's certificate does not let it fetch as a broker. clusterAction
+// says that an ACL grants that right.
+//
+// The check applies where certificates can identify brokers: the listener asks for them, and ours has a node name.
+// Elsewhere only the authorizer decides, as in Kafka.
+func (c *conn) checkBrokerCertificate(id int32, clusterAction bool) error {
+	if c.tls == nil || !c.security.TLS.AsksForCertificates() {
+		return nil
+	}
+	policy := c.security.TLS.NodePolicy()
+	if policy.Cluster == "" && !policy.RequireName {
+		return nil
+	}
+	user, err := principal.Parse(c.principal)
+	if err != nil {
+		return err
+	}
+	return policy.Check(principal.Peer{Principal: user, Nodes: c.tls.Peer.Nodes}, principal.Broker, id, clusterAction)
+}
+
+// authenticationError ends a connection that failed the TLS handshake or SASL.
+type authenticationError struct {
+	// step is "TLS", "SASL" or the name of an enabled mechanism.
+	step string
+	err  error
+}
+
+// Error implements error.
+func (e *authenticationError) Error() string { return e.step + ": " + e.err.Error() }

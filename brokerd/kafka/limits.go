@@ -42,7 +42,8 @@ type Limits struct {
 	FetchBytesMax int
 	// IdleTimeout closes a connection that sends nothing (Kafka's connections.max.idle.ms). Negative means never. Default 10 minutes.
 	IdleTimeout time.Duration
-	// FirstRequestTimeout replaces IdleTimeout until a connection has sent a valid request. Default 30 s.
+	// FirstRequestTimeout replaces IdleTimeout until a connection has sent a valid request. It also bounds the TLS
+	// handshake and the SASL login together. Default 30 s.
 	FirstRequestTimeout time.Duration
 	// TransferTimeout is the base time for transferring a frame; see transferTime. It also bounds the wait for memory.
 	// Default 30 s.

@@ -28,5 +28,11 @@ func (c *conn) close() {
 	if c.server.draining.Err() == nil {
 		c.resetOnClose(false)
 	}
+	if c.tls != nil {
+		if c.resets {
+			_ = c.nc.Close() // first, because the closing alert of TLS would be a normal end of stream
+		}
+		_ = c.tls.Close()
+	}
 	_ = c.nc.Close() // Shutdown may have closed it already
 }

@@ -46,8 +46,7 @@ func (c *conn) writePiece(piece net.Buffers) error {
 		defer close(written)
 		defer time.AfterFunc(paceWindow, func() { c.closeWhenContended(shared, written) }).Stop()
 	}
-	_, err := piece.WriteTo(c.nc)
-	return err
+	return c.send(piece)
 }
 
 // closeWhenContended closes the connection as soon as another fetch has to wait for b, unless written is closed first.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/connlimit"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/loglimit"
 )
@@ -54,6 +55,10 @@ type Server struct {
 	acceptLimiter *rate.Limiter
 	// held is a semaphore for connections above their IP quota; see closeAfter.
 	held chan struct{}
+
+	// secured has the listeners with TLS or SASL, and authenticating their connections that are not authenticated yet.
+	secured        map[string]*securedListener
+	authenticating *connlimit.Queue
 
 	// decoding is a semaphore for decoding large requests; see decode.
 	decoding chan struct{}
@@ -112,6 +117,7 @@ func New(config Config) (*Server, error) {
 	s.quotas, s.throttleLog = newQuotaBuckets(s.limits.QuotaBurst), loglimit.New(config.Logger, time.Minute)
 	s.acceptLimiter = newAcceptLimiter(s.limits.ConnectionRateMax)
 	s.held = make(chan struct{}, min(heldConnectionsMax, s.limits.ConnectionsMax/8))
+	s.secureListeners()
 	s.autoCreate = newAutoCreator(s)
 	s.producerIDs = newProducerIDs(s.reserveProducerIDs)
 	s.draining, s.drain = context.WithCancel(context.Background())
@@ -228,12 +234,14 @@ func (s *Server) start(nc net.Conn, listener string) {
 		c.close()
 		return
 	}
+	c.beginAuthentication()
 	go s.run(c)
 }
 
 // run serves c until it closes. A panic in a handler closes only this connection.
 func (s *Server) run(c *conn) {
 	defer s.removeConn(c)
+	defer c.endAuthentication()
 	defer func() {
 		c.close()
 		if p := recover(); p != nil {
@@ -251,6 +259,9 @@ const (
 
 // logEnd logs why a connection ended.
 func (s *Server) logEnd(c *conn, err error) {
+	if c.logAuthenticationFailure(err) {
+		return
+	}
 	if errors.Is(err, errGone) {
 		s.logger.Trace("connection ended", "client", c.peer(), "reason", err)
 		return
@@ -264,7 +275,8 @@ func (s *Server) logEnd(c *conn, err error) {
 		s.limited.Warn("connection closed: a request arrived too slowly", "client", c.peer(), "received_bytes", slow.arrived, "size", slow.size)
 	case errors.As(err, &size) && size.Size>>16 == tlsHandshakePrefix:
 		s.limited.Warn("connection closed: the client uses TLS, but this listener is PLAINTEXT", "client", c.peer(), "listener", c.listener,
-			"fix", "set security.protocol=PLAINTEXT in the client")
+			"fix", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT in the client, or connect to a listener with TLS")
+		c.rejectTLS()
 	case errors.As(err, &size) && size.Size == httpGetPrefix:
 		s.limited.Warn("connection closed: the client uses HTTP, but this is a Kafka listener", "client", c.peer(), "listener", c.listener,
 			"fix", "use the admin port for health checks and metrics")

@@ -71,7 +71,8 @@ func TestHostileBytesEndTheirConnection(t *testing.T) {
 				readRaw(t, c, kmsg.NewPtrApiVersionsResponse(), 1)
 			}
 			_, _ = c.Write(tt.bytes) // the server may close before it has read all of it
-			if b, err := io.ReadAll(c); len(b) > 0 || err != nil {
+			want := map[string][]byte{"tls": handshakeFailureAlert}[name]
+			if b, err := io.ReadAll(c); string(b) != string(want) || err != nil {
 				t.Fatalf("answered %x, %v", b, err)
 			}
 			waitFor(t, func() bool { return len(ts.logged.all()) > 0 })

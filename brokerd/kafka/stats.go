@@ -25,6 +25,8 @@ type Stats struct {
 	InFlightBytes int64
 	// Traffic is the total over all topics.
 	Traffic Traffic
+	// Authentication has an entry for each listener with TLS or SASL.
+	Authentication map[string]AuthenticationStats
 	// APIs is sorted by API key.
 	APIs []APIStats
 }
@@ -89,6 +91,7 @@ func (s *Server) Stats() Stats {
 		Throttled:          s.counters.throttled.Load(),
 		ThrottleTime:       time.Duration(s.counters.throttleNanoseconds.Load()),
 		Traffic:            s.counters.traffic.sum(),
+		Authentication:     s.authenticationStats(),
 		Panics:             s.panics.Count(),
 		InFlightBytes:      s.dataBudget.inUse() + s.adminBudget.inUse(),
 	}

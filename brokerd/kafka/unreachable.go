@@ -62,7 +62,7 @@ func (c *conn) checkReachable(request kmsg.Request) {
 	}
 	s := c.server
 	switch request := request.(type) {
-	case *kmsg.ApiVersionsRequest, *kmsg.FindCoordinatorRequest, *kmsg.InitProducerIDRequest:
+	case *kmsg.ApiVersionsRequest, *kmsg.SASLHandshakeRequest, *kmsg.SASLAuthenticateRequest, *kmsg.FindCoordinatorRequest, *kmsg.InitProducerIDRequest:
 		// Clients also send these to the bootstrap address.
 	case *kmsg.MetadataRequest:
 		advertised, isLoopback := s.advertisedLoopback(c.listener)

@@ -224,7 +224,10 @@ func (f *fetcher) connect(ctx context.Context) error {
 	if !ok {
 		return fmt.Errorf("broker %d has no listener %s", f.leader, f.m.cfg.Listener)
 	}
-	conn, err := wire.Dial(ctx, l.Address(), wire.Options{ClientID: fmt.Sprintf("broker-%d-fetcher", f.m.cfg.NodeID), Dial: f.m.cfg.Dial, Timeout: f.m.cfg.FetchWaitMax + fetchGrace})
+	conn, err := wire.Dial(ctx, l.Address(), wire.Options{
+		ClientID: fmt.Sprintf("broker-%d-fetcher", f.m.cfg.NodeID), Dial: f.m.cfg.Dial, Timeout: f.m.cfg.FetchWaitMax + fetchGrace,
+		Security: f.m.cfg.Security, BrokerID: f.leader,
+	})
 	if err != nil {
 		return err
 	}

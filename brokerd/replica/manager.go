@@ -13,6 +13,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -46,6 +47,8 @@ type Config struct {
 	Listener string
 	// Dial connects to a broker; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Security holds the credentials for connections to leaders.
+	Security wire.Security
 	// Alter sends ISR proposals to the active controller.
 	Alter func(context.Context, *controllerv1.AlterPartitionsRequest) (*controllerv1.AlterPartitionsResponse, error)
 	// Trusted reports whether the metadata passed validation. While it returns false, no replica is moved to stray/ and

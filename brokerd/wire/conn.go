@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 const (
@@ -31,6 +33,9 @@ type Options struct {
 	ClientID string
 	// Dial connects to host:port; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	Security
+	// BrokerID is the broker that Dial expects, if the certificate of the server names one.
+	BrokerID int32
 	// ResponseBytesMax is the largest response that is read; 0 means 128 MiB.
 	ResponseBytesMax int
 	// Timeout limits each request, in addition to its context; 0 means 30 s.
@@ -60,10 +65,13 @@ type Conn struct {
 	opts Options
 	nc   net.Conn
 
-	// inUse is a lock that can be used in a select. Its holder owns correlationID, br and nc.
+	// inUse is a lock that can be used in a select. Its holder owns nc and the following.
 	inUse         chan struct{}
 	correlationID int32
 	br            *bufio.Reader
+	// loggedIn is when the last SASL login began. sessionMs is how long that login is valid, or 0 for ever.
+	loggedIn  time.Time
+	sessionMs int64
 
 	closeOnce sync.Once
 	closed    chan struct{}
@@ -74,13 +82,16 @@ type Conn struct {
 func Dial(ctx context.Context, address string, opts Options) (*Conn, error) {
 	opts = opts.withDefaults()
 	nc, err := opts.Dial(ctx, address)
+	if err == nil && opts.TLS != nil {
+		nc, err = connectTLS(ctx, nc, address, opts)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("dial broker %s: %w", address, err)
 	}
 	return NewConn(nc, opts), nil
 }
 
-// NewConn returns a Conn that takes ownership of nc. It ignores opts.Dial.
+// NewConn returns a Conn that takes ownership of nc. It ignores opts.Dial and opts.TLS.
 func NewConn(nc net.Conn, opts Options) *Conn {
 	c := &Conn{opts: opts.withDefaults(), nc: nc, br: bufio.NewReader(nc), inUse: make(chan struct{}, 1), closed: make(chan struct{})}
 	c.inUse <- struct{}{}
@@ -90,8 +101,10 @@ func NewConn(nc net.Conn, opts Options) *Conn {
 // Request sends req and returns the response, which has the type of req.ResponseKind(). The caller must set the version
 // of req. After an error, the broker may or may not have processed the request.
 func (c *Conn) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return c.request(ctx, req, func() *[]byte { return new([]byte) })
+	return c.request(ctx, req, newFrame)
 }
+
+func newFrame() *[]byte { return new([]byte) }
 
 // framePool holds the response buffers of Do.
 var framePool = sync.Pool{New: func() any { return new([]byte) }}
@@ -127,7 +140,7 @@ func (c *Conn) request(ctx context.Context, req kmsg.Request, buffer func() *[]b
 	resp, err := c.exchange(ctx, req, buffer)
 	if err != nil {
 		_ = c.Close() // err is the more useful error
-		return nil, fmt.Errorf("%s v%d to %s: %w", kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), err)
+		return nil, fmt.Errorf("%s v%d to %s: %w", kmsg.NameForKey(req.Key()), req.GetVersion(), c.nc.RemoteAddr(), tlsfiles.Explain(err))
 	}
 	return resp, nil
 }
@@ -146,7 +159,11 @@ func (c *Conn) exchange(ctx context.Context, req kmsg.Request, buffer func() *[]
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	resp, err := c.roundTrip(req, buffer)
+	var resp kmsg.Response
+	err := c.maybeLogIn(ctx)
+	if err == nil {
+		resp, err = c.roundTrip(req, buffer)
+	}
 	switch {
 	case !stop():
 		// The connection is being closed, even if the response arrived in time. After a success, the caller would reuse it.

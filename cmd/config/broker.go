@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/sasl"
 )
 
 // Broker is the configuration of brokerd.
@@ -18,6 +20,10 @@ type Broker struct {
 	Advertised []Listener
 	// InterBroker is the name of the listener used for replication.
 	InterBroker string
+	// InterBrokerSASL logs in to other brokers. It is nil unless InterBroker uses SASL.
+	InterBrokerSASL sasl.Mechanism
+	// Security has one entry per listener, in the same order.
+	Security []ListenerSecurity
 	// FollowerListeners names the listeners that accept fetches from followers in addition to InterBroker.
 	FollowerListeners []string
 	// LogDirs are the data directories as absolute paths. There is at least one.
@@ -236,12 +242,8 @@ func (b *Broker) readListeners(v *Values) (err error) {
 	if b.Advertised, err = v.advertised(b.Listeners); err != nil {
 		return err
 	}
-	b.InterBroker = b.Listeners[0].Name
-	if name := strings.ToUpper(v.text("inter.broker.listener.name")); name != "" {
-		if !slices.ContainsFunc(b.Listeners, func(l Listener) bool { return l.Name == name }) {
-			return v.problem("inter.broker.listener.name", "use a name that appears in listeners", "no such listener")
-		}
-		b.InterBroker = name
+	if b.InterBroker, err = v.interBroker(b.Listeners); err != nil {
+		return err
 	}
 	for _, name := range v.list("follower.listeners") {
 		name = strings.ToUpper(name)
@@ -250,5 +252,5 @@ func (b *Broker) readListeners(v *Values) (err error) {
 		}
 		b.FollowerListeners = append(b.FollowerListeners, name)
 	}
-	return nil
+	return b.readSecurity(v)
 }

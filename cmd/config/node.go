@@ -182,7 +182,7 @@ func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error)
 		if !mapped {
 			return nil, v.problem(key, "add it to listener.security.protocol.map", "listener %s has no security protocol", l.Name)
 		}
-		if protocol != "PLAINTEXT" {
+		if protocol != "PLAINTEXT" && v.role == RoleQuorum {
 			return nil, v.problem(key, "use PLAINTEXT", "listener %s uses %s, which is not supported yet", l.Name, protocol)
 		}
 		listeners[i].Protocol = protocol

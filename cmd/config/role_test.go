@@ -126,7 +126,7 @@ func TestBrokerIsRefused(t *testing.T) {
 		"cordoned twice":      {flagged("cordoned.log.dirs", "/data,/data/"), "twice"},
 		"all and one":         {flagged("cordoned.log.dirs", "*,/data"), "* is not in log.dirs"},
 		"heartbeat too slow":  {flagged("broker.heartbeat.interval.ms", "5000"), "at most half"},
-		"sasl":                {flagged("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"), "not supported yet"},
+		"sasl":                {flagged("listener.security.protocol.map", "PLAINTEXT:SASL_PLAINTEXT"), "needs a mechanism"},
 		"listener not mapped": {flagged("listener.security.protocol.map", "OTHER:PLAINTEXT"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -21,10 +21,19 @@ type protection struct {
 	instead string
 }
 
+// kafkaSecurity is the Java package of the classes whose behaviour Skiff has built in.
+const kafkaSecurity = "org.apache.kafka.common.security."
+
 var protections = []protection{
 	{key: "ssl.engine.factory.class", without: []string{"org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"}, lacks: "the class is not loaded"},
 	{key: "principal.builder.class", without: []string{"org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"}, lacks: "the class is not loaded, so users get other names", instead: "set ssl.principal.mapping.rules"},
-	{key: "security.inter.broker.protocol", without: []string{"PLAINTEXT"}, lacks: "brokers talk to each other in plain text"},
+	{key: "sasl.server.callback.handler.class", lacks: "the class is not loaded, and Skiff's own checks apply", instead: "use SCRAM users or sasl.oauthbearer.jwks.endpoint.url", without: []string{
+		kafkaSecurity + "plain.internals.PlainServerCallbackHandler", kafkaSecurity + "scram.internals.ScramServerCallbackHandler",
+		kafkaSecurity + "oauthbearer.OAuthBearerValidatorCallbackHandler", kafkaSecurity + "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
+	}},
+	{key: "sasl.oauthbearer.jwt.validator.class", lacks: "the class is not loaded, and Skiff's own checks apply", without: []string{
+		kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
+	}},
 	{key: "max.connections.per.ip.overrides", lacks: "the same limit applies to all addresses", instead: "set max.connections.per.ip to the largest of the limits"},
 	{key: "max.connection.creation.rate", without: []string{"2147483647"}, lacks: "the rate of new connections is not limited", instead: "set max.connections.per.ip"},
 	{key: "create.topic.policy.class.name", lacks: "the class is not loaded", instead: "set create.topic.policy.max.partitions and the other keys of create.topic.policy"},
@@ -33,12 +42,8 @@ var protections = []protection{
 
 // asksFor returns the protection that a setting enables, if any.
 func asksFor(s Setting) (protection, bool) {
-	key := s.Key
-	if rest, ok := strings.CutPrefix(key, "listener.name."); ok {
-		_, key, _ = strings.Cut(rest, ".")
-	}
 	for _, p := range protections {
-		if p.key == key {
+		if s.Key == p.key || strings.HasPrefix(s.Key, listenerPrefix) && strings.HasSuffix(s.Key, "."+p.key) {
 			none := func(value string) bool { return strings.EqualFold(value, s.Value) }
 			return p, s.Value != "" && !slices.ContainsFunc(p.without, none)
 		}

@@ -10,7 +10,7 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 	for key, value := range map[string]string{
 		"ssl.engine.factory.class":                "com.example.Engine",
 		"listener.name.a.principal.builder.class": "com.example.Builder",
-		"security.inter.broker.protocol":          "SSL",
+		"sasl.server.callback.handler.class":      "com.example.Ldap",
 		"max.connections.per.ip.overrides":        "10.0.0.1:5",
 		"max.connection.creation.rate":            "10",
 		"create.topic.policy.class.name":          "com.example.Policy",

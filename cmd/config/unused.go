@@ -11,7 +11,8 @@ import (
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
 	"confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
-	"principal.", "producer.id.", "remote.", "sasl.", "security.", "share.", "ssl.", "telemetry.", "transaction.", "zookeeper.",
+	"principal.", "producer.id.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
+	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
 
 // unusedKeys are the other Kafka keys that Skiff ignores. They are listed one by one, because a prefix such as "log."
@@ -22,7 +23,7 @@ var unusedKeys = []string{
 	"alter.config.policy.class.name", "alter.log.dirs.replication.quota.window.num", "alter.log.dirs.replication.quota.window.size.seconds",
 	"auto.include.jmx.reporter", "background.threads", "broker.id.generation.enable",
 	"client.quota.callback.class", "compression.gzip.level", "compression.lz4.level", "compression.type", "compression.zstd.level",
-	"config.providers", "connection.failed.authentication.delay.ms", "connections.max.reauth.ms", "control.plane.listener.name",
+	"config.providers", "control.plane.listener.name",
 	"controlled.shutdown.max.retries", "controlled.shutdown.retry.backoff.ms",
 	"controller.performance.always.log.threshold.ms", "controller.performance.sample.period.ms", "controller.quorum.append.linger.ms",
 	"controller.quorum.election.backoff.max.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
@@ -55,6 +56,10 @@ var unusedKeys = []string{
 	"replica.high.watermark.checkpoint.interval.ms", "replica.selector.class", "replica.socket.receive.buffer.bytes",
 	"replica.socket.timeout.ms", "replication.quota.window.num", "replication.quota.window.size.seconds",
 	"request.timeout.ms", "reserved.broker.max.id", "server.max.startup.time.ms",
+	"sasl.client.callback.handler.class", "sasl.mechanism", "sasl.mechanism.controller.protocol", "sasl.oauthbearer.header.urlencode",
+	"sasl.oauthbearer.scope", "sasl.oauthbearer.scope.claim.name", "sasl.oauthbearer.token.endpoint.url", "sasl.server.callback.handler.class",
+	"security.protocol", "security.providers",
+	"ssl.engine.factory.class", "ssl.keymanager.algorithm", "ssl.protocol", "ssl.provider", "ssl.secure.random.implementation", "ssl.trustmanager.algorithm",
 	"socket.connection.setup.timeout.max.ms", "socket.connection.setup.timeout.ms", "socket.listen.backlog.size",
 	"socket.receive.buffer.bytes", "socket.send.buffer.bytes", "unclean.leader.election.interval.ms",
 	"transactional.id.expiration.ms", "unstable.api.versions.enable", "unstable.feature.versions.enable",

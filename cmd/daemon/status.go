@@ -96,4 +96,6 @@ type BrokerStatus struct {
 	Partitions int `json:"partitions"`
 	// Led is the number of partitions that this broker leads.
 	Led int `json:"led"`
+	// Exposed names the listeners that have no TLS and that other hosts can reach.
+	Exposed []string `json:"exposed,omitempty"`
 }

@@ -2,7 +2,7 @@ package sasl
 
 import (
 	"context"
-	"crypto/x509"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -19,8 +19,8 @@ import (
 type OAuthConfig struct {
 	// KeysURL locates the identity provider's JSON Web Key Set. Its scheme is https, http or file.
 	KeysURL *url.URL
-	// KeysCAs verifies the server of KeysURL. Nil selects the system's CAs.
-	KeysCAs *x509.CertPool
+	// KeysTLS configures the connection to KeysURL. Nil selects the system's CAs.
+	KeysTLS *tls.Config
 	// Refresh is the time between two fetches of the keys. After a failure, the time doubles from RetryMin to RetryMax.
 	// All three must be positive.
 	Refresh, RetryMin, RetryMax time.Duration

@@ -3,6 +3,7 @@ package tlsfiles
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"os"
@@ -58,6 +59,9 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 
 // Optional returns [Config.Optional].
 func (s *Store) Optional() bool { return s.config.Optional }
+
+// AsksForCertificates reports whether [Store.Accept] asks clients for a certificate.
+func (s *Store) AsksForCertificates() bool { return s.config.ClientAuth != tls.NoClientCert }
 
 // NodePolicy returns the rules by which peers act as nodes of the cluster that the own certificate names.
 func (s *Store) NodePolicy() principal.NodePolicy {

@@ -5,12 +5,13 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // admin connects the admin server to the broker.
-func admin(broker *brokerd.Broker) daemon.Admin {
+func admin(broker *brokerd.Broker, stores tlsfiles.Set) daemon.Admin {
 	registry := daemon.NewRegistry()
-	registry.MustRegister(brokerd.NewCollector(broker))
+	registry.MustRegister(brokerd.NewCollector(broker), stores)
 	return daemon.Admin{
 		Ready:    func() (bool, string) { s := broker.Status(); return s.Ready, s.NotReady },
 		Status:   func() any { return adminStatus(broker.Status()) },
@@ -25,7 +26,7 @@ func adminStatus(s brokerd.Status) daemon.Status {
 		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(),
 		BrokerStatus: &daemon.BrokerStatus{
 			BrokerEpoch: s.BrokerEpoch, State: s.State.String(), Fenced: s.Fenced,
-			Partitions: s.Replicas.Partitions, Led: s.Replicas.Led,
+			Partitions: s.Replicas.Partitions, Led: s.Replicas.Led, Exposed: s.Exposed,
 		},
 	}
 	if img := s.Image; img != nil {

@@ -59,7 +59,7 @@ func Command() *cobra.Command {
 // run starts the broker and its admin server, and returns when both have stopped.
 func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	tuneGC()
-	daemon.LogWarnings(ctx, logger, cfg.Warnings)
+	daemon.LogWarnings(ctx, logger, slices.Concat(cfg.Warnings, cfg.SecurityWarnings()))
 	// These checks use the network and must not delay the start.
 	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
 	go func() {
@@ -71,18 +71,24 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	if err != nil {
 		logger.Warn("cannot determine the available memory; running without a limit", "error", err)
 	}
+	settings := brokerConfig(cfg, memoryLimit, logger)
+	stores, err := secureListeners(cfg, &settings, logger)
+	if err != nil {
+		return err
+	}
+	defer daemon.WatchTLS(stores)()
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
 		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
-	broker, err := brokerd.Open(brokerConfig(cfg, memoryLimit, logger))
+	broker, err := brokerd.Open(settings)
 	if err != nil {
 		for _, l := range admins {
 			err = errors.Join(err, l.Close())
 		}
 		return err
 	}
-	stopAdmin := daemon.ServeAll(admins, admin(broker), logger)
+	stopAdmin := daemon.ServeAll(admins, admin(broker, stores), logger)
 	defer stopAdmin()
 	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	daemon.NotifyStarted(logger)

@@ -1,0 +1,136 @@
+package kafka
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+)
+
+const (
+	// tlsBatchBytes is how much of a response is encrypted for one write to the socket. With tlsBatchSlack for the headers
+	// of its TLS records, it fills a pooled buffer that fits into the processor's cache.
+	tlsBatchBytes, tlsBatchSlack = 240 << 10, 16 << 10
+	// alertTimeout bounds the delivery of a TLS alert to a client that is rejected.
+	alertTimeout = time.Second
+)
+
+// handshakeFailureAlert is a TLS record with the fatal alert handshake_failure.
+var handshakeFailureAlert = []byte{21, 3, 3, 0, 2, 2, 40}
+
+// handshake runs the TLS handshake, if the listener has one.
+func (c *conn) handshake(ctx context.Context) (err error) {
+	if c.security == nil || c.security.TLS == nil {
+		return nil
+	}
+	c.tlsSocket = &tlsSocket{Conn: c.nc}
+	if c.tls, err = c.security.TLS.Accept(ctx, c.tlsSocket); err != nil {
+		return c.handshakeFailed(err)
+	}
+	c.br.Reset(c.tls)
+	if c.security.SASL == nil {
+		c.authenticated(c.tls.Peer.Principal.String(), false)
+	}
+	return nil
+}
+
+// handshakeFailed returns the error with which the connection ends.
+func (c *conn) handshakeFailed(err error) error {
+	if !c.tlsSocket.received || c.server.draining.Err() != nil {
+		return errGone // health checks and the controller's probes connect and send nothing
+	}
+	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {
+		return &authenticationError{"TLS", errors.New("the client does not use TLS; set its security.protocol to SSL or SASL_SSL")}
+	}
+	// A TLS 1.3 client sends its first request before it reads our alert. Closing now would make that write fail with a
+	// reset, which hides the reason.
+	if c.expectBytes(alertTimeout) == nil {
+		_, _ = io.CopyN(io.Discard, c.nc, freeFrameBytes) // ends when the client closes
+	}
+	return &authenticationError{"TLS", err}
+}
+
+// rejectTLS answers a TLS handshake on a listener without TLS, so that the client fails with a TLS error at once.
+func (c *conn) rejectTLS() {
+	if c.tls == nil && c.nc.SetWriteDeadline(time.Now().Add(alertTimeout)) == nil {
+		_, _ = c.nc.Write(handshakeFailureAlert) // the connection is closed either way
+	}
+}
+
+// send writes parts to the client, and modifies the slice.
+//
+// Package tls makes one system call for each record of 16 KiB, which costs more than the encryption. So send collects
+// the records and writes them in batches (ADR 0068).
+func (c *conn) send(parts net.Buffers) error {
+	if c.tls == nil {
+		_, err := parts.WriteTo(c.nc)
+		return err
+	}
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	buf := c.server.buffers.get(min(size, tlsBatchBytes) + min(size, tlsBatchSlack))
+	defer c.server.buffers.put(buf)
+	defer c.tlsSocket.collect(nil)
+	for len(parts) > 0 {
+		var batch net.Buffers
+		batch, parts = splitBuffers(parts, tlsBatchBytes)
+		c.tlsSocket.collect(buf)
+		if _, err := batch.WriteTo(c.tls); err != nil {
+			return err
+		}
+		// Keep collecting, so that the alert of a concurrent Close cannot overtake these records.
+		if _, err := c.nc.Write(c.tlsSocket.collect([]byte{})); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tlsSocket is the socket as package tls sees it. It can collect writes in a buffer instead of sending them.
+type tlsSocket struct {
+	net.Conn
+	// received is set once the client has sent a byte. The reader owns it.
+	received bool
+
+	// mu guards collected, because a reload of the CAs can close the connection from another goroutine.
+	mu        sync.Mutex
+	collected []byte
+}
+
+// collect makes Write append to buf, or write to the socket if buf is nil. It returns what was collected before.
+func (s *tlsSocket) collect(buf []byte) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	buf, s.collected = s.collected, buf
+	return buf
+}
+
+// Read implements net.Conn.
+func (s *tlsSocket) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	s.received = s.received || n > 0
+	return n, err
+}
+
+// Write implements net.Conn.
+func (s *tlsSocket) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	collecting := s.collected != nil
+	if collecting {
+		s.collected = append(s.collected, p...)
+	}
+	s.mu.Unlock()
+	if collecting {
+		return len(p), nil
+	}
+	// Package tls also writes during a read, to answer a key update. The deadline of the last response may have passed.
+	if err := s.SetWriteDeadline(time.Now().Add(paceWindow)); err != nil {
+		return 0, err
+	}
+	return s.Conn.Write(p)
+}

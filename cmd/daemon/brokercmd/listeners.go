@@ -1,0 +1,32 @@
+package brokercmd
+
+import (
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/brokerd/kafka"
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/security/sasl"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// secureListeners adds TLS and SASL to the listeners of out. It returns the certificates that it has loaded.
+func secureListeners(cfg *config.Broker, out *brokerd.Config, logger hclog.Logger) (stores tlsfiles.Set, err error) {
+	out.InterBrokerSASL = cfg.InterBrokerSASL
+	for i, settings := range cfg.Security {
+		l := &out.Listeners[i]
+		l.Exposed = settings.Exposed
+		l.Security = kafka.ListenerSecurity{SessionMax: settings.SessionMax, FailureDelay: settings.FailureDelay, SASLBytesMax: int(settings.SASLBytesMax)}
+		if settings.SASL != nil {
+			l.Security.SASL = sasl.NewServer(*settings.SASL, logger.With("listener", l.Name))
+		}
+		if settings.TLS != nil {
+			if l.Security.TLS, err = daemon.OpenTLS(*settings.TLS, logger); err != nil {
+				return nil, err
+			}
+			stores = append(stores, l.Security.TLS)
+		}
+	}
+	return stores, nil
+}
