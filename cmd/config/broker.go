@@ -67,9 +67,8 @@ type Broker struct {
 	RequestBytesMax int32
 	// ConnectionIdleMax is the idle timeout of client connections. A negative value disables it.
 	ConnectionIdleMax time.Duration
-	// ConnectionsMax limits all connections; 0 derives the limit from the process's resources. ConnectionsPerAddress
-	// limits the connections from one IP address.
-	ConnectionsMax, ConnectionsPerAddress int32
+	// Limits bounds connections and configures quotas.
+	Limits Limits
 	// Groups are the settings of consumer groups.
 	Groups Groups
 }
@@ -126,11 +125,7 @@ func (v *Values) broker() (*Broker, error) {
 		DirectoryFailureTimeout:   v.millis("log.dir.failure.timeout.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
-		ConnectionsPerAddress:     v.int32("max.connections.per.ip"),
 		Groups:                    v.groups(),
-	}
-	if v.given("max.connections") {
-		b.ConnectionsMax = v.int32("max.connections")
 	}
 	if len(b.BootstrapServers) == 0 {
 		return nil, Usage("set it to host:port of the quorum nodes (or --controllers)", "configuration: controller.quorum.bootstrap.servers is missing")
@@ -139,6 +134,9 @@ func (v *Values) broker() (*Broker, error) {
 		return nil, err
 	}
 	if err := b.readListeners(v); err != nil {
+		return nil, err
+	}
+	if b.Limits, err = v.limits(b.Listeners); err != nil {
 		return nil, err
 	}
 	if b.HeartbeatInterval*2 > b.SessionTimeout {

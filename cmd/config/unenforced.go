@@ -34,8 +34,6 @@ var protections = []protection{
 	{key: "sasl.oauthbearer.jwt.validator.class", lacks: "the class is not loaded, and Skiff's own checks apply", without: []string{
 		kafkaSecurity + "oauthbearer.DefaultJwtValidator", kafkaSecurity + "oauthbearer.BrokerJwtValidator",
 	}},
-	{key: "max.connections.per.ip.overrides", lacks: "the same limit applies to all addresses", instead: "set max.connections.per.ip to the largest of the limits"},
-	{key: "max.connection.creation.rate", without: []string{"2147483647"}, lacks: "the rate of new connections is not limited", instead: "set max.connections.per.ip"},
 	{key: "create.topic.policy.class.name", lacks: "the class is not loaded", instead: "set create.topic.policy.max.partitions and the other keys of create.topic.policy"},
 	{key: "alter.config.policy.class.name", lacks: "the class is not loaded, and clients may alter all configs"},
 }

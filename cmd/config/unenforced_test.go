@@ -11,8 +11,6 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 		"ssl.engine.factory.class":                "com.example.Engine",
 		"listener.name.a.principal.builder.class": "com.example.Builder",
 		"sasl.server.callback.handler.class":      "com.example.Ldap",
-		"max.connections.per.ip.overrides":        "10.0.0.1:5",
-		"max.connection.creation.rate":            "10",
 		"create.topic.policy.class.name":          "com.example.Policy",
 		"alter.config.policy.class.name":          "com.example.Policy",
 	} {

@@ -111,10 +111,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		OffsetsTopic: kafka.OffsetsTopic{
 			Partitions: cfg.Groups.TopicPartitions, Replicas: int16(cfg.Groups.TopicReplicas), SegmentBytes: cfg.Groups.TopicSegmentBytes, //nolint:gosec // the key's range bounds it
 		},
-		Limits: kafka.Limits{
-			ConnectionsMax: int(cfg.ConnectionsMax), ConnectionsPerAddressMax: int(cfg.ConnectionsPerAddress),
-			RequestBytesMax: int(cfg.RequestBytesMax), IdleTimeout: cfg.ConnectionIdleMax,
-		},
+		Limits:      serverLimits(cfg),
 		MemoryLimit: memoryLimit,
 		Listen:      listen,
 		Logger:      logger,
