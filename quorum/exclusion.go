@@ -46,7 +46,7 @@ func (m *member) checkMember(ctx context.Context, who transport.PeerID) error {
 	if m.belongs(who) {
 		return nil
 	}
-	if m.confirmActive(ctx) != nil || m.belongs(who) {
+	if m.confirmActive(ctx) != nil || m.belongs(who) || m.committed.has(who) {
 		return notAMember(who)
 	}
 	return withExclusion(notAMember(who), quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER)

@@ -33,6 +33,12 @@ func (n *Node) HandOverTo(other *Node) error {
 	return n.member.Load().transfer(&self)
 }
 
+// RaftMembers returns this node and the other members of its latest configuration.
+func (n *Node) RaftMembers() []transport.PeerID {
+	m := n.member.Load()
+	return append(m.otherServers(), m.self)
+}
+
 // HistoryLog is the node's history on disk.
 func (n *Node) HistoryLog() *history.Log { return n.member.Load().history.log() }
 

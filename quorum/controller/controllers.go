@@ -18,6 +18,9 @@ func RegisterController(img *fsm.Image, env *Env, rec *metadatav1.ControllerRegi
 	if was, ok := img.Controller(rec.GetNodeId()); ok && sameController(was, rec) {
 		return Decision[struct{}]{}
 	}
+	if target, ok := img.QuorumVoter(rec.GetNodeId()); ok && !slices.Equal(target.DirectoryID.Bytes(), rec.GetDirectoryId()) {
+		return Decision[struct{}]{} // a directory that is leaving must not overwrite the registration of its replacement
+	}
 	why := reason("controller_registered", "quorum node %d registered its address", rec.GetNodeId())
 	record := &metadatav1.Record{Kind: &metadatav1.Record_ControllerRegistered{ControllerRegistered: rec}}
 	return Decision[struct{}]{Batches: env.batches(img, why, []*metadatav1.Record{record})}

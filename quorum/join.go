@@ -1,0 +1,103 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/membership"
+	"github.com/skiffmq/skiff/quorum/transport"
+)
+
+// joinSilence is how long the old directory must have been silent before an empty one may replace it.
+const joinSilence = 10 * time.Second
+
+// Join replaces a voter without an operator. That needs proof that its disk was replaced (ADR 0062):
+//
+//   - The quorum has the node id. So a removed or mistyped id stays out.
+//   - No other directory of that id is running, and none has responded to this leader for joinSilence.
+//   - The sender responds at the address of such a directory. So it is not a second node with the same id.
+//
+// Kafka's auto-join (KIP-853) requires none of these, and lets a removed voter return (KAFKA-19850).
+func (s *service) Join(ctx context.Context, req *quorumv1.JoinRequest) (*quorumv1.JoinResponse, error) {
+	m, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	who, err := peerFromProto(req)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.confirmActive(ctx); err != nil {
+		return nil, err
+	}
+	refusal, err := m.join(ctx, who, req.GetDryRun())
+	return &quorumv1.JoinResponse{Refusal: refusal}, err
+}
+
+func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (refusal string, err error) {
+	id, state := who.NodeID, m.reconciler.state()
+	target, known := state.Target(id)
+	if !known {
+		return fmt.Sprintf("node %d was removed from the quorum or has never been in it; to add it, run `skiff quorum add %d@HOST:PORT`", id, id), nil
+	}
+	if target.ID == membership.ID(who) {
+		return "", nil
+	}
+	var old []transport.PeerID
+	for _, other := range state.Members {
+		if other.NodeID == id && other.Directory != who.Directory {
+			old = append(old, transport.PeerID(other.ID))
+		}
+	}
+	if refusal := m.checkStopped(ctx, old); refusal != "" || dryRun {
+		return refusal, nil
+	}
+	address, refusal := m.inheritedAddress(ctx, who, old)
+	if refusal != "" {
+		return refusal, nil
+	}
+	if slices.ContainsFunc(old, func(p transport.PeerID) bool { return m.reconciler.silence(p) < joinSilence }) {
+		return fmt.Sprintf("the old directory of node %d must be silent for %s first", id, joinSilence), nil
+	}
+	if now, _ := m.reconciler.state().Target(id); now.ID != target.ID {
+		return fmt.Sprintf("another request has just changed node %d", id), nil
+	}
+	_, err = m.changeQuorum(ctx, &quorumv1.ChangeQuorumRequest{
+		Change: quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE, NodeId: id, DirectoryId: who.Directory.Bytes(), Address: address,
+		Cause: &metadatav1.Cause{Principal: "controller"},
+	})
+	if err != nil && refusalCode(err) != controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER {
+		return status.Convert(err).Message(), nil
+	}
+	return "", err
+}
+
+// checkStopped returns a refusal if one of the directories responds at any of its addresses.
+func (m *member) checkStopped(ctx context.Context, directories []transport.PeerID) (refusal string) {
+	for _, p := range directories {
+		if _, err := m.find(ctx, p); err == nil || p == m.self {
+			return fmt.Sprintf("node %d is already running at %s; correct node.id, or run `skiff quorum replace %d@HOST:PORT` to replace that node",
+				p.NodeID, m.publicAddress(p), p.NodeID)
+		}
+	}
+	return ""
+}
+
+// inheritedAddress returns the address of an old directory at which who responds now.
+func (m *member) inheritedAddress(ctx context.Context, who transport.PeerID, old []transport.PeerID) (address, refusal string) {
+	for _, p := range old {
+		address = m.publicAddress(p)
+		if found, err := m.node.fetchStatus(ctx, address); err == nil && (peerStatus{status: found}).peer() == who {
+			return address, ""
+		}
+	}
+	return "", fmt.Sprintf("the quorum expects node %d at %s, and this node does not respond there; if it is the replacement, run `skiff quorum replace %d@HOST:PORT`",
+		who.NodeID, address, who.NodeID)
+}
