@@ -1,7 +1,11 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
+	"net"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -14,7 +18,7 @@ import (
 
 // DescribeQuorum, key 55, versions 0 to 2: describes the metadata quorum as partition 0 of __cluster_metadata (KIP-595,
 // KIP-836, KIP-853). The broker queries every registered quorum node. Offsets are metadata offsets, the epoch is the
-// controller epoch, and the observers are the brokers.
+// controller epoch, and the observers are the brokers and the learners.
 var describeQuorumAPI = api{
 	key:        55,
 	advertised: versions(0, 2),
@@ -46,7 +50,10 @@ func (s *Server) describeQuorum(ctx context.Context, _ *call, req *kmsg.Describe
 	topic.Topic, topic.Partitions = clusterMetadataTopic, []kmsg.DescribeQuorumResponseTopicPartition{partition}
 	resp.Topics = append(resp.Topics, topic)
 	for _, m := range members {
-		resp.Nodes = append(resp.Nodes, m.node())
+		// A node id has two members during a replacement, but may have only one endpoint.
+		if !slices.ContainsFunc(resp.Nodes, func(n kmsg.DescribeQuorumResponseNode) bool { return n.NodeID == m.id }) {
+			resp.Nodes = append(resp.Nodes, m.node(img))
+		}
 	}
 	return resp, nil
 }
@@ -65,43 +72,85 @@ func unknownQuorum(t kmsg.DescribeQuorumRequestTopic) kmsg.DescribeQuorumRespons
 
 // quorumMember is a quorum node with its status, which is nil if the node did not respond.
 type quorumMember struct {
-	*fsm.Controller
-	status *quorumv1.StatusResponse
+	id        int32
+	directory fsm.UUID
+	address   string
+	learner   bool
+	status    *quorumv1.StatusResponse
 }
 
-func (m quorumMember) node() kmsg.DescribeQuorumResponseNode {
+// node returns the member's endpoint. The listener's name is known only after the node has registered.
+func (m quorumMember) node(img *fsm.Image) kmsg.DescribeQuorumResponseNode {
 	n := kmsg.NewDescribeQuorumResponseNode()
-	n.NodeID = m.ID
-	for _, l := range m.Listeners {
-		listener := kmsg.NewDescribeQuorumResponseNodeListener()
-		listener.Name, listener.Host, listener.Port = l.Name, l.Host, l.Port
-		n.Listeners = append(n.Listeners, listener)
+	n.NodeID = m.id
+	host, text, invalid := net.SplitHostPort(m.address)
+	port, err := strconv.ParseUint(text, 10, 16)
+	if invalid != nil || err != nil {
+		return n // the address is unknown
 	}
+	listener := kmsg.DescribeQuorumResponseNodeListener{Name: "CONTROLLER", Host: host, Port: uint16(port)}
+	if c, ok := img.Controller(m.id); ok && len(c.Listeners) > 0 {
+		listener.Name = c.Listeners[0].Name
+	}
+	n.Listeners = append(n.Listeners, listener)
 	return n
 }
 
-// queryQuorum requests the status of all quorum nodes concurrently.
+// queryQuorum returns the voters and then the learners. Only Raft's configuration says who they are, so the registered
+// nodes are asked for it. If none responds, they count as the voters.
 func (s *Server) queryQuorum(ctx context.Context, img *fsm.Image) []quorumMember {
-	ctx, cancel := context.WithTimeout(ctx, quorumAskTimeout)
-	defer cancel()
 	var members []quorumMember
 	for c := range img.Controllers() {
-		members = append(members, quorumMember{Controller: c})
+		if len(c.Listeners) > 0 {
+			members = append(members, quorumMember{id: c.ID, directory: c.DirectoryID, address: c.Listeners[0].Address()})
+		}
 	}
+	asked := map[string]*quorumv1.StatusResponse{}
+	s.fillStatuses(ctx, members, asked)
+	var newest *quorumv1.StatusResponse
+	for _, m := range members {
+		if m.status.GetCommitIndex() > newest.GetCommitIndex() {
+			newest = m.status
+		}
+	}
+	if newest == nil {
+		return members
+	}
+	members = nil
+	for i, v := range slices.Concat(newest.GetVoters(), newest.GetLearners()) {
+		m := quorumMember{id: v.GetNodeId(), address: v.GetAddress(), learner: i >= len(newest.GetVoters())}
+		copy(m.directory[:], v.GetDirectoryId())
+		members = append(members, m)
+	}
+	s.fillStatuses(ctx, members, asked)
+	return members
+}
+
+// fillStatuses requests the status of the members concurrently. asked holds the results by address, so that a silent
+// node delays the response only once.
+func (s *Server) fillStatuses(ctx context.Context, members []quorumMember, asked map[string]*quorumv1.StatusResponse) {
+	ctx, cancel := context.WithTimeout(ctx, quorumAskTimeout)
+	defer cancel()
 	var asking sync.WaitGroup
 	for i := range members {
 		m := &members[i]
-		if len(m.Listeners) == 0 {
+		if status, done := asked[m.address]; done || m.address == "" {
+			m.status = status
 			continue
 		}
 		asking.Go(func() {
-			if status, err := s.config.Controller.QuorumObservers(ctx, m.Listeners[0].Address()); err == nil {
+			if status, err := s.config.Controller.QuorumObservers(ctx, m.address); err == nil {
 				m.status = status
 			}
 		})
 	}
 	asking.Wait()
-	return members
+	for i, m := range members {
+		asked[m.address] = m.status
+		if !bytes.Equal(m.status.GetDirectoryId(), m.directory[:]) {
+			members[i].status = nil // a new disk responds at this address
+		}
+	}
 }
 
 // describedQuorum combines the statuses. It reports a leader only if one node is the active controller.
@@ -111,7 +160,7 @@ func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumR
 	p.CurrentVoters, p.Observers = []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{}, []kmsg.DescribeQuorumResponseTopicPartitionReplicaState{}
 	for _, m := range members {
 		if m.status.GetActive() {
-			p.LeaderID, p.HighWatermark = m.ID, m.status.GetNextMetadataOffset()
+			p.LeaderID, p.HighWatermark = m.id, m.status.GetNextMetadataOffset()
 			p.LeaderEpoch = int32(min(m.status.GetControllerEpoch(), 1<<31-1)) //nolint:gosec // bounded here
 			p.Observers = observers(m.status.GetObservers())
 		}
@@ -121,7 +170,7 @@ func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumR
 	}
 	for _, m := range members {
 		r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-		r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset = m.ID, m.DirectoryID, -1
+		r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset = m.id, m.directory, -1
 		r.LastFetchTimestamp, r.LastCaughtUpTimestamp = -1, -1
 		if m.status != nil {
 			r.LogEndOffset = m.status.GetNextMetadataOffset()
@@ -132,7 +181,11 @@ func describedQuorum(members []quorumMember, now time.Time) kmsg.DescribeQuorumR
 				r.LastCaughtUpTimestamp = r.LastFetchTimestamp
 			}
 		}
-		p.CurrentVoters = append(p.CurrentVoters, r)
+		if m.learner {
+			p.Observers = append(p.Observers, r)
+		} else {
+			p.CurrentVoters = append(p.CurrentVoters, r)
+		}
 	}
 	return p
 }

@@ -311,11 +311,11 @@ func TestDescribeQuorumAsksEveryNode(t *testing.T) {
 	}
 	ts.setImage(fold(t, ts.image(), records))
 	ts.controller.status = map[string]*quorumv1.StatusResponse{
-		"c1:9093": {Active: true, NextMetadataOffset: 50, ControllerEpoch: 7, Observers: []*quorumv1.Observer{
+		"c1:9093": {DirectoryId: uuid(1).Bytes(), Active: true, NextMetadataOffset: 50, ControllerEpoch: 7, Observers: []*quorumv1.Observer{
 			{BrokerId: 1, DirectoryId: uuid(21).Bytes(), NextMetadataOffset: 49, HeardMs: 5000, CaughtUpMs: 4000},
 			{BrokerId: 2, NextMetadataOffset: -1, HeardMs: -1, CaughtUpMs: -1},
 		}},
-		"c2:9093": {NextMetadataOffset: 48, LeaderContactAgeMs: 20},
+		"c2:9093": {DirectoryId: uuid(2).Bytes(), NextMetadataOffset: 48, LeaderContactAgeMs: 20},
 	}
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	m := kmsg.NewDescribeQuorumRequestTopic()

@@ -116,6 +116,8 @@ func allAPIs() []api {
 		listTransactionsAPI,
 		listConfigResourcesAPI,
 		describeTopicPartitionsAPI,
+		addRaftVoterAPI,
+		removeRaftVoterAPI,
 	}
 }
 

@@ -86,6 +86,8 @@ type Controller interface {
 	AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error)
 	UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error)
 	UnregisterBroker(ctx context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error)
+	ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error)
+	AwaitQuorumChange(ctx context.Context, nodeID int32, accepted *quorumv1.ChangeQuorumResponse, progress func(string)) (*quorumv1.Membership, error)
 	// QuorumObservers returns the status of a quorum node. The active controller also reports each broker's progress.
 	QuorumObservers(ctx context.Context, address string) (*quorumv1.StatusResponse, error)
 	ReserveProducerIDs(ctx context.Context, req *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error)

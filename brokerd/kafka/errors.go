@@ -63,6 +63,7 @@ var errorCodes = []errorCode{
 	{recordbatch.ErrExpansion, kerr.MessageTooLarge},
 
 	{client.ErrClosed, kerr.NotController}, // shutting down; the client can try another broker
+	{client.ErrChangeOverridden, kerr.InvalidRequest},
 
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	{context.Canceled, kerr.RequestTimedOut},
