@@ -198,7 +198,7 @@ func (b *Broker) openMetadata() error {
 // assemble creates the broker's components.
 func (b *Broker) assemble() (err error) {
 	b.client, err = client.New(client.Config{
-		Controllers: b.cfg.Controllers, ClusterID: b.directories.clusterID(), Dial: b.cfg.Dial, Logger: b.logger.Named("client"),
+		Controllers: b.cfg.Controllers, ClusterID: b.directories.clusterID(), Dial: b.cfg.Dial, TLS: b.cfg.ControllerTLS, Logger: b.logger.Named("client"),
 		Lineage: func() fsm.LineageID { lineage, _ := b.metadata.Position(); return lineage },
 	})
 	if err != nil {

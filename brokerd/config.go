@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Listener is a socket that clients and brokers connect to.
@@ -92,6 +93,8 @@ type Config struct {
 	// Files bounds the open files of all logs. The default is half of the process's limit.
 	Files *partlog.FileBudget
 
+	// ControllerTLS secures the connections to the quorum. It is nil for plaintext.
+	ControllerTLS *tlsfiles.Store
 	// Listen and Dial override the network. The default is TCP.
 	Listen func(address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error)

@@ -18,6 +18,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
+	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Fixed Raft settings.
@@ -101,6 +103,10 @@ type Config struct {
 	Defaults controller.Defaults
 	// Dial connects to host:port. The default is TCP.
 	Dial transport.DialFunc
+	// TLS secures the quorum port and the connections to other quorum nodes. If it is nil, every caller may do everything.
+	TLS *tlsfiles.Store
+	// Access says whether ACLs apply to callers that are neither nodes nor super users.
+	Access access.Settings
 	// Logger may be nil.
 	Logger hclog.Logger
 	// Registerer receives the node's metrics. It may be nil.

@@ -233,6 +233,7 @@ func (m *member) openRaft() error {
 func (m *member) connect() {
 	gate := &transport.Gate{Self: m.self, Handshake: m.handshake, Acked: m.acked, Members: m.members}
 	m.layer = transport.NewLayer(gate, m.node.book, m.cfg.Dial)
+	m.layer.UseTLS(m.cfg.TLS)
 	m.layer.OnRefused(m.exitIfWrongCluster)
 	m.layer.OnSuperseded(m.supersede)
 	m.layer.OnSuccessorHint(m.successorHint.set)

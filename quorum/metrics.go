@@ -43,9 +43,9 @@ func newMetrics(n *Node) (*metrics, error) {
 	handlerPanics := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "skiff_handler_panics_total", Help: "Requests whose handler panicked. This is a bug; the log has the stack trace.",
 	}, func() float64 { return float64(n.cfg.Panics.Count()) })
-	for _, c := range []prometheus.Collector{
+	for _, c := range append(n.tlsMetrics(),
 		m.appendSeconds, m.appendBytes, m.snapshots, m.snapshotTook, m.withoutHistory, handlerPanics, newGauges(n), newBrokerMetrics(n),
-	} {
+	) {
 		if err := n.cfg.Registerer.Register(c); err != nil {
 			return nil, err
 		}

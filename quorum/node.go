@@ -17,6 +17,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
+	"github.com/skiffmq/skiff/quorum/rpc"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
@@ -27,6 +28,7 @@ type Node struct {
 	incarnation fsm.UUID
 	metrics     *metrics
 	mux         *transport.Mux
+	authorizer  rpc.Authorizer
 	book        *transport.AddressBook
 
 	// change serialises changes of the identity and the start of the member. It is a channel instead of a mutex,
@@ -92,6 +94,8 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 		fatal:       make(chan *exit.Error, 1),
 		stopping:    make(chan struct{}),
 	}
+	n.authorizer = rpc.NewAuthorizer(cfg.TLS, cfg.Access, n.Image, cfg.Logger)
+	n.mux.UseTLS(cfg.TLS, n.authorizer.Audit())
 	n.book.Registered = n.registeredAddress
 	n.publish()
 	if err := n.begin(); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // serveUnformatted serves the QuorumService before init. All other services fail with UNFORMATTED.
 func (n *Node) serveUnformatted() *grpc.Server {
-	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics), grpc.UnknownServiceHandler(answerUnformatted))...)
+	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics, n.authorizer), grpc.UnknownServiceHandler(answerUnformatted))...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: n})
 	listener := n.mux.GRPC()
 	n.wg.Go(func() {
@@ -30,7 +30,7 @@ func answerUnformatted(any, grpc.ServerStream) error {
 
 // newServer returns the gRPC server of an initialised node.
 func (m *member) newServer() *grpc.Server {
-	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics)...)
+	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics, m.node.authorizer)...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
 	rpc.RegisterServices(server, rpc.Deps{

@@ -13,6 +13,7 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/archive"
 	"github.com/skiffmq/skiff/quorum/transport"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Status is a node's state and its view of the quorum.
@@ -39,6 +40,8 @@ type Status struct {
 	LeaderContactAge time.Duration
 	// Positions in the Raft log.
 	LastIndex, CommitIndex, AppliedIndex, SnapshotIndex uint64
+	// TLS describes the certificate of the quorum port. It is empty without TLS.
+	TLS []tlsfiles.Status
 	// Archive is nil if archiving is disabled.
 	Archive *archive.Status
 	// History is nil if the node keeps no history.
@@ -54,7 +57,7 @@ type Status struct {
 // Status returns the node's current status without blocking.
 func (n *Node) Status() Status {
 	v := n.view.Load()
-	s := Status{NodeID: v.self.NodeID, DirectoryID: v.self.Directory, LeaderID: -1, LeaderContactAge: -1}
+	s := Status{NodeID: v.self.NodeID, DirectoryID: v.self.Directory, LeaderID: -1, LeaderContactAge: -1, TLS: tlsfiles.NewSet(n.cfg.TLS).Status()}
 	m := n.member.Load()
 	if m == nil {
 		s.NotReady = n.unformattedReason()
@@ -144,6 +147,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	if !n.cfg.reportOlderBuild {
 		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}
+	n.describeTLS(out)
 	if s.LeaderContactAge >= 0 {
 		out.LeaderContactAgeMs = s.LeaderContactAge.Milliseconds()
 	}

@@ -151,6 +151,11 @@ func (l *containerLoader) loadRoles() (err error) {
 		if l.result.Quorum, err = LoadQuorum(l.input(RoleQuorum)); err != nil {
 			return err
 		}
+		// Compose files for Kafka's images must work unchanged, so the node starts with a warning instead of an error.
+		if q := l.result.Quorum; q.PlaintextByDefault && q.Exposed() {
+			l.set("controller.tls", "off")
+			return l.loadRoles()
+		}
 	}
 	for _, node := range l.result.Nodes() {
 		if len(node.AdminListeners) == 0 {

@@ -75,6 +75,7 @@ var keys = []Key{
 	{Name: "controller.quorum.voters", kind: peerList, roles: roleBoth, Doc: "Kafka's static voter list, as id@host:port,... Used only as a fallback for controller.quorum.bootstrap.servers; `skiff quorum init` sets the actual voters."},
 	{Name: "controller.quorum.auto.join.enable", Default: "false", kind: boolean, roles: RoleQuorum, Doc: "Let a quorum node whose disk is empty or damaged take its old place without an operator. A new or removed node id never joins by itself. Without TLS this trusts the network."},
 	{Name: "controller.quorum.peers", kind: peerList, roles: RoleQuorum, Doc: "Addresses to try first when connecting to other quorum nodes, as id@host:port,..."},
+	{Name: "controller.tls", kind: oneOf("off", "accept", "required"), roles: roleBoth, Doc: "Mutual TLS on the quorum port: off, required, or accept, which also allows plaintext while a running cluster is switched. Default: required if listener.security.protocol.map has CONTROLLER:SSL, otherwise off."},
 	{Name: "tls.cert.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with this node's TLS certificate, followed by any intermediate CAs. It is reloaded when it changes."},
 	{Name: "tls.key.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with the private key of tls.cert.file."},
 	{Name: "tls.ca.file", kind: anyText, roles: roleBoth, perListener: true, Doc: "PEM file with the CAs that sign the certificates of other nodes and of clients. It is reloaded when it changes."},

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Node holds the settings that quorumd and brokerd share.
@@ -30,6 +31,10 @@ type Node struct {
 	Access access.Settings
 	// SuperUsers are principals of the form Type:Name.
 	SuperUsers []string
+	// ControllerTLS is for the quorum port. It is nil if controller.tls is off.
+	ControllerTLS *tlsfiles.Config
+	// PlaintextByDefault is set if no key says whether the quorum port uses TLS.
+	PlaintextByDefault bool
 	// Warnings should be logged once at startup.
 	Warnings []string
 	// Values are all keys with their sources.
@@ -85,7 +90,7 @@ func (v *Values) node() (Node, error) {
 		Topic:            v.topicDefaults(),
 		Logging:          Logging{JSON: v.word("log.format") == "json", Level: v.word("log.level")},
 		SuperUsers:       v.superUsers(),
-		Warnings:         slices.Clone(v.warnings),
+		Warnings:         slices.Concat(v.warnings, v.checkScopes()),
 		Values:           v,
 	}
 	if !v.given("node.id") {
@@ -93,6 +98,9 @@ func (v *Values) node() (Node, error) {
 	}
 	c.NodeID = v.int32("node.id")
 	if err := v.checkRoles(); err != nil {
+		return c, err
+	}
+	if err := c.readControllerTLS(v); err != nil {
 		return c, err
 	}
 	for _, address := range c.AdminListeners {
@@ -104,7 +112,7 @@ func (v *Values) node() (Node, error) {
 	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {
 		c.Warnings = append(c.Warnings, v.checkMinISR("offsets.topic.replication.factor")...)
 	}
-	settings, warnings, err := v.authorizer(nil)
+	settings, warnings, err := v.authorizer(c.SuperUsers)
 	c.Access, c.Warnings = settings, append(c.Warnings, warnings...)
 	return c, err
 }
@@ -165,7 +173,7 @@ func (v *Values) directories() ([]string, error) {
 	return dirs, nil
 }
 
-// protocols sets the security protocol of each listener, and rejects unsupported protocols.
+// protocols sets the security protocol of each listener.
 func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error) {
 	protocols, err := parseProtocols(v.text("listener.security.protocol.map"))
 	if err != nil {
@@ -181,9 +189,6 @@ func (v *Values) protocols(key string, listeners []Listener) ([]Listener, error)
 		}
 		if !mapped {
 			return nil, v.problem(key, "add it to listener.security.protocol.map", "listener %s has no security protocol", l.Name)
-		}
-		if protocol != "PLAINTEXT" && v.role == RoleQuorum {
-			return nil, v.problem(key, "use PLAINTEXT", "listener %s uses %s, which is not supported yet", l.Name, protocol)
 		}
 		listeners[i].Protocol = protocol
 	}

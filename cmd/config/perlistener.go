@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -70,4 +71,18 @@ func (v *Values) scopedKeys() []Key {
 		list = append(list, v.values[name].Key)
 	}
 	return list
+}
+
+// checkScopes returns a warning for each key whose prefix names no listener. After a typo in
+// listener.name.internal.ssl.client.auth, that listener would accept clients without a certificate.
+func (v *Values) checkScopes() (warnings []string) {
+	listeners, _ := ParseListeners(v.text("listeners")) // Load has validated the value
+	listeners = append(listeners, Listener{Name: v.controllerListener()})
+	for _, key := range v.scopedKeys() {
+		named := func(l Listener) bool { return strings.HasPrefix(foldKey(key.Name), foldKey(listenerPrefix+l.Name+".")) }
+		if !slices.ContainsFunc(listeners, named) {
+			warnings = append(warnings, fmt.Sprintf("%s (%s) has no effect, because this process has no such listener", key.Name, v.Source(key.Name)))
+		}
+	}
+	return warnings
 }

@@ -90,7 +90,7 @@ func TestQuorumIsRefused(t *testing.T) {
 		"combined":      {flagged("process.roles", "broker,controller"), "only one role"},
 		"two listeners": {flagged("listeners", "A://:1,B://:2"), "exactly one listener, found 2"},
 		"other name":    {flagged("controller.listener.names", "OTHER"), "found 0"},
-		"tls":           {flagged("listener.security.protocol.map", "CONTROLLER:SSL"), "not supported yet"},
+		"tls":           {flagged("listener.security.protocol.map", "CONTROLLER:SSL"), "has no certificate"},
 		"peer twice":    {flagged("controller.quorum.peers", "1@a:1,1@b:1"), "id@host:port"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // checkTimeout bounds each check of a configuration against DNS or the quorum.
@@ -24,7 +25,11 @@ const checkTimeout = 3 * time.Second
 func CheckQuorum(ctx context.Context, cfg *config.Broker) (unreachable, conflicts []string) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	c, err := client.New(client.Config{Controllers: cfg.BootstrapServers})
+	store, err := OpenControllerTLS(cfg.Node, principal.Broker, nil)
+	if err != nil {
+		return []string{err.Error()}, nil
+	}
+	c, err := client.New(client.Config{Controllers: cfg.BootstrapServers, TLS: store})
 	if err != nil {
 		return []string{err.Error()}, nil
 	}

@@ -2,15 +2,20 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"sync"
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/quorum/identity"
+	"github.com/skiffmq/skiff/security/principal"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
@@ -42,4 +47,35 @@ func WatchTLS(stores tlsfiles.Set) (stop func()) {
 		cancel()
 		watchers.Wait()
 	}
+}
+
+// OpenControllerTLS loads the certificates for the quorum port, and checks that they belong to this node. It returns nil
+// if controller.tls is off. logger may be nil.
+func OpenControllerTLS(node config.Node, role principal.Role, logger hclog.Logger) (*tlsfiles.Store, error) {
+	if node.ControllerTLS == nil {
+		return nil, nil
+	}
+	store, err := OpenTLS(*node.ControllerTLS, logger)
+	if err != nil {
+		return nil, err
+	}
+	if err := store.CheckSelf(role, node.NodeID); err != nil {
+		return nil, config.Usage("use the certificate that `skiff pki create` made for this node, or list the principals of all nodes in super.users",
+			"the quorum would reject this node: %v", err)
+	}
+	return store, nil
+}
+
+// CheckExposure returns a warning if the quorum port is plaintext beyond loopback. If that is only the default and the
+// data directory is new, it returns an error instead. An existing directory starts, so that an upgrade stops no quorum.
+func CheckExposure(cfg *config.Quorum) (warnings []string, err error) {
+	if !cfg.Exposed() {
+		return nil, nil
+	}
+	problem := fmt.Sprintf("the quorum port %s has no TLS, so every host that reaches it can read all credentials and control the cluster", cfg.Listener.Address())
+	const fix = "make certificates with `skiff pki create` (docs/security.md)"
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, identity.MetaFile)); cfg.PlaintextByDefault && errors.Is(err, fs.ErrNotExist) {
+		return nil, config.Usage(fix+", or set controller.tls=off on a network that you trust", "%s", problem)
+	}
+	return []string{problem + "; restrict it with a firewall, or " + fix}, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Voter is a member of the new quorum.
@@ -26,6 +27,8 @@ type Options struct {
 	ClusterID string
 	// Level is the level of skiff.version for Init. 0 means the highest level that every voter supports.
 	Level int32
+	// TLS has the CAs and the caller's certificate. It is nil for a plaintext quorum.
+	TLS *tlsfiles.Store
 	// Dial connects to host:port. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Progress, if set, receives progress messages.

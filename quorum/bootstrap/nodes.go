@@ -4,15 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // pollInterval is the delay between retries of unreachable nodes.
@@ -47,9 +52,7 @@ func (n *nodes) client(address string) (quorumv1.QuorumServiceClient, error) {
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: n.opts.AttemptTimeout,
 		}),
-	}
-	if n.opts.Dial != nil {
-		options = append(options, grpc.WithContextDialer(n.opts.Dial))
+		grpc.WithContextDialer(n.opts.TLS.QuorumDialer(n.opts.Dial, tlsfiles.ProtocolGRPC)),
 	}
 	conn, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
@@ -93,6 +96,9 @@ func (n *nodes) awaitStatuses(ctx context.Context, addresses []string) ([]*quoru
 	answers, reported := make([]*quorumv1.StatusResponse, len(addresses)), ""
 	for {
 		errs := n.pollStatuses(ctx, addresses, answers)
+		if i := slices.IndexFunc(errs, func(err error) bool { return status.Code(err) == codes.PermissionDenied }); i >= 0 {
+			return nil, fmt.Errorf("%s: %s", addresses[i], client.Reason(errs[i]))
+		}
 		waiting := describeWaiting(addresses, errs)
 		if waiting == "" {
 			return answers, nil
@@ -127,7 +133,7 @@ func describeWaiting(addresses []string, errs []error) string {
 	var tried []string
 	for i, err := range errs {
 		if err != nil {
-			tried = append(tried, fmt.Sprintf("%s: %v", addresses[i], err))
+			tried = append(tried, fmt.Sprintf("%s: %s", addresses[i], client.Reason(err)))
 		}
 	}
 	if len(tried) == 0 {

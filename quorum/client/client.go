@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Keys of the gRPC metadata. They must match those in package rpc, which brokers may not import.
@@ -36,6 +37,8 @@ type Config struct {
 	Lineage func() fsm.LineageID
 	// Dial connects to an address; nil means TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// TLS has the CAs and the caller's certificate. It is nil for a plaintext quorum.
+	TLS *tlsfiles.Store
 	// Logger may be nil.
 	Logger hclog.Logger
 }
@@ -76,7 +79,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{cfg: cfg, clusterID: cfg.ClusterID, known: slices.Clone(cfg.Controllers), reasons: map[string]string{}}
 	c.life, c.stop = context.WithCancel(context.Background())
-	c.pool = newPool(cfg.Dial, c.unary, c.stream)
+	c.pool = newPool(cfg.TLS.QuorumDialer(cfg.Dial, tlsfiles.ProtocolGRPC), c.unary, c.stream)
 	return c, nil
 }
 

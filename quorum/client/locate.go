@@ -16,7 +16,7 @@ const probeTimeout = time.Second
 
 // search polls all known addresses until it finds the active controller. Concurrent calls share one search.
 type search struct {
-	// done is closed when the search ends. err is then set if all nodes belong to another cluster.
+	// done is closed when the search ends. err is then set if all nodes belong to another cluster or deny access.
 	done chan struct{}
 	err  error
 	// waiters is guarded by Client.mu. The search is cancelled when it drops to 0.
@@ -35,7 +35,7 @@ func (s *search) hint(addr string) {
 }
 
 // locate returns the active controller's address, searching for it if necessary. It fails with the error of ctx, with
-// ErrClosed, or with an *Error if every known node belongs to another cluster.
+// ErrClosed, or with an *Error if every known node belongs to another cluster or denies access.
 func (c *Client) locate(ctx context.Context) (string, error) {
 	for {
 		addr, s := c.joinSearch()
@@ -104,15 +104,15 @@ func (c *Client) search(ctx context.Context, s *search) {
 	}
 	began, report := time.Now(), time.NewTimer(reportAfter)
 	defer report.Stop()
-	active, foreign := "", map[string]bool{}
-	for active == "" && len(foreign) < len(wakes) && ctx.Err() == nil {
+	active, rejecting := "", map[string]bool{}
+	for active == "" && len(rejecting) < len(wakes) && ctx.Err() == nil {
 		select {
 		case f := <-found:
 			active = f.active
-			delete(foreign, f.addr)
-			if f.wrongCluster != nil {
-				foreign[f.addr] = true
-				s.err = f.wrongCluster
+			delete(rejecting, f.addr)
+			if f.rejection != nil {
+				rejecting[f.addr] = true
+				s.err = f.rejection
 			}
 		case addr := <-s.hints:
 			if len(wakes) < 2*maxAddresses {
@@ -129,7 +129,7 @@ func (c *Client) search(ctx context.Context, s *search) {
 	if active != "" {
 		c.active = active
 	}
-	if len(foreign) < len(wakes) {
+	if len(rejecting) < len(wakes) {
 		s.err = nil
 	}
 	c.searching = nil
@@ -138,9 +138,9 @@ func (c *Client) search(ctx context.Context, s *search) {
 
 // probeResult is a node's response to probe. active is its address if it is the active controller.
 type probeResult struct {
-	addr         string
-	active       string
-	wrongCluster *Error
+	addr      string
+	active    string
+	rejection *Error
 }
 
 // probe polls one node until it is the active controller or ctx is done. That includes a node of another cluster,
@@ -156,9 +156,9 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 	for {
 		st, err := c.probeOnce(ctx, addr)
 		switch e := refusalIn(err); {
-		case e != nil && e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID:
+		case e != nil && (e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID || e.Code == controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED):
 			c.setReason(addr, e.Message)
-			deliver(probeResult{addr: addr, wrongCluster: e})
+			deliver(probeResult{addr: addr, rejection: e})
 		case err != nil && ctx.Err() != nil:
 			return
 		case err != nil:

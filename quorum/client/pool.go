@@ -40,16 +40,10 @@ type pool struct {
 }
 
 func newPool(dial func(context.Context, string) (net.Conn, error), unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) *pool {
-	if dial == nil {
-		dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "tcp", addr)
-		}
-	}
 	return &pool{
 		conns: map[string]*grpc.ClientConn{},
 		options: []grpc.DialOption{
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithTransportCredentials(insecure.NewCredentials()), // dial adds TLS
 			grpc.WithContextDialer(dial),
 			grpc.WithNoProxy(),
 			grpc.WithConnectParams(grpc.ConnectParams{

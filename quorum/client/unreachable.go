@@ -77,6 +77,8 @@ func Reason(err error) string {
 		text = cause // the address is known to the caller
 	}
 	switch {
+	case strings.Contains(text, "GoAwayFrame"):
+		return "the quorum port requires TLS; set controller.tls=required on a node, or pass --command-config to skiff"
 	case strings.Contains(text, "server preface"):
 		return "this is not a quorum node; is it the address of a broker?"
 	case strings.Contains(text, "context deadline exceeded"):

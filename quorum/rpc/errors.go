@@ -57,6 +57,8 @@ var grpcCodes = map[controllerv1.ErrorCode]codes.Code{
 	controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT:    codes.DeadlineExceeded,
 	controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR: codes.Internal,
 	controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST:      codes.InvalidArgument,
+
+	controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED: codes.PermissionDenied,
 }
 
 func grpcCode(code controllerv1.ErrorCode) codes.Code {

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/peer"
 
 	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -15,7 +14,6 @@ import (
 type panicRecovery struct{ panics *loglimit.Panics }
 
 func (p panicRecovery) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
-	markConnUsed(ctx)
 	caught := p.panics.Catch(info.FullMethod, func() error {
 		resp, err = handle(ctx, req)
 		return nil
@@ -27,7 +25,6 @@ func (p panicRecovery) unary(ctx context.Context, req any, info *grpc.UnaryServe
 }
 
 func (p panicRecovery) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
-	markConnUsed(stream.Context())
 	caught := p.panics.Catch(info.FullMethod, func() error {
 		err = handle(srv, stream)
 		return nil
@@ -41,14 +38,4 @@ func (p panicRecovery) stream(srv any, stream grpc.ServerStream, info *grpc.Stre
 // bugStatus is the status of a call whose handler panicked.
 func bugStatus(err error) error {
 	return statusOf(&controllerv1.Error{Code: controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, Message: err.Error()})
-}
-
-// markConnUsed marks the call's connection as in use. When the listener has too many connections, it closes unused ones
-// first.
-func markConnUsed(ctx context.Context) {
-	if p, ok := peer.FromContext(ctx); ok {
-		if conn, ok := p.Addr.(interface{ Called() }); ok {
-			conn.Called()
-		}
-	}
 }

@@ -31,7 +31,7 @@ func (faulty) SaveSnapshot(*quorumv1.SaveSnapshotRequest, grpc.ServerStreamingSe
 
 // Every node runs the same code, so one request could otherwise crash them all in turn.
 func TestAPanicOfAHandlerCostsItsCallOnly(t *testing.T) {
-	server := grpc.NewServer(ServerOptions(func() *fsm.Image { return nil }, loglimit.NewPanics(nil))...)
+	server := grpc.NewServer(ServerOptions(func() *fsm.Image { return nil }, loglimit.NewPanics(nil), Authorizer{})...)
 	quorumv1.RegisterQuorumServiceServer(server, faulty{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -93,7 +93,7 @@ func RegisterServices(s *grpc.Server, d Deps) {
 
 // ServerOptions returns the limits and interceptors for every gRPC server of a quorum node. While image returns nil,
 // the node is not initialised and the caller's cluster id is not checked.
-func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.ServerOption {
+func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics, auth Authorizer) []grpc.ServerOption {
 	id, protect := identity{image: image}, panicRecovery{panics: reporter}
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(MaxRequestBytes),
@@ -105,8 +105,9 @@ func ServerOptions(image func() *fsm.Image, reporter *loglimit.Panics) []grpc.Se
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveAfter, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMin, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(protect.unary, id.unary),
-		grpc.ChainStreamInterceptor(protect.stream, id.stream),
+		grpc.InTapHandle(countCall),
+		grpc.ChainUnaryInterceptor(protect.unary, auth.unary, id.unary),
+		grpc.ChainStreamInterceptor(protect.stream, auth.stream, id.stream),
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // handshakeTimeout bounds protocol detection, and the handshake on each side.
@@ -33,6 +35,7 @@ type Layer struct {
 	gate *Gate
 	book *AddressBook
 	dial DialFunc
+	tls  *tlsfiles.Store // nil without TLS
 
 	accepted chan net.Conn
 	closed   chan struct{}
@@ -112,7 +115,7 @@ func (l *Layer) Admit(conn net.Conn) error {
 }
 
 // AcceptHandshake reads a preamble and sends the response that check returns. It returns nil if the result is Accepted.
-// It never closes conn.
+// A dialer whose certificate does not match its preamble is rejected without a call of check. It never closes conn.
 func AcceptHandshake(conn net.Conn, check func(Preamble) Response) error {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("set handshake deadline: %w", err)
@@ -121,7 +124,12 @@ func AcceptHandshake(conn net.Conn, check func(Preamble) Response) error {
 	if err != nil {
 		return err
 	}
-	answer := check(preamble)
+	var answer Response
+	if err := authenticateDialer(conn, preamble.From); err != nil {
+		answer = Response{Result: Unauthorized, Refusal: err.Error()}
+	} else {
+		answer = check(preamble)
+	}
 	if _, err := conn.Write(answer.Encode()); err != nil {
 		return fmt.Errorf("send handshake response to %s: %w", preamble.From, err)
 	}
@@ -194,7 +202,7 @@ func (l *Layer) dialAny(ctx context.Context, peer PeerID) (net.Conn, error) {
 
 // dialOne connects to one address and runs the handshake. ctx bounds both steps.
 func (l *Layer) dialOne(ctx context.Context, peer PeerID, address string) (net.Conn, error) {
-	conn, err := l.dial(ctx, address)
+	conn, err := l.dialRaft(ctx, address)
 	if err != nil {
 		return nil, err
 	}
@@ -218,12 +226,16 @@ func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error 
 	}
 	ours, _ := l.gate.Handshake()
 	preamble := Preamble{Handshake: ours, From: l.gate.Self, To: peer}
-	if _, err := conn.Write(preamble.Encode()); err != nil {
+	// If the peer has closed the connection, the read below may still find the TLS alert that says why.
+	if _, err := conn.Write(preamble.Encode()); err != nil && !closedByPeer(err) {
 		return fmt.Errorf("send preamble: %w", err)
 	}
 	answer, err := ReadResponse(conn)
 	if err != nil {
-		return fmt.Errorf("read handshake response: %w", err)
+		return fmt.Errorf("read handshake response: %w", tlsfiles.Explain(err))
+	}
+	if err := l.authenticateAcceptor(conn, address, answer.Self); err != nil {
+		return err
 	}
 	l.checkSuperseded(address, answer)
 	if err := l.gate.checkResponse(peer, answer); err != nil {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/skiffmq/skiff/connlimit"
 	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 const (
@@ -27,12 +29,14 @@ const (
 	acceptRetryMax = time.Second
 )
 
-// Mux serves Raft and gRPC on one listener and routes each connection by its first bytes. Close also closes the routed
-// connections, so that peers notice at once that the node has stopped.
+// Mux serves Raft and gRPC on one listener and routes each connection by its first bytes, or by ALPN under TLS. Close
+// also closes the routed connections, so that peers notice at once that the node has stopped.
 type Mux struct {
 	listener net.Listener
 	logger   hclog.Logger
 	waiting  *connlimit.Queue
+	tls      *tlsfiles.Store // nil without TLS
+	audit    *access.Audit
 
 	grpc atomic.Pointer[subListener]
 	raft atomic.Pointer[func(net.Conn) error]
@@ -131,12 +135,16 @@ func (m *Mux) route(conn *muxConn) {
 		conn.Close()
 		return // a port scan, a health check, or a peer that gave up
 	}
-	switch k := classify(head); k {
-	case kindGRPC:
+	switch k := classify(head); {
+	case k == kindTLS && m.tls != nil:
+		m.routeTLS(conn)
+	case (k == kindGRPC || k == kindRaft) && m.requiresTLS():
+		m.refusePlaintext(conn, k)
+	case k == kindGRPC:
 		m.routeGRPC(conn)
-	case kindRaft:
+	case k == kindRaft:
 		m.routeRaft(conn)
-	case kindTLS, kindHTTP, kindKafka, kindUnknown:
+	default:
 		m.limited.Warn(k.description(), "address", conn.RemoteAddr().String())
 		m.reject(conn, k)
 	}
@@ -144,7 +152,7 @@ func (m *Mux) route(conn *muxConn) {
 
 // reject sends an error in the client's own protocol, if possible, and closes the connection. The deadline from sniff
 // bounds the write.
-func (m *Mux) reject(conn *muxConn, k kind) {
+func (m *Mux) reject(conn net.Conn, k kind) {
 	if response := k.errorResponse(); response != nil {
 		conn.Write(response) //nolint:errcheck // a courtesy; the connection is closed either way
 	}
@@ -153,18 +161,18 @@ func (m *Mux) reject(conn *muxConn, k kind) {
 
 func (m *Mux) routeGRPC(conn *muxConn) {
 	h := m.grpc.Load()
-	if h == nil || conn.SetDeadline(time.Time{}) != nil || !h.deliver(conn, m.closed) {
-		conn.Close()
+	if h == nil || conn.SetDeadline(time.Time{}) != nil || !h.deliver(conn.stream(), m.closed) {
+		conn.stream().Close()
 	}
 }
 
 func (m *Mux) routeRaft(conn *muxConn) {
 	handler := m.raft.Load()
 	if handler == nil {
-		conn.Close()
+		conn.stream().Close()
 		return
 	}
-	err := (*handler)(conn)
+	err := (*handler)(conn.stream())
 	var refused *RefusedError
 	switch {
 	case err == nil:

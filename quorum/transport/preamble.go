@@ -88,11 +88,13 @@ const (
 	NotServing Result = 7
 	// NotMember: the dialer is not in Raft's configuration.
 	NotMember Result = 8
+	// Unauthorized: the dialer did not use TLS, or its certificate does not belong to Preamble.From.
+	Unauthorized Result = 9
 )
 
 // String returns the name of the result for log lines.
 func (v Result) String() string {
-	names := [...]string{"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign", "lost entries", "unformatted", "not serving", "not a member"}
+	names := [...]string{"accepted", "wrong cluster", "wrong target", "lineage behind", "lineage foreign", "lost entries", "unformatted", "not serving", "not a member", "unauthorized"}
 	if int(v) < len(names) {
 		return names[v]
 	}

@@ -69,7 +69,7 @@ func (l *Layer) Inquire(ctx context.Context) {
 func (l *Layer) inquire(ctx context.Context, address string) {
 	ctx, cancel := context.WithTimeout(ctx, inquiryTimeout)
 	defer cancel()
-	conn, err := l.dial(ctx, address)
+	conn, err := l.dialRaft(ctx, address)
 	if err != nil {
 		return // the next hint triggers a retry
 	}

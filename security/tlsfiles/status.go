@@ -92,6 +92,11 @@ func (s *Store) Status() Status {
 // Set is all stores of a process. Their listener names must differ. It is a prometheus.Collector.
 type Set []*Store
 
+// NewSet returns the stores that are not nil.
+func NewSet(stores ...*Store) Set {
+	return slices.DeleteFunc(slices.Clone(stores), func(s *Store) bool { return s == nil })
+}
+
 // Status returns the status of each store.
 func (set Set) Status() []Status {
 	var list []Status

@@ -28,11 +28,13 @@ const (
 type Store struct {
 	config  Config
 	logger  hclog.Logger
-	daily   loglimit.Logger
 	current atomic.Pointer[credentials]
+	// limited is for events that a peer can trigger.
+	limited loglimit.Logger
 
-	mu          sync.Mutex         // guards the following
-	conns       map[*Conn]struct{} // the open connections with a verified certificate
+	mu          sync.Mutex          // guards the following
+	conns       map[*Conn]struct{}  // the open connections with a verified certificate
+	unverified  map[string]struct{} // see UnverifiedServers
 	failures    uint64
 	lastFailure string // empty after a successful reload
 }
@@ -44,7 +46,10 @@ func Open(config Config, logger hclog.Logger) (*Store, error) {
 		logger = hclog.NewNullLogger()
 	}
 	logger = logger.With("listener", config.Listener)
-	s := &Store{config: config, logger: logger, daily: loglimit.New(logger, 24*time.Hour), conns: make(map[*Conn]struct{})}
+	s := &Store{
+		config: config, logger: logger, limited: loglimit.New(logger, loglimit.DefaultInterval),
+		conns: make(map[*Conn]struct{}), unverified: make(map[string]struct{}),
+	}
 	f, err := config.read()
 	if err != nil {
 		return nil, err
@@ -92,9 +97,13 @@ func (s *Store) CheckSelf(role principal.Role, id int32) error {
 func (s *Store) Watch(ctx context.Context, signals <-chan os.Signal) {
 	ticker := time.NewTicker(cmp.Or(s.config.ReloadInterval, defaultReloadInterval))
 	defer ticker.Stop()
+	hourly, daily := loglimit.New(s.logger, time.Hour), loglimit.New(s.logger, 24*time.Hour)
 	for {
+		if s.config.Optional {
+			hourly.Warn("controller.tls=accept gives no protection", "fix", "set controller.tls=required when skiff_plaintext_peers and skiff_unverified_peers are 0 on all quorum nodes")
+		}
 		if expires := s.current.Load().status.Expires; !expires.IsZero() && time.Until(expires) < ExpiryWarning {
-			s.daily.Warn("TLS certificate or its CA expires soon", "expires", expires.Format(time.RFC3339), "fix", "replace the files, for example with `skiff pki renew`; no restart is needed")
+			daily.Warn("TLS certificate or its CA expires soon", "expires", expires.Format(time.RFC3339), "fix", "replace the files, for example with `skiff pki renew`; no restart is needed")
 		}
 		select {
 		case <-ctx.Done():

@@ -14,16 +14,16 @@ func admin(broker *brokerd.Broker, stores tlsfiles.Set) daemon.Admin {
 	registry.MustRegister(brokerd.NewCollector(broker), stores)
 	return daemon.Admin{
 		Ready:    func() (bool, string) { s := broker.Status(); return s.Ready, s.NotReady },
-		Status:   func() any { return adminStatus(broker.Status()) },
+		Status:   func() any { return adminStatus(broker.Status(), stores) },
 		Registry: registry,
 	}
 }
 
 // adminStatus converts the broker's status for /status.
-func adminStatus(s brokerd.Status) daemon.Status {
+func adminStatus(s brokerd.Status, stores tlsfiles.Set) daemon.Status {
 	out := daemon.Status{
 		Role: "broker", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
-		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(),
+		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(), TLS: stores.Status(),
 		BrokerStatus: &daemon.BrokerStatus{
 			BrokerEpoch: s.BrokerEpoch, State: s.State.String(), Fenced: s.Fenced,
 			Partitions: s.Replicas.Partitions, Led: s.Replicas.Led, Exposed: s.Exposed,

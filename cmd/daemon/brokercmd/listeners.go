@@ -7,12 +7,18 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/security/principal"
 	"github.com/skiffmq/skiff/security/sasl"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
-// secureListeners adds TLS and SASL to the listeners of out. It returns the certificates that it has loaded.
+// secureListeners adds TLS and SASL to the listeners of out, and TLS to its connections to the quorum.
+// It returns the certificates that it has loaded.
 func secureListeners(cfg *config.Broker, out *brokerd.Config, logger hclog.Logger) (stores tlsfiles.Set, err error) {
+	if out.ControllerTLS, err = daemon.OpenControllerTLS(cfg.Node, principal.Broker, logger); err != nil {
+		return nil, err
+	}
+	stores = tlsfiles.NewSet(out.ControllerTLS)
 	out.InterBrokerSASL = cfg.InterBrokerSASL
 	for i, settings := range cfg.Security {
 		l := &out.Listeners[i]

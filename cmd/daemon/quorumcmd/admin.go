@@ -32,7 +32,7 @@ func checks(s quorum.Status) []daemon.Check {
 func adminStatus(s quorum.Status) daemon.Status {
 	out := daemon.Status{
 		Role: "quorum", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
-		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(),
+		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(), TLS: s.TLS,
 		QuorumStatus: &daemon.QuorumStatus{
 			RaftState: s.RaftState, Term: s.Term, LeaderID: s.LeaderID,
 			Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,

@@ -23,6 +23,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/raftstore"
+	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Command returns the command quorumd. Its errors carry exit codes.
@@ -68,7 +70,16 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	} else {
 		logger.Info("memory limit", "bytes", limit)
 	}
-	daemon.LogWarnings(ctx, logger, cfg.Warnings)
+	exposed, err := daemon.CheckExposure(cfg)
+	if err != nil {
+		return err
+	}
+	store, err := daemon.OpenControllerTLS(cfg.Node, principal.Controller, logger)
+	if err != nil {
+		return err
+	}
+	defer daemon.WatchTLS(tlsfiles.NewSet(store))()
+	daemon.LogWarnings(ctx, logger, append(exposed, cfg.Warnings...))
 	// This check uses DNS and must not delay the start.
 	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
 	listener, err := net.Listen("tcp", cfg.Listener.Address())
@@ -84,7 +95,9 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if err := quorum.CollectRaftMetrics(registry); err != nil {
 		return err
 	}
-	node, err := quorum.Open(nodeConfig(cfg, logger, registry), listener)
+	settings := nodeConfig(cfg, logger, registry)
+	settings.TLS = store
+	node, err := quorum.Open(settings, listener)
 	if err != nil {
 		for _, l := range admins {
 			l.Close()
@@ -125,6 +138,7 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 		UncleanRecoveryTimeout: cfg.UncleanRecoveryTimeout,
 		Defaults:               defaults(cfg),
 		Logger:                 logger,
+		Access:                 cfg.Access,
 		Registerer:             registry,
 
 		TokenCheckInterval: cfg.Tokens.CheckInterval,

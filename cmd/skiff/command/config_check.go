@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 func checkCommand(role config.Role) *cobra.Command {
@@ -39,10 +40,17 @@ func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnin
 		if err != nil {
 			return nil, err
 		}
-		return append(q.Warnings, daemon.CheckAddresses(ctx, q.CheckAddresses)...), nil
+		if _, err := daemon.OpenControllerTLS(q.Node, principal.Controller, nil); err != nil {
+			return nil, err
+		}
+		exposed, err := daemon.CheckExposure(q)
+		return slices.Concat(q.Warnings, exposed, daemon.CheckAddresses(ctx, q.CheckAddresses)), err
 	}
 	b, err := config.LoadBroker(in)
 	if err != nil {
+		return nil, err
+	}
+	if _, err := daemon.OpenControllerTLS(b.Node, principal.Broker, nil); err != nil {
 		return nil, err
 	}
 	unreachable, conflicts := daemon.CheckQuorum(ctx, b)

@@ -475,6 +475,8 @@ type StatusResponse struct {
 	PeerProblems []*PeerProblem `protobuf:"bytes,56,rep,name=peer_problems,json=peerProblems,proto3" json:"peer_problems,omitempty"`
 	// certificate_expires_ms is the end of the validity of the node's certificate in Unix milliseconds, or 0 without TLS.
 	CertificateExpiresMs int64 `protobuf:"varint,57,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
+	// tls is unset if controller.tls is off.
+	Tls *TLSStatus `protobuf:"bytes,90,opt,name=tls,proto3" json:"tls,omitempty"`
 	// not_registered explains why the node cannot register its address, or is empty.
 	NotRegistered string `protobuf:"bytes,58,opt,name=not_registered,json=notRegistered,proto3" json:"not_registered,omitempty"`
 	// observers are the registered brokers, if they were asked for and this node is the active controller.
@@ -750,6 +752,13 @@ func (x *StatusResponse) GetCertificateExpiresMs() int64 {
 		return x.CertificateExpiresMs
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetTls() *TLSStatus {
+	if x != nil {
+		return x.Tls
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetNotRegistered() string {
@@ -1798,6 +1807,97 @@ func (x *StageSnapshotResponse) GetRefusal() string {
 	return ""
 }
 
+// TLSStatus describes the TLS of a node's quorum port.
+type TLSStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// required is false with controller.tls=accept.
+	Required bool `protobuf:"varint,1,opt,name=required,proto3" json:"required,omitempty"`
+	// plaintext_peers counts the open connections without TLS.
+	PlaintextPeers int32 `protobuf:"varint,2,opt,name=plaintext_peers,json=plaintextPeers,proto3" json:"plaintext_peers,omitempty"`
+	// unverified_peers counts the TLS connections that controller.tls=required would reject.
+	UnverifiedPeers int32 `protobuf:"varint,3,opt,name=unverified_peers,json=unverifiedPeers,proto3" json:"unverified_peers,omitempty"`
+	// signed_by is the SHA-256 fingerprint, in hex, of the CA that the node's certificate descends from.
+	SignedBy string `protobuf:"bytes,4,opt,name=signed_by,json=signedBy,proto3" json:"signed_by,omitempty"`
+	// trusted_cas are the fingerprints of the CAs that the node trusts.
+	TrustedCas []string `protobuf:"bytes,5,rep,name=trusted_cas,json=trustedCas,proto3" json:"trusted_cas,omitempty"`
+	// reload_error says why the certificate files on disk are not in use. It is empty if they are.
+	ReloadError   string `protobuf:"bytes,6,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TLSStatus) Reset() {
+	*x = TLSStatus{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TLSStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TLSStatus) ProtoMessage() {}
+
+func (x *TLSStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
+func (*TLSStatus) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *TLSStatus) GetRequired() bool {
+	if x != nil {
+		return x.Required
+	}
+	return false
+}
+
+func (x *TLSStatus) GetPlaintextPeers() int32 {
+	if x != nil {
+		return x.PlaintextPeers
+	}
+	return 0
+}
+
+func (x *TLSStatus) GetUnverifiedPeers() int32 {
+	if x != nil {
+		return x.UnverifiedPeers
+	}
+	return 0
+}
+
+func (x *TLSStatus) GetSignedBy() string {
+	if x != nil {
+		return x.SignedBy
+	}
+	return ""
+}
+
+func (x *TLSStatus) GetTrustedCas() []string {
+	if x != nil {
+		return x.TrustedCas
+	}
+	return nil
+}
+
+func (x *TLSStatus) GetReloadError() string {
+	if x != nil {
+		return x.ReloadError
+	}
+	return ""
+}
+
 var File_quorum_v1_quorum_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_quorum_proto_rawDesc = "" +
@@ -1831,7 +1931,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xbe\v\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xe6\v\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1869,7 +1969,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\atime_ms\x185 \x01(\x03R\x06timeMs\x12!\n" +
 	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x12;\n" +
 	"\rpeer_problems\x188 \x03(\v2\x16.quorum.v1.PeerProblemR\fpeerProblems\x124\n" +
-	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12%\n" +
+	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12&\n" +
+	"\x03tls\x18Z \x01(\v2\x14.quorum.v1.TLSStatusR\x03tls\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
 	"\x15newest_digest_version\x18\x1a \x01(\x05R\x13newestDigestVersion\x12%\n" +
@@ -1938,7 +2039,15 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\t_snapshot\"d\n" +
 	"\x15StageSnapshotResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.quorum.v1.StatusResponseR\x06status\x12\x18\n" +
-	"\arefusal\x18\x02 \x01(\tR\arefusal*v\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xdc\x01\n" +
+	"\tTLSStatus\x12\x1a\n" +
+	"\brequired\x18\x01 \x01(\bR\brequired\x12'\n" +
+	"\x0fplaintext_peers\x18\x02 \x01(\x05R\x0eplaintextPeers\x12)\n" +
+	"\x10unverified_peers\x18\x03 \x01(\x05R\x0funverifiedPeers\x12\x1b\n" +
+	"\tsigned_by\x18\x04 \x01(\tR\bsignedBy\x12\x1f\n" +
+	"\vtrusted_cas\x18\x05 \x03(\tR\n" +
+	"trustedCas\x12!\n" +
+	"\freload_error\x18\x06 \x01(\tR\vreloadError*v\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NODE_STATE_UNFORMATTED\x10\x01\x12\x17\n" +
@@ -1970,7 +2079,7 @@ func file_quorum_v1_quorum_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_quorum_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_quorum_v1_quorum_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: quorum.v1.NodeState
 	(*Voter)(nil),                      // 1: quorum.v1.Voter
@@ -1995,73 +2104,75 @@ var file_quorum_v1_quorum_proto_goTypes = []any{
 	(*SaveSnapshotEnd)(nil),            // 20: quorum.v1.SaveSnapshotEnd
 	(*StageSnapshotRequest)(nil),       // 21: quorum.v1.StageSnapshotRequest
 	(*StageSnapshotResponse)(nil),      // 22: quorum.v1.StageSnapshotResponse
-	(*v1.LineageID)(nil),               // 23: metadata.v1.LineageID
-	(*PlanJoin)(nil),                   // 24: quorum.v1.PlanJoin
-	(*v1.LineageAncestor)(nil),         // 25: metadata.v1.LineageAncestor
-	(*Membership)(nil),                 // 26: quorum.v1.Membership
-	(*v1.ControllerRegistered)(nil),    // 27: metadata.v1.ControllerRegistered
-	(*AsOf)(nil),                       // 28: quorum.v1.AsOf
-	(*ChangeQuorumRequest)(nil),        // 29: quorum.v1.ChangeQuorumRequest
-	(*ReachRequest)(nil),               // 30: quorum.v1.ReachRequest
-	(*AnnounceRequest)(nil),            // 31: quorum.v1.AnnounceRequest
-	(*JoinRequest)(nil),                // 32: quorum.v1.JoinRequest
-	(*ChangeQuorumResponse)(nil),       // 33: quorum.v1.ChangeQuorumResponse
-	(*ReachResponse)(nil),              // 34: quorum.v1.ReachResponse
-	(*AnnounceResponse)(nil),           // 35: quorum.v1.AnnounceResponse
-	(*JoinResponse)(nil),               // 36: quorum.v1.JoinResponse
+	(*TLSStatus)(nil),                  // 23: quorum.v1.TLSStatus
+	(*v1.LineageID)(nil),               // 24: metadata.v1.LineageID
+	(*PlanJoin)(nil),                   // 25: quorum.v1.PlanJoin
+	(*v1.LineageAncestor)(nil),         // 26: metadata.v1.LineageAncestor
+	(*Membership)(nil),                 // 27: quorum.v1.Membership
+	(*v1.ControllerRegistered)(nil),    // 28: metadata.v1.ControllerRegistered
+	(*AsOf)(nil),                       // 29: quorum.v1.AsOf
+	(*ChangeQuorumRequest)(nil),        // 30: quorum.v1.ChangeQuorumRequest
+	(*ReachRequest)(nil),               // 31: quorum.v1.ReachRequest
+	(*AnnounceRequest)(nil),            // 32: quorum.v1.AnnounceRequest
+	(*JoinRequest)(nil),                // 33: quorum.v1.JoinRequest
+	(*ChangeQuorumResponse)(nil),       // 34: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 35: quorum.v1.ReachResponse
+	(*AnnounceResponse)(nil),           // 36: quorum.v1.AnnounceResponse
+	(*JoinResponse)(nil),               // 37: quorum.v1.JoinResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
-	23, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
+	24, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
 	1,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
 	3,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
-	24, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
-	25, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
+	25, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
+	26, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
 	0,  // 5: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
 	2,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
-	23, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
+	24, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
 	1,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
 	1,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
-	26, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
+	27, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
 	8,  // 11: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
-	6,  // 12: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
-	1,  // 13: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
-	2,  // 14: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
-	5,  // 15: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
-	5,  // 16: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	27, // 17: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	28, // 18: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
-	19, // 19: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
-	20, // 20: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	23, // 21: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	3,  // 22: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
-	5,  // 23: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
-	4,  // 24: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
-	9,  // 25: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
-	11, // 26: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
-	13, // 27: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
-	29, // 28: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
-	30, // 29: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
-	15, // 30: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	31, // 31: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
-	32, // 32: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
-	17, // 33: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	21, // 34: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 35: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	10, // 36: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	12, // 37: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	14, // 38: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	33, // 39: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	34, // 40: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	16, // 41: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	35, // 42: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
-	36, // 43: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
-	18, // 44: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	22, // 45: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	35, // [35:46] is the sub-list for method output_type
-	24, // [24:35] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	23, // 12: quorum.v1.StatusResponse.tls:type_name -> quorum.v1.TLSStatus
+	6,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
+	1,  // 14: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
+	2,  // 15: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
+	5,  // 16: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
+	5,  // 17: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
+	28, // 18: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	29, // 19: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	19, // 20: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
+	20, // 21: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
+	24, // 22: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	3,  // 23: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
+	5,  // 24: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
+	4,  // 25: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
+	9,  // 26: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
+	11, // 27: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
+	13, // 28: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
+	30, // 29: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	31, // 30: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	15, // 31: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
+	32, // 32: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
+	33, // 33: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
+	17, // 34: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	21, // 35: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	5,  // 36: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	10, // 37: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	12, // 38: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	14, // 39: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	34, // 40: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	35, // 41: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	16, // 42: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	36, // 43: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
+	37, // 44: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
+	18, // 45: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	22, // 46: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	36, // [36:47] is the sub-list for method output_type
+	25, // [25:36] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_quorum_proto_init() }
@@ -2086,7 +2197,7 @@ func file_quorum_v1_quorum_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_quorum_proto_rawDesc), len(file_quorum_v1_quorum_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

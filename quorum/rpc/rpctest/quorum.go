@@ -248,7 +248,7 @@ func (q *Quorum) newNode(ctx context.Context, i int, img *fsm.Image) *Node {
 
 // Start starts the node's server. It also restarts a killed node.
 func (n *Node) Start() {
-	server := grpc.NewServer(rpc.ServerOptions(n.Image, loglimit.NewPanics(nil))...)
+	server := grpc.NewServer(rpc.ServerOptions(n.Image, loglimit.NewPanics(nil), rpc.Authorizer{})...)
 	rpc.RegisterServices(server, rpc.Deps{Loop: n.Loop, Feed: n.Feed, Image: n.Image, Node: view{n}, Observers: n.Observers, TokenSecret: n.q.opts.Defaults.Tokens.SecretKey, Logger: n.q.opts.Logger.Named(n.Addr)})
 	quorumv1.RegisterQuorumServiceServer(server, statusService{n: n})
 	l := newListener(n.Addr)

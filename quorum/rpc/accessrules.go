@@ -1,0 +1,181 @@
+package rpc
+
+import (
+	"slices"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/security/principal"
+)
+
+// accessRule says who may call a method. The zero value allows only super users.
+type accessRule struct {
+	// roles are the kinds of node that may call it. A broker has authorized its client before it forwards a request.
+	roles []principal.Role
+	// sender returns the node that a message claims to come from. If it is set, only that node may send the message, and
+	// being a super user does not help.
+	sender func(message any) int32
+	// firstOnly is set for a stream whose handler reads the sender only from the first message.
+	firstOnly bool
+	// acl decides for other users, who need Describe on the cluster too. The request is nil when a stream opens.
+	acl func(c *call, request any) bool
+}
+
+var (
+	brokers     = []principal.Role{principal.Broker}
+	controllers = []principal.Role{principal.Controller}
+	allNodes    = []principal.Role{principal.Controller, principal.Broker}
+
+	superUsersOnly  = accessRule{}
+	describeCluster = onCluster(authorizer.Describe)
+	alterCluster    = onCluster(authorizer.Alter)
+)
+
+// accessRules has a row for every gRPC method; TestEveryMethodHasAnAccessRule checks that. Where Kafka has the same
+// request, the ACLs are Kafka's.
+var accessRules = map[string]accessRule{
+	controllerv1.BrokerService_Register_FullMethodName:           {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_Session_FullMethodName:            {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_AlterPartitions_FullMethodName:    {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_ReserveProducerIDs_FullMethodName: {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_ReportInventory_FullMethodName:    {roles: brokers, sender: senderID},
+	controllerv1.BrokerService_AssignReplicas_FullMethodName:     {roles: brokers, sender: senderID},
+
+	// These carry SCRAM keys, so only nodes and super users may read them.
+	controllerv1.MetadataService_Follow_FullMethodName: {roles: allNodes},
+	quorumv1.QuorumService_SaveSnapshot_FullMethodName: {roles: controllers},
+	quorumv1.HistoryService_Entries_FullMethodName:     {roles: controllers},
+
+	// An empty node has no ACLs. The active controller makes these calls to add a voter, and a container to run init.
+	quorumv1.QuorumService_Prepare_FullMethodName:       {roles: controllers},
+	quorumv1.QuorumService_Commit_FullMethodName:        {roles: controllers},
+	quorumv1.QuorumService_StageSnapshot_FullMethodName: {roles: controllers},
+	quorumv1.QuorumService_Reach_FullMethodName:         {roles: controllers},
+
+	quorumv1.QuorumService_RegisterController_FullMethodName: {roles: controllers, sender: senderID},
+	quorumv1.QuorumService_Join_FullMethodName:               {roles: controllers, sender: senderID},
+	quorumv1.QuorumService_Status_FullMethodName:             {roles: allNodes, acl: describeCluster},
+	quorumv1.QuorumService_ChangeQuorum_FullMethodName:       {roles: brokers, acl: alterCluster},
+	quorumv1.QuorumService_TransferLeadership_FullMethodName: {acl: alterCluster},
+	quorumv1.QuorumService_Announce_FullMethodName:           {acl: alterCluster},
+	quorumv1.HistoryService_History_FullMethodName:           {acl: describeCluster},
+
+	// A quorum without a majority may have stale ACLs, and a recovery replaces them.
+	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
+	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID, firstOnly: true},
+	quorumv1.RecoveryService_Inspect_FullMethodName:         superUsersOnly,
+	quorumv1.RecoveryService_DownloadCopy_FullMethodName:    superUsersOnly,
+	quorumv1.RecoveryService_PrepareRecovery_FullMethodName: superUsersOnly,
+	quorumv1.RecoveryService_AbandonRecovery_FullMethodName: superUsersOnly,
+	quorumv1.RecoveryService_FindSuccessor_FullMethodName:   superUsersOnly,
+
+	controllerv1.AdminService_CreateTopics_FullMethodName:       {roles: brokers, acl: typed(mayCreateTopics)},
+	controllerv1.AdminService_DeleteTopics_FullMethodName:       {roles: brokers, acl: typed(mayDeleteTopics)},
+	controllerv1.AdminService_CreatePartitions_FullMethodName:   {roles: brokers, acl: typed(mayCreatePartitions)},
+	controllerv1.AdminService_AlterConfigs_FullMethodName:       {roles: brokers, acl: typed(mayAlterConfigs)},
+	controllerv1.AdminService_AlterClientQuotas_FullMethodName:  {roles: brokers, acl: onCluster(authorizer.AlterConfigs)},
+	controllerv1.AdminService_ElectLeaders_FullMethodName:       {roles: brokers, acl: alterCluster},
+	controllerv1.AdminService_UnregisterBroker_FullMethodName:   {roles: brokers, acl: alterCluster},
+	controllerv1.AdminService_AlterReassignments_FullMethodName: {roles: brokers, acl: alterCluster},
+	controllerv1.AdminService_UpdateFeatures_FullMethodName:     {roles: brokers, acl: alterCluster},
+	controllerv1.AdminService_HoldBroker_FullMethodName:         {acl: alterCluster},
+	controllerv1.AdminService_ConfirmLineage_FullMethodName:     {acl: alterCluster},
+	controllerv1.AdminService_ElectAwaiting_FullMethodName:      {acl: alterCluster},
+	controllerv1.AdminService_UndeleteTopic_FullMethodName:      {acl: alterCluster},
+	controllerv1.AdminService_ListAwaiting_FullMethodName:       {acl: describeCluster},
+	controllerv1.AdminService_ListStrays_FullMethodName:         {acl: describeCluster},
+	controllerv1.AdminService_Diagnose_FullMethodName:           {acl: describeCluster},
+
+	controllerv1.SecurityService_CreateAcls_FullMethodName:            {roles: brokers, acl: alterCluster},
+	controllerv1.SecurityService_DeleteAcls_FullMethodName:            {roles: brokers, acl: alterCluster},
+	controllerv1.SecurityService_AlterScramCredentials_FullMethodName: {roles: brokers, acl: alterCluster},
+	controllerv1.SecurityService_ListAcls_FullMethodName:              {roles: brokers, acl: describeCluster},
+	controllerv1.SecurityService_ListScramCredentials_FullMethodName:  {roles: brokers, acl: describeCluster},
+	controllerv1.SecurityService_CreateDelegationToken_FullMethodName: {roles: brokers, acl: typed(mayCreateToken)},
+	controllerv1.SecurityService_RenewDelegationToken_FullMethodName:  {roles: brokers, acl: typed(mayChangeToken)},
+	controllerv1.SecurityService_ExpireDelegationToken_FullMethodName: {roles: brokers, acl: typed(mayChangeToken)},
+	controllerv1.SecurityService_ListDelegationTokens_FullMethodName:  {roles: brokers, acl: typed(mayListTokens)},
+}
+
+// senderID returns the node id in a message that a node sends about itself. It is negative if there is none.
+func senderID(message any) int32 {
+	switch m := message.(type) {
+	case *quorumv1.RegisterControllerRequest:
+		return m.GetRegistration().GetNodeId()
+	case *quorumv1.ReportPositionRequest:
+		return m.GetPosition().GetBrokerId()
+	case interface{ GetNodeId() int32 }:
+		return m.GetNodeId()
+	case interface{ GetBrokerId() int32 }:
+		return m.GetBrokerId()
+	}
+	return -1
+}
+
+func onCluster(op authorizer.Operation) func(*call, any) bool {
+	return func(c *call, _ any) bool { return c.may(op, authorizer.Cluster()) }
+}
+
+// typed denies a request of another type.
+func typed[Request any](may func(*call, Request) bool) func(*call, any) bool {
+	return func(c *call, message any) bool {
+		request, ok := message.(Request)
+		return ok && may(c, request)
+	}
+}
+
+// all reports whether every item is allowed. Unlike in Kafka, one denied item fails the whole request.
+func all[Item any](items []Item, allowed func(Item) bool) bool {
+	return !slices.ContainsFunc(items, func(item Item) bool { return !allowed(item) })
+}
+
+func mayCreateTopics(c *call, req *controllerv1.CreateTopicsRequest) bool {
+	return c.may(authorizer.Create, authorizer.Cluster()) || all(req.GetTopics(), func(t *controllerv1.CreatableTopic) bool {
+		return c.may(authorizer.Create, authorizer.Topic(t.GetName()))
+	})
+}
+
+func mayDeleteTopics(c *call, req *controllerv1.DeleteTopicsRequest) bool {
+	return c.may(authorizer.Delete, authorizer.Cluster()) || all(req.GetTopics(), func(t *controllerv1.DeletableTopic) bool {
+		if len(t.GetTopicId()) == 0 {
+			return c.may(authorizer.Delete, authorizer.Topic(t.GetName()))
+		}
+		id, err := fsm.UUIDFromBytes(t.GetTopicId())
+		topic, exists := c.image.Topic(id)
+		// This does not use may, because the error would then reveal the topic's name.
+		return err == nil && exists && t.GetName() == "" && c.rights.Has(authorizer.Delete, authorizer.Topic(topic.Name()))
+	})
+}
+
+func mayCreatePartitions(c *call, req *controllerv1.CreatePartitionsRequest) bool {
+	return all(req.GetTopics(), func(t *controllerv1.GrowingTopic) bool { return c.may(authorizer.Alter, authorizer.Topic(t.GetName())) })
+}
+
+func mayAlterConfigs(c *call, req *controllerv1.AlterConfigsRequest) bool {
+	return all(req.GetResources(), func(r *controllerv1.AlterConfigsResource) bool {
+		if r.GetType() == int32(metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC) {
+			return c.may(authorizer.AlterConfigs, authorizer.Topic(r.GetName()))
+		}
+		return c.may(authorizer.AlterConfigs, authorizer.Cluster())
+	})
+}
+
+func mayCreateToken(c *call, req *controllerv1.CreateDelegationTokenRequest) bool {
+	owner := req.GetOwner()
+	return owner == "" || owner == c.event.Client.Principal || c.may(authorizer.CreateTokens, authorizer.User(owner))
+}
+
+// mayChangeToken leaves a request with an HMAC to the controller, which checks owner and renewers. Naming the token by
+// its id skips that check.
+func mayChangeToken(c *call, req interface{ GetTokenId() string }) bool {
+	return req.GetTokenId() == "" || c.may(authorizer.Alter, authorizer.Cluster())
+}
+
+func mayListTokens(c *call, req *controllerv1.ListDelegationTokensRequest) bool {
+	return c.may(authorizer.Alter, authorizer.Cluster()) || len(req.GetOwners()) > 0 && all(req.GetOwners(), func(owner string) bool {
+		return owner == c.event.Client.Principal || c.may(authorizer.DescribeTokens, authorizer.User(owner))
+	})
+}
