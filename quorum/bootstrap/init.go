@@ -70,7 +70,7 @@ var ErrVoters = errors.New("the list of voters is not valid")
 
 // Init creates a quorum, or resumes an interrupted attempt. It waits for unreachable nodes until ctx is done.
 func Init(ctx context.Context, voters []Voter, opts Options) (Result, error) {
-	if err := checkVoters(voters); err != nil {
+	if err := CheckVoters(voters); err != nil {
 		return Result{}, err
 	}
 	f := newFlow(voters, opts)
@@ -102,7 +102,8 @@ func (f *flow) run(ctx context.Context, dryRun bool) error {
 	return nil
 }
 
-func checkVoters(voters []Voter) error {
+// CheckVoters returns an error that wraps ErrVoters unless the list has valid and distinct ids and addresses.
+func CheckVoters(voters []Voter) error {
 	if len(voters) == 0 {
 		return fmt.Errorf("%w: it is empty", ErrVoters)
 	}

@@ -68,7 +68,7 @@ var ErrRestoration = errors.New("cannot restore")
 // Restore creates a quorum from a snapshot, or resumes an interrupted attempt. It works like Init, but first uploads
 // the new lineage's first image to every voter.
 func Restore(ctx context.Context, voters []Voter, r Restoration, opts Options) (Restored, error) {
-	if err := checkVoters(voters); err != nil {
+	if err := CheckVoters(voters); err != nil {
 		return Restored{}, err
 	}
 	known, err := r.check(opts.ClusterID)

@@ -9,5 +9,6 @@ func quorumCommand() *cobra.Command {
 	f := addFinder(cmd)
 	cmd.AddCommand(f.quorumInit(), f.quorumStatus(), f.quorumTransfer(), f.quorumAwaiting(), f.quorumConfirm())
 	cmd.AddCommand(f.quorumSetAddress(), f.quorumRejoin())
+	cmd.AddCommand(f.quorumAdd(), f.quorumReplace(), f.quorumRemove(), f.quorumApply())
 	return cmd
 }

@@ -36,6 +36,8 @@ type nodeStatus struct {
 	Active         bool   `json:"active"`
 	Ready          bool   `json:"ready"`
 	Trouble        string `json:"trouble"`
+	// Role is voter, learner or joining. It is empty for a node outside the quorum.
+	Role string `json:"role"`
 	// Unconfirmed is set between a restore and `skiff quorum confirm`.
 	Unconfirmed bool `json:"unconfirmed"`
 	// DiskLow is set if the disk is nearly full.
@@ -46,6 +48,7 @@ type nodeStatus struct {
 	Cluster   string        `json:"-"`
 	Directory string        `json:"-"`
 	Voters    []quorumVoter `json:"-"`
+	learners  []quorumVoter
 	lineage   fsm.LineageID
 }
 
@@ -55,6 +58,9 @@ type quorumStatus struct {
 	ActiveID  int32        `json:"active_id"`
 	Healthy   bool         `json:"healthy"`
 	Nodes     []nodeStatus `json:"nodes"`
+	// Tolerance and Changes come from the active controller.
+	Tolerance *voterSet      `json:"tolerance,omitempty"`
+	Changes   []memberChange `json:"changes,omitempty"`
 }
 
 func (f *finder) quorumStatus() *cobra.Command {
@@ -73,6 +79,9 @@ func (f *finder) quorumStatus() *cobra.Command {
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
+			if status.Tolerance != nil && f.format == output.Table {
+				fmt.Fprintln(cmd.ErrOrStderr(), status.Tolerance)
+			}
 			if status.unconfirmed() {
 				fmt.Fprintln(cmd.ErrOrStderr(), "the restore is not confirmed: changes to topics and configs are rejected until you run `skiff quorum confirm`")
 			}
@@ -82,9 +91,9 @@ func (f *finder) quorumStatus() *cobra.Command {
 }
 
 func (s quorumStatus) table() output.Rows {
-	table := output.Rows{Head: []string{"id", "address", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "trouble"}}
+	table := output.Rows{Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "trouble"}}
 	for _, n := range s.Nodes {
-		table.Add(n.idText(), n.Address, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active, s.shortTrouble(n))
+		table.Add(n.idText(), n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active, s.shortTrouble(n))
 	}
 	return table
 }
@@ -146,7 +155,7 @@ func fetchQuorumStatus(ctx context.Context, c *client.Client, known []string) qu
 				continue
 			}
 			seen[string(a.status.GetDirectoryId())] = true
-			for _, v := range a.status.GetVoters() {
+			for _, v := range slices.Concat(a.status.GetVoters(), a.status.GetLearners()) {
 				ids[v.GetAddress()] = v.GetNodeId()
 				if address := v.GetAddress(); address != "" && !asked[address] && !slices.Contains(known, address) {
 					known = append(known, address)
@@ -156,6 +165,7 @@ func fetchQuorumStatus(ctx context.Context, c *client.Client, known []string) qu
 	}
 	result.identify(ids)
 	result.dropOldAddresses()
+	result.assignRoles()
 	slices.SortFunc(result.Nodes, func(a, b nodeStatus) int {
 		if a.ID != b.ID {
 			return int(a.ID) - int(b.ID)
@@ -231,6 +241,7 @@ func (s *quorumStatus) add(a statusResult) {
 		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive(), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: directoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
+		learners: votersOf(st.GetLearners()),
 	}
 	if n.State == "" {
 		n.State = strings.ToLower(strings.TrimPrefix(st.GetState().String(), "NODE_STATE_"))
@@ -244,6 +255,7 @@ func (s *quorumStatus) add(a statusResult) {
 	}
 	if n.Active {
 		s.ActiveID = n.ID
+		s.setMembership(st.GetMembership())
 	}
 	if s.ClusterID == "" {
 		s.ClusterID = st.GetPlan().GetClusterId()

@@ -122,11 +122,12 @@ type survey struct {
 func (s quorumStatus) survey(known *nodeStatus) survey {
 	out := survey{voters: len(known.Voters), active: s.ActiveID >= 0}
 	seen := map[string]bool{}
-	var later []diagnosis
+	later := s.changeRemarks()
 	for _, v := range known.Voters {
 		n := s.nodeOf(v)
 		seen[n.Address] = true
 		switch {
+		case s.isLeaving(v) && n.Directory != v.Directory: // changeRemarks has it
 		case n.silent():
 			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d does not answer", v.ID),
 				fmt.Sprintf("start node %d (%s); if it exits again, check its log", v.ID, orUnknownAddress(n.Address))})
@@ -136,7 +137,7 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		case n.Lineage == "":
 			out.lost = append(out.lost, v.ID)
 			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
-				fmt.Sprintf("replace the disk of node %d: %s, \"Replace a quorum node\"", v.ID, restorePage)})
+				fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", v.ID, n.Address)})
 		case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
 			out.remarks = append(out.remarks, n.wrongDisk(known))
 		default:
@@ -144,7 +145,7 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		}
 	}
 	for _, n := range s.Nodes {
-		if !seen[n.Address] && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID }) {
+		if !seen[n.Address] && !n.isJoining() && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID }) {
 			later = append(later, n.notAVoter(known))
 		}
 	}
@@ -188,11 +189,12 @@ func (n nodeStatus) wrongDisk(known *nodeStatus) diagnosis {
 func (n nodeStatus) notAVoter(known *nodeStatus) diagnosis {
 	switch {
 	case n.silent():
-		return diagnosis{"nothing answers at " + n.Address, "start the node at " + n.Address + ", or correct the address"}
+		return diagnosis{"nothing answers at " + n.Address, "start the node at " + n.Address + ", or correct the address; leave out the addresses of removed nodes"}
 	case n.Lineage != "" && n.Cluster != known.Cluster:
 		return n.wrongDisk(known)
 	}
-	return diagnosis{fmt.Sprintf("node %d at %s is not a voter", n.ID, n.Address), fmt.Sprintf("stop node %d: a voter cannot be added while the quorum runs", n.ID)}
+	return diagnosis{fmt.Sprintf("node %d at %s is not a voter", n.ID, n.Address),
+		fmt.Sprintf("stop node %d, or start it empty and run `skiff quorum add %d@%s`", n.ID, n.ID, n.Address)}
 }
 
 // diagnose returns the most serious problem.
@@ -259,7 +261,7 @@ func (s quorumStatus) unconfirmed() bool {
 
 // shortTrouble returns the TROUBLE cell of a node. It omits "peer unreachable" if that peer's own row shows the cause.
 func (s quorumStatus) shortTrouble(n nodeStatus) string {
-	if n.reachable() && n.Lineage == "" {
+	if n.reachable() && n.Lineage == "" && !n.isJoining() {
 		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
 			return "empty: its disk was lost or replaced"
 		}

@@ -94,7 +94,7 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 	}
 	for want, text := range map[string]bool{
 		"restore the metadata":     healthy > 0 && n-empty < need,
-		"Replace a quorum node":    healthy > 0 && n-empty >= need && empty > 0,
+		"skiff quorum replace":     healthy > 0 && n-empty >= need && empty > 0,
 		"the quorum still works":   healthy == need && healthy < n,
 		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
 		"may have the metadata":    healthy == 0 && silent > 0 && empty > 0,
@@ -145,6 +145,10 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 			extra.ID, extra.Address, extra.Directory = 104, "c4:9093", "disk4"
 			s.Nodes = append(s.Nodes, extra)
 		}, "node 104 at c4:9093 is not a voter", "stop node 104"},
+		"a replacement in progress": {func(s *quorumStatus) {
+			s.Nodes[2].Directory = "new"
+			s.Changes = []memberChange{{ID: 103, Directory: "disk2", Leaving: true}, {ID: 103, Directory: "new", Address: "c3:9093", Waiting: "catching up"}}
+		}, "node 103 at c3:9093 is joining: catching up; the quorum still works", "continues by itself"},
 		"a wrong address": {func(s *quorumStatus) {
 			s.Nodes = append(s.Nodes, nodeStatus{ID: -1, Address: "typo:1", State: unreachable})
 		}, "nothing answers at typo:1", "correct the address"},

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -36,32 +37,15 @@ func awaitActive(ctx context.Context, c *client.Client, controllers []string) in
 }
 
 func (f *finder) quorumTransfer() *cobra.Command {
-	to := int32(-1)
+	to, dryRun := int32(-1), false
 	cmd := &cobra.Command{
 		Use: "transfer", Short: "Make another quorum node the active controller", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, controllers, err := f.quorum()
+			value, err := f.transferLeadership(ctx, to, dryRun)
 			if err != nil {
 				return err
-			}
-			defer c.Close()
-			status := fetchQuorumStatus(ctx, c, controllers)
-			at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
-			if at < 0 {
-				return config.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
-			}
-			if status.Nodes[at].ID == to {
-				return config.Usage("choose another node, or omit --to", "node %d is already the leader", to)
-			}
-			resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
-			if err != nil {
-				return config.Failed("`skiff quorum status` shows which nodes are up and caught up", "transfer: %s", client.Reason(err))
-			}
-			value := transferResult{From: status.Nodes[at].ID, To: resp.GetLeaderId()}
-			if value.To < 0 {
-				value.To = awaitActive(ctx, c, controllers)
 			}
 			table := output.Rows{Head: []string{"from", "to"}}
 			table.Add(value.From, value.To)
@@ -69,5 +53,53 @@ func (f *finder) quorumTransfer() *cobra.Command {
 		},
 	}
 	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the new leader; -1 picks the most up-to-date node")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check that a node can take over, and change nothing")
 	return cmd
+}
+
+const transferFix = "`skiff quorum status` shows which nodes are up and caught up"
+
+func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) (transferResult, error) {
+	c, controllers, err := f.quorum()
+	if err != nil {
+		return transferResult{}, err
+	}
+	defer c.Close()
+	status := fetchQuorumStatus(ctx, c, controllers)
+	at := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.State == "Leader" })
+	if at < 0 {
+		return transferResult{}, config.Failed("skiff quorum status", "none of the quorum nodes at %s is the leader", strings.Join(controllers, ", "))
+	}
+	value := transferResult{From: status.Nodes[at].ID, To: to}
+	switch {
+	case value.From == to:
+		fmt.Fprintf(f.stderr, "node %d is already the leader, nothing changed\n", to)
+		return value, nil
+	case dryRun: // decided here, because an older node would ignore such a flag and transfer
+		fmt.Fprintln(f.stderr, "dry run: nothing was changed")
+		value.To, err = status.transferCandidate(to)
+		return value, err
+	}
+	resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
+	if err != nil {
+		return value, config.Failed(transferFix, "transfer: %s", client.Reason(err))
+	}
+	if value.To = resp.GetLeaderId(); value.To < 0 {
+		value.To = awaitActive(ctx, c, controllers)
+	}
+	return value, nil
+}
+
+// transferCandidate returns the id of a follower that could lead now. A negative to accepts any.
+func (s quorumStatus) transferCandidate(to int32) (int32, error) {
+	for _, n := range s.Nodes {
+		healthy := s.Tolerance == nil || slices.Contains(s.Tolerance.Healthy, n.ID)
+		if (to < 0 || n.ID == to) && n.State == "Follower" && n.Role == "voter" && !n.Frozen && healthy {
+			return n.ID, nil
+		}
+	}
+	if to < 0 {
+		return -1, config.Failed(transferFix, "transfer: no other voter is healthy")
+	}
+	return -1, config.Failed(transferFix, "transfer: node %d is not a healthy voter", to)
 }
