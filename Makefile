@@ -165,6 +165,11 @@ matrix: ## kill processes at every write, sync, rename and removal of a file, an
 moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
+.PHONY: membership
+membership: ## explore the model of membership changes with three requests, and change real voters under 50 fault seeds
+	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run TestEveryReachableState ./quorum/membership -args -requests 3
+	go test -tags '$(TAGS)' -count=1 -timeout 60m -run TestMembersChangeUnderFaults ./quorum -args -membership-seeds 50
+
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
 	cmd/test/conformance/streams/run.sh bin/skiff
@@ -181,6 +186,10 @@ rewrite: ## update the expected output of script tests; read the diff
 bench: ## run the benchmarks into bin/bench.new (BENCH, PKG narrow them)
 	@mkdir -p bin
 	go test -run '^$$' -bench '$(BENCH)' -benchmem -count 10 -timeout 60m $(PKG) | tee bin/bench.new
+
+.PHONY: bench-replace
+bench-replace: ## measure `skiff quorum replace` with a million partitions
+	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestReplacingANodeOfALargeQuorum ./cmd/test/e2e
 
 .PHONY: bench-diff
 bench-diff: ## compare bin/bench.old with bin/bench.new

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var modelRequests = flag.Int("requests", 0, "number of add, replace and remove requests in a run of the model (default: 2 up to 4 voters, then 1)")
+var modelRequests = flag.Int("requests", 0, "number of add, replace and remove requests in a run of the model (default: 2 up to 3 voters, then 1)")
 
 // The properties that the model checks.
 var (
@@ -264,7 +264,7 @@ func TestEveryReachableStateIsSafeAndRecoverable(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		requests := *modelRequests
 		if requests == 0 {
-			requests = 2 - voters/5
+			requests = max(2-voters/4, 1)
 		}
 		states, err := (&model{next: Next}).explore(voters, requests)
 		if err != nil {

@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -49,11 +47,11 @@ func TestLargeSnapshotsAreQuickAndSmall(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	t.Logf("%s", out)
-	node := startQuorumd(t, filepath.Join(dir, "c1"))
+	node := startQuorumd(t, 101)
 	measure(t, node, "snapshot", "verify", given)
-	measure(t, node, "snapshot", "restore", given, "--voters", "101@"+node.address, "--replace")
+	measure(t, node, "snapshot", "restore", given, "--voters", node.String(), "--replace")
 	node.awaitReady()
-	measure(t, node, "snapshot", "save", live, "--from", node.address)
+	measure(t, node, "snapshot", "save", live, "--from", node.Address)
 	measure(t, node, "snapshot", "verify", live)
 	measure(t, node, "snapshot", "inspect", live)
 	measure(t, node, "snapshot", "top", live)
@@ -71,7 +69,7 @@ func scaleBatch(records ...*metadatav1.Record) []*metadatav1.Batch {
 func writeLarge(t *testing.T, path string) {
 	t.Helper()
 	img, err := fsm.Genesis(&metadatav1.LineageStarted{
-		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: 1,
+		ClusterId: fsm.UUID{9}.String(), Lineage: fsm.LineageID{Number: 1, UUID: fsm.UUID{1}}.Proto(), NextMetadataOffset: 1, Level: fsm.NewestLevel,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -120,50 +118,16 @@ func largeTopic(n int) []*metadatav1.Record {
 
 // quorumd is one quorum node as a process of its own.
 type quorumd struct {
-	t              *testing.T
-	pid            int
-	address, admin string
+	*harness.Quorumd
+	t *testing.T
 }
 
-// startQuorumd starts an empty node and waits until it listens.
-func startQuorumd(t *testing.T, dir string) *quorumd {
-	t.Helper()
-	cmd := exec.Command(harness.Binary(t), "quorumd", "--node-id", "101", "--data", dir, "--listeners", "CONTROLLER://127.0.0.1:0", "--admin", "127.0.0.1:0", "--log-format", "json")
-	stderr, err := cmd.StderrPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Process.Kill() //nolint:errcheck // it may have ended
-		cmd.Wait()         //nolint:errcheck // it was killed
-	})
-	lines, heard := bufio.NewScanner(stderr), ""
-	for lines.Scan() {
-		heard += lines.Text() + "\n"
-		var said struct {
-			Message string `json:"@message"`
-			Address string `json:"address"`
-			Admin   string `json:"admin"`
-		}
-		if json.Unmarshal(lines.Bytes(), &said) == nil && said.Message == "quorumd starting" {
-			go func() {
-				for lines.Scan() { // drain the pipe, so that the node never blocks on it
-				}
-			}()
-			return &quorumd{t: t, pid: cmd.Process.Pid, address: said.Address, admin: said.Admin}
-		}
-	}
-	t.Fatalf("quorumd ended: %v\n%s", lines.Err(), heard)
-	return nil
-}
+func startQuorumd(t *testing.T, id int32) *quorumd { return &quorumd{harness.StartQuorumd(t, id), t} }
 
 func (q *quorumd) awaitReady() {
 	q.t.Helper()
 	harness.Eventually(q.t, patience, "the quorum serves", func() error {
-		out, err := exec.Command(harness.Binary(q.t), "quorum", "status", "--controllers", q.address).CombinedOutput()
+		out, err := exec.Command(harness.Binary(q.t), "quorum", "status", "--controllers", q.Address).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
@@ -174,7 +138,7 @@ func (q *quorumd) awaitReady() {
 // resident returns the node's peak resident memory in bytes.
 func (q *quorumd) resident() int64 {
 	q.t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", q.pid))
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", q.Process.Pid))
 	if err != nil {
 		q.t.Fatal(err)
 	}
