@@ -47,6 +47,7 @@ linters:
             - $gostd
             - github.com/skiffmq/skiff/proto
             - github.com/skiffmq/skiff/fsm$
+            - github.com/skiffmq/skiff/fsm/authorizer
             - github.com/skiffmq/skiff/fsm/topicconfig
             - github.com/skiffmq/skiff/quorum/membership
             - google.golang.org/protobuf

@@ -28,6 +28,7 @@ import (
 	"github.com/skiffmq/skiff/privatefiles"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/access"
 )
 
 // Broker is one broker of a cluster.
@@ -50,9 +51,11 @@ type Broker struct {
 	replicas      *replica.Manager
 	groups        *group.Coordinator
 	server        *kafka.Server
-	session       *session
-	reports       *reporter
-	assigner      *assigner
+	// authorizer is nil unless Config.Access is enabled.
+	authorizer *access.Checker
+	session    *session
+	reports    *reporter
+	assigner   *assigner
 
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}
@@ -218,8 +221,11 @@ func (b *Broker) assemble() (err error) {
 	if len(b.cfg.Listeners) > 1 {
 		protected = b.cfg.InterBroker
 	}
+	if b.cfg.Access.Enabled {
+		b.authorizer = access.NewChecker(b.cfg.Access, b.logger)
+	}
 	b.server, err = kafka.New(kafka.Config{
-		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await,
+		NodeID: b.cfg.NodeID, Security: b.cfg.security(), BrokerEpoch: b.session.epoch, Image: b.metadata.Image, Await: b.metadata.Await, Authorizer: b.authorizer,
 		Replicas: b.replicas, Groups: b.groups, OffsetsTopic: b.cfg.OffsetsTopic, Controller: b.client, AutoCreateTopics: b.cfg.AutoCreateTopics, Static: b.cfg.Topics, Limits: b.cfg.Limits,
 		FollowerListeners: append([]string{b.cfg.InterBroker}, b.cfg.FollowerListeners...), ProtectedListener: protected, Logger: b.logger.Named("kafka"),
 	})

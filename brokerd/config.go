@@ -12,6 +12,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
@@ -80,6 +81,8 @@ type Config struct {
 	StrayFreeBytesMin int64
 	// Topics holds this broker's defaults for topic configs.
 	Topics topicconfig.Static
+	// Access configures the authorization of Kafka requests.
+	Access access.Settings
 	// AutoCreateTopics lets clients create topics by asking for their metadata.
 	AutoCreateTopics bool
 	// Groups, OffsetsTopic and CommitTimeout configure the group coordinator; see group.Config.

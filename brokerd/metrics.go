@@ -9,6 +9,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // Collector exports a broker's metrics to Prometheus. Metrics that Kafka also has use the names of its JMX exporter, so
@@ -88,6 +89,8 @@ var (
 	topicBytesIn    = prometheus.NewDesc("skiff_broker_topic_bytes_in_total", "Record bytes accepted from producers, by topic.", []string{"topic"}, nil)
 	topicMessagesIn = prometheus.NewDesc("skiff_broker_topic_messages_in_total", "Records accepted from producers, by topic.", []string{"topic"}, nil)
 	topicBytesOut   = prometheus.NewDesc("skiff_broker_topic_bytes_out_total", "Record bytes returned to consumers, by topic.", []string{"topic"}, nil)
+	denials         = prometheus.NewDesc("skiff_broker_authorization_denied_total", "Operations that the ACLs denied, by resource_type. With authorizer.enforce=false they are counted but served.", []string{"resource_type"}, nil)
+	enforcing       = prometheus.NewDesc("skiff_broker_acls_enforced", "1 if this broker rejects the requests that the ACLs deny.", nil, nil)
 	logSize         = prometheus.NewDesc("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.", []string{"topic", "partition"}, nil)
 	dirFree         = prometheus.NewDesc("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", []string{"dir"}, nil)
 	dirCapacity     = prometheus.NewDesc("skiff_broker_log_dir_capacity_bytes", "Size of the file system of a log directory, by dir.", []string{"dir"}, nil)
@@ -124,7 +127,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- m.desc
 	}
 	for _, desc := range []*prometheus.Desc{
-		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, logSize, dirFree, dirCapacity,
+		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, denials, enforcing, logSize, dirFree, dirCapacity,
 		listenerUnprotected, authSucceeded, authRenewed, authFailed, sessionsExpired, sessionsRevoked,
 	} {
 		out <- desc
@@ -152,7 +155,20 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	for _, l := range c.broker.cfg.Listeners {
 		collectListener(out, l, s.Kafka.Authentication[l.Name])
 	}
+	c.collectAuthorization(out)
 	collectLogDirs(out, c.broker.replicas.LogDirs())
+}
+
+func (c *Collector) collectAuthorization(out chan<- prometheus.Metric) {
+	checker := c.broker.authorizer
+	out <- prometheus.MustNewConstMetric(enforcing, prometheus.GaugeValue, flag(checker != nil && !c.broker.cfg.Access.AuditOnly))
+	for t := authorizer.TypeTopic; t <= authorizer.TypeUser; t++ {
+		var n uint64
+		if checker != nil {
+			n = checker.Denials(t)
+		}
+		out <- prometheus.MustNewConstMetric(denials, prometheus.CounterValue, float64(n), t.String())
+	}
 }
 
 func latencyHistogram(a kafka.APIStats) prometheus.Metric {

@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // Produce, key 0, versions 3 to 13: appends one record batch to each listed partition.
@@ -36,6 +37,7 @@ var produceAPI = api{
 	served:         versions(3, 13),
 	carriesRecords: true,
 	early:          true,
+	guard:          guard{topics: authorizer.Write},
 	handle:         handled((*Server).produce),
 }
 
@@ -60,7 +62,7 @@ type produced struct {
 
 // produce appends the records, and waits for the ISR if acks=-1.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
-	find := s.finder()
+	find := c.finder()
 	resp := newResponse[*kmsg.ProduceResponse](req)
 	partitions := prepareProduceResponse(req, resp)
 	if code, message := checkProduce(req); code != 0 {
@@ -132,10 +134,7 @@ func checkProduce(req *kmsg.ProduceRequest) (code int16, message string) {
 
 // appendOne appends the records of one partition and fills in its response entry.
 func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *produced) {
-	id, code := find.byName(p.topic, p.out.Partition)
-	if req.Version >= topicIDProduceVersion {
-		id, code = find.byID(p.topicID, p.out.Partition)
-	}
+	id, code := p.find(find, req.Version)
 	if code != 0 {
 		p.fail(code, "")
 		return
@@ -160,6 +159,14 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 	p.out.BaseOffset = appended.BaseOffset
 	p.out.LogAppendTime = appended.LogAppendTimeMs
 	p.out.LogStartOffset = appended.LogStartOffset
+}
+
+// find looks up the partition by topic id or name, depending on the version.
+func (p *produced) find(find finder, version int16) (fsm.PartitionID, int16) {
+	if version >= topicIDProduceVersion {
+		return find.byID(p.topicID, p.out.Partition)
+	}
+	return find.byName(p.topic, p.out.Partition)
 }
 
 // checkRecords checks the rules of the Produce API. The replica validates the contents of the batch.

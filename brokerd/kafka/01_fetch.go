@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // Fetch, key 1, versions 4 to 17: reads records, for consumers and for followers.
@@ -41,6 +42,7 @@ var fetchAPI = api{
 	largeFirst: true, // followers skip ApiVersions and may fetch many partitions
 	early:      true,
 	detached:   true,
+	guard:      guard{topics: authorizer.Read, note: "followers need ClusterAction instead"},
 	handle:     handled((*Server).fetch),
 }
 
@@ -61,9 +63,18 @@ const (
 )
 
 func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (kmsg.Response, error) {
-	find := s.finder()
+	find := c.finder()
 	resp := newResponse[*kmsg.FetchResponse](req)
 	slots := prepareFetchResponse(req, resp)
+	if find.asBroker = isFollowerFetch(req); find.asBroker {
+		if code := c.authorizeFollower(); code != 0 {
+			c.conn.closeSession()
+			for _, slot := range slots {
+				slot.fail(code)
+			}
+			return resp, nil
+		}
+	}
 	ask, asked := s.fetchRequest(find, req, slots)
 	if refusal := s.checkFollower(c, req); refusal != nil {
 		resp.ErrorCode = refusal.Code
@@ -181,7 +192,7 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 	for _, slot := range slots {
 		id, code := slot.find(find, req.Version)
 		if code != 0 {
-			slot.out.ErrorCode = code
+			slot.fail(code)
 			ask.MaxWait = 0 // report errors at once; the sender's metadata may be newer than ours
 			continue
 		}
@@ -207,6 +218,33 @@ func (f fetchSlot) find(find finder, version int16) (fsm.PartitionID, int16) {
 		return find.byID(f.topic.TopicID, f.in.Partition)
 	}
 	return find.byName(f.topic.Topic, f.in.Partition)
+}
+
+// fail sets the error of a partition that is not read.
+func (f fetchSlot) fail(code int16) {
+	f.out.ErrorCode, f.out.AbortedTransactions = code, notNil(f.out.AbortedTransactions)
+}
+
+// isFollowerFetch reports whether the request claims to come from a follower.
+func isFollowerFetch(req *kmsg.FetchRequest) bool {
+	if req.Version >= replicaStateVersion {
+		return req.ReplicaState.ID >= 0
+	}
+	return req.ReplicaID >= 0
+}
+
+// authorizeFollower returns the error code for all partitions if the client lacks ClusterAction. It runs for every
+// request of a fetch session, so a session does not outlive the ACL.
+func (c *call) authorizeFollower() int16 {
+	switch {
+	case c.hasClusterAction():
+		return 0
+	case !c.open:
+		return kerr.NotLeaderForPartition.Code
+	case c.rights.Authorize(authorizer.ClusterAction, authorizer.Cluster()): // logs the denial
+		return 0
+	}
+	return kerr.TopicAuthorizationFailed.Code
 }
 
 // checkFollower rejects a request that claims to come from a follower and cannot be trusted. The leader treats a

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // ListOffsets, key 2, versions 1 to 10: returns the offset of the first record at or after a timestamp, or -1 if no
@@ -26,6 +27,7 @@ var listOffsetsAPI = api{
 	advertised: versions(1, 10),
 	served:     versions(1, 10),
 	early:      true,
+	guard:      guard{topics: authorizer.Describe},
 	handle:     handled((*Server).listOffsets),
 }
 
@@ -53,8 +55,8 @@ type topicPartition struct {
 	partition int32
 }
 
-func (s *Server) listOffsets(_ context.Context, _ *call, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
-	find := s.finder()
+func (s *Server) listOffsets(_ context.Context, c *call, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
+	find := c.finder()
 	resp := newResponse[*kmsg.ListOffsetsResponse](req)
 	resp.Topics = make([]kmsg.ListOffsetsResponseTopic, 0, len(req.Topics))
 	twice := repeatedPartitions(req)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -28,12 +29,13 @@ var metadataAPI = api{
 	key:        3,
 	advertised: versions(0, 13),
 	served:     versions(0, 13),
+	guard:      guard{topics: authorizer.Describe, note: "auto-creation also needs Create"},
 	handle:     handled((*Server).metadata),
 }
 
 func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) (kmsg.Response, error) {
 	resp, unknown := s.describeMetadata(c, req)
-	if len(unknown) == 0 || !s.config.AutoCreateTopics || req.Version >= 4 && !req.AllowAutoTopicCreation {
+	if len(unknown) == 0 {
 		return resp, nil
 	}
 	if started := s.autoCreate.start(unknown, c); len(started) > 0 {
@@ -65,9 +67,10 @@ func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kms
 	resp.ControllerID = s.adminBroker(img, c.listener)
 	resp.Brokers = metadataBrokers(img, c.listener)
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = clusterOperations
+		resp.AuthorizedOperations = c.clusterOperations()
 	}
-	d := topicDescriber{img: img, listener: c.listener, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
+	d := topicDescriber{img: img, call: c, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
+	d.autoCreate = s.config.AutoCreateTopics && (req.Version < 4 || req.AllowAutoTopicCreation)
 	if wantsAllTopics(req) {
 		resp.Topics = d.all()
 		return resp, nil
@@ -97,11 +100,13 @@ func metadataBrokers(img *fsm.Image, listener string) []kmsg.MetadataResponseBro
 
 // topicDescriber describes topics for one request.
 type topicDescriber struct {
-	img      *fsm.Image
-	listener string
-	version  int16
+	img     *fsm.Image
+	call    *call
+	version int16
 	// operations is set if the client requested the authorized operations.
 	operations bool
+	// autoCreate is set if both the broker and the request allow auto-creation.
+	autoCreate bool
 	// reachable caches the result of offeredBrokers, because it is needed for every replica.
 	reachable map[int32]bool
 }
@@ -109,7 +114,9 @@ type topicDescriber struct {
 func (d *topicDescriber) all() []kmsg.MetadataResponseTopic {
 	topics := make([]kmsg.MetadataResponseTopic, 0, d.img.NumTopics())
 	for t := range d.img.Topics() {
-		topics = append(topics, d.topic(t))
+		if d.call.rights.Visible(authorizer.Describe, authorizer.Topic(t.Name())) {
+			topics = append(topics, d.topic(t))
+		}
 	}
 	return topics
 }
@@ -144,10 +151,16 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 	return topics, unknown
 }
 
-// byName describes one topic. For an unknown topic, creatable reports whether the name allows auto-creation.
+// byName describes one topic. For an unknown topic, creatable reports whether to auto-create it.
 func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, creatable bool) {
+	if !d.call.authorizeTopic(name) {
+		return failedTopic(&name, fsm.UUID{}, kerr.TopicAuthorizationFailed), false
+	}
 	if t, ok := d.img.TopicByName(name); ok {
 		return d.topic(t), false
+	}
+	if d.autoCreate && !d.call.authorizeCreate(name) {
+		return failedTopic(&name, fsm.UUID{}, kerr.TopicAuthorizationFailed), false
 	}
 	m = d.header(name)
 	m.ErrorCode = kerr.UnknownTopicOrPartition.Code
@@ -155,22 +168,27 @@ func (d *topicDescriber) byName(name string) (m kmsg.MetadataResponseTopic, crea
 		m.ErrorCode = kerr.InvalidTopicException.Code
 		return m, false
 	}
-	return m, !isInternalTopic(name)
+	return m, d.autoCreate && !isInternalTopic(name)
 }
 
-// byID describes one topic. The entry for an unknown id has no name.
+// byID describes one topic. The entry for an unknown or denied id has no name.
 func (d *topicDescriber) byID(id fsm.UUID) kmsg.MetadataResponseTopic {
-	if t, ok := d.img.Topic(id); ok && d.version >= 12 {
-		return d.topic(t)
+	t, ok := d.img.Topic(id)
+	switch {
+	case d.version < 12: // the name is not nullable yet
+		return failedTopic(kmsg.StringPtr(""), id, kerr.InvalidRequest)
+	case !ok:
+		return failedTopic(nil, id, kerr.UnknownTopicID)
+	case !d.call.authorizeTopic(t.Name()):
+		return failedTopic(nil, id, kerr.TopicAuthorizationFailed)
 	}
-	m := d.header("")
-	m.TopicID = id
-	m.ErrorCode = kerr.UnknownTopicID.Code
-	if d.version < 12 { // the name is not nullable yet
-		m.ErrorCode = kerr.InvalidRequest.Code
-		return m
-	}
-	m.Topic = nil
+	return d.topic(t)
+}
+
+// failedTopic returns an entry that has only an error, and the name or id that the client sent.
+func failedTopic(name *string, id fsm.UUID, err *kerr.Error) kmsg.MetadataResponseTopic {
+	m := kmsg.NewMetadataResponseTopic()
+	m.Topic, m.TopicID, m.ErrorCode = name, id, err.Code
 	return m
 }
 
@@ -181,7 +199,7 @@ func (d *topicDescriber) header(name string) kmsg.MetadataResponseTopic {
 	m.IsInternal = isInternalTopic(name)
 	m.Partitions = []kmsg.MetadataResponseTopicPartition{}
 	if d.operations {
-		m.AuthorizedOperations = topicOperations
+		m.AuthorizedOperations = int32(d.call.rights.Operations(authorizer.Topic(name)))
 	}
 	return m
 }
@@ -233,7 +251,7 @@ func (d *topicDescriber) leaderError(leader int32) int16 {
 func (d *topicDescriber) offered(id int32) bool {
 	if d.reachable == nil {
 		d.reachable = map[int32]bool{}
-		for b := range offeredBrokers(d.img, d.listener) {
+		for b := range offeredBrokers(d.img, d.call.listener) {
 			d.reachable[b.ID] = true
 		}
 	}

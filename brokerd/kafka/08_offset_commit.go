@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/group/state"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // OffsetCommit, key 8, versions 1 to 8: stores a consumer's offsets. It responds once the in-sync replicas have them.
@@ -20,16 +21,24 @@ var offsetCommitAPI = api{
 	advertised: versions(1, 8),
 	served:     versions(1, 8),
 	waits:      true,
+	guard:      guard{groups: authorizer.Read, topics: authorizer.Read},
 	handle:     handled((*Server).offsetCommit),
 }
 
 // offsetCommit passes only existing partitions to the coordinator. An offset for a future partition would make
 // consumers skip its first records.
 func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) (kmsg.Response, error) {
+	if !c.authorizeGroup(req.Group) {
+		return groupDenied(req), nil
+	}
 	img := s.config.Image()
-	known, unknown := *req, *req
-	known.Topics, unknown.Topics = nil, nil
+	known, unknown, denied := *req, *req, *req
+	known.Topics, unknown.Topics, denied.Topics = nil, nil, nil
 	for _, t := range req.Topics {
+		if !c.authorizeTopic(t.Topic) {
+			denied.Topics = append(denied.Topics, t)
+			continue
+		}
 		there, gone := committable(img, t)
 		if len(there.Partitions) > 0 {
 			known.Topics = append(known.Topics, there)
@@ -39,8 +48,8 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 		}
 	}
 	resp := newResponse[*kmsg.OffsetCommitResponse](req)
-	if len(known.Topics) > 0 || len(unknown.Topics) == 0 {
-		resp = s.groupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetCommitResponse)
+	if len(known.Topics) > 0 || len(unknown.Topics)+len(denied.Topics) == 0 {
+		resp = s.authorizedGroupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetCommitResponse)
 	}
 	for _, t := range state.Refuse(&unknown, kerr.UnknownTopicOrPartition).(*kmsg.OffsetCommitResponse).Topics {
 		i := slices.IndexFunc(resp.Topics, func(r kmsg.OffsetCommitResponseTopic) bool { return r.Topic == t.Topic })
@@ -50,6 +59,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *call, req *kmsg.OffsetComm
 			resp.Topics[i].Partitions = append(resp.Topics[i].Partitions, t.Partitions...)
 		}
 	}
+	resp.Topics = append(resp.Topics, state.Refuse(&denied, kerr.TopicAuthorizationFailed).(*kmsg.OffsetCommitResponse).Topics...)
 	return resp, nil
 }
 

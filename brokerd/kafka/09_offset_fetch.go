@@ -4,9 +4,11 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // OffsetFetch, key 9, versions 1 to 8: returns committed offsets.
@@ -17,6 +19,7 @@ var offsetFetchAPI = api{
 	key:        9,
 	advertised: versions(1, 8),
 	served:     versions(1, 8),
+	guard:      guard{groups: authorizer.Describe, topics: authorizer.Describe},
 	handle:     handled((*Server).offsetFetch),
 }
 
@@ -62,23 +65,36 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 }
 
 func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+	if !c.authorizeGroup(asked.Group) {
+		return kmsg.OffsetFetchResponseGroup{Group: asked.Group, ErrorCode: kerr.GroupAuthorizationFailed.Code}
+	}
+	allowed, denied := asked, kmsg.OffsetFetchRequestGroup{}
+	allowed.Topics = asked.Topics[:0:0] // stays nil, which requests all offsets, only if the client sent nil
 	img := s.config.Image()
 	var seen repeats[fsm.PartitionID]
 	for i := range asked.Topics {
 		t := &asked.Topics[i]
+		if !c.authorizeTopic(t.Topic) {
+			denied.Topics = append(denied.Topics, *t)
+			continue
+		}
 		t.TopicID = topicID(img, t.Topic)
 		t.Partitions = slices.DeleteFunc(t.Partitions, func(p int32) bool {
 			return t.TopicID != fsm.UUID{} && seen.skip(fsm.PartitionID{Topic: t.TopicID, Partition: p})
 		})
+		allowed.Topics = append(allowed.Topics, *t)
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{asked}
-	found := s.groupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
-	if asked.Topics == nil { // all offsets were requested: omit those of deleted topics
+	req.Version, req.Groups = severalGroupsVersion, []kmsg.OffsetFetchRequestGroup{allowed}
+	found := s.authorizedGroupRequest(ctx, c, asked.Group, req).(*kmsg.OffsetFetchResponse).Groups[0]
+	if asked.Topics == nil { // all offsets were requested: omit those of deleted and hidden topics
 		found.Topics = slices.DeleteFunc(found.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool {
 			id := topicID(img, t.Topic)
-			return id == fsm.UUID{} || t.TopicID != fsm.UUID{} && t.TopicID != id
+			return id == fsm.UUID{} || t.TopicID != fsm.UUID{} && t.TopicID != id || !c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Topic))
 		})
+	}
+	if found.ErrorCode == 0 {
+		found.Topics = append(found.Topics, refusedOffsets(denied, kerr.TopicAuthorizationFailed.Code)...)
 	}
 	return found
 }

@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/group"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -22,6 +24,7 @@ var findCoordinatorAPI = api{
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
 	waits:      true,
+	guard:      guard{groups: authorizer.Describe},
 	handle:     handled((*Server).findCoordinator),
 }
 
@@ -37,7 +40,7 @@ const severalCoordinatorsVersion = 4
 func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.FindCoordinatorResponse](req)
 	img := s.config.Image()
-	if _, made := img.TopicByName(group.OffsetsTopic); !made && req.CoordinatorType == coordinatorGroup {
+	if _, made := img.TopicByName(group.OffsetsTopic); !made && c.asksForVisibleGroup(req) {
 		s.autoCreate.start([]*controllerv1.CreatableTopic{s.config.OffsetsTopic.creatable(img)}, c)
 		ctx, cancel := s.untilDraining(ctx)
 		s.autoCreate.await(ctx, group.OffsetsTopic)
@@ -46,21 +49,33 @@ func (s *Server) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoo
 	}
 	resp.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{}
 	if req.Version < severalCoordinatorsVersion {
-		found := s.coordinator(img, c.listener, req.CoordinatorType, req.CoordinatorKey)
+		found := s.coordinator(img, c, req.CoordinatorType, req.CoordinatorKey)
 		resp.ErrorCode, resp.ErrorMessage = found.ErrorCode, found.ErrorMessage
 		resp.NodeID, resp.Host, resp.Port = found.NodeID, found.Host, found.Port
 		return resp, nil
 	}
 	for _, key := range req.CoordinatorKeys {
-		found := s.coordinator(img, c.listener, req.CoordinatorType, key)
+		found := s.coordinator(img, c, req.CoordinatorType, key)
 		found.Key = key
 		resp.Coordinators = append(resp.Coordinators, found)
 	}
 	return resp, nil
 }
 
+// asksForVisibleGroup reports whether the client may describe a requested group. Otherwise its request must not create
+// __consumer_offsets.
+func (c *call) asksForVisibleGroup(req *kmsg.FindCoordinatorRequest) bool {
+	keys := req.CoordinatorKeys
+	if req.Version < severalCoordinatorsVersion {
+		keys = []string{req.CoordinatorKey}
+	}
+	return req.CoordinatorType == coordinatorGroup && slices.ContainsFunc(keys, func(id string) bool {
+		return c.rights.Visible(authorizer.Describe, authorizer.Group(id))
+	})
+}
+
 // coordinator returns the response entry for one key.
-func (s *Server) coordinator(img *fsm.Image, listener string, coordinatorType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (s *Server) coordinator(img *fsm.Image, c *call, coordinatorType int8, key string) kmsg.FindCoordinatorResponseCoordinator {
 	found := kmsg.NewFindCoordinatorResponseCoordinator()
 	found.NodeID, found.Port = -1, -1
 	refuse := func(refusal *kerr.Error, message string) kmsg.FindCoordinatorResponseCoordinator {
@@ -69,6 +84,9 @@ func (s *Server) coordinator(img *fsm.Image, listener string, coordinatorType in
 	}
 	switch coordinatorType {
 	case coordinatorGroup:
+		if !c.authorizeGroup(key) {
+			return refuse(kerr.GroupAuthorizationFailed, notAuthorized)
+		}
 	case coordinatorTransaction:
 		return refuse(kerr.TransactionalIDAuthorizationFailed, transactionsRefused)
 	default:
@@ -79,7 +97,7 @@ func (s *Server) coordinator(img *fsm.Image, listener string, coordinatorType in
 		return refuse(kerr.CoordinatorNotAvailable, s.autoCreate.offsetsTopicStatus())
 	}
 	p, _ := topic.Partition(group.PartitionOf(key, topic.NumPartitions()))
-	for b, l := range offeredBrokers(img, listener) {
+	for b, l := range offeredBrokers(img, c.listener) {
 		if b.ID == p.Leader {
 			found.NodeID, found.Host, found.Port = b.ID, l.Host, int32(l.Port)
 			return found

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // JoinGroup, key 11, versions 0 to 9: joins or rejoins a group. It responds when the next generation starts. The
@@ -13,6 +15,7 @@ var joinGroupAPI = api{
 	advertised: versions(0, 9),
 	served:     versions(0, 9),
 	waits:      true,
+	guard:      guard{groups: authorizer.Read},
 	handle:     handled((*Server).joinGroup),
 }
 

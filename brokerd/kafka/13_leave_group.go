@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // LeaveGroup, key 13, versions 0 to 5: removes members without waiting for their sessions to expire.
@@ -12,6 +14,7 @@ var leaveGroupAPI = api{
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
 	waits:      true,
+	guard:      guard{groups: authorizer.Read},
 	handle:     handled((*Server).leaveGroup),
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // SyncGroup, key 14, versions 0 to 5: the group leader submits the assignments, and each member receives its own.
@@ -12,6 +14,7 @@ var syncGroupAPI = api{
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
 	waits:      true,
+	guard:      guard{groups: authorizer.Read},
 	handle:     handled((*Server).syncGroup),
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeGroups, key 15, versions 0 to 6: returns the members of groups and their assignments.
@@ -13,11 +15,9 @@ var describeGroupsAPI = api{
 	key:        15,
 	advertised: versions(0, 6),
 	served:     versions(0, 6),
+	guard:      guard{groups: authorizer.Describe},
 	handle:     handled((*Server).describeGroups),
 }
-
-// groupOperations are the authorized operations on a group. Without an authorizer, all are allowed.
-const groupOperations int32 = opRead | opDelete | opDescribe | opDescribeConfigs | opAlterConfigs
 
 func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.DescribeGroupsResponse](req)
@@ -31,9 +31,9 @@ func (s *Server) describeGroups(ctx context.Context, c *call, req *kmsg.Describe
 		one.Groups = []string{id}
 		resp.Groups = append(resp.Groups, s.groupRequest(ctx, c, id, &one).(*kmsg.DescribeGroupsResponse).Groups...)
 	}
-	if req.IncludeAuthorizedOperations {
-		for i := range resp.Groups {
-			resp.Groups[i].AuthorizedOperations = groupOperations
+	for i, g := range resp.Groups {
+		if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
+			resp.Groups[i].AuthorizedOperations = int32(c.rights.Operations(authorizer.Group(g.Group)))
 		}
 	}
 	return resp, nil

@@ -18,6 +18,7 @@ var saslHandshakeAPI = api{
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
 	early:      true,
+	guard:      guardNone("part of authentication"),
 	handle:     handled((*Server).saslHandshake),
 }
 

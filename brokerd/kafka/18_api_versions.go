@@ -22,6 +22,7 @@ var apiVersionsAPI = api{
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
 	early:      true,
+	guard:      guardNone("clients send it before they authenticate"),
 	handle:     handled((*Server).apiVersions),
 }
 

@@ -2,10 +2,12 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
@@ -16,12 +18,13 @@ import (
 // this broker has applied the change; see awaitMetadata. After REQUEST_TIMED_OUT the outcome is unknown, as in Kafka,
 // so a retry can return TOPIC_ALREADY_EXISTS.
 //
-// From version 5 the response lists each topic's configs, including the defaults.
+// From version 5 the response lists each topic's configs, including the defaults, if the client may describe them.
 var createTopicsAPI = api{
 	key:        19,
 	advertised: versions(0, 7),
 	served:     versions(0, 7),
 	alters:     true,
+	guard:      guardInHandler("Create on the cluster or on the topic"),
 	handle:     handled((*Server).createTopics),
 }
 
@@ -36,6 +39,13 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 	for _, name := range twice {
 		resp.Topics = append(resp.Topics, createFailed(name, kerr.InvalidRequest.Code, "the topic occurs twice in the request"))
 	}
+	once = slices.DeleteFunc(once, func(t kmsg.CreateTopicsRequestTopic) bool {
+		allowed := c.authorizeCreate(t.Topic)
+		if !allowed {
+			resp.Topics = append(resp.Topics, createFailed(t.Topic, kerr.TopicAuthorizationFailed.Code, notAuthorized))
+		}
+		return !allowed
+	})
 	if len(once) == 0 {
 		return resp, nil
 	}
@@ -60,7 +70,7 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 		asked[t.Topic] = t.Configs
 	}
 	for _, t := range created.GetTopics() {
-		resp.Topics = append(resp.Topics, s.createResult(t, asked[t.GetName()]))
+		resp.Topics = append(resp.Topics, s.createResult(c, t, asked[t.GetName()]))
 	}
 	return resp, nil
 }
@@ -78,13 +88,17 @@ func creatable(t kmsg.CreateTopicsRequestTopic) *controllerv1.CreatableTopic {
 }
 
 // createResult converts the controller's result for one topic to a response entry.
-func (s *Server) createResult(t *controllerv1.CreateTopicResult, asked []kmsg.CreateTopicsRequestTopicConfig) kmsg.CreateTopicsResponseTopic {
+func (s *Server) createResult(c *call, t *controllerv1.CreateTopicResult, asked []kmsg.CreateTopicsRequestTopicConfig) kmsg.CreateTopicsResponseTopic {
 	if e := t.GetError(); e != nil {
 		return createFailed(t.GetName(), controllerCode(e.GetCode()), e.GetMessage())
 	}
 	m := kmsg.NewCreateTopicsResponseTopic()
 	m.Topic = t.GetName()
 	copy(m.TopicID[:], t.GetTopicId())
+	if !c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(m.Topic)) {
+		m.ConfigErrorCode, m.Configs = kerr.TopicAuthorizationFailed.Code, []kmsg.CreateTopicsResponseTopicConfig{}
+		return m
+	}
 	m.NumPartitions, m.ReplicationFactor = t.GetNumPartitions(), int16(t.GetReplicationFactor())
 	m.Configs = s.createdConfigs(asked)
 	return m

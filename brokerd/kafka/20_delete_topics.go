@@ -2,10 +2,13 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -18,6 +21,7 @@ var deleteTopicsAPI = api{
 	advertised: versions(0, 6),
 	served:     versions(0, 6),
 	alters:     true,
+	guard:      guard{topics: authorizer.Delete, note: "Delete on the cluster also suffices"},
 	handle:     handled((*Server).deleteTopics),
 }
 
@@ -37,6 +41,15 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 	once, twice := splitDuplicates(deletables(req), func(d deletable) deletable { return d })
 	for _, d := range twice {
 		resp.Topics = append(resp.Topics, deleteFailed(d, kerr.InvalidRequest.Code, "the topic occurs twice in the request"))
+	}
+	if img := s.config.Image(); !c.rights.Has(authorizer.Delete, authorizer.Cluster()) {
+		once = slices.DeleteFunc(once, func(d deletable) bool {
+			failure := c.authorizeDelete(img, d)
+			if failure.ErrorCode != 0 {
+				resp.Topics = append(resp.Topics, failure)
+			}
+			return failure.ErrorCode != 0
+		})
 	}
 	if len(once) == 0 {
 		return resp, nil
@@ -66,6 +79,31 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 		resp.Topics = append(resp.Topics, deleteResult(t))
 	}
 	return resp, nil
+}
+
+// authorizeDelete returns the response entry for a topic that the client may not delete, or an entry without an error.
+// Only a client with Describe learns whether a name exists, or which name an id has.
+func (c *call) authorizeDelete(img *fsm.Image, d deletable) (failure kmsg.DeleteTopicsResponseTopic) {
+	if d.name == "" && d.id != ([16]byte{}) {
+		t, ok := img.Topic(d.id)
+		switch {
+		case !ok: // the controller may know the id already, but it would delete the topic unchecked
+			return deleteFailed(d, kerr.UnknownTopicID.Code, "this broker knows no topic with this id")
+		case c.authorizeTopic(t.Name()):
+			return failure
+		case c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Name())):
+			d.name = t.Name()
+		}
+		return deleteFailed(d, kerr.TopicAuthorizationFailed.Code, notAuthorized)
+	}
+	switch allowed := c.authorizeTopic(d.name); {
+	case !c.rights.Authorize(authorizer.Describe, authorizer.Topic(d.name)):
+	case allowed:
+		return failure
+	case topicID(img, d.name).IsZero():
+		return deleteFailed(d, kerr.UnknownTopicOrPartition.Code, "the topic does not exist")
+	}
+	return deleteFailed(d, kerr.TopicAuthorizationFailed.Code, notAuthorized)
 }
 
 // deletables returns the requested topics. Version 6 moved them to a different field.

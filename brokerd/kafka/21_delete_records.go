@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DeleteRecords, key 21, versions 0 to 2: advances the log start offset of partitions (KIP-107). Kafka Streams uses it
@@ -25,11 +26,12 @@ var deleteRecordsAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	alters:     true,
+	guard:      guard{topics: authorizer.Delete},
 	handle:     handled((*Server).deleteRecords),
 }
 
-func (s *Server) deleteRecords(ctx context.Context, _ *call, req *kmsg.DeleteRecordsRequest) (kmsg.Response, error) {
-	find := s.finder()
+func (s *Server) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRecordsRequest) (kmsg.Response, error) {
+	find := c.finder()
 	resp := newResponse[*kmsg.DeleteRecordsResponse](req)
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	var deletions []replica.RecordDeletion

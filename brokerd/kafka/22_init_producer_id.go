@@ -18,18 +18,22 @@ var initProducerIDAPI = api{
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
 	waits:      true,
+	guard:      guardInHandler("IdempotentWrite on the cluster, or Write on any topic"),
 	handle:     handled((*Server).initProducerID),
 }
 
 // producerIDTimeout bounds the wait for a block of producer ids.
 const producerIDTimeout = 10 * time.Second
 
-func (s *Server) initProducerID(ctx context.Context, _ *call, req *kmsg.InitProducerIDRequest) (kmsg.Response, error) {
+func (s *Server) initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) (kmsg.Response, error) {
 	resp := newResponse[*kmsg.InitProducerIDResponse](req)
 	resp.ProducerID, resp.ProducerEpoch = -1, -1
 	switch {
 	case req.TransactionalID != nil:
 		resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
+		return resp, nil
+	case !c.rights.AuthorizeIdempotentWrite():
+		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp, nil
 	case (req.ProducerID == -1) != (req.ProducerEpoch == -1):
 		resp.ErrorCode = kerr.InvalidRequest.Code

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // OffsetForLeaderEpoch, key 23, versions 2 to 4: returns the end offset of a leader epoch in the leader's log.
@@ -18,11 +19,13 @@ var offsetForLeaderEpochAPI = api{
 	advertised: versions(2, wire.ReplicaEpochVersion),
 	served:     versions(2, wire.ReplicaEpochVersion),
 	early:      true,
+	guard:      guard{topics: authorizer.Describe, note: "ClusterAction also suffices"},
 	handle:     handled((*Server).offsetForLeaderEpoch),
 }
 
-func (s *Server) offsetForLeaderEpoch(_ context.Context, _ *call, req *kmsg.OffsetForLeaderEpochRequest) (kmsg.Response, error) {
-	find := s.finder()
+func (s *Server) offsetForLeaderEpoch(_ context.Context, c *call, req *kmsg.OffsetForLeaderEpochRequest) (kmsg.Response, error) {
+	find := c.finder()
+	find.asBroker = c.hasClusterAction()
 	resp := newResponse[*kmsg.OffsetForLeaderEpochResponse](req)
 	resp.Topics = make([]kmsg.OffsetForLeaderEpochResponseTopic, 0, len(req.Topics))
 	for _, t := range req.Topics {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
@@ -24,10 +25,11 @@ var describeConfigsAPI = api{
 	key:        32,
 	advertised: versions(0, 4),
 	served:     versions(0, 4),
+	guard:      guardInHandler("DescribeConfigs on each resource"),
 	handle:     handled((*Server).describeConfigs),
 }
 
-func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
+func (s *Server) describeConfigs(_ context.Context, c *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
 	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
 	d := &configDescriber{
@@ -44,7 +46,11 @@ func (s *Server) describeConfigs(_ context.Context, _ *call, req *kmsg.DescribeC
 		out.ResourceType, out.ResourceName = r.ResourceType, r.ResourceName
 		out.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
 		out.ErrorMessage = kmsg.StringPtr("") // Kafka sends an empty string, not null
-		d.describe(r, &out)
+		if code, message := c.authorizeConfigs(authorizer.DescribeConfigs, r.ResourceType, r.ResourceName); code != 0 {
+			out.ErrorCode, out.ErrorMessage = code, &message
+		} else {
+			d.describe(r, &out)
+		}
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp, nil

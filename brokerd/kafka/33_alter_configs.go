@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -15,6 +17,7 @@ var alterConfigsAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	alters:     true,
+	guard:      guardInHandler("AlterConfigs on each resource"),
 	handle:     handled((*Server).alterConfigs),
 }
 
@@ -47,8 +50,21 @@ type alteredResource struct {
 	message string
 }
 
-// configsAltered forwards the changes to the controller. If the call fails, every resource gets its error.
+// configsAltered authorizes each resource, and alters those that are allowed.
 func (s *Server) configsAltered(ctx context.Context, c *call, kind string, ask *controllerv1.AlterConfigsRequest) []alteredResource {
+	var denied []alteredResource
+	ask.Resources = slices.DeleteFunc(ask.Resources, func(r *controllerv1.AlterConfigsResource) bool {
+		code, message := c.authorizeConfigs(authorizer.AlterConfigs, resourceType(r.GetType()), r.GetName())
+		if code != 0 {
+			denied = append(denied, alteredResource{resourceType(r.GetType()), r.GetName(), code, message})
+		}
+		return code != 0
+	})
+	return append(s.forwardConfigs(ctx, c, kind, ask), denied...)
+}
+
+// forwardConfigs forwards the changes to the controller. If the call fails, every resource gets its error.
+func (s *Server) forwardConfigs(ctx context.Context, c *call, kind string, ask *controllerv1.AlterConfigsRequest) []alteredResource {
 	if len(ask.GetResources()) == 0 {
 		return nil
 	}

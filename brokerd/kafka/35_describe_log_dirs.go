@@ -4,9 +4,11 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeLogDirs, key 35, versions 1 to 4: returns this broker's log directories with their replica sizes and disk
@@ -16,6 +18,7 @@ var describeLogDirsAPI = api{
 	key:        35,
 	advertised: versions(1, 4),
 	served:     versions(1, 4),
+	guard:      guardCluster(authorizer.Describe, denyDescribeLogDirs),
 	handle:     handled((*Server).describeLogDirs),
 }
 
@@ -60,4 +63,9 @@ func wanted(req *kmsg.DescribeLogDirsRequest, r replica.Held) bool {
 	return slices.ContainsFunc(req.Topics, func(t kmsg.DescribeLogDirsRequestTopic) bool {
 		return t.Topic == r.Topic && slices.Contains(t.Partitions, r.ID.Partition)
 	})
+}
+
+// denyDescribeLogDirs returns no directories. Before version 3 there is no field for the error code.
+func denyDescribeLogDirs(_ *kmsg.DescribeLogDirsRequest, resp *kmsg.DescribeLogDirsResponse) {
+	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 }

@@ -18,6 +18,7 @@ var saslAuthenticateAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	early:      true, // stepSASL waits, with a timeout
+	guard:      guardNone("part of authentication"),
 	handle:     handled((*Server).saslAuthenticate),
 }
 

@@ -2,9 +2,12 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -16,6 +19,7 @@ var createPartitionsAPI = api{
 	advertised: versions(0, 3),
 	served:     versions(0, 3),
 	alters:     true,
+	guard:      guard{topics: authorizer.Alter},
 	handle:     handled((*Server).createPartitions),
 }
 
@@ -27,6 +31,13 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 		m.Topic, m.ErrorCode, m.ErrorMessage = name, code, messageOf(message)
 		resp.Topics = append(resp.Topics, m)
 	}
+	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) bool {
+		allowed := c.authorizeTopic(t.Topic)
+		if !allowed {
+			add(t.Topic, kerr.TopicAuthorizationFailed.Code, "")
+		}
+		return !allowed
+	})
 	if len(req.Topics) == 0 {
 		return resp, nil
 	}

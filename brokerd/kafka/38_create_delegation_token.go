@@ -13,6 +13,7 @@ var createTokenAPI = api{
 	key:        38,
 	advertised: versions(1, 3),
 	served:     versions(1, 3),
+	guard:      guardInHandler("CreateTokens on the owner, unless that is the client"),
 	handle:     handled((*Server).createToken),
 }
 

@@ -12,6 +12,7 @@ var expireTokenAPI = api{
 	key:        40,
 	advertised: versions(1, 2),
 	served:     versions(1, 2),
+	guard:      guardNone("the controller accepts only the token's owner, requester and renewers"),
 	handle:     handled((*Server).expireToken),
 }
 

@@ -12,6 +12,7 @@ var describeTokensAPI = api{
 	key:        41,
 	advertised: versions(1, 3),
 	served:     versions(1, 3),
+	guard:      guardInHandler("Describe on the token or DescribeTokens on its owner, unless the client may renew it"),
 	handle:     handled((*Server).describeTokens),
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DeleteGroups, key 42, versions 0 to 2: deletes empty groups and their committed offsets.
@@ -12,6 +14,7 @@ var deleteGroupsAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	alters:     true,
+	guard:      guard{groups: authorizer.Delete},
 	handle:     handled((*Server).deleteGroups),
 }
 

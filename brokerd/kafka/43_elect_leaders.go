@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -18,6 +19,7 @@ var electLeadersAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyElectLeaders),
 	handle:     handled((*Server).electLeaders),
 }
 
@@ -99,3 +101,8 @@ func addElection(resp *kmsg.ElectLeadersResponse, topic string, partition int32,
 
 // reassigning reports whether the partition is being reassigned.
 func reassigning(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
+
+func denyElectLeaders(req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
+	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+	addElections(resp, electable(req), resp.ErrorCode, notAuthorized)
+}

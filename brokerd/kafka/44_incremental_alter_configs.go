@@ -15,6 +15,7 @@ var incrementalAlterConfigsAPI = api{
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
 	alters:     true,
+	guard:      guardInHandler("AlterConfigs on each resource"),
 	handle:     handled((*Server).incrementalAlterConfigs),
 }
 

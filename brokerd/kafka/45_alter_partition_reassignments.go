@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -17,6 +18,7 @@ var alterReassignmentsAPI = api{
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyAlterReassignments),
 	handle:     handled((*Server).alterReassignments),
 }
 
@@ -67,4 +69,16 @@ func addReassigned(resp *kmsg.AlterPartitionAssignmentsResponse, r *controllerv1
 	code, message := itemCode(r.GetError())
 	p.Partition, p.ErrorCode, p.ErrorMessage = r.GetPartitionId(), code, messageOf(message)
 	resp.Topics[n-1].Partitions = append(resp.Topics[n-1].Partitions, p)
+}
+
+// denyAlterReassignments repeats the requested partitions, as Kafka does.
+func denyAlterReassignments(req *kmsg.AlterPartitionAssignmentsRequest, resp *kmsg.AlterPartitionAssignmentsResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
+	for _, t := range req.Topics {
+		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: p.Partition, ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage})
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // ListPartitionReassignments, key 46, version 0: lists the running reassignments from this broker's image. A null topic
@@ -14,6 +15,7 @@ var listReassignmentsAPI = api{
 	key:        46,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	guard:      guardCluster(authorizer.Describe, denyListReassignments),
 	handle:     handled((*Server).listReassignments),
 }
 
@@ -59,6 +61,18 @@ func addMoving(resp *kmsg.ListPartitionReassignmentsResponse, t *fsm.Topic, part
 		out.Partitions = append(out.Partitions, m)
 	})
 	if len(out.Partitions) > 0 {
+		resp.Topics = append(resp.Topics, out)
+	}
+}
+
+// denyListReassignments repeats the requested partitions, as Kafka does.
+func denyListReassignments(req *kmsg.ListPartitionReassignmentsRequest, resp *kmsg.ListPartitionReassignmentsResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
+	for _, t := range req.Topics {
+		out := kmsg.ListPartitionReassignmentsResponseTopic{Topic: t.Topic}
+		for _, p := range t.Partitions {
+			out.Partitions = append(out.Partitions, kmsg.ListPartitionReassignmentsResponseTopicPartition{Partition: p})
+		}
 		resp.Topics = append(resp.Topics, out)
 	}
 }

@@ -2,12 +2,11 @@ package kafka
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // OffsetDelete, key 47, version 0: deletes a group's committed offsets for topics that it does not subscribe to
@@ -17,30 +16,41 @@ var offsetDeleteAPI = api{
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
 	alters:     true,
+	guard:      guard{groups: authorizer.Delete, topics: authorizer.Read},
 	handle:     handled((*Server).offsetDelete),
 }
 
 // offsetDelete passes only existing topics to the coordinator. Offsets of deleted topics are already hidden and will
 // expire.
 func (s *Server) offsetDelete(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) (kmsg.Response, error) {
-	img := s.config.Image()
-	unknown := func(t kmsg.OffsetDeleteRequestTopic) bool { return topicID(img, t.Topic) == fsm.UUID{} }
-	known := *req
-	known.Topics = slices.DeleteFunc(slices.Clone(req.Topics), unknown)
-	resp := s.groupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetDeleteResponse)
-	if resp.ErrorCode != 0 {
-		return resp, nil
+	if !c.authorizeGroup(req.Group) {
+		return groupDenied(req), nil
 	}
+	img := s.config.Image()
+	known := *req
+	known.Topics = nil
+	var failed []kmsg.OffsetDeleteResponseTopic
 	for _, t := range req.Topics {
-		if !unknown(t) {
-			continue
+		switch {
+		case !c.authorizeTopic(t.Topic):
+			failed = append(failed, offsetsNotDeleted(t, kerr.TopicAuthorizationFailed))
+		case topicID(img, t.Topic).IsZero():
+			failed = append(failed, offsetsNotDeleted(t, kerr.UnknownTopicOrPartition))
+		default:
+			known.Topics = append(known.Topics, t)
 		}
-		out := kmsg.NewOffsetDeleteResponseTopic()
-		out.Topic = t.Topic
-		for _, p := range t.Partitions {
-			out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownTopicOrPartition.Code})
-		}
-		resp.Topics = append(resp.Topics, out)
+	}
+	resp := s.authorizedGroupRequest(ctx, c, req.Group, &known).(*kmsg.OffsetDeleteResponse)
+	if resp.ErrorCode == 0 {
+		resp.Topics = append(resp.Topics, failed...)
 	}
 	return resp, nil
+}
+
+func offsetsNotDeleted(t kmsg.OffsetDeleteRequestTopic, err *kerr.Error) kmsg.OffsetDeleteResponseTopic {
+	out := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
+	for _, p := range t.Partitions {
+		out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: err.Code})
+	}
+	return out
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeClientQuotas, key 48, versions 0 and 1: returns the quotas that match a filter (KIP-546), from this broker's
@@ -16,6 +17,7 @@ var describeClientQuotasAPI = api{
 	key:        48,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	guard:      guardCluster(authorizer.DescribeConfigs, denyDescribeClientQuotas),
 	handle:     handled((*Server).describeClientQuotas),
 }
 
@@ -116,4 +118,8 @@ func (f quotaFilter) matches(e fsm.QuotaEntity) bool {
 		found++
 	}
 	return found == len(f.components)
+}
+
+func denyDescribeClientQuotas(_ *kmsg.DescribeClientQuotasRequest, resp *kmsg.DescribeClientQuotasResponse) {
+	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 }

@@ -3,9 +3,11 @@ package kafka
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -17,6 +19,7 @@ var alterClientQuotasAPI = api{
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
 	alters:     true,
+	guard:      guardCluster(authorizer.AlterConfigs, denyAlterClientQuotas),
 	handle:     handled((*Server).alterClientQuotas),
 }
 
@@ -76,4 +79,10 @@ func quotasAltered(entity []*metadatav1.QuotaEntity, code int16, message string)
 		m.Entity = append(m.Entity, p)
 	}
 	return m
+}
+
+func denyAlterClientQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+	for _, e := range req.Entries {
+		resp.Entries = append(resp.Entries, quotasAltered(alterQuotas(e).GetEntity(), kerr.ClusterAuthorizationFailed.Code, notAuthorized))
+	}
 }

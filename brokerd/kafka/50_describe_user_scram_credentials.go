@@ -3,11 +3,13 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeUserScramCredentials, key 50, version 0: lists the SCRAM mechanisms of users (KIP-554). An empty user list
@@ -16,6 +18,7 @@ var describeScramsAPI = api{
 	key:        50,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	guard:      guardCluster(authorizer.Describe, denyDescribeScrams),
 	handle:     handled((*Server).describeScrams),
 }
 
@@ -79,4 +82,10 @@ func scramInfo(c fsm.ScramCredential) kmsg.DescribeUserSCRAMCredentialsResponseR
 	m := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
 	m.Mechanism, m.Iterations = int8(c.Mechanism), c.Iterations //nolint:gosec // mechanisms are 1 and 2
 	return m
+}
+
+// denyDescribeScrams returns one result without a name for each user, as Kafka does.
+func denyDescribeScrams(req *kmsg.DescribeUserSCRAMCredentialsRequest, resp *kmsg.DescribeUserSCRAMCredentialsResponse) {
+	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+	resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode}}, len(req.Users))
 }

@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -16,6 +18,7 @@ var alterScramsAPI = api{
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyAlterScrams),
 	handle:     handled((*Server).alterScrams),
 }
 
@@ -74,4 +77,11 @@ func scramUsers(req *kmsg.AlterUserSCRAMCredentialsRequest) []string {
 		users = append(users, u.Name)
 	}
 	return users
+}
+
+func denyAlterScrams(req *kmsg.AlterUserSCRAMCredentialsRequest, resp *kmsg.AlterUserSCRAMCredentialsResponse) {
+	code, message := clusterDenied()
+	for _, user := range slices.Compact(slices.Sorted(slices.Values(scramUsers(req)))) {
+		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: user, ErrorCode: code, ErrorMessage: message})
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -24,6 +25,7 @@ var describeQuorumAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	waits:      true,
+	guard:      guardCluster(authorizer.Describe, denyDescribeQuorum),
 	handle:     handled((*Server).describeQuorum),
 }
 
@@ -201,4 +203,8 @@ func observers(heard []*quorumv1.Observer) []kmsg.DescribeQuorumResponseTopicPar
 		list = append(list, r)
 	}
 	return list
+}
+
+func denyDescribeQuorum(_ *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
 }

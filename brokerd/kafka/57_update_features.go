@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -19,6 +20,7 @@ var updateFeaturesAPI = api{
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyUpdateFeatures),
 	handle:     handled((*Server).updateFeatures),
 }
 
@@ -66,4 +68,8 @@ func updateType(version int16, u kmsg.UpdateFeaturesRequestFeatureUpdate) contro
 		return controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE
 	}
 	return controllerv1.FeatureUpdateType(u.UpgradeType)
+}
+
+func denyUpdateFeatures(_ *kmsg.UpdateFeaturesRequest, resp *kmsg.UpdateFeaturesResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
 }

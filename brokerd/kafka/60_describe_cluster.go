@@ -16,6 +16,7 @@ var describeClusterAPI = api{
 	key:        60,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	guard:      guardNone("every client needs the addresses of the brokers"),
 	handle:     handled((*Server).describeCluster),
 }
 
@@ -50,7 +51,7 @@ func (s *Server) describeCluster(_ context.Context, c *call, req *kmsg.DescribeC
 		resp.Brokers = append(resp.Brokers, m)
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = clusterOperations
+		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
 	return resp, nil
 }

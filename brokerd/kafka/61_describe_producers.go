@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeProducers, key 61, version 0: lists the idempotent producers of partitions (KIP-664). As in Kafka, any replica
@@ -16,11 +17,12 @@ var describeProducersAPI = api{
 	key:        61,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	guard:      guard{topics: authorizer.Read},
 	handle:     handled((*Server).describeProducers),
 }
 
-func (s *Server) describeProducers(_ context.Context, _ *call, req *kmsg.DescribeProducersRequest) (kmsg.Response, error) {
-	find := s.finder()
+func (s *Server) describeProducers(_ context.Context, c *call, req *kmsg.DescribeProducersRequest) (kmsg.Response, error) {
+	find := c.finder()
 	resp := newResponse[*kmsg.DescribeProducersResponse](req)
 	var seen repeats[fsm.PartitionID]
 	for _, t := range req.Topics {
@@ -32,6 +34,8 @@ func (s *Server) describeProducers(_ context.Context, _ *call, req *kmsg.Describ
 				code = kerr.InvalidTopicException.Code
 			}
 			switch {
+			case code == kerr.TopicAuthorizationFailed.Code:
+				topic.Partitions = append(topic.Partitions, kmsg.DescribeProducersResponseTopicPartition{Partition: partition, ErrorCode: code, ErrorMessage: messageOf(notAuthorized)})
 			case code != 0:
 				topic.Partitions = append(topic.Partitions, kmsg.DescribeProducersResponseTopicPartition{Partition: partition, ErrorCode: code})
 			case !seen.skip(id):

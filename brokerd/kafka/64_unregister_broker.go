@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -15,6 +16,7 @@ var unregisterBrokerAPI = api{
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyUnregisterBroker),
 	handle:     handled((*Server).unregisterBroker),
 }
 
@@ -31,4 +33,8 @@ func (s *Server) unregisterBroker(ctx context.Context, c *call, req *kmsg.Unregi
 	}
 	s.awaitMetadata(ctx, forgotten.GetMetadataOffset())
 	return resp, nil
+}
+
+func denyUnregisterBroker(_ *kmsg.UnregisterBrokerRequest, resp *kmsg.UnregisterBrokerResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
 }

@@ -15,6 +15,7 @@ var listTransactionsAPI = api{
 	key:        66,
 	advertised: versions(0, 2),
 	served:     versions(0, 2),
+	guard:      guardNone("the list is always empty"),
 	handle:     handled((*Server).listTransactions),
 }
 

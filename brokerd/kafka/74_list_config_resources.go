@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // ListConfigResources, key 74, versions 0 to 1: lists the resources that have configs (KIP-1142), which in Skiff are
@@ -16,6 +17,7 @@ var listConfigResourcesAPI = api{
 	key:        74,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	guard:      guardCluster(authorizer.DescribeConfigs, denyListConfigResources),
 	handle:     handled((*Server).listConfigResources),
 }
 
@@ -69,4 +71,8 @@ func configResource(t kmsg.ConfigResourceType, name string) kmsg.ListConfigResou
 	r := kmsg.NewListConfigResourcesResponseConfigResource()
 	r.Type, r.Name = int8(t), name
 	return r
+}
+
+func denyListConfigResources(_ *kmsg.ListConfigResourcesRequest, resp *kmsg.ListConfigResourcesResponse) {
+	resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 )
 
 // DescribeTopicPartitions, key 75, version 0: describes topics page by page, including their eligible leader replicas
@@ -20,6 +21,7 @@ var describeTopicPartitionsAPI = api{
 	key:        75,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	guard:      guard{topics: authorizer.Describe},
 	handle:     handled((*Server).describeTopicPartitions),
 }
 
@@ -39,9 +41,9 @@ func (s *Server) describeTopicPartitions(_ context.Context, c *call, req *kmsg.D
 		}
 		return resp, nil
 	}
-	d := &topicDescriber{img: img, listener: c.listener, version: metadataVersionWithoutGaps, operations: true}
+	d := &topicDescriber{img: img, call: c, version: metadataVersionWithoutGaps, operations: true}
 	remaining := min(max(int(req.ResponsePartitionLimit), 1), describedPartitionsMax)
-	for _, name := range pageOf(img, req) {
+	for _, name := range d.namesFromCursor(req) {
 		first := int32(0)
 		if req.Cursor != nil && req.Cursor.Topic == name {
 			first = req.Cursor.Partition
@@ -79,15 +81,18 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &cursor
 }
 
-// pageOf returns the sorted topic names, starting at the cursor.
-func pageOf(img *fsm.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
+// namesFromCursor returns the sorted topic names, starting at the cursor. It omits hidden topics from the list of all
+// topics, so that the next cursor cannot name one.
+func (d *topicDescriber) namesFromCursor(req *kmsg.DescribeTopicPartitionsRequest) []string {
 	var names []string
 	for _, t := range req.Topics {
 		names = append(names, t.Topic)
 	}
 	if len(req.Topics) == 0 {
-		for t := range img.Topics() {
-			names = append(names, t.Name())
+		for t := range d.img.Topics() {
+			if d.call.rights.Visible(authorizer.Describe, authorizer.Topic(t.Name())) {
+				names = append(names, t.Name())
+			}
 		}
 	}
 	slices.Sort(names)
@@ -102,8 +107,13 @@ func pageOf(img *fsm.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
 // complete.
 func (d *topicDescriber) page(name string, first int32, remaining int) (topic kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	m := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	m.Topic, m.IsInternal, m.AuthorizedOperations = kmsg.StringPtr(name), isInternalTopic(name), topicOperations
+	m.Topic = kmsg.StringPtr(name)
 	m.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
+	if !d.call.authorizeTopic(name) {
+		m.ErrorCode = kerr.TopicAuthorizationFailed.Code
+		return m, -1
+	}
+	m.IsInternal, m.AuthorizedOperations = isInternalTopic(name), int32(d.call.rights.Operations(authorizer.Topic(name)))
 	t, ok := d.img.TopicByName(name)
 	if !ok {
 		described, _ := d.byName(name)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -20,6 +21,7 @@ var addRaftVoterAPI = api{
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyAddRaftVoter),
 	handle:     handled((*Server).addRaftVoter),
 }
 
@@ -58,4 +60,8 @@ func (s *Server) changeVoter(ctx context.Context, clusterID *string, timeout tim
 		return s.code(err), messageOf(clientMessage(err))
 	}
 	return 0, nil
+}
+
+func denyAddRaftVoter(_ *kmsg.AddRaftVoterRequest, resp *kmsg.AddRaftVoterResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
 }

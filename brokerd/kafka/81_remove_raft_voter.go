@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -15,6 +16,7 @@ var removeRaftVoterAPI = api{
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
 	alters:     true,
+	guard:      guardCluster(authorizer.Alter, denyRemoveRaftVoter),
 	handle:     handled((*Server).removeRaftVoter),
 }
 
@@ -25,4 +27,8 @@ func (s *Server) removeRaftVoter(ctx context.Context, c *call, req *kmsg.RemoveR
 		AcceptNoMargin: true, Cause: c.requestContext("RemoveRaftVoter", 0).GetCause(),
 	})
 	return resp, nil
+}
+
+func denyRemoveRaftVoter(_ *kmsg.RemoveRaftVoterRequest, resp *kmsg.RemoveRaftVoterResponse) {
+	resp.ErrorCode, resp.ErrorMessage = clusterDenied()
 }

@@ -31,6 +31,8 @@ type api struct {
 	// waits is set if the handler mostly waits for other group members, replicas or the controller. That time does not
 	// count against request_percentage. alters implies it.
 	waits bool
+	// guard is the right that a client needs. Every API must have one.
+	guard guard
 	// handle serves a request, which has the kmsg type for key.
 	handle handler
 }
@@ -47,6 +49,7 @@ type handler func(ctx context.Context, s *Server, c *call, req kmsg.Request) (km
 
 // call holds the context of a request: everything except its body.
 type call struct {
+	authorization
 	header wire.RequestHeader
 	// listener is the name of the listener that received the request. Responses use the brokers' addresses for that
 	// listener.

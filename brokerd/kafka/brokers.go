@@ -6,26 +6,6 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// Bits of the authorized operations field. The positions are Kafka's AclOperation codes.
-const (
-	opRead            = 1 << 3
-	opWrite           = 1 << 4
-	opCreate          = 1 << 5
-	opDelete          = 1 << 6
-	opAlter           = 1 << 7
-	opDescribe        = 1 << 8
-	opClusterAction   = 1 << 9
-	opDescribeConfigs = 1 << 10
-	opAlterConfigs    = 1 << 11
-	opIdempotentWrite = 1 << 12
-)
-
-// The authorized operations that Kafka reports when it has no authorizer.
-const (
-	clusterOperations int32 = opCreate | opAlter | opDescribe | opClusterAction | opDescribeConfigs | opAlterConfigs | opIdempotentWrite
-	topicOperations   int32 = opRead | opWrite | opCreate | opDelete | opAlter | opDescribe | opDescribeConfigs | opAlterConfigs
-)
-
 // offeredBrokers yields the unfenced brokers that advertise a listener, with their address on it.
 func offeredBrokers(img *fsm.Image, listener string) iter.Seq2[*fsm.Broker, fsm.Listener] {
 	return func(yield func(*fsm.Broker, fsm.Listener) bool) {

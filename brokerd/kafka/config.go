@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/security/access"
 )
 
 // Config holds the settings and dependencies of a Server. All dependencies are required.
@@ -41,6 +42,8 @@ type Config struct {
 	OffsetsTopic OffsetsTopic
 	// Controller forwards requests to the active controller.
 	Controller Controller
+	// Authorizer checks requests against the ACLs. If it is nil, every client may do everything.
+	Authorizer *access.Checker
 	// AutoCreateTopics lets clients create topics by asking for their metadata (Kafka's auto.create.topics.enable).
 	AutoCreateTopics bool
 	// Static holds the topic config defaults from the broker's configuration.
@@ -82,6 +85,8 @@ type Controller interface {
 	CreatePartitions(ctx context.Context, req *controllerv1.CreatePartitionsRequest) (*controllerv1.CreatePartitionsResponse, error)
 	ElectLeaders(ctx context.Context, req *controllerv1.ElectLeadersRequest) (*controllerv1.ElectLeadersResponse, error)
 	AlterReassignments(ctx context.Context, req *controllerv1.AlterReassignmentsRequest) (*controllerv1.AlterReassignmentsResponse, error)
+	CreateAcls(ctx context.Context, req *controllerv1.CreateAclsRequest) (*controllerv1.CreateAclsResponse, error)
+	DeleteAcls(ctx context.Context, req *controllerv1.DeleteAclsRequest) (*controllerv1.DeleteAclsResponse, error)
 	AlterClientQuotas(ctx context.Context, req *controllerv1.AlterClientQuotasRequest) (*controllerv1.AlterClientQuotasResponse, error)
 	AlterScramCredentials(ctx context.Context, req *controllerv1.AlterScramCredentialsRequest) (*controllerv1.AlterScramCredentialsResponse, error)
 	UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error)

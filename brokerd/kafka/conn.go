@@ -279,7 +279,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		req.api.counters.observe(took)
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
-	return req.api.handle(ctx, c.server, &call{
+	return req.api.serve(ctx, c.server, &call{
 		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, conn: c,
 	}, body)
 }

@@ -15,8 +15,25 @@ import (
 // groupIDBytesMax is the longest group id that fits into a record of __consumer_offsets.
 const groupIDBytesMax = 1<<15 - 1
 
-// groupRequest validates the group id and passes the request to the coordinator.
+// groupRequest checks the guard's operation on the group, and passes the request to the coordinator.
 func (s *Server) groupRequest(ctx context.Context, c *call, group string, req kmsg.Request) kmsg.Response {
+	if !c.authorizeGroup(group) {
+		return groupDenied(req)
+	}
+	return s.authorizedGroupRequest(ctx, c, group, req)
+}
+
+func groupDenied(req kmsg.Request) kmsg.Response {
+	resp := state.Refuse(req, kerr.GroupAuthorizationFailed)
+	if join, ok := resp.(*kmsg.JoinGroupResponse); ok {
+		join.MemberID = "" // as in Kafka
+	}
+	return resp
+}
+
+// authorizedGroupRequest validates the group id and passes the request to the coordinator. The caller has called
+// authorizeGroup.
+func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group string, req kmsg.Request) kmsg.Response {
 	if len(group) > groupIDBytesMax || group == "" && requiresGroupID(req) {
 		return state.Refuse(req, kerr.InvalidGroupID)
 	}

@@ -67,11 +67,10 @@ func (s *Server) TopicTraffic() map[string]Traffic {
 	c.mu.Lock()
 	byID := maps.Clone(c.byTopic)
 	c.mu.Unlock()
-	find := s.finder()
 	byName := make(map[string]Traffic, len(byID))
 	for id, traffic := range byID {
-		if name := find.name(id); name != "" {
-			byName[name] = traffic
+		if t, ok := s.config.Image().Topic(id); ok {
+			byName[t.Name()] = traffic
 		}
 	}
 	return byName

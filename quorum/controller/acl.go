@@ -3,10 +3,10 @@ package controller
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -18,7 +18,7 @@ const (
 	aclLiteral       = 3
 	aclPrefixed      = 4
 	aclAll           = 2
-	aclOperationMax  = 14
+	aclOperationMax  = int32(authorizer.TwoPhaseCommit)
 	aclDeny          = 2
 	aclAllow         = 3
 	clusterResource  = "kafka-cluster"
@@ -113,14 +113,15 @@ func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) D
 	reply := &controllerv1.DeleteAclsResponse{}
 	removed := map[fsm.UUID]bool{}
 	var records []*metadatav1.Record
-	for _, filter := range req.GetFilters() {
-		result := &controllerv1.DeleteAclsResult{Error: checkFilter(filter)}
+	for _, f := range req.GetFilters() {
+		filter, err := aclFilterOf(f)
+		result := &controllerv1.DeleteAclsResult{Error: err}
 		reply.Results = append(reply.Results, result)
 		if result.GetError() != nil {
 			continue
 		}
 		for a := range img.ACLs() {
-			if !matchesFilter(filter, a) {
+			if !filter.Matches(a) {
 				continue
 			}
 			result.Entries = append(result.Entries, a.Record())
@@ -144,69 +145,30 @@ func DeleteAcls(img *fsm.Image, env *Env, req *controllerv1.DeleteAclsRequest) D
 	return Decision[*controllerv1.DeleteAclsResponse]{Batches: batches, Reply: reply}
 }
 
-// Wire values that are valid only in filters.
-const (
-	aclAny   = 1
-	aclMatch = 2
-)
+// aclAny matches every value of a numeric field of a filter.
+const aclAny = 1
 
-func checkFilter(f *controllerv1.AclFilter) *controllerv1.Error {
-	for _, n := range []struct {
-		what    string
-		is, max int32
-	}{
-		{"resource type", f.GetResourceType(), aclResourceMax}, {"pattern type", f.GetPatternType(), aclPrefixed},
-		{"operation", f.GetOperation(), aclOperationMax}, {"permission", f.GetPermission(), aclAllow},
-	} {
-		if n.is < aclAny || n.is > n.max {
-			return itemError(invalidACL, "unknown %s %d in the ACL filter", n.what, n.is)
-		}
+// aclFilterOf converts and validates a filter.
+func aclFilterOf(f *controllerv1.AclFilter) (authorizer.Filter, *controllerv1.Error) {
+	filter := authorizer.Filter{
+		ResourceType: f.GetResourceType(), ResourceName: f.ResourceName, PatternType: f.GetPatternType(),
+		Principal: f.Principal, Host: f.Host, Operation: f.GetOperation(), Permission: f.GetPermission(),
 	}
-	return nil
-}
-
-func matchesFilter(f *controllerv1.AclFilter, a fsm.ACL) bool {
-	any := func(want, is int32) bool { return want == aclAny || want == is }
-	return any(f.GetResourceType(), a.ResourceType) && matchesPattern(f, a) && any(f.GetOperation(), a.Operation) &&
-		any(f.GetPermission(), a.Permission) && (f.Principal == nil || f.GetPrincipal() == a.Principal) && (f.Host == nil || f.GetHost() == a.Host)
-}
-
-// matchesPattern follows Kafka's ResourcePatternFilter.matches. The pattern type MATCH selects every entry that applies
-// to the name. For "orders", these include the literal "orders", the prefix "ord" and the wildcard "*".
-func matchesPattern(f *controllerv1.AclFilter, a fsm.ACL) bool {
-	switch want := f.GetPatternType(); {
-	case want != aclAny && want != aclMatch && want != a.PatternType:
-		return false
-	case f.ResourceName == nil || f.GetResourceName() == a.ResourceName:
-		return true
-	case want != aclMatch:
-		return false
-	case a.PatternType == aclPrefixed:
-		return strings.HasPrefix(f.GetResourceName(), a.ResourceName)
+	if err := filter.Check(); err != nil {
+		return filter, itemError(invalidACL, "%v", err)
 	}
-	return a.ResourceName == "*"
+	return filter, nil
 }
 
 // ListAcls returns the entries that match the filter, or all entries if there is no filter.
 func ListAcls(img *fsm.Image, _ *Env, req *controllerv1.ListAclsRequest) Decision[*controllerv1.ListAclsResponse] {
-	f := req.GetFilter()
-	if f != nil {
-		if err := checkFilter(f); err != nil {
-			return refuse[*controllerv1.ListAclsResponse](err.GetCode(), "%s", err.GetMessage())
-		}
+	everything := &controllerv1.AclFilter{ResourceType: aclAny, PatternType: aclAny, Operation: aclAny, Permission: aclAny}
+	filter, err := aclFilterOf(cmp.Or(req.GetFilter(), everything))
+	if err != nil {
+		return refuse[*controllerv1.ListAclsResponse](err.GetCode(), "%s", err.GetMessage())
 	}
-	var list []fsm.ACL
-	for a := range img.ACLs() {
-		if f == nil || matchesFilter(f, a) {
-			list = append(list, a)
-		}
-	}
-	slices.SortFunc(list, func(a, b fsm.ACL) int {
-		return cmp.Or(cmp.Compare(a.ResourceType, b.ResourceType), strings.Compare(a.ResourceName, b.ResourceName), cmp.Compare(a.PatternType, b.PatternType),
-			strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host), cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
-	})
 	reply := &controllerv1.ListAclsResponse{}
-	for _, a := range list {
+	for _, a := range filter.List(img) {
 		reply.Entries = append(reply.Entries, a.Record())
 	}
 	return Decision[*controllerv1.ListAclsResponse]{Reply: reply}

@@ -106,7 +106,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg),
-		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics,
+		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.OffsetsTopic{
 			Partitions: cfg.Groups.TopicPartitions, Replicas: int16(cfg.Groups.TopicReplicas), SegmentBytes: cfg.Groups.TopicSegmentBytes, //nolint:gosec // the key's range bounds it
