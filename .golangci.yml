@@ -129,7 +129,7 @@ linters:
     rules:
       # The clock, randomness and I/O are forbidden only in the pure packages, and only outside their tests.
       - linters: [forbidigo]
-        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership)/[^/]+|brokerd/group/state/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
+        path-except: ^(fsm/[^/]+|fsm/(topicconfig|authorizer)/[^/]+|quorum/(controller|membership|recovery)/[^/]+|brokerd/group/state/[^/]+|brokerd/replica/(role|isr|isr_expand_shrink|watermark))\.go$
         text: pure package
       - linters: [forbidigo]
         path: _test\.go$

@@ -56,6 +56,7 @@ type Broker struct {
 	session    *session
 	reports    *reporter
 	assigner   *assigner
+	witness    witness
 
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}

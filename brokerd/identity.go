@@ -160,3 +160,12 @@ func (m *meta) save() error {
 	}
 	return nil
 }
+
+// ReadNodeID returns the id of the broker that owns the log directory dir. The broker may be running.
+func ReadNodeID(dir string) (int32, error) {
+	m, err := readMeta(dir)
+	if err != nil {
+		return 0, err
+	}
+	return m.NodeID, nil
+}

@@ -27,7 +27,7 @@ type running struct {
 	// logs.
 	stopSession, stopMetadata context.CancelFunc
 	session, metadata         sync.WaitGroup
-	// reporting tracks the inventory reporter, the assigner, the directory watcher and the fetchers of OAUTHBEARER
+	// reporting tracks the two reporters, the assigner, the directory watcher and the fetchers of OAUTHBEARER
 	// keys. They stop with the session.
 	reporting sync.WaitGroup
 	servers   sync.WaitGroup
@@ -58,6 +58,7 @@ func (b *Broker) start(ctx context.Context) *running {
 	r.metadata.Go(func() { report(b.refuseMetadata(b.metadata.Run(metadataCtx))) })
 	r.session.Go(func() { report(b.session.run(sessionCtx)) })
 	r.reporting.Go(func() { b.reports.run(sessionCtx) })
+	r.reporting.Go(func() { b.reportPositions(sessionCtx) })
 	r.reporting.Go(func() { b.assigner.run(sessionCtx) })
 	r.reporting.Go(func() { report(b.watchDirectories(sessionCtx)) })
 	b.logger.Info("broker started", "broker", b.cfg.NodeID, "incarnation", b.incarnation, "directories", len(b.directories.online()),
@@ -106,6 +107,7 @@ func (b *Broker) followQuorum(ctx context.Context, f *metadata.Follower) error {
 		Snapshot: func(img *fsm.Image) error { return b.reportProgress(f.Snapshot(img)) },
 		Entry:    func(e *controllerv1.EntryApplied) error { return b.reportProgress(f.Entry(e)) },
 		Beat: func(beat *controllerv1.Beat) {
+			b.witness.observe(beat, f.Image())
 			before := f.ControllerEpoch()
 			if f.Beat(beat); f.ControllerEpoch() > before {
 				b.session.nudge()

@@ -45,6 +45,7 @@ var layers = []string{
 	"quorum/rpc/rpctest",
 	"quorum/client",
 	"quorum/transport",
+	"quorum/recovery",
 	"quorum/bootstrap",
 	"quorum/archive",
 	"quorum/exit",

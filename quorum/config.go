@@ -172,7 +172,8 @@ func (c Config) timeout() time.Duration { return baseTimeout * time.Duration(c.M
 func (c Config) identityConfig() identity.Config {
 	return identity.Config{
 		NodeID: c.NodeID, DataDir: c.DataDir, ClusterID: c.ClusterID, LogStore: c.LogStore,
-		OtherFiles: []string{reserveFile, historyDir}, Logger: c.Logger, StoreLogger: libraryLogger(c.Logger),
+		OtherFiles: []string{reserveFile, historyDir}, LineageFiles: []string{historyDir},
+		Logger: c.Logger, StoreLogger: libraryLogger(c.Logger),
 	}
 }
 

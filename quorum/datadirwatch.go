@@ -25,6 +25,9 @@ func (n *Node) watchDataDir(lock disk.PathWatch) {
 		if err == nil && m != nil {
 			err = m.store.CheckPath()
 		}
+		if m != n.member.Load() {
+			continue // a recovery has stopped the member, and may have moved its store
+		}
 		if !errors.Is(err, disk.ErrGone) {
 			continue // the store's watchdog handles a hung disk
 		}

@@ -28,6 +28,10 @@ func (m *member) followLeadership() {
 		select {
 		case <-m.raft.LeaderCh():
 			m.hintLeadership()
+		case <-m.brokerAhead:
+			m.recheckRollback()
+		case <-m.rollbackExpiry():
+			m.recheckRollback()
 		case <-m.frozen:
 			if f := m.machine.fault.Load(); f != nil && m.raft.State() == raft.Leader {
 				m.failFrozen(f)
@@ -47,6 +51,9 @@ func (m *member) hintLeadership() {
 	if f := m.machine.fault.Load(); leading && f != nil {
 		m.resign(f)
 		return
+	}
+	if m.checkRollback() {
+		leading = false
 	}
 	if leading {
 		m.digestVersion.Store(int32(m.negotiateDigestVersion()))
@@ -79,6 +86,34 @@ func (m *member) verifyLeader(ctx context.Context, term uint64) error {
 		}
 		return votes > len(voters)/2
 	})
+}
+
+// leaderVerified returns the latest time at which no later leader can have existed, or zero. A majority of the voters
+// has accepted requests of this term that were sent at that time or later.
+func (m *member) leaderVerified() time.Time {
+	now, term := time.Now(), m.raft.CurrentTerm()
+	voters := m.voters()
+	if !m.leadsIn(term) || len(voters) == 0 {
+		return time.Time{}
+	}
+	sent := make([]time.Time, len(voters))
+	for i, p := range voters {
+		if sent[i] = now; p != m.self {
+			sent[i] = m.network.LastAccepted(p.ServerID(), term)
+		}
+	}
+	slices.SortFunc(sent, time.Time.Compare)
+	return sent[(len(sent)-1)/2]
+}
+
+// controllerVerified is like leaderVerified, but returns zero unless the image has this term's claim. Only then does it
+// contain everything that earlier controllers acknowledged.
+func (m *member) controllerVerified() time.Time {
+	verified, img := m.leaderVerified(), m.machine.image.Load()
+	if !m.leadsIn(uint64(img.ControllerEpoch()-img.EpochBase())) || m.rolledBack.Load() != nil {
+		return time.Time{}
+	}
+	return verified
 }
 
 // leadsIn reports whether the local Raft state is that of the leader of term.

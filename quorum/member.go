@@ -79,6 +79,11 @@ type member struct {
 	superseded atomic.Bool
 	// successorHint wakes confirmSuccessor.
 	successorHint signal
+	second        secondQuorum
+	// brokerAhead wakes followLeadership when a broker reports metadata that the image lacks.
+	brokerAhead signal
+	// rolledBack holds the result of rollbackReason, or nil.
+	rolledBack atomic.Pointer[string]
 	// unconfirmed rate-limits the warnings of supersede.
 	unconfirmed loglimit.Limiter
 	// stall is the store operation that is hanging, or nil.
@@ -100,8 +105,13 @@ func openMember(n *Node) (*member, error) {
 		node: n, cfg: n.cfg, logger: n.logger, self: id.Self(), plan: id.Plan(),
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1),
-		successorHint: make(signal, 1), featuresChanged: make(signal, 1),
+		successorHint: make(signal, 1), brokerAhead: make(signal, 1), featuresChanged: make(signal, 1),
 	}
+	second, err := identity.ReadSecondQuorum(n.cfg.DataDir)
+	if err != nil {
+		return nil, err
+	}
+	m.second.recorded.Store(second)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.machine = m.newMachine()
 	m.registrar = newRegistrar(m)

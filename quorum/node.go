@@ -37,9 +37,13 @@ type Node struct {
 	identity *identity.Directory // guarded by change
 	// staging admits one snapshot upload at a time.
 	staging staging
+	// positions and relays connect the brokers to a recovery.
+	positions brokerPositions
+	relays    relays
+	opened    time.Time
 
 	view       atomic.Pointer[view]
-	member     atomic.Pointer[member] // nil before init
+	member     atomic.Pointer[member] // nil before init, and while a recovery is prepared
 	initServer atomic.Pointer[grpc.Server]
 	saves      chan struct{} // semaphore for SaveSnapshot calls
 
@@ -68,6 +72,8 @@ type view struct {
 	self      transport.PeerID
 	plan      *identity.Plan
 	formatted bool
+	// recovering is true while a former member has a prepared recovery.
+	recovering bool
 }
 
 // Open starts a node and takes ownership of the listener. If the directory is initialised, Raft is running when Open
@@ -84,7 +90,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 		return nil, errors.Join(err, listener.Close(), id.Close())
 	}
 	n := &Node{
-		cfg: cfg, logger: cfg.Logger, identity: id,
+		cfg: cfg, logger: cfg.Logger, identity: id, opened: time.Now(),
 		incarnation: fsm.RandomUUID(rand.Reader),
 		mux:         transport.NewMux(listener, cfg.Logger.Named("mux")),
 		book:        &transport.AddressBook{Overrides: cfg.Peers, Bootstrap: cfg.Bootstrap},
@@ -119,14 +125,24 @@ func (n *Node) begin() (err error) {
 	if n.identity.Formatted() {
 		return n.startMember()
 	}
+	if n.identity.Replacing() != nil {
+		n.logger.Warn("node is waiting for a recovery", "reason", recoveryPending)
+		n.awaitPlan()
+		return nil
+	}
 	n.logger.Info("node is not initialised; waiting for skiff quorum init or skiff snapshot restore",
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
-	n.mux.HandleRaft(n.refuseRaft)
-	n.initServer.Store(n.serveUnformatted())
+	n.awaitPlan()
 	if rejoin := n.identity.Rejoin(); n.cfg.AutoJoin || rejoin != nil {
 		n.wg.Go(newJoiner(n, rejoin).run)
 	}
 	return nil
+}
+
+// awaitPlan serves without Raft until a plan is committed.
+func (n *Node) awaitPlan() {
+	n.mux.HandleRaft(n.refuseRaft)
+	n.initServer.Store(n.serveUnformatted())
 }
 
 // startMember starts Raft and the services. The caller holds change, or is Open.
@@ -219,9 +235,11 @@ func (n *Node) exclusively(ctx context.Context, do func() error) error {
 // publish updates view from the identity.
 func (n *Node) publish() {
 	id := n.identity
-	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted()})
+	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted(), recovering: id.Replacing() != nil})
 	if id.Formatted() {
 		n.book.SetInitial(id.Plan().Addresses())
+	} else if old := id.Replacing(); old != nil {
+		n.book.SetInitial(old.Addresses())
 	}
 }
 
@@ -267,6 +285,9 @@ func (n *Node) wipedDirectory() string {
 
 // unformattedReason explains why an uninitialised node is not ready.
 func (n *Node) unformattedReason() string {
+	if n.view.Load().recovering {
+		return recoveryPending
+	}
 	if reason := n.joining.Load(); reason != nil && n.view.Load().plan == nil {
 		return "this directory is empty; waiting to join the quorum: " + *reason
 	}

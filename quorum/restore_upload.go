@@ -35,7 +35,7 @@ func (s *service) StageSnapshot(stream stageStream) error {
 	if err != nil || want == nil {
 		return status.Errorf(codes.InvalidArgument, "snapshot of plan %s: %v", id, err)
 	}
-	refused, err := s.node.stage(stream, id.String(), *want)
+	refused, err := s.node.stage(stream, id.String(), *want, first.GetRecovery())
 	if err != nil {
 		return err
 	}
@@ -77,8 +77,13 @@ func (s *staging) leave() { <-s.slot }
 var errNewerRestore = status.Error(codes.Aborted, "upload cancelled: another restore is sending a snapshot to this node")
 
 // stage receives the snapshot unless the node already has it.
-func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) (refusal string, err error) {
+func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot, recovery bool) (refusal string, err error) {
 	ctx := stream.Context()
+	if recovery {
+		if refusal := n.refuseIfServing(ctx); refusal != "" {
+			return refusal, nil
+		}
+	}
 	older, err := n.staging.enter(ctx)
 	if err != nil {
 		return "", err
@@ -86,7 +91,7 @@ func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) 
 	defer n.staging.leave()
 	needed := false
 	if err := n.exclusively(ctx, func() error {
-		needed, refusal = n.identity.NeedsSnapshot(planID, want)
+		needed, refusal = n.identity.NeedsSnapshot(planID, want, recovery)
 		return nil
 	}); err != nil || !needed {
 		return refusal, err
@@ -97,7 +102,7 @@ func (n *Node) stage(stream stageStream, planID string, want identity.Snapshot) 
 		return refusal, err
 	}
 	if err = n.exclusively(ctx, func() (err error) {
-		refusal, err = n.identity.AcceptSnapshot(planID, want)
+		refusal, err = n.identity.AcceptSnapshot(planID, want, recovery)
 		return err
 	}); err != nil {
 		return "", status.Errorf(codes.Internal, "store the snapshot: %v", err)

@@ -15,6 +15,7 @@ import (
 func (n *Node) serveUnformatted() *grpc.Server {
 	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics, n.authorizer), grpc.UnknownServiceHandler(answerUnformatted))...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: n})
+	quorumv1.RegisterRecoveryServiceServer(server, &recoveryService{node: n})
 	listener := n.mux.GRPC()
 	n.wg.Go(func() {
 		if err := server.Serve(listener); err != nil {
@@ -32,10 +33,11 @@ func answerUnformatted(any, grpc.ServerStream) error {
 func (m *member) newServer() *grpc.Server {
 	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics, m.node.authorizer)...)
 	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
+	quorumv1.RegisterRecoveryServiceServer(server, &recoveryService{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
 	rpc.RegisterServices(server, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
-		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, Panics: m.cfg.Panics,
+		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, Panics: m.cfg.Panics,
 	})
 	return server
 }

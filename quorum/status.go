@@ -103,6 +103,8 @@ func (m *member) notReady(s *Status) string {
 	switch {
 	case s.Frozen != "":
 		return "image: " + s.Frozen
+	case m.rollbackReason() != "":
+		return "quorum: " + m.rollbackReason() + "; run `skiff quorum recover --dry-run`"
 	case m.stall.Load() != nil:
 		return m.stallReason()
 	case s.LeaderID < 0:
@@ -159,6 +161,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	}
 	if m := n.member.Load(); m != nil {
 		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
+		out.SecondQuorum, out.RolledBack = m.secondQuorumText(), m.rollbackReason()
 		out.Learners = m.serversProto(raft.Nonvoter)
 		if s.Active {
 			out.Membership = m.membershipProto(m.reconciler.state(), fsm.QuorumVoter{})

@@ -34,7 +34,7 @@ func (m *member) supersede(by transport.Successor) {
 		}
 		return
 	}
-	if !m.superseded.CompareAndSwap(false, true) {
+	if m.outlives(by) || !m.superseded.CompareAndSwap(false, true) {
 		return
 	}
 	img := m.machine.image.Load()
@@ -60,6 +60,7 @@ func (m *member) confirmSuccessor() {
 			return
 		}
 		m.layer.Inquire(m.ctx)
+		m.alertPeers()
 		if !m.sleep(inquiryPause) {
 			return
 		}

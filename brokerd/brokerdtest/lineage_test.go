@@ -213,7 +213,7 @@ func TestAQuorumThatWasInitialisedAgainIsNamedAsTheCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 1, nil)
 		options := c.Quorum.BootstrapOptions()
-		options.ClusterID = c.Image().ClusterID()
+		options.ClusterID, options.NewCluster = c.Image().ClusterID(), true
 		c.DestroyQuorum()
 		c.Quorum.Start(c.Quorum.Nodes[0])
 		if _, err := bootstrap.Init(t.Context(), c.Quorum.Voters(), options); err != nil {

@@ -29,6 +29,10 @@ type Options struct {
 	Level int32
 	// TLS has the CAs and the caller's certificate. It is nil for a plaintext quorum.
 	TLS *tlsfiles.Store
+	// NewCluster lets Init proceed although brokers of an existing cluster are looking for their quorum on the voters.
+	NewCluster bool
+	// WatchForBrokers makes Init wait for such brokers until a voter has been running for BrokerWatch.
+	WatchForBrokers bool
 	// Dial connects to host:port. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Progress, if set, receives progress messages.
@@ -94,7 +98,7 @@ func (f *flow) run(ctx context.Context, dryRun bool) error {
 	if err := f.refuseIfRunning(ctx); err != nil || dryRun {
 		return err
 	}
-	for _, step := range []func(context.Context) error{f.stageAll, f.prepareAll, f.refuseIfRunning, f.commitAll} {
+	for _, step := range []func(context.Context) error{f.refuseIfBrokersWait, f.stageAll, f.prepareAll, f.refuseIfRunning, f.commitAll} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -129,6 +133,8 @@ type flow struct {
 	restore *restoreState                      // nil for Init
 	plan    *quorumv1.Plan
 	result  Result
+	// brokersNotAsked holds the ids in the last warning of refuseIfBrokerIsServed.
+	brokersNotAsked []int32
 }
 
 func newFlow(voters []Voter, opts Options) *flow {
@@ -220,14 +226,15 @@ func (f *flow) prepareAll(ctx context.Context) error {
 	return nil
 }
 
-// commitAll commits the plan on the remaining voters. It continues after a failure, because a majority is enough to
-// serve.
+// commitAll commits the plan on the remaining voters.
 func (f *flow) commitAll(ctx context.Context) error {
+	return f.commitOn(ctx, slices.DeleteFunc(slices.Clone(f.voters), f.formatted))
+}
+
+// commitOn commits the plan on the given voters. It continues after a failure, because a majority is enough to serve.
+func (f *flow) commitOn(ctx context.Context, voters []Voter) error {
 	var errs []error
-	for _, v := range f.voters {
-		if f.formatted(v) {
-			continue
-		}
+	for _, v := range voters {
 		f.opts.Progress(fmt.Sprintf("committing on node %d at %s", v.NodeID, v.Address))
 		resp, err := callWithin(ctx, &f.nodes, f.stepTimeout(), v.Address, func(ctx context.Context, c quorumv1.QuorumServiceClient) (*quorumv1.CommitResponse, error) {
 			return c.Commit(ctx, &quorumv1.CommitRequest{PlanId: f.plan.GetPlanId()})

@@ -40,10 +40,15 @@ func (n *nodes) close() {
 }
 
 func (n *nodes) client(address string) (quorumv1.QuorumServiceClient, error) {
+	conn, err := n.conn(address)
+	return quorumv1.NewQuorumServiceClient(conn), err
+}
+
+func (n *nodes) conn(address string) (*grpc.ClientConn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if conn, ok := n.conns[address]; ok {
-		return quorumv1.NewQuorumServiceClient(conn), nil
+		return conn, nil
 	}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -62,7 +67,7 @@ func (n *nodes) client(address string) (quorumv1.QuorumServiceClient, error) {
 		n.conns = map[string]*grpc.ClientConn{}
 	}
 	n.conns[address] = conn
-	return quorumv1.NewQuorumServiceClient(conn), nil
+	return conn, nil
 }
 
 // call sends one request with the default timeout.

@@ -24,6 +24,8 @@ type Restoration struct {
 	Witnesses []Witness
 	// Controllers lists extra addresses to check for running nodes of the old quorum.
 	Controllers []string
+	// AskBroker may be nil.
+	AskBroker AskBroker
 	// EndRunning allows the restore even if a majority of the old quorum is running.
 	EndRunning bool
 	// DryRun computes the result without changing any node.
@@ -92,6 +94,8 @@ type restoreState struct {
 	snapshot *quorumv1.PlanSnapshot
 	// running lists the old quorum's nodes if a majority of them is running.
 	running []int32
+	// inPlace is true for a recovery, in which voters may be members of the old quorum.
+	inPlace bool
 }
 
 // check validates the inputs and returns the bounds that the new lineage must exceed.
@@ -191,7 +195,7 @@ func (r *restoreState) buildFirstImage(params fsm.LineageParams) error {
 	r.image, r.snapshot = img, &quorumv1.PlanSnapshot{
 		Digest: digest[:], SizeBytes: measure.size, Checksum: measure.hash.Sum(nil), NextMetadataOffset: img.NextOffset(),
 		SourceDigest: source[:], KnownNextMetadataOffset: params.KnownNextOffset, KnownControllerEpoch: params.KnownEpoch,
-		Replaced: fsm.AncestorsProto(params.Replaced),
+		Replaced: fsm.AncestorsProto(params.Replaced), EndsRunning: r.EndRunning,
 	}
 	return nil
 }

@@ -31,8 +31,11 @@ func (f *flow) refuseIfRunning(ctx context.Context) error {
 	}
 	ids, voters := f.running(ctx)
 	f.restore.running = ids
-	if len(ids) == 0 || f.restore.EndRunning {
+	if f.restore.EndRunning {
 		return nil
+	}
+	if len(ids) == 0 {
+		return f.refuseIfBrokerIsServed(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
 	}
 	return refuse("nothing was changed. To replace one node's disk, see \"Replace a quorum node\" in docs/restore.md; "+
 		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum",

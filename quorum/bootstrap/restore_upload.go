@@ -42,7 +42,7 @@ func (f *flow) stageAll(ctx context.Context) error {
 	errs := make([]error, len(f.voters))
 	var all sync.WaitGroup
 	for i, v := range f.voters {
-		if !f.formatted(v) {
+		if !f.formatted(v) || f.restore.inPlace {
 			all.Go(func() { errs[i] = f.stage(ctx, v) })
 		}
 	}
@@ -79,7 +79,7 @@ func (f *flow) send(ctx context.Context, v Voter, watch *time.Timer) (refusal st
 	parts := &stageWriter{stream: stream, watch: watch, total: f.restore.snapshot.GetSizeBytes(), reported: time.Now(), report: func(percent int64) {
 		f.opts.Progress(fmt.Sprintf("uploading the snapshot to node %d at %s: %d%% of %d bytes", v.NodeID, v.Address, percent, f.restore.snapshot.GetSizeBytes()))
 	}}
-	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot()}
+	first := &quorumv1.StageSnapshotRequest{PlanId: f.plan.GetPlanId(), Snapshot: f.plan.GetSnapshot(), Recovery: f.restore.inPlace}
 	err = stream.Send(first)
 	if err == nil {
 		out := bufio.NewWriterSize(parts, stagePartBytes)

@@ -50,6 +50,9 @@ func (s *source) handle(ctx context.Context, msg *controllerv1.FollowResponse) e
 	case *controllerv1.FollowResponse_Beat:
 		return s.handleBeat(ctx, kind.Beat)
 	case *controllerv1.FollowResponse_SnapshotBegin:
+		if s.client.isSecondQuorum(ctx, kind.SnapshotBegin.GetLineage()) {
+			return errSecondQuorum
+		}
 		return s.beginSnapshot(kind.SnapshotBegin)
 	case *controllerv1.FollowResponse_SnapshotBytes:
 		if s.snapshot == nil {

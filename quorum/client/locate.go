@@ -164,6 +164,8 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 		case err != nil:
 			c.setReason(addr, Reason(err))
 			c.cfg.Logger.Trace("status request failed", "address", addr, "error", err)
+		case st.GetActive() && c.isSecondQuorum(ctx, st.GetLineage()):
+			c.setReason(addr, errSecondQuorum.Error())
 		case st.GetActive():
 			c.setReason(addr, "")
 			c.addVoters(st)

@@ -28,6 +28,8 @@ type Config struct {
 	LogStore  raftstore.Kind
 	// OtherFiles names the caller's own files in the directory. Open restricts their permissions too.
 	OtherFiles []string
+	// LineageFiles names those of them that belong to one lineage. A recovery moves them away with the old store.
+	LineageFiles []string
 	// Logger is for this package, StoreLogger for the store's libraries.
 	Logger, StoreLogger hclog.Logger
 }
@@ -85,7 +87,7 @@ func (d *Directory) load() error {
 		return err
 	}
 	switch {
-	case d.meta.formatted():
+	case d.Formatted():
 		return d.finish()
 	case d.plan != nil && d.plan.Committing:
 		return d.complete()
@@ -155,18 +157,18 @@ func (d *Directory) Prepare(p Plan) (refusal string, err error) {
 // committed returns the plan whose commit has started or finished, or nil.
 func (d *Directory) committed() *Plan {
 	switch {
-	case d.meta.formatted():
-		return d.meta.Plan
 	case d.plan != nil && d.plan.Committing:
 		return &d.plan.Plan
+	case d.meta.formatted():
+		return d.meta.Plan
 	}
 	return nil
 }
 
 // Plan returns the prepared or committed plan, or nil.
 func (d *Directory) Plan() *Plan {
-	if p := d.committed(); p != nil || d.plan == nil {
-		return p
+	if d.plan == nil {
+		return d.meta.Plan
 	}
 	return &d.plan.Plan
 }
@@ -181,7 +183,7 @@ func (d *Directory) Commit(planID string) (refusal string, err error) {
 	if held.ID != planID {
 		return fmt.Sprintf("node %d has plan %s, not plan %s", d.meta.NodeID, held.ID, planID), nil
 	}
-	if d.meta.formatted() {
+	if d.Formatted() {
 		return "", nil
 	}
 	if err := d.verifyStaged(); err != nil {
@@ -209,6 +211,11 @@ func (d *Directory) complete() error {
 	pin := raftstore.Pin{Kind: d.cfg.LogStore, UUID: fsm.RandomUUID(rand.Reader), Format: raftstore.Format}
 	if err := d.meta.checkVoter(&d.plan.Plan); err != nil {
 		return exit.Refused("mount the volume that belongs to this node", "plan %s: %w", d.plan.Plan.ID, err)
+	}
+	if d.meta.formatted() {
+		if err := d.moveOldStore(); err != nil {
+			return fmt.Errorf("move the old raft store: %w", err)
+		}
 	}
 	if err := d.plan.Plan.createStore(d.cfg.DataDir, pin, d.cfg.StoreLogger); err != nil {
 		if errors.Is(err, disk.ErrDamaged) || errors.Is(err, fs.ErrNotExist) {
@@ -238,8 +245,8 @@ func (d *Directory) finish() error {
 // Self returns the node's Raft identity: its node id and directory id.
 func (d *Directory) Self() transport.PeerID { return d.meta.self() }
 
-// Formatted reports whether an init or restore has completed in the directory.
-func (d *Directory) Formatted() bool { return d.meta.formatted() }
+// Formatted reports whether an init or restore has completed in the directory, and no recovery is prepared.
+func (d *Directory) Formatted() bool { return d.meta.formatted() && d.Replacing() == nil }
 
 // StorePin identifies the directory's Raft store. It is zero until the directory is formatted.
 func (d *Directory) StorePin() raftstore.Pin { return d.meta.Store }

@@ -68,6 +68,8 @@ type prepared struct {
 	Plan Plan `json:"plan"`
 	// Committing is the commit point. Once it is set, every start tries to complete the plan.
 	Committing bool `json:"committing"`
+	// Replaces is the id of the plan in the meta file, if this plan recovers a formatted directory in place.
+	Replaces string `json:"replaces,omitempty"`
 }
 
 // loadMeta reads the meta file. It returns nil for a new directory.
@@ -140,7 +142,11 @@ func loadPlan(dir string) (*prepared, error) {
 }
 
 func (p *prepared) save(dir string) error {
-	return writeJSON(filepath.Join(dir, planFile), planMagic, p.Plan.format(), p)
+	version := p.Plan.format()
+	if p.Replaces != "" {
+		version = max(version, formatLevel2)
+	}
+	return writeJSON(filepath.Join(dir, planFile), planMagic, version, p)
 }
 
 func readJSON(path, magic string, into any) error {
@@ -170,7 +176,7 @@ func readJSON(path, magic string, into any) error {
 func (p *Plan) format() uint32 {
 	switch {
 	case p == nil:
-	case p.Level != 0, p.Join != nil:
+	case p.Level != 0, p.Join != nil, p.Snapshot != nil && p.Snapshot.EndsRunning:
 		return formatLevel2
 	case p.Snapshot != nil:
 		return formatSnapshot

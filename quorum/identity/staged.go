@@ -48,6 +48,8 @@ type Snapshot struct {
 	KnownEpoch      int64 `json:"known_controller_epoch"`
 	// Replaced lists further lineages that this restore supersedes, such as an earlier attempt.
 	Replaced []ReplacedLineage `json:"replaced,omitempty"`
+	// EndsRunning means that the old quorum must stop even if it has a leader.
+	EndsRunning bool `json:"ends_running,omitempty"`
 }
 
 // ReplacedLineage is a superseded lineage and the metadata offset at which it diverges.
@@ -90,7 +92,7 @@ func SnapshotFromProto(p *quorumv1.PlanSnapshot) (*Snapshot, error) {
 	s := &Snapshot{
 		Digest: hex.EncodeToString(p.GetDigest()), SizeBytes: p.GetSizeBytes(), Checksum: hex.EncodeToString(p.GetChecksum()),
 		NextOffset: p.GetNextMetadataOffset(), SourceDigest: hex.EncodeToString(p.GetSourceDigest()),
-		KnownNextOffset: p.GetKnownNextMetadataOffset(), KnownEpoch: p.GetKnownControllerEpoch(),
+		KnownNextOffset: p.GetKnownNextMetadataOffset(), KnownEpoch: p.GetKnownControllerEpoch(), EndsRunning: p.GetEndsRunning(),
 	}
 	replaced, err := fsm.AncestorsFromProto(p.GetReplaced())
 	if err != nil {
@@ -109,6 +111,7 @@ func (s *Snapshot) toProto() *quorumv1.PlanSnapshot {
 	p := &quorumv1.PlanSnapshot{
 		Digest: hexBytes(s.Digest), SizeBytes: s.SizeBytes, Checksum: hexBytes(s.Checksum), NextMetadataOffset: s.NextOffset,
 		SourceDigest: hexBytes(s.SourceDigest), KnownNextMetadataOffset: s.KnownNextOffset, KnownControllerEpoch: s.KnownEpoch,
+		EndsRunning: s.EndsRunning,
 	}
 	for _, r := range s.Replaced {
 		if uuid, err := fsm.ParseUUID(r.UUID); err == nil { // always true after check
@@ -132,7 +135,7 @@ type staged struct {
 	planID    string
 	snapshot  Snapshot
 	clusterID string
-	lineage   fsm.LineageID
+	lineage   fsm.Lineage
 }
 
 func stagedPath(dir, planID string) string { return filepath.Join(dir, stagedPrefix+planID) }
@@ -155,7 +158,7 @@ func readStaged(path, planID string, want Snapshot) (*staged, error) {
 	if got := img.Digest().String(); got != want.Digest || img.NextOffset() != want.NextOffset {
 		return nil, fmt.Errorf("%s: digest %s and next metadata offset %d, but the plan expects %s and %d", path, got, img.NextOffset(), want.Digest, want.NextOffset)
 	}
-	return &staged{planID: planID, snapshot: want, clusterID: img.ClusterID(), lineage: img.Lineage().ID}, nil
+	return &staged{planID: planID, snapshot: want, clusterID: img.ClusterID(), lineage: img.Lineage()}, nil
 }
 
 // copyStaged copies the plan's snapshot and fails if its checksum no longer matches.
@@ -178,8 +181,8 @@ func copyStaged(dir string, p *Plan, to io.Writer) error {
 
 // AcceptSnapshot verifies StagingFile and renames it to the plan's staged snapshot. It deletes other staged snapshots,
 // except the prepared plan's. A non-empty refusal explains why the file was rejected.
-func (d *Directory) AcceptSnapshot(planID string, want Snapshot) (refusal string, err error) {
-	if d.committed() != nil {
+func (d *Directory) AcceptSnapshot(planID string, want Snapshot, recovery bool) (refusal string, err error) {
+	if d.final(planID, recovery) != nil {
 		return d.checkCommitted(planID, want), nil
 	}
 	temp := filepath.Join(d.cfg.DataDir, StagingFile)
@@ -227,9 +230,9 @@ func (d *Directory) isStaged(planID string, want Snapshot) (bool, error) {
 }
 
 // NeedsSnapshot reports whether the plan's snapshot has to be uploaded. A staged copy that cannot be read counts as
-// missing. If the node is committed to a different plan, NeedsSnapshot returns a refusal.
-func (d *Directory) NeedsSnapshot(planID string, want Snapshot) (needed bool, refusal string) {
-	if d.committed() != nil {
+// missing. If the node is committed to a different plan, NeedsSnapshot returns a refusal, except for a recovery.
+func (d *Directory) NeedsSnapshot(planID string, want Snapshot, recovery bool) (needed bool, refusal string) {
+	if d.final(planID, recovery) != nil {
 		return false, d.checkCommitted(planID, want)
 	}
 	found, err := d.isStaged(planID, want)
@@ -250,9 +253,9 @@ func (d *Directory) checkStaged(p *Plan) (refusal string) {
 		return err.Error()
 	case !held:
 		return fmt.Sprintf("node %d has not received the snapshot of plan %s", d.meta.NodeID, p.ID)
-	case d.staged.clusterID != p.ClusterID || d.staged.lineage != p.LineageID():
+	case d.staged.clusterID != p.ClusterID || d.staged.lineage.ID != p.LineageID():
 		return fmt.Sprintf("the snapshot of plan %s belongs to cluster %s, lineage %s, but the plan is for cluster %s, lineage %s",
-			p.ID, d.staged.clusterID, d.staged.lineage, p.ClusterID, p.LineageID())
+			p.ID, d.staged.clusterID, d.staged.lineage.ID, p.ClusterID, p.LineageID())
 	}
 	return ""
 }

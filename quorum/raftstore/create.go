@@ -53,7 +53,7 @@ func (g Genesis) configuration() raft.Configuration {
 }
 
 // Create writes a new store into the data directory dir. It first deletes any existing store, so that an interrupted
-// init can be repeated. Never call it on a formatted directory.
+// init can be repeated. Never call it while the store that the meta file names is in dir.
 func Create(dir string, pin Pin, first Genesis, logger hclog.Logger) error {
 	raftDir := filepath.Join(dir, DirName)
 	if err := os.RemoveAll(raftDir); err != nil {

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 // EntriesInFlight is how many proposed entries the active controller may have outstanding. ReadDisk relies on it to
@@ -31,6 +32,12 @@ type DiskState struct {
 	Unknown int
 	// Trouble is set if part of the data was unreadable.
 	Trouble error
+
+	snapshotPath string
+	// tail describes the batches that are in Image but not in Committed.
+	tail []*quorumv1.TailBatch
+	// diverged is true if an entry's digest did not match the image (I1).
+	diverged bool
 }
 
 // ReadDisk reads the metadata from a stopped node's data directory without modifying it. It returns ErrDirectoryInUse
@@ -88,7 +95,7 @@ func readNewestSnapshot(dir string) (*DiskState, error) {
 		}
 		return &DiskState{
 			SnapshotIndex: s.index, SnapshotTerm: s.term, SnapshotOffset: img.AppliedOffset(),
-			LastIndex: s.index, LastTerm: s.term, Image: img, Committed: img, Trouble: faults,
+			LastIndex: s.index, LastTerm: s.term, Image: img, Committed: img, Trouble: faults, snapshotPath: filepath.Join(dir, s.name),
 		}, nil
 	}
 	if faults == nil {
@@ -153,13 +160,14 @@ func (r *diskReader) fold(e LogEntry) error {
 	}
 	r.Image = result.Image
 	r.Unknown++
+	r.tail, r.diverged = appendBatches(r.tail, envelope, result), r.diverged || result.Alarm != nil
 	if r.Image.ClaimOffset() != claim {
 		r.latest = r.latest[:0]
 	}
 	r.latest = append(r.latest, r.Image)
 	if len(r.latest) > EntriesInFlight {
 		r.Committed = r.latest[len(r.latest)-1-EntriesInFlight]
-		r.Unknown = EntriesInFlight
+		r.Unknown, r.tail = EntriesInFlight, batchesAfter(r.tail, r.Committed)
 		r.latest = slices.Delete(r.latest, 0, len(r.latest)-EntriesInFlight)
 	}
 	return nil

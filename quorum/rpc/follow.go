@@ -222,6 +222,10 @@ func (f *follower) untilNextBeat() time.Duration { return beatEvery - time.Since
 // beat sends this node's position and leader contact, from which the follower decides whether to switch to another
 // node.
 func (f *follower) beat(ctx context.Context) error {
+	var verifiedMs int64
+	if f.LeaderVerified != nil { // before the image is read, so that the image is at least as new
+		verifiedMs = max(f.LeaderVerified().UnixMilli(), 0)
+	}
 	img, err := f.servableImage()
 	if err != nil {
 		return err
@@ -237,6 +241,8 @@ func (f *follower) beat(ctx context.Context) error {
 		LeaderContactAgeMs: age,
 		Behind:             img.Lineage().ID == f.lineage && f.next > img.NextOffset(),
 		ActiveController:   f.Node.ActiveController(),
+		Lineage:            img.Lineage().ID.Proto(),
+		LeaderVerifiedMs:   verifiedMs,
 	}}})
 }
 

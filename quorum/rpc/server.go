@@ -66,6 +66,9 @@ type Deps struct {
 	// DiskFullReason returns an error message while the quorum's disks are nearly full, and "" otherwise. It may be
 	// nil.
 	DiskFullReason func() string
+	// LeaderVerified returns the latest time at which this node was certainly the active controller, or zero. It may be
+	// nil.
+	LeaderVerified func() time.Time
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
 	// Logger may be nil.

@@ -25,13 +25,13 @@ func (n *Network) RetryAppendsWhile(f Replicating) { n.replicating.Store(&f) }
 // that time, as in a rolling restart, nothing could be committed for up to 10 s.
 func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	for {
-		number := n.progress.next()
+		number, sent := n.progress.next(), time.Now()
 		err := errors.Join(n.NetworkTransport.AppendEntries(id, target, args, resp), checkTerm(resp.Term, args.Term))
 		accepted := err == nil && resp.Success
 		if accepted {
 			n.acked.recordAppend(id, args)
 		}
-		n.progress.record(id, number, args, err == nil, accepted)
+		n.progress.record(id, number, sent, args, err == nil, accepted)
 		if err == nil || isHeartbeat(args) || !n.awaitReturn(id, args.Term, number) {
 			return err
 		}

@@ -34,6 +34,8 @@ type followerProgress struct {
 	responded uint64
 	// accepted is the number of the newest request that the follower accepted.
 	accepted uint64
+	// acceptedSent is the time at which that request was sent.
+	acceptedSent time.Time
 	// match is described at Followers.
 	match uint64
 	// silentSince is the time of the last response, or else of the first failure in this term.
@@ -49,7 +51,7 @@ func (p *progress) next() uint64 {
 }
 
 // record stores the result of the request with the given number.
-func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntriesRequest, responded, accepted bool) {
+func (p *progress) record(id raft.ServerID, number uint64, sent time.Time, req *raft.AppendEntriesRequest, responded, accepted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f := p.followers[id]
@@ -65,8 +67,8 @@ func (p *progress) record(id raft.ServerID, number uint64, req *raft.AppendEntri
 	if responded {
 		f.responded = max(f.responded, number)
 	}
-	if accepted {
-		f.accepted = max(f.accepted, number)
+	if accepted && number > f.accepted {
+		f.accepted, f.acceptedSent = number, sent
 	}
 	switch {
 	case isHeartbeat(req):
@@ -142,4 +144,14 @@ func (n *Network) Progress(peer PeerID, term uint64) (match uint64, silence time
 		return 0, 0
 	}
 	return f.match, time.Since(f.silentSince)
+}
+
+// LastAccepted returns the time at which this node sent the newest request that the follower accepted in term, or zero.
+func (n *Network) LastAccepted(id raft.ServerID, term uint64) time.Time {
+	n.progress.mu.Lock()
+	defer n.progress.mu.Unlock()
+	if f := n.progress.followers[id]; f.term == term {
+		return f.acceptedSent
+	}
+	return time.Time{}
 }

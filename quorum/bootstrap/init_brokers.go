@@ -1,0 +1,66 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+const (
+	// BrokerWatch is how long a node must have been running before Init concludes that no broker is looking for it.
+	// Brokers reconnect and report about once a second.
+	BrokerWatch = 3 * time.Second
+	// brokerRecent is how long a broker's report prevents Init.
+	brokerRecent = time.Minute
+)
+
+// refuseIfBrokersWait refuses to create a cluster on nodes that brokers expect to hold an existing one. That happens
+// when all quorum disks are lost and a deployment job runs init again. New brokers have no metadata and do not report.
+func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
+	if f.restore != nil || f.opts.NewCluster || slices.ContainsFunc(f.voters, f.formatted) {
+		return nil
+	}
+	for {
+		var uptime time.Duration
+		for _, v := range f.voters {
+			node, err := f.nodes.inspect(ctx, v.Address, false)
+			switch {
+			case status.Code(err) == codes.Unimplemented:
+				return nil // an older build receives no reports
+			case err != nil:
+				return fmt.Errorf("inspect node %d at %s: %w; repeat the command to resume", v.NodeID, v.Address, err)
+			}
+			if err := refuseReports(v, node.GetBrokers()); err != nil {
+				return err
+			}
+			uptime = max(uptime, time.Duration(node.GetUptimeMs())*time.Millisecond)
+		}
+		if !f.opts.WatchForBrokers || uptime >= BrokerWatch {
+			return nil
+		}
+		if err := pause(ctx, BrokerWatch-uptime); err != nil {
+			return err
+		}
+	}
+}
+
+func refuseReports(at Voter, reports []*quorumv1.BrokerPosition) error {
+	var ids []int32
+	cluster := ""
+	for _, b := range reports {
+		if b.GetAgeMs() < brokerRecent.Milliseconds() && (cluster == "" || cluster == b.GetClusterId()) {
+			ids, cluster = append(ids, b.GetBrokerId()), b.GetClusterId()
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+	return refuse("nothing was changed. To get that cluster back, run `skiff quorum recover --dry-run` with these voters; to give it up, run `skiff quorum init --new-cluster`",
+		"brokers of the existing cluster %s are looking for their quorum at %s (broker ids: %s)", cluster, at.Address, joinIDs(ids))
+}

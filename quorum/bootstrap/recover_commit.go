@@ -1,0 +1,181 @@
+package bootstrap
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// holds reports whether a node has the plan in the given state.
+func holds(s *quorumv1.StatusResponse, plan *quorumv1.Plan, state quorumv1.NodeState) bool {
+	return s.GetState() == state && bytes.Equal(s.GetPlan().GetPlanId(), plan.GetPlanId())
+}
+
+// votersHolding returns the voters that had the plan in the given state when the command started.
+func (f *flow) votersHolding(plan *quorumv1.Plan, state quorumv1.NodeState) []Voter {
+	return slices.DeleteFunc(slices.Clone(f.voters), func(v Voter) bool { return !holds(f.status[v.NodeID], plan, state) })
+}
+
+// resume completes a recovery that a voter has committed. It returns false if there is none, or if the recovered
+// quorum has changed since, because it may have lost its majority again.
+func (f *recoverFlow) resume(ctx context.Context) (bool, error) {
+	for _, v := range f.voters {
+		plan := f.status[v.NodeID].GetPlan()
+		pending := f.votersHolding(plan, quorumv1.NodeState_NODE_STATE_PREPARED)
+		if !f.formatted(v) || len(pending) == 0 && !f.isWholeQuorum(plan) {
+			continue
+		}
+		node, err := f.nodes.inspect(ctx, v.Address, false)
+		if err != nil {
+			return false, inspectFailed(v.Address, err)
+		}
+		if len(node.GetReport()) == 0 {
+			continue // an init or a restore
+		}
+		if err := json.Unmarshal(node.GetReport(), &f.report); err != nil || f.report == nil {
+			return false, errors.Join(fmt.Errorf("the recovery report on node %d is invalid", v.NodeID), err)
+		}
+		f.plan, f.result.Resumed, f.result.AlreadyInitialised = plan, true, len(pending) == 0
+		if err := f.describe(); err != nil || f.DryRun {
+			return true, err
+		}
+		return true, f.commitOn(ctx, pending)
+	}
+	return false, nil
+}
+
+// isWholeQuorum reports whether all requested voters have committed the plan, and no other node votes with them.
+func (f *recoverFlow) isWholeQuorum(plan *quorumv1.Plan) bool {
+	for _, s := range f.status {
+		if !holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) || len(s.GetVoters()) != len(f.voters) || s.GetRolledBack() != "" {
+			return false
+		}
+	}
+	return true
+}
+
+// prepareRecovery stores the plan and the report on every voter. A leader that has detected a rollback comes last,
+// because its followers accept the plan only while it reports that.
+func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error {
+	voters := slices.Clone(f.voters)
+	if i := slices.IndexFunc(voters, func(v Voter) bool { return v.NodeID == f.rolledBackLeader }); f.rolledBack && i >= 0 {
+		voters = append(slices.Delete(voters, i, i+1), f.voters[i])
+	}
+	for _, v := range voters {
+		f.opts.Progress(fmt.Sprintf("preparing node %d at %s", v.NodeID, v.Address))
+		refusal, err := f.prepareVoter(ctx, v, &quorumv1.PrepareRecoveryRequest{Plan: f.plan, Report: report})
+		if err != nil {
+			return fmt.Errorf("prepare node %d at %s: %w", v.NodeID, v.Address, err)
+		}
+		if refusal != "" {
+			return refuse("nothing was changed; run `skiff doctor`", "node %d at %s rejected the recovery: %s", v.NodeID, v.Address, refusal)
+		}
+	}
+	return nil
+}
+
+// prepareVoter retries a broken connection, because a survivor closes all its connections when it stops Raft.
+func (f *recoverFlow) prepareVoter(ctx context.Context, v Voter, req *quorumv1.PrepareRecoveryRequest) (refusal string, err error) {
+	node, err := f.nodes.recoveryClient(v.Address)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.stepTimeout())
+	defer cancel()
+	for {
+		resp, err := node.PrepareRecovery(ctx, req, grpc.WaitForReady(true))
+		if status.Code(err) != codes.Unavailable || pause(ctx, pollInterval) != nil {
+			return resp.GetRefusal(), err
+		}
+	}
+}
+
+// commitRecovery commits the plan. The first voter is the commit point: a concurrent Recover or Abandon also starts
+// there, so only one of them can succeed.
+func (f *recoverFlow) commitRecovery(ctx context.Context) error {
+	if err := f.commitOn(ctx, f.voters[:1]); err != nil {
+		return err
+	}
+	return f.commitOn(ctx, f.voters[1:])
+}
+
+// checkNotCommitted checks that a prepared plan can be dropped. A majority of its voters must confirm that they have
+// not committed it, or two quorums could form.
+func (f *flow) checkNotCommitted(ctx context.Context, plan *quorumv1.Plan) error {
+	free := 0
+	for _, v := range plan.GetVoters() {
+		s, err := f.nodes.status(ctx, v.GetAddress())
+		if holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) {
+			return refuse("nothing was changed; complete it by repeating its command with --voters "+describeVoters(plan),
+				"node %d has already committed plan %s", v.GetNodeId(), uuidText(plan.GetPlanId()))
+		}
+		if err == nil && s.GetNodeId() == v.GetNodeId() {
+			free++
+		}
+	}
+	if free <= len(plan.GetVoters())/2 {
+		return refuse("nothing was changed; start those voters, with empty directories if their disks are lost",
+			"an earlier plan with voters %s may have been committed: only %d of them respond", describeVoters(plan), free)
+	}
+	return nil
+}
+
+// Abandon removes a recovery that is prepared on the voters, so that survivors run their old quorum again. It returns
+// the ids of the nodes that had one. It returns a *RefusedError if the recovery may be committed on any node. With
+// dryRun it changes nothing.
+func Abandon(ctx context.Context, voters []Voter, dryRun bool, opts Options) (ids []int32, err error) {
+	if err := CheckVoters(voters); err != nil {
+		return nil, err
+	}
+	f := newFlow(voters, opts)
+	defer f.close()
+	if err := f.fetchStatuses(ctx); err != nil {
+		return nil, err
+	}
+	for _, v := range f.voters {
+		plan := f.status[v.NodeID].GetPlan()
+		if f.formatted(v) || plan.GetSnapshot() == nil {
+			continue
+		}
+		if err = f.checkNotCommitted(ctx, plan); err == nil && !dryRun {
+			err = f.abandonOn(ctx, v, plan)
+		}
+		if err != nil {
+			return ids, err
+		}
+		ids = append(ids, v.NodeID)
+	}
+	return ids, nil
+}
+
+// abandonAll removes this run's plan from every voter.
+func (f *flow) abandonAll(ctx context.Context) (err error) {
+	for _, v := range f.voters {
+		err = errors.Join(err, f.abandonOn(ctx, v, f.plan))
+	}
+	return err
+}
+
+func (f *flow) abandonOn(ctx context.Context, v Voter, plan *quorumv1.Plan) error {
+	node, err := f.nodes.recoveryClient(v.Address)
+	if err != nil {
+		return err
+	}
+	resp, err := node.AbandonRecovery(ctx, &quorumv1.AbandonRecoveryRequest{PlanId: plan.GetPlanId()})
+	if err != nil {
+		return fmt.Errorf("abandon the recovery on node %d at %s: %w", v.NodeID, v.Address, err)
+	}
+	if resp.GetRefusal() != "" {
+		return refuse("complete the recovery: repeat the command without --abandon", "%s", resp.GetRefusal())
+	}
+	return nil
+}

@@ -1,0 +1,101 @@
+package bootstrap
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
+)
+
+const fixNoRecovery = "nothing was changed; run `skiff doctor`. To replace a lost disk, use `skiff quorum replace`"
+
+// refuseIfLed refuses if any node has a leader. That leader may be out of the tool's reach.
+func (f *recoverFlow) refuseIfLed(s *survey) error {
+	for _, m := range s.members {
+		if leader := m.status.GetLeaderId(); leader >= 0 && !f.rolledBack {
+			return refuse(fixNoRecovery, "the quorum has not lost its majority: node %d reports that node %d is the leader", m.NodeID, leader)
+		}
+	}
+	return nil
+}
+
+// checkMajorityLost refuses unless all evidence, and the operator, agree that the old quorum cannot work. It returns
+// the members that did not respond at all.
+func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
+	if err := f.refuseIfLed(s); err != nil {
+		return nil, err
+	}
+	var survivors []recovery.Survivor
+	fix := fixNoRecovery
+	for _, m := range s.members {
+		if m.lineage == f.choice.Source.Lineage {
+			survivors = append(survivors, m.Survivor)
+		}
+		if f.plan == nil && m.status.GetState() == quorumv1.NodeState_NODE_STATE_PREPARED {
+			fix = fmt.Sprintf("an interrupted recovery has stopped Raft on node %d; repeat the command with --abandon", m.NodeID)
+		}
+	}
+	if ids := recovery.Electable(survivors); ids != nil && !f.rolledBack {
+		return nil, refuse(fix, "the quorum has not lost its majority: nodes %s can elect a leader", joinIDs(ids))
+	}
+	if err := f.refuseIfBrokerIsServed(ctx, f.image, f.AskBroker, fixNoRecovery); err != nil {
+		return nil, err
+	}
+	var missing []int32
+	for _, m := range f.choice.Members(f.image) {
+		found := recovery.Find(m, s.responses)
+		if found.NeedsOperator() {
+			missing = append(missing, m.NodeID)
+		}
+		if found == recovery.Unreachable {
+			unreachable = append(unreachable, m.NodeID)
+		}
+	}
+	if slices.ContainsFunc(missing, func(id int32) bool { return !slices.Contains(f.Lost, id) }) {
+		return nil, refuse("nothing was changed. If their disks exist, start them. Only if you know that they are not running anywhere, add --lost "+strings.ReplaceAll(joinIDs(missing), " ", ""),
+			"these members do not respond: %s. They may be stopped, or still working behind a network partition; this command cannot tell", joinIDs(missing))
+	}
+	return unreachable, nil
+}
+
+// AskBroker asks a broker for the active controller, with Kafka's DescribeQuorum request. It returns the controller's
+// node id, or -1 if the broker finds none. It must be safe for concurrent use.
+type AskBroker func(ctx context.Context, clusterID string, broker *fsm.Broker) (controller int32, err error)
+
+// brokersAtOnce limits the concurrent requests to brokers.
+const brokersAtOnce = 128
+
+// refuseIfBrokerIsServed refuses if any broker of img reaches an active controller. A broker may see across a network
+// partition that hides the quorum from the tool.
+func (f *flow) refuseIfBrokerIsServed(ctx context.Context, img *fsm.Image, ask AskBroker, fix string) error {
+	if ask == nil {
+		return nil
+	}
+	var failed []int32
+	var lastErr error
+	for brokers := range slices.Chunk(slices.Collect(img.Brokers()), brokersAtOnce) {
+		controllers, errs := make([]int32, len(brokers)), make([]error, len(brokers))
+		var all sync.WaitGroup
+		for i, b := range brokers {
+			all.Go(func() { controllers[i], errs[i] = ask(ctx, img.ClusterID(), b) })
+		}
+		all.Wait()
+		for i, b := range brokers {
+			if errs[i] != nil {
+				failed, lastErr = append(failed, b.ID), errs[i]
+			} else if controllers[i] >= 0 {
+				return refuse(fix, "a quorum of cluster %s is running: broker %d reports that node %d is the active controller", img.ClusterID(), b.ID, controllers[i])
+			}
+		}
+	}
+	if len(failed) > 0 && !slices.Equal(failed, f.brokersNotAsked) {
+		f.brokersNotAsked = failed
+		f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("could not ask these brokers whether they reach the old quorum: %s (%v)", joinIDs(failed), lastErr))
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,241 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
+)
+
+const (
+	// witnessWait is how long a recovery waits for the reports of brokers, and for survivors to notice that their
+	// leader is gone. Both normally take about two seconds.
+	witnessWait = 10 * time.Second
+	// surveyInterval is the time between two surveys during that wait.
+	surveyInterval = 500 * time.Millisecond
+	// surveyAddressesMax limits the addresses that a recovery tries (I20).
+	surveyAddressesMax = 128
+)
+
+// survey is the result of inspecting every known address once.
+type survey struct {
+	responses map[string]recovery.Response
+	// members holds the running nodes that have a disk of the cluster.
+	members []surveyedMember
+	copies  []Copy
+}
+
+type surveyedMember struct {
+	recovery.Survivor
+	lineage fsm.LineageID
+	status  *quorumv1.StatusResponse
+}
+
+func (s *survey) witnesses() []recovery.Witness {
+	list := make([]recovery.Witness, len(s.copies))
+	for i, c := range s.copies {
+		list[i] = c.Witness
+	}
+	return list
+}
+
+// collect repeats the survey until it has found all members and brokers, or until witnessWait has passed. It sets the
+// choice, the image and the report.
+func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
+	for deadline := time.Now().Add(witnessWait); ; {
+		last, tried := !time.Now().Before(deadline), len(f.addresses)
+		s, err := f.survey(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err = f.refuseIfLed(s); err == nil {
+			err = f.chooseCopy(ctx, s)
+		}
+		if len(f.addresses) > tried {
+			continue
+		}
+		if last || err == nil && len(f.report.Unknown.AbsentBrokers) == 0 {
+			return s, err
+		}
+		if stopped := pause(ctx, surveyInterval); stopped != nil {
+			return nil, errors.Join(err, stopped)
+		}
+	}
+}
+
+// chooseCopy chooses the best copy of a survey and loads it.
+func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
+	switch f.choice, err = recovery.Choose(s.witnesses()); {
+	case errors.Is(err, recovery.ErrNoCopy):
+		return refuse("start a surviving quorum node, or a broker that has these nodes in controller.quorum.bootstrap.servers; or pass a data directory with --witness; or restore a backup (docs/restore.md)", "%v", err)
+	case err != nil:
+		return refuse("stop the process that does not belong here, or select a cluster with --cluster-id", "%v", err)
+	}
+	source, end := f.choice.Source, f.choice.End
+	loaded := func() bool {
+		return f.image != nil && f.image.Lineage().ID == source.Lineage && recovery.PositionOf(f.image) == end
+	}
+	if !loaded() {
+		f.opts.Progress(fmt.Sprintf("reading the metadata of %s, up to offset %d", source.Name, end.Next-1))
+		from := s.copies[slices.IndexFunc(s.copies, func(c Copy) bool { return c.Name == source.Name })]
+		if f.image, err = from.Load(ctx, end.Next); err != nil {
+			return fmt.Errorf("read the metadata of %s: %w", source.Name, err)
+		}
+		if !loaded() {
+			return fmt.Errorf("the metadata of %s changed while it was being read", source.Name)
+		}
+	}
+	var brokers []int32
+	for b := range f.image.Brokers() {
+		brokers = append(brokers, b.ID)
+	}
+	f.report = f.choice.Report(brokers)
+	for _, m := range f.choice.Members(f.image) {
+		f.addAddresses(m.Addresses)
+	}
+	return nil
+}
+
+func (f *recoverFlow) addAddresses(addresses []string) {
+	for _, address := range addresses {
+		if address != "" && !slices.Contains(f.addresses, address) && len(f.addresses) < surveyAddressesMax {
+			f.addresses = append(f.addresses, address)
+		}
+	}
+}
+
+// inspection is the response from one address. It has no InspectResponse if the node did not respond.
+type inspection struct {
+	*quorumv1.InspectResponse
+	address string
+	refused bool
+}
+
+// inspectAll inspects all addresses concurrently. It fails if a node responds but cannot be inspected, because that
+// node may be part of a majority, or have the best copy.
+func (f *recoverFlow) inspectAll(ctx context.Context) ([]inspection, error) {
+	f.nodes.close() // a connection that is waiting to retry would repeat its last error without dialing
+	list, errs := make([]inspection, len(f.addresses)), make([]error, len(f.addresses))
+	var all sync.WaitGroup
+	for i, address := range f.addresses {
+		all.Go(func() {
+			list[i].address = address
+			_, err := f.nodes.status(ctx, address) // fails sooner than Inspect, which needs time to read the disk
+			if err != nil && !slices.Contains(addressesOf(f.voters), address) {
+				list[i].refused = strings.Contains(err.Error(), syscall.ECONNREFUSED.Error()) // gRPC keeps only the text
+				return
+			}
+			if err == nil {
+				list[i].InspectResponse, err = f.nodes.inspect(ctx, address, true)
+			}
+			if err != nil {
+				errs[i] = inspectFailed(address, err)
+			}
+		})
+	}
+	all.Wait()
+	return list, errors.Join(append(errs, ctx.Err())...)
+}
+
+// survey inspects every known address once.
+func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
+	elapsed := time.Since(f.began)
+	nodes, err := f.inspectAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s := &survey{responses: map[string]recovery.Response{}}
+	for _, n := range nodes {
+		if st := n.GetStatus(); st.GetRolledBack() != "" && !f.isOtherCluster(st.GetPlan().GetClusterId()) {
+			f.rolledBack, f.rolledBackLeader = true, st.GetNodeId()
+		}
+	}
+	for _, n := range nodes {
+		if err := f.addNode(s, n); err != nil {
+			return nil, inspectFailed(n.address, err)
+		}
+	}
+	if err := f.addBrokers(s, nodes, elapsed); err != nil {
+		return nil, err
+	}
+	s.copies = append(s.copies, f.Copies...)
+	return s, nil
+}
+
+// addNode adds a quorum node to the survey.
+func (f *recoverFlow) addNode(s *survey, n inspection) error {
+	if n.InspectResponse == nil {
+		if n.refused {
+			s.responses[n.address] = recovery.Response{Refused: true}
+		}
+		return nil
+	}
+	st := n.GetStatus()
+	directory, err := fsm.UUIDFromBytes(st.GetDirectoryId())
+	if err != nil {
+		return err
+	}
+	s.responses[n.address] = recovery.Response{NodeID: st.GetNodeId(), Directory: directory}
+	if n.GetDisk() == nil || f.isOtherCluster(n.GetDisk().GetClusterId()) ||
+		slices.ContainsFunc(s.members, func(m surveyedMember) bool { return m.Directory == directory }) {
+		return nil
+	}
+	w, err := recovery.FromDisk(fmt.Sprintf("node %d at %s", st.GetNodeId(), n.address), n.GetDisk())
+	if err != nil {
+		return err
+	}
+	survivor := recovery.Survivor{NodeID: st.GetNodeId(), Directory: directory, Log: *w.Log, Faulty: st.GetFrozen() != "" || w.Unusable != ""}
+	s.members = append(s.members, surveyedMember{Survivor: survivor, lineage: w.Lineage, status: st})
+	for _, m := range w.Log.Members {
+		f.addAddresses(m.Addresses)
+	}
+	if f.rolledBack { // the disk may have reused positions, so it proves nothing
+		w.Committed, w.Tail, w.Unusable = recovery.Position{}, nil, "the disk was rolled back"
+	}
+	s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, next int64) (*fsm.Image, error) {
+		return f.nodes.download(ctx, n.address, &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: next}})
+	}})
+	return nil
+}
+
+func (f *recoverFlow) isOtherCluster(id string) bool {
+	return f.opts.ClusterID != "" && id != f.opts.ClusterID
+}
+
+// addBrokers adds the latest report of each broker. A broker's copy is available only if it has reported since the
+// command started, which was elapsed ago.
+func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Duration) error {
+	latest, via := map[int32]*quorumv1.BrokerPosition{}, map[int32]string{}
+	for _, n := range nodes {
+		for _, b := range n.GetBrokers() {
+			if id := b.GetBrokerId(); !f.isOtherCluster(b.GetClusterId()) && (latest[id] == nil || b.GetAgeMs() < latest[id].GetAgeMs()) {
+				latest[id], via[id] = b, n.address
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(latest)) {
+		w, err := recovery.FromBroker(latest[id])
+		if err != nil {
+			return inspectFailed(via[id], err)
+		}
+		if age := latest[id].GetAgeMs(); age >= elapsed.Milliseconds() {
+			w.Unusable = fmt.Sprintf("its last report is %d s old; start it, or pass its data directory with --witness", age/1000)
+		}
+		if f.rolledBack { // the latest beats may come from the disks that were rolled back
+			w.Announced, w.VerifiedMs = recovery.Position{}, 0
+		}
+		s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, _ int64) (*fsm.Image, error) {
+			return f.nodes.download(ctx, via[id], &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_BrokerId{BrokerId: id}})
+		}})
+	}
+	return nil
+}

@@ -1,0 +1,96 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// ErrNoCopy is returned when no witness has a usable copy of the metadata.
+var ErrNoCopy = errors.New("no usable copy of the metadata was found")
+
+// Choice is the copy that a recovery starts from. It has one of two shapes:
+//
+//	the copy has all that is known to be committed     -------- Proved = Known - - - - End
+//	it does not, and is cut                            -------- Proved = End           Known
+type Choice struct {
+	// Source has the chosen copy.
+	Source Witness
+	// Proved is the end of the part of the copy that was certainly committed.
+	Proved Position
+	// End is the end of the part that the recovery keeps.
+	End Position
+	// Known is the offset below which all records were certainly committed, whether or not a copy has them.
+	Known int64
+	// Witnesses holds the witnesses of the newest lineage. Older lineages say nothing about it.
+	Witnesses []Witness
+}
+
+// Choose selects the copy with the most committed records. Among equals it prefers the quorum disk that would win an
+// election, because its tail may have been acknowledged. It fails if the witnesses belong to different clusters or
+// restores, or with ErrNoCopy.
+func Choose(all []Witness) (*Choice, error) {
+	witnesses, err := newestLineage(all)
+	if err != nil {
+		return nil, err
+	}
+	c := &Choice{Witnesses: witnesses}
+	var usable []Witness
+	for _, w := range witnesses {
+		c.Known = max(c.Known, w.known())
+		if w.Unusable == "" {
+			usable = append(usable, w)
+		}
+	}
+	if len(usable) == 0 {
+		return nil, ErrNoCopy
+	}
+	c.Source = slices.MaxFunc(usable, func(a, b Witness) int {
+		return cmp.Or(cmp.Compare(c.provedPart(&a).Next, c.provedPart(&b).Next), compareLogs(a.Log, b.Log))
+	})
+	c.Proved, c.End = c.provedPart(&c.Source), c.Source.End()
+	if c.Proved.Next < c.Known {
+		// Some records were committed at the tail's offsets, and nothing shows that they are these. A later leader may
+		// have overwritten the tail.
+		c.End = c.Proved
+	}
+	return c, nil
+}
+
+// provedPart returns the longest prefix of w's copy that any witness proves to be committed.
+func (c *Choice) provedPart(w *Witness) Position {
+	for _, change := range slices.Backward(w.Tail) {
+		end := change.end()
+		if slices.ContainsFunc(c.Witnesses, func(o Witness) bool { return o.Committed.includes(end) || o.Announced.includes(end) }) {
+			return end
+		}
+	}
+	return w.Committed
+}
+
+// Misses reports whether a later choice shows metadata that c neither keeps nor reports as lost.
+func (c *Choice) Misses(later *Choice) bool {
+	longer := later.End != c.End && (later.End.Next > c.End.Next || later.End.Epoch > c.End.Epoch)
+	return longer || later.Source.Lineage != c.Source.Lineage || later.Known > max(c.Known, later.Proved.Next)
+}
+
+// newestLineage returns the witnesses of the lineage with the highest number.
+func newestLineage(all []Witness) ([]Witness, error) {
+	if len(all) == 0 {
+		return nil, ErrNoCopy
+	}
+	newest := slices.MaxFunc(all, func(a, b Witness) int { return cmp.Compare(a.Lineage.Number, b.Lineage.Number) })
+	var list []Witness
+	for _, w := range all {
+		switch {
+		case w.ClusterID != newest.ClusterID:
+			return nil, fmt.Errorf("%s belongs to cluster %s, but %s belongs to cluster %s", newest.Name, newest.ClusterID, w.Name, w.ClusterID)
+		case w.Lineage == newest.Lineage:
+			list = append(list, w)
+		case w.Lineage.Number == newest.Lineage.Number:
+			return nil, fmt.Errorf("%s has lineage %s, but %s has lineage %s from a different restore", newest.Name, newest.Lineage, w.Name, w.Lineage)
+		}
+	}
+	return list, nil
+}

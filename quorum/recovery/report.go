@@ -1,0 +1,110 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// changesMax limits the changes that a report lists (I20). The newest are listed.
+const changesMax = 200
+
+// Range is the metadata offsets from First up to, but not including, Next.
+type Range struct {
+	First int64 `json:"first_metadata_offset"`
+	Next  int64 `json:"next_metadata_offset"`
+}
+
+// Empty reports whether the range contains no offset.
+func (r Range) Empty() bool { return r.Next <= r.First }
+
+// Contains reports whether offset is in the range.
+func (r Range) Contains(offset int64) bool { return r.First <= offset && offset < r.Next }
+
+// Report assigns every metadata offset of the old lineage to one of four classes. docs/formats/recovery-report.md
+// describes its JSON form.
+type Report struct {
+	ClusterID string `json:"cluster_id"`
+	// Lineage is the lineage of the lost quorum.
+	Lineage string `json:"lineage"`
+	// Source names the witness with the chosen copy.
+	Source string `json:"source"`
+	// Kept was committed, and the new quorum has it.
+	Kept Proof `json:"kept"`
+	// Uncertain may or may not have been committed. The new quorum has it.
+	Uncertain Uncertain `json:"uncertain"`
+	// Lost was committed, and the new quorum does not have it.
+	Lost Proof `json:"lost"`
+	// Unknown may or may not have existed.
+	Unknown Unknown `json:"unknown"`
+	// Warnings describes copies that were unusable or damaged.
+	Warnings []string `json:"warnings"`
+}
+
+// Proof is a range of committed records, with the witnesses that prove it.
+type Proof struct {
+	Range
+	ProvedBy []string `json:"proved_by"`
+}
+
+// Uncertain is the tail of the chosen copy.
+type Uncertain struct {
+	Range
+	Changes []Change `json:"changes"`
+}
+
+// Unknown describes the offsets for which there is no evidence.
+type Unknown struct {
+	First int64 `json:"first_metadata_offset"`
+	// AcknowledgedAfter is a time on the old controller's clock, or zero. No change of this class was acknowledged
+	// before it.
+	AcknowledgedAfter time.Time `json:"acknowledged_after,omitzero"`
+	// AbsentBrokers lists the registered brokers whose copy was not available. They may have more.
+	AbsentBrokers []int32 `json:"absent_brokers"`
+}
+
+// Report returns the report for the choice. brokers holds the ids of the brokers that are registered in the copy.
+func (c *Choice) Report(brokers []int32) *Report {
+	r := &Report{
+		ClusterID: c.Source.ClusterID, Lineage: c.Source.Lineage.String(), Source: c.Source.Name,
+		Kept:      Proof{Range: Range{Next: c.Proved.Next}, ProvedBy: c.knowing(c.Proved.Next)},
+		Uncertain: Uncertain{Range: Range{First: c.Proved.Next, Next: c.End.Next}, Changes: []Change{}},
+		Lost:      Proof{Range: Range{First: c.Proved.Next, Next: c.Known}, ProvedBy: c.knowing(c.Proved.Next + 1)},
+		Unknown:   Unknown{First: max(c.End.Next, c.Known), AbsentBrokers: append([]int32{}, brokers...)},
+		Warnings:  []string{},
+	}
+	for _, change := range c.Source.Tail[max(0, len(c.Source.Tail)-changesMax):] {
+		if r.Uncertain.Contains(change.First) {
+			r.Uncertain.Changes = append(r.Uncertain.Changes, change)
+		}
+	}
+	for _, w := range c.Witnesses {
+		if at := time.UnixMilli(w.VerifiedMs).UTC(); w.VerifiedMs > 0 && at.After(r.Unknown.AcknowledgedAfter) {
+			r.Unknown.AcknowledgedAfter = at
+		}
+		switch {
+		case w.Unusable != "":
+			r.Warnings = append(r.Warnings, fmt.Sprintf("the copy of %s cannot be used: %s", w.Name, w.Unusable))
+		case w.Trouble != "":
+			r.Warnings = append(r.Warnings, fmt.Sprintf("the copy of %s is partly unreadable: %s", w.Name, w.Trouble))
+		default:
+			r.Unknown.AbsentBrokers = slices.DeleteFunc(r.Unknown.AbsentBrokers, func(id int32) bool { return id == w.BrokerID })
+		}
+	}
+	return r
+}
+
+// knowing names the witnesses that prove that all records below next were committed.
+func (c *Choice) knowing(next int64) []string {
+	names := []string{}
+	for _, w := range c.Witnesses {
+		if w.known() >= next {
+			names = append(names, w.Name)
+		}
+	}
+	return names
+}
+
+// Complete reports whether every broker was a witness, and no witness has seen a committed change that is missing.
+// That is the best possible result. It does not prove that nothing was lost.
+func (r *Report) Complete() bool { return r.Lost.Empty() && len(r.Unknown.AbsentBrokers) == 0 }

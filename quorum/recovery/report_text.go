@@ -1,0 +1,66 @@
+package recovery
+
+import (
+	"fmt"
+	"strings"
+)
+
+const timeLayout = "2006-01-02 15:04:05.000 MST"
+
+// String returns the report for an operator.
+func (r *Report) String() string {
+	var b strings.Builder
+	section := func(title string, lines ...string) {
+		for _, line := range lines {
+			fmt.Fprintf(&b, "%-11s%s\n", title, line)
+			title = ""
+		}
+	}
+	section("source", fmt.Sprintf("%s (cluster %s, lineage %s)", r.Source, r.ClusterID, r.Lineage))
+	section("kept", fmt.Sprintf("all metadata offsets up to %d; committed according to %s", r.Kept.Next-1, strings.Join(r.Kept.ProvedBy, ", ")))
+	section("uncertain", r.uncertainLines()...)
+	section("lost", r.lostLines()...)
+	section("unknown", r.unknownLines()...)
+	section("warning", r.Warnings...)
+	return b.String()
+}
+
+// Text returns for example "offsets 5 to 7". The range must not be empty.
+func (r Range) Text() string {
+	if r.Next == r.First+1 {
+		return fmt.Sprintf("offset %d", r.First)
+	}
+	return fmt.Sprintf("offsets %d to %d", r.First, r.Next-1)
+}
+
+func (r *Report) uncertainLines() []string {
+	if r.Uncertain.Empty() {
+		return []string{"none"}
+	}
+	lines := []string{r.Uncertain.Text() + ": possibly never acknowledged, but in effect after the recovery"}
+	for i, c := range r.Uncertain.Changes {
+		if i == 0 && c.First > r.Uncertain.First {
+			lines = append(lines, fmt.Sprintf("  %s: not listed", Range{First: r.Uncertain.First, Next: c.First}.Text()))
+		}
+		lines = append(lines, fmt.Sprintf("  %s, %s, %s by %s: %s", c.Text(), c.Time.Format(timeLayout), c.Request, c.Principal, c.Description))
+	}
+	return lines
+}
+
+func (r *Report) lostLines() []string {
+	if r.Lost.Empty() {
+		return []string{"no committed change that a witness has seen is missing"}
+	}
+	return []string{fmt.Sprintf("%s: committed according to %s, but in no available copy", r.Lost.Text(), strings.Join(r.Lost.ProvedBy, ", "))}
+}
+
+func (r *Report) unknownLines() []string {
+	lines := []string{fmt.Sprintf("offset %d and later, if the lost nodes had any", r.Unknown.First)}
+	if at := r.Unknown.AcknowledgedAfter; !at.IsZero() {
+		lines = append(lines, "no such change was acknowledged before "+at.Format(timeLayout))
+	}
+	if absent := r.Unknown.AbsentBrokers; len(absent) > 0 {
+		return append(lines, "these brokers were not available and may have more: "+strings.Trim(fmt.Sprint(absent), "[]"))
+	}
+	return append(lines, "no broker has them, so only a skiff command, or a Kafka request that ran until its timeout, can have reported success")
+}

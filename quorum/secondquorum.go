@@ -1,0 +1,129 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/identity"
+	"github.com/skiffmq/skiff/quorum/transport"
+)
+
+// An operator on the small side of a network partition can declare a working majority lost. When the partition heals,
+// that majority meets its successor. It must not stop, because it has the newer metadata and probably most brokers.
+//
+// So a node that has a leader at that moment keeps running. It records the decision on disk and alerts its peers.
+// Otherwise the next election or restart, in which no node has a leader, would stop the quorum after all (ADR 0064).
+const (
+	// electionAllowance is how long a working quorum may be without a leader.
+	electionAllowance = 10 * time.Second
+	// secondQuorumTTL is how long Status reports a second quorum after the last contact.
+	secondQuorumTTL = time.Minute
+)
+
+// secondQuorum is what a member knows about a successor that has not superseded it.
+type secondQuorum struct {
+	recorded atomic.Pointer[identity.SecondQuorum]
+	// deciding admits one writer of the file.
+	deciding atomic.Bool
+	// seen is the time of the last handshake with it, or nil.
+	seen atomic.Pointer[time.Time]
+}
+
+// outlives reports whether this node keeps running although it has met a successor. It also returns true if it cannot
+// decide yet; Raft then dials again.
+func (m *member) outlives(by transport.Successor) bool {
+	if !m.second.recorded.Load().Is(by.Lineage) {
+		if !m.serving.Load() {
+			return true
+		}
+		// Old nodes that start together can elect a leader before the successor responds. They were not working.
+		if time.Since(m.node.opened) < electionAllowance {
+			return false
+		}
+		if age := m.leaderContactAge(); age < 0 || age > electionAllowance {
+			return false
+		}
+		theirs, err := m.node.fetchStatus(m.ctx, by.Address)
+		if theirs.GetPlan().GetSnapshot().GetEndsRunning() {
+			return false
+		}
+		if err != nil || !m.hasWorkingLeader() || !m.second.deciding.CompareAndSwap(false, true) {
+			return true
+		}
+		defer m.second.deciding.Store(false)
+		recorded, err := identity.MarkSecondQuorum(m.cfg.DataDir, by)
+		if err != nil {
+			m.logger.Error("could not record the second quorum in the data directory", "error", err)
+		}
+		m.second.recorded.Store(recorded)
+	}
+	m.second.seen.Store(new(time.Now()))
+	m.successorHint.set() // keeps confirmSuccessor checking until the second quorum is gone
+	if suppressed, due := m.unconfirmed.Allow("second quorum"); due {
+		m.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
+			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operations.md`)
+	}
+	return true
+}
+
+// hasWorkingLeader reports whether the quorum had a leader a moment ago. Raft's state is not enough, because it is
+// stale after a pause of the process.
+func (m *member) hasWorkingLeader() bool {
+	last := m.raft.LastContact()
+	if m.raft.State() == raft.Leader {
+		last = m.leaderVerified()
+	}
+	_, known := m.leader()
+	return known && time.Since(last) < leaderSilenceMax*m.cfg.timeout()
+}
+
+// secondQuorumText describes both quorums, or returns "" if there is only this one.
+func (m *member) secondQuorumText() string {
+	if seen := m.second.seen.Load(); seen == nil || time.Since(*seen) > secondQuorumTTL {
+		return ""
+	}
+	return fmt.Sprintf("the cluster has two quorums: the original with lineage %s on node %d, and a recovered one with %s",
+		m.plan.LineageID(), m.self.NodeID, m.second.recorded.Load())
+}
+
+// alertPeers makes the followers look for the second quorum. They rarely dial, so they would not meet it before the
+// next election.
+func (m *member) alertPeers() {
+	if m.secondQuorumText() == "" || m.raft.State() != raft.Leader {
+		return
+	}
+	for _, peer := range m.otherServers() {
+		if err := m.alertPeer(peer); err != nil {
+			m.logger.Debug("could not alert a peer to the second quorum", "peer", peer.String(), "error", err)
+		}
+	}
+}
+
+func (m *member) alertPeer(peer transport.PeerID) error {
+	ctx, cancel := context.WithTimeout(m.ctx, 2*statusTimeout)
+	defer cancel()
+	found, err := m.find(ctx, peer)
+	if err != nil {
+		return err
+	}
+	conn, err := m.node.dialQuorum(found.address)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = quorumv1.NewRecoveryServiceClient(conn).FindSuccessor(ctx, &quorumv1.FindSuccessorRequest{})
+	return err
+}
+
+// FindSuccessor wakes confirmSuccessor.
+func (s *recoveryService) FindSuccessor(context.Context, *quorumv1.FindSuccessorRequest) (*quorumv1.FindSuccessorResponse, error) {
+	if m := s.node.member.Load(); m != nil {
+		m.successorHint.set()
+	}
+	return &quorumv1.FindSuccessorResponse{}, nil
+}
