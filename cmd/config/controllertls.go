@@ -52,7 +52,7 @@ func (n *Node) readControllerTLS(v *Values) error {
 	if v.role == RoleBroker {
 		c.ClientAuth, c.Rules = tls.NoClientCert, principal.Rules{} // a broker only dials
 	} else if len(c.SuperUsers) == 0 {
-		n.Warnings = append(n.Warnings, "the quorum port uses TLS and super.users is empty, so the skiff tool cannot manage the cluster; set it, for example to User:CN=admin")
+		n.Warnings = append(n.Warnings, "the quorum port uses TLS and super.users is empty, so no operator can manage the cluster; set it, for example to User:CN=admin")
 	}
 	n.ControllerTLS = &c
 	return nil

@@ -23,6 +23,7 @@ type Node struct {
 	BootstrapServers []string
 	// AdminListeners are the addresses of the admin HTTP server. An empty list disables it.
 	AdminListeners []string
+	AdminAccess    AdminAccess
 	// SessionTimeout is how long a broker may miss heartbeats before it is fenced.
 	SessionTimeout time.Duration
 	Topic          TopicDefaults
@@ -103,10 +104,8 @@ func (v *Values) node() (Node, error) {
 	if err := c.readControllerTLS(v); err != nil {
 		return c, err
 	}
-	for _, address := range c.AdminListeners {
-		if !loopback(address) {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("admin.listeners includes %s: the admin server has no authentication, so restrict access with a firewall", address))
-		}
+	if err := v.readAdminAccess(&c); err != nil {
+		return c, err
 	}
 	c.Warnings = append(c.Warnings, v.checkMinISR("default.replication.factor")...)
 	if v.role == RoleBroker && v.given("offsets.topic.replication.factor") {

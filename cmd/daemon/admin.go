@@ -2,9 +2,12 @@ package daemon
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"strings"
@@ -38,6 +41,8 @@ type Admin struct {
 	Status func() any
 	// Registry holds the metrics for /metrics. It may be nil.
 	Registry *prometheus.Registry
+	// Access protects /status and /metrics.
+	Access AdminAccess
 }
 
 // Check is the result of one readiness check.
@@ -61,7 +66,7 @@ func Serve(listener net.Listener, admin Admin) *Server {
 	d := newConnLimiter()
 	s := &Server{
 		http: &http.Server{
-			Handler:           d.buffer(admin.Handler()),
+			Handler:           d.buffer(admin.Access.guard(listener.Addr(), admin.Handler())),
 			ConnState:         d.track,
 			ConnContext:       withConn,
 			ReadHeaderTimeout: headerTimeout,
@@ -73,6 +78,11 @@ func Serve(listener net.Listener, admin Admin) *Server {
 		limiter:  d,
 		listener: listener,
 		served:   make(chan error, 1),
+	}
+	if store := admin.Access.TLS; store != nil {
+		listener = tls.NewListener(listener, store.ServerConfig("http/1.1"))
+		s.http.SetKeepAlivesEnabled(false)           // so that a withdrawn CA takes effect with the next request
+		s.http.ErrorLog = log.New(io.Discard, "", 0) // package http would log every failed handshake, without a limit
 	}
 	go func() { s.served <- s.http.Serve(listener) }()
 	return s

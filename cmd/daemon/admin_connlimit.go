@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"strconv"
@@ -41,6 +42,9 @@ func (d *connLimiter) track(conn net.Conn, state http.ConnState) {
 func (d *connLimiter) wait(conn net.Conn) {
 	d.waiting.Remove(conn)
 	if old := d.waiting.Add(conn, false); old != nil {
+		if encrypted, ok := old.(*tls.Conn); ok {
+			old = encrypted.NetConn() // the closing alert could block
+		}
 		_ = old.Close() // this also stops the connection's goroutine
 	}
 }

@@ -9,13 +9,14 @@ import (
 )
 
 // admin connects the admin server to the broker.
-func admin(broker *brokerd.Broker, stores tlsfiles.Set) daemon.Admin {
+func admin(broker *brokerd.Broker, stores tlsfiles.Set, access daemon.AdminAccess) daemon.Admin {
 	registry := daemon.NewRegistry()
 	registry.MustRegister(brokerd.NewCollector(broker), stores)
 	return daemon.Admin{
 		Ready:    func() (bool, string) { s := broker.Status(); return s.Ready, s.NotReady },
 		Status:   func() any { return adminStatus(broker.Status(), stores) },
 		Registry: registry,
+		Access:   access,
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/privatefiles"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Command returns the command brokerd. Its errors carry exit codes.
@@ -76,6 +77,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	if err != nil {
 		return err
 	}
+	access, err := daemon.OpenAdminAccess(cfg.AdminAccess, logger)
+	if err != nil {
+		return err
+	}
+	stores = append(stores, tlsfiles.NewSet(access.TLS)...)
 	defer daemon.WatchTLS(stores)()
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {
@@ -88,7 +94,7 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := daemon.ServeAll(admins, admin(broker, stores), logger)
+	stopAdmin := daemon.ServeAll(admins, admin(broker, stores, access), logger)
 	defer stopAdmin()
 	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	daemon.NotifyStarted(logger)

@@ -8,15 +8,21 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // admin connects the admin server to the node.
-func admin(node *quorum.Node, registry *prometheus.Registry) daemon.Admin {
+func admin(node *quorum.Node, registry *prometheus.Registry, access daemon.AdminAccess) daemon.Admin {
 	return daemon.Admin{
-		Ready:    func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
-		Checks:   func() []daemon.Check { return checks(node.Status()) },
-		Status:   func() any { return adminStatus(node.Status()) },
+		Ready:  func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
+		Checks: func() []daemon.Check { return checks(node.Status()) },
+		Status: func() any {
+			status := adminStatus(node.Status())
+			status.TLS = append(status.TLS, tlsfiles.NewSet(access.TLS).Status()...)
+			return status
+		},
 		Registry: registry,
+		Access:   access,
 	}
 }
 

@@ -78,7 +78,11 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if err != nil {
 		return err
 	}
-	defer daemon.WatchTLS(tlsfiles.NewSet(store))()
+	access, err := daemon.OpenAdminAccess(cfg.AdminAccess, logger)
+	if err != nil {
+		return err
+	}
+	defer daemon.WatchTLS(tlsfiles.NewSet(store, access.TLS))()
 	daemon.LogWarnings(ctx, logger, append(exposed, cfg.Warnings...))
 	// This check uses DNS and must not delay the start.
 	go func() { daemon.LogWarnings(ctx, logger, daemon.CheckAddresses(ctx, cfg.CheckAddresses)) }()
@@ -104,7 +108,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 		}
 		return err
 	}
-	stopAdmin := daemon.ServeAll(admins, admin(node, registry), logger)
+	stopAdmin := daemon.ServeAll(admins, admin(node, registry, access), logger)
 	defer stopAdmin()
 	logger.Info("quorumd starting", "version", daemon.Version(), "address", node.Addr().String(),
 		"admin", daemon.Addresses(admins), "dir", cfg.DataDir)

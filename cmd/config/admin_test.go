@@ -1,0 +1,25 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestSecuredNodeRejectsAnOpenAdminPort(t *testing.T) {
+	for setting, want := range map[string]string{
+		"admin.tls=false":              "without authentication",
+		"admin.token=":                 "at least 16 characters",
+		"admin.token=0123456789abcdef": "<nil>",
+		"admin.tls=true":               "<nil>",
+		"admin.allow.anonymous=true":   "<nil>",
+		"controller.tls=accept":        "<nil>",
+	} {
+		key, value, _ := strings.Cut(setting, "=")
+		_, err := LoadQuorum(quorumFlags(flagged("admin.listeners", ":9644"), flagged("controller.tls", "required"), flagged("super.users", "User:CN=admin"),
+			flagged("ssl.keystore.location", "key.pem"), flagged("tls.ca.file", "ca.crt"), flagged(key, value)))
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", setting, err, want)
+		}
+	}
+}
