@@ -17,6 +17,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Container supervises the processes of one container (ADR 0054). Unlike [Run] it never restarts a child: when one exits, the
@@ -32,6 +33,8 @@ type Container struct {
 	OnReady func()
 	// Logger receives the supervisor's events. The children write to the same standard error.
 	Logger hclog.Logger
+
+	quorumTLS *tlsfiles.Store // nil for plaintext
 
 	// The goroutine of Run owns the following.
 	memoryLimit int64
@@ -50,6 +53,9 @@ type child struct {
 func (c *Container) Run(ctx, abort context.Context) (err error) {
 	if c.memoryLimit, err = daemon.SetMemoryLimit(); err != nil {
 		c.Logger.Warn("could not read the memory limit", "error", err)
+	}
+	if c.quorumTLS, err = QuorumTLS(c.Config); err != nil {
+		return err
 	}
 	c.starter, c.exits = NewStarter(), make(chan os.Signal, 1)
 	defer c.starter.Close()

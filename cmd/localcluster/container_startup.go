@@ -13,10 +13,20 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // waitLogInterval is how often a container logs that it is still waiting for the quorum.
 const waitLogInterval = 10 * time.Second
+
+// QuorumTLS loads the certificate with which a container connects to the quorum. It returns nil for plaintext.
+func QuorumTLS(c *config.Container) (*tlsfiles.Store, error) {
+	settings := c.Nodes()[0].ControllerTLS
+	if settings == nil {
+		return nil, nil
+	}
+	return daemon.OpenTLS(*settings, nil)
+}
 
 // maybeInitialise runs init if this node is the voter with the lowest id.
 //
@@ -34,7 +44,7 @@ func (c *Container) maybeInitialise(ctx context.Context) {
 	if c.NoInit || voters[0].NodeID != c.Config.Quorum.NodeID {
 		return
 	}
-	if AwaitStatus(ctx, c.Config.Quorum.AdminListeners[0], func(*daemon.Status) bool { return true }) != nil {
+	if awaitHealth(ctx, c.Config.Quorum.Node, "/livez") != nil {
 		return // the container is stopping
 	}
 	for !c.tryInitialise(ctx, voters) {
@@ -50,7 +60,7 @@ func (c *Container) maybeInitialise(ctx context.Context) {
 func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter) (done bool) {
 	attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
 	defer cancel()
-	result, err := bootstrap.Init(attempt, voters, bootstrap.Options{ClusterID: c.Config.ClusterID})
+	result, err := bootstrap.Init(attempt, voters, bootstrap.Options{ClusterID: c.Config.ClusterID, TLS: c.quorumTLS})
 	var refused *bootstrap.RefusedError
 	switch {
 	case ctx.Err() != nil || result.AlreadyInitialised:
@@ -69,7 +79,7 @@ func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter)
 // awaitQuorum waits for an active controller and checks its cluster id.
 func (c *Container) awaitQuorum(ctx context.Context) error {
 	servers := c.Config.Nodes()[0].BootstrapServers
-	quorum, err := client.New(client.Config{Controllers: servers})
+	quorum, err := client.New(client.Config{Controllers: servers, TLS: c.quorumTLS})
 	if err != nil {
 		return err
 	}
@@ -99,7 +109,7 @@ func (c *Container) awaitQuorum(ctx context.Context) error {
 // announce waits until all roles are ready, then calls OnReady.
 func (c *Container) announce(ctx context.Context) {
 	for _, node := range c.Config.Nodes() {
-		if AwaitStatus(ctx, node.AdminListeners[0], func(s *daemon.Status) bool { return s.Ready }) != nil {
+		if awaitHealth(ctx, node, "/readyz") != nil {
 			return // the container is stopping
 		}
 	}

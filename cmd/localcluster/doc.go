@@ -9,6 +9,7 @@
 //	NAME/        the data of node NAME
 //	conf/        one configuration file per node, rewritten at each start
 //	logs/        one log file per node
+//	pki/         with --secure: the certificates; see [Secrets] for the clients' files
 //
 // Each node is a child process that runs this binary as `skiff quorumd` or `skiff brokerd`. One goroutine owns each child, and only
 // that goroutine signals it. Children have their own process groups, so Ctrl-C reaches only `up`, which stops the brokers before

@@ -45,6 +45,8 @@ type Spec struct {
 	Host string `json:"host,omitempty"`
 	// Port is the Raft port of a quorum node, or the Kafka port of a broker.
 	Port int `json:"port"`
+	// TLSPort is the second Kafka port of a broker in a secure cluster, or 0.
+	TLSPort int `json:"tls_port,omitempty"`
 	// AdminPort of the admin HTTP server.
 	AdminPort int `json:"admin_port"`
 }
@@ -146,15 +148,18 @@ func (l layout) properties(s Spec, all []Spec, extra []string) string {
 	if brokers >= 3 {
 		inSync = 2
 	}
-	role, listener := "controller", "CONTROLLER"
+	role, listener := "controller", "CONTROLLER://"+s.Address()
 	if s.Role == Broker {
-		role, listener = "broker", "PLAINTEXT"
+		role, listener = "broker", "PLAINTEXT://"+s.Address()
+	}
+	if s.TLSPort != 0 {
+		listener = fmt.Sprintf("SASL_SSL://%s,INTERNAL://%s", s.Address(), s.TLSAddress())
 	}
 	lines := []string{
 		"# Written by skiff up at each start; changes here are lost. Use skiff up --set key=value.",
 		fmt.Sprintf("node.id=%d", s.ID),
 		"process.roles=" + role,
-		fmt.Sprintf("listeners=%s://%s", listener, s.Address()),
+		"listeners=" + listener,
 		"controller.quorum.bootstrap.servers=" + strings.Join(addresses(ofRole(all, Quorum)), ","),
 		"log.dirs=" + escapeProperty(l.data(s.Name)),
 		"admin.listeners=" + s.Admin(),

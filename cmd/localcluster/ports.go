@@ -49,8 +49,21 @@ func freePorts(list []Spec) error {
 		if list[i].AdminPort, err = pick(); err != nil {
 			return err
 		}
+		if list[i].TLSPort == 0 {
+			continue
+		}
+		if list[i].TLSPort, err = pick(); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// FreeAddress returns a loopback address whose port is unused and below the ephemeral range.
+func FreeAddress() (string, error) {
+	list := make([]Spec, 1)
+	err := freePorts(list)
+	return list[0].Address(), err
 }
 
 // ephemeralPortMin returns the lowest port that the kernel uses for outgoing connections.
@@ -77,7 +90,7 @@ func checkPorts(list []Spec) error {
 		if s.Host != "" {
 			continue // no conflicts in a private namespace
 		}
-		for _, address := range []string{s.Address(), s.Admin()} {
+		for _, address := range append(s.listeners(), s.Admin()) {
 			l, err := net.Listen("tcp", address)
 			switch {
 			case errors.Is(err, syscall.EADDRINUSE):

@@ -2,13 +2,16 @@ package localcluster
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 )
 
@@ -45,13 +48,50 @@ func ReadStatus(ctx context.Context, admin string) (*daemon.Status, error) {
 
 // AwaitStatus polls a node until ok accepts its status. It returns an error only if ctx is done first.
 func AwaitStatus(ctx context.Context, admin string, ok func(*daemon.Status) bool) error {
-	for start := time.Now(); ; {
+	return poll(ctx, admin, func() error {
 		status, err := ReadStatus(ctx, admin)
-		if err == nil && ok(status) {
-			return nil
-		}
-		if err == nil {
+		if err == nil && !ok(status) {
 			err = errors.New(status.NotReadyReason)
+		}
+		return err
+	})
+}
+
+// healthClient does not verify the server, like the probes of Kubernetes: it sends no secret, and a node's certificate
+// rarely names the loopback address.
+var healthClient = &http.Client{Timeout: probeTimeout, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+
+// CheckHealth requests /livez or /readyz, which need no credentials. admin is host:port or a URL without a path.
+func CheckHealth(ctx context.Context, admin, path string) error {
+	if !strings.Contains(admin, "://") {
+		admin = "http://" + admin
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, admin+path, nil)
+	if err != nil {
+		return err
+	}
+	response, err := healthClient.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	reason, err := io.ReadAll(io.LimitReader(response.Body, statusBytes))
+	if err != nil || response.StatusCode == http.StatusOK {
+		return err
+	}
+	return errors.New(strings.TrimSpace(string(reason)))
+}
+
+// awaitHealth polls /livez or /readyz of a node until it succeeds or ctx is done.
+func awaitHealth(ctx context.Context, node config.Node, path string) error {
+	return poll(ctx, node.AdminURL(), func() error { return CheckHealth(ctx, node.AdminURL(), path) })
+}
+
+func poll(ctx context.Context, admin string, check func() error) error {
+	for start := time.Now(); ; {
+		err := check()
+		if err == nil {
+			return nil
 		}
 		select {
 		case <-ctx.Done():

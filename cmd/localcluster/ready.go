@@ -14,6 +14,8 @@ import (
 type Ready struct {
 	// BootstrapServers are host:port of the brokers.
 	BootstrapServers []string `json:"bootstrap_servers"`
+	// TLSServers are host:port of the brokers' listeners for client certificates, if the cluster is secure.
+	TLSServers []string `json:"tls_servers,omitempty"`
 	// Controllers are host:port of the quorum nodes.
 	Controllers []string `json:"controllers"`
 	// Data is the cluster's directory.
@@ -51,7 +53,7 @@ type Node struct {
 
 func (c *cluster) describe(n *node) Node {
 	return Node{
-		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.network.isolated(n.spec.Name), Addresses: []string{n.spec.Address()},
+		Name: n.spec.Name, Role: n.spec.Role, ID: n.spec.ID, Rack: n.spec.Rack, View: *n.view.Load(), Isolated: c.network.isolated(n.spec.Name), Addresses: n.spec.listeners(),
 		Admin: n.spec.Admin(), Data: c.where.data(n.spec.Name), Log: c.where.log(n.spec.Name),
 	}
 }
@@ -70,7 +72,7 @@ func (c *cluster) announce() error {
 	if c.options.ReadyFile != "" {
 		ready := Ready{
 			BootstrapServers: addresses(ofRole(c.state.Nodes, Broker)), Controllers: addresses(ofRole(c.state.Nodes, Quorum)),
-			Data: c.where.dir, PID: os.Getpid(), Nodes: nodes,
+			TLSServers: c.state.TLSAddresses(), Data: c.where.dir, PID: os.Getpid(), Nodes: nodes,
 		}
 		data, err := json.MarshalIndent(ready, "", "  ")
 		if err != nil {
@@ -84,6 +86,9 @@ func (c *cluster) announce() error {
 		return err
 	}
 	if brokers := ofRole(c.state.Nodes, Broker); len(brokers) > 0 {
+		if c.state.Secure {
+			Secrets(c.where.dir).printUsage(c.options.Stdout, brokers[0])
+		}
 		fmt.Fprintf(c.options.Stdout, "\nready: bootstrap server %s, data %s, Ctrl-C stops the cluster\n", brokers[0].Address(), c.where.dir)
 	}
 	return nil

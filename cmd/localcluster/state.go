@@ -25,6 +25,8 @@ type State struct {
 	Base int `json:"base"`
 	// Initialised is true once the quorum has been initialised.
 	Initialised bool `json:"initialised"`
+	// Secure is true if the cluster uses TLS, SASL and ACLs.
+	Secure bool `json:"secure,omitempty"`
 	// Racks are assigned to the brokers round-robin.
 	Racks []string `json:"racks,omitempty"`
 	// Network is the number of the cluster's network, if its nodes have namespaces of their own.
@@ -113,11 +115,8 @@ func (o Options) plan(old State, exists bool) (State, error) {
 	if err := checkRacks(o.Racks); err != nil {
 		return State{}, err
 	}
-	state := State{Version: stateVersion, Base: base, Racks: o.Racks, Nodes: specs(controllers, brokers, base, o.Racks)}
-	if base == 0 {
-		return state, freePorts(state.Nodes)
-	}
-	return state, nil
+	state := State{Version: stateVersion, Base: base, Secure: o.Secure, Racks: o.Racks, Nodes: specs(controllers, brokers, base, o.Racks)}
+	return state, state.assignPorts(state.Nodes)
 }
 
 func checkSizes(controllers, brokers, base int) error {
@@ -158,6 +157,8 @@ func (o Options) extend(old State) (State, error) {
 		return State{}, config.Usage(fix, "--port %d: the cluster in %s was created with --port %d", o.Port, o.Data, old.Base)
 	case len(o.Racks) > 0 && !slices.Equal(o.Racks, old.Racks):
 		return State{}, config.Usage(fix, "--racks %s: the cluster in %s has %s", strings.Join(o.Racks, ","), o.Data, formatRacks(old.Racks))
+	case o.Secure && !old.Secure:
+		return State{}, config.Usage(fix, "--secure: the cluster in %s was created without it", o.Data)
 	case o.Namespaces && old.Network == nil:
 		return State{}, config.Usage(fix, "--network-namespaces: the cluster in %s was created without namespaces", o.Data)
 	case o.Brokers == Unset || o.Brokers == brokers:
@@ -167,10 +168,8 @@ func (o Options) extend(old State) (State, error) {
 		return State{}, err
 	}
 	added := brokerSpecs(brokers, o.Brokers, old.Base, old.Racks)
-	if old.Base == 0 {
-		if err := freePorts(added); err != nil {
-			return State{}, err
-		}
+	if err := old.assignPorts(added); err != nil {
+		return State{}, err
 	}
 	old.Nodes = slices.Concat(old.Nodes, added)
 	return old, nil

@@ -34,6 +34,9 @@ type Options struct {
 	Racks []string
 	// Namespaces gives each node of a new cluster a network namespace of its own, so that it can be cut off.
 	Namespaces bool
+	// Secure gives a new cluster certificates, SASL listeners and an authorizer. Init must then create the super user's
+	// password; see [Secrets].
+	Secure bool
 	// ReadyFile is written when every node is ready; empty for none.
 	ReadyFile string
 	// Set holds key=value lines that are added to every node's configuration.
@@ -125,6 +128,9 @@ func (o Options) prepare(where layout) (state State, wires *network, err error) 
 		if key, _, ok := strings.Cut(line, "="); !ok || strings.TrimSpace(key) == "" {
 			return State{}, nil, config.Usage("write --set key=value", "--set %q is not key=value", line)
 		}
+		if strings.HasPrefix(line, "admin.tls") || strings.HasPrefix(line, "admin.token") {
+			return State{}, nil, config.Usage("remove the setting", "admin.tls and admin.token are not supported in a local cluster, whose admin ports are not reachable from other machines")
+		}
 	}
 	old, exists, err := readState(where.state())
 	if err != nil {
@@ -147,8 +153,17 @@ func (o Options) configure(where layout, state State) error {
 	if err := checkPorts(state.Nodes); err != nil {
 		return err
 	}
+	if state.Secure {
+		if err := Secrets(where.dir).prepare(state.Nodes); err != nil {
+			return err
+		}
+	}
 	for _, s := range state.Nodes {
-		if err := writeFile(where.conf(s.Name), []byte(where.properties(s, state.Nodes, o.Set))); err != nil {
+		extra := o.Set
+		if state.Secure {
+			extra = append(Secrets(where.dir).properties(s), o.Set...)
+		}
+		if err := writeFile(where.conf(s.Name), []byte(where.properties(s, state.Nodes, extra))); err != nil {
 			return err
 		}
 	}

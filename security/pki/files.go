@@ -31,6 +31,7 @@ tls.cert.file=%[1]s/tls.crt
 tls.key.file=%[1]s/tls.key
 tls.ca.file=%[1]s/ca.crt
 controller.tls=required
+node.identity=certificate
 super.users=User:CN=admin
 `
 

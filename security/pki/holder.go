@@ -17,6 +17,8 @@ import (
 // nodes at once.
 const expirySpreadDays = 31
 
+const bothRoles = "combined"
+
 // Holder is the node or client that a certificate identifies.
 type Holder struct {
 	// Name is the certificate's common name, such as "broker-1" or "alice". The principal is User:CN=Name.
@@ -33,6 +35,9 @@ func Controller(id int32, hosts ...string) Holder { return node("controller", id
 // Broker returns the holder for a broker.
 func Broker(id int32, hosts ...string) Holder { return node("broker", id, hosts) }
 
+// Combined returns the holder for a container that runs a quorum node and a broker with the same id.
+func Combined(id int32, hosts ...string) Holder { return node(bothRoles, id, hosts) }
+
 // Client returns the holder for a user.
 func Client(name string) Holder { return Holder{Name: name} }
 
@@ -44,7 +49,7 @@ var (
 	// clientName matches names that are safe as a directory, and that need no escapes in a principal.
 	clientName = regexp.MustCompile(`^[A-Za-z0-9][\w.@-]{0,63}$`)
 	// reservedName matches the names that nodes and the CA use in a Directory.
-	reservedName = regexp.MustCompile(`^(?i)((broker|controller)-\d+|ca(\.crt|\.key)?)$`)
+	reservedName = regexp.MustCompile(`^(?i)((broker|controller|combined)-\d+|ca(\.crt|\.key)?)$`)
 	hostName     = regexp.MustCompile(`^(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*$`)
 )
 
@@ -70,8 +75,8 @@ func holderOf(cert *x509.Certificate) Holder {
 	for _, ip := range cert.IPAddresses {
 		hosts = append(hosts, ip.String())
 	}
-	if len(cert.URIs) == 1 {
-		role, number, _ := strings.Cut(strings.TrimPrefix(cert.URIs[0].Path, "/"), "/")
+	if len(cert.URIs) > 0 {
+		role, number, _ := strings.Cut(cert.Subject.CommonName, "-")
 		if id, err := strconv.ParseInt(number, 10, 32); err == nil {
 			return node(role, int32(id), hosts)
 		}
@@ -94,7 +99,11 @@ func (a *Authority) Template(h Holder, now time.Time) *x509.Certificate {
 	// Consecutive ids expire a week apart, and 31 consecutive ids all expire on different days.
 	template.NotAfter = template.NotAfter.Add(-time.Duration(int64(h.id)*7%expirySpreadDays) * day)
 	template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
-	template.URIs = []*url.URL{{Scheme: "skiff", Host: a.Cluster, Path: fmt.Sprintf("/%s/%d", h.role, h.id)}}
+	for _, role := range []string{"controller", "broker"} {
+		if h.role == role || h.role == bothRoles {
+			template.URIs = append(template.URIs, &url.URL{Scheme: "skiff", Host: a.Cluster, Path: fmt.Sprintf("/%s/%d", role, h.id)})
+		}
+	}
 	for _, host := range h.Hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)

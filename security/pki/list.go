@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -47,7 +48,7 @@ func (d Directory) List(now time.Time) ([]Entry, error) {
 	for _, l := range leaves {
 		e := Entry{Name: l.Name, Identity: "User:CN=" + l.Name, Hosts: l.Hosts, Issuer: l.cert.Issuer.CommonName, Expires: l.cert.NotAfter}
 		if l.role != "" {
-			e.Identity = l.cert.URIs[0].String()
+			e.Identity = strings.Trim(fmt.Sprint(l.cert.URIs), "[]")
 		}
 		if err := d.check(l, trusted, now); err != nil {
 			e.Problem = err.Error()

@@ -16,8 +16,8 @@ type View struct {
 }
 
 // NewView returns a View of the broker at host:port. It connects on the first request.
-func NewView(address string) (*View, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(address))
+func NewView(address string, options ...kgo.Opt) (*View, error) {
+	client, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(address)}, options...)...)
 	if err != nil {
 		return nil, fmt.Errorf("create a client for %s: %w", address, err)
 	}

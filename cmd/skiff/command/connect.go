@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,9 +19,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -29,15 +30,16 @@ import (
 // finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
 // --bootstrap-server and --controllers, --config, --data, SKIFF_CONTROLLERS, SKIFF_DATA, and ./skiff-data.
 type finder struct {
-	bootstrap   []string
-	controllers []string
-	data        string
-	dataFlag    func() bool // reports whether --data was given
-	config      string
-	timeout     time.Duration
-	format      output.Format
-	asOf        string // value of --as-of; empty means now
-	stderr      io.Writer
+	bootstrap     []string
+	controllers   []string
+	data          string
+	dataFlag      func() bool // reports whether --data was given
+	config        string
+	commandConfig string
+	timeout       time.Duration
+	format        output.Format
+	asOf          string // value of --as-of; empty means now
+	stderr        io.Writer
 }
 
 // errNoCluster is returned when no flag, variable or default directory identifies a cluster.
@@ -51,6 +53,7 @@ func addFinder(cmd *cobra.Command) *finder {
 	flags.StringSliceVar(&f.controllers, "controllers", nil, "addresses of quorum nodes, as `host:port,...` (env SKIFF_CONTROLLERS)")
 	flags.StringVar(&f.data, "data", dataDefault(), "`DIRECTORY` of a local cluster started by skiff up (env SKIFF_DATA)")
 	flags.StringVarP(&f.config, "config", "c", "", "read the quorum's addresses from a node's configuration `FILE`")
+	f.commandConfigFlag(flags)
 	f.timeout = 10 * time.Second
 	flags.Var((*timeoutFlag)(&f.timeout), "timeout", "time limit for the whole command")
 	flags.VarP(&f.format, "output", "o", "output format")
@@ -59,7 +62,15 @@ func addFinder(cmd *cobra.Command) *finder {
 }
 
 // addresses holds the endpoints of a cluster. Either list may be empty.
-type addresses struct{ brokers, controllers []string }
+type addresses struct {
+	brokers, controllers []string
+	tlsBrokers           []string // the SSL listeners of a secure local cluster
+}
+
+// localFinder returns a finder for the local cluster in a directory.
+func localFinder(data string, timeout time.Duration) *finder {
+	return &finder{data: data, dataFlag: func() bool { return true }, timeout: timeout, stderr: io.Discard}
+}
 
 // find returns the addresses of the cluster.
 func (f *finder) find() (addresses, error) {
@@ -74,7 +85,7 @@ func (f *finder) find() (addresses, error) {
 	}
 	state, err := localcluster.ReadState(f.data)
 	if err == nil {
-		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum)}, nil
+		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses()}, nil
 	}
 	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
 		if inContainerImage() {
@@ -129,18 +140,19 @@ func (f *finder) quorum() (*client.Client, []string, error) {
 	if len(found.controllers) == 0 {
 		return nil, nil, config.Usage("pass --controllers", "this command needs the quorum's addresses, but only brokers were specified")
 	}
-	c, err := client.New(client.Config{Controllers: found.controllers})
-	if err != nil {
-		return nil, nil, config.Failed("", "%v", err)
-	}
-	return c, found.controllers, nil
+	c, err := f.dialQuorum(found.controllers)
+	return c, found.controllers, err
 }
 
-// brokers returns the bootstrap servers. If none were specified, it gets the live brokers from the quorum.
-func (f *finder) brokers(ctx context.Context) ([]string, error) {
+// brokers returns the bootstrap servers. If none were specified, it gets the live brokers from the quorum, and picks
+// the listener that has the protocol of the credentials.
+func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]string, error) {
 	found, err := f.find()
 	if err != nil {
 		return nil, err
+	}
+	if credentials.Protocol == "SSL" && len(found.tlsBrokers) > 0 {
+		return found.tlsBrokers, nil
 	}
 	if len(found.brokers) > 0 {
 		return found.brokers, nil
@@ -155,10 +167,16 @@ func (f *finder) brokers(ctx context.Context) ([]string, error) {
 		return nil, err
 	}
 	var servers []string
+	live := false
 	for b := range img.Brokers() {
-		if !b.Fenced && len(b.Listeners) > 0 {
-			servers = append(servers, b.Listeners[0].Address())
+		i := slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == credentials.ProtocolID() })
+		if !b.Fenced && i >= 0 {
+			servers = append(servers, b.Listeners[i].Address())
 		}
+		live = live || !b.Fenced
+	}
+	if len(servers) == 0 && live {
+		return nil, config.Usage("pass --command-config with the security.protocol of a listener", "no live broker has a %s listener", cmp.Or(credentials.Protocol, "PLAINTEXT"))
 	}
 	if len(servers) == 0 {
 		return nil, config.Failed("start a broker first", "the quorum at %s has no live brokers", strings.Join(controllers, ", "))
@@ -216,14 +234,9 @@ func (f *finder) admin(cl *kgo.Client) *kadm.Client {
 
 // withKafkaClient calls do with a Kafka client, and converts its error to an exit error.
 func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error) error {
-	servers, err := f.brokers(ctx)
+	cl, servers, err := f.dialBrokers(ctx)
 	if err != nil {
 		return err
-	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
-		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter))
-	if err != nil {
-		return config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
 	}
 	defer cl.Close()
 	err = do(cl)
@@ -237,6 +250,6 @@ func (f *finder) withKafkaClient(ctx context.Context, do func(*kgo.Client) error
 	}
 	return &config.ExitError{
 		Code: config.ExitFailed, Cause: fmt.Sprintf("brokers at %s: %v", strings.Join(servers, ", "), err),
-		Fix: "check the brokers with `skiff broker list`", Err: err,
+		Fix: "check the brokers with `skiff broker list`; a listener with TLS or SASL needs a matching --command-config", Err: err,
 	}
 }

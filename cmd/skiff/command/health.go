@@ -11,7 +11,6 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // healthTimeout is longer than an election, and shorter than the timeout of the image's health check.
@@ -19,6 +18,7 @@ const healthTimeout = 3 * time.Second
 
 func healthCommand() *cobra.Command {
 	var admins, controllers []string
+	f := localFinder(dataDefault(), healthTimeout)
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check that the local nodes are ready and the quorum has an active controller",
@@ -40,29 +40,31 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 				}
 				for _, node := range c.Nodes() {
 					if defaultAdmins {
-						admins = append(admins, node.AdminListeners[0])
+						admins = append(admins, node.AdminURL())
 					}
 					if defaultControllers {
 						controllers = node.BootstrapServers
 					}
 				}
 			}
-			if err := checkLocalHealth(cmd.Context(), admins, controllers); err != nil {
+			f.controllers = controllers
+			if err := f.checkLocalHealth(cmd.Context(), admins); err != nil {
 				return &config.ExitError{Code: config.ExitUnhealthy, Cause: err.Error(), Fix: "read the node's log, and run `skiff quorum status`", Err: err}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "healthy")
 			return nil
 		},
 	}
-	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"}, "admin addresses of the nodes to check, `host:port,...`")
+	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"}, "admin addresses of the nodes to check, `host:port,...`; write https://host:port for admin.tls")
 	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"}, "addresses of the quorum nodes, `host:port,...`")
+	f.commandConfigFlag(cmd.Flags())
 	return cmd
 }
 
-func checkLocalHealth(ctx context.Context, admins, controllers []string) error {
+func (f *finder) checkLocalHealth(ctx context.Context, admins []string) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	quorum, err := client.New(client.Config{Controllers: controllers})
+	quorum, controllers, err := f.quorum()
 	if err != nil {
 		return err
 	}
@@ -71,12 +73,8 @@ func checkLocalHealth(ctx context.Context, admins, controllers []string) error {
 		return fmt.Errorf("no active controller at %s: %w", strings.Join(controllers, ","), err)
 	}
 	for _, admin := range admins {
-		status, err := localcluster.ReadStatus(ctx, admin)
-		if err != nil {
-			return fmt.Errorf("read the node's status: %w", err)
-		}
-		if !status.Ready {
-			return fmt.Errorf("%s node %d is not ready: %s", status.Role, status.NodeID, status.NotReadyReason)
+		if err := localcluster.CheckHealth(ctx, admin, "/readyz"); err != nil {
+			return fmt.Errorf("the node at %s is not ready: %w", admin, err)
 		}
 	}
 	return nil

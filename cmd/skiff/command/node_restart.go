@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"time"
 
@@ -22,7 +21,7 @@ func (f *nodeFlags) awaitRestarted(cmd *cobra.Command, nodes []localcluster.Node
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), f.wait)
 	defer cancel()
-	target := &finder{controllers: cluster.Addresses(localcluster.Quorum), timeout: f.wait, stderr: io.Discard}
+	target := localFinder(f.data, f.wait)
 	for _, spec := range cluster.Nodes {
 		restarted := slices.ContainsFunc(nodes, func(n localcluster.Node) bool { return n.Name == spec.Name })
 		if !restarted || spec.Role != localcluster.Broker {

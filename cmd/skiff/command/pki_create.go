@@ -17,7 +17,7 @@ import (
 
 func (p *pkiFlags) create() *cobra.Command {
 	var o pki.CreateOptions
-	var controllers, brokers, clients []string
+	var controllers, brokers, combined, clients []string
 	cmd := &cobra.Command{
 		Use: "create", Short: "Create a CA, and certificates for nodes and clients", Args: noArgs,
 		Long: `Create a CA, and a directory with a certificate and configuration files for each node and client.
@@ -28,7 +28,7 @@ run the command again: it never changes an existing certificate.`,
 		Example: `  skiff pki create --name prod --controllers 101@c1,102@c2,103@c3 --brokers 1@b1,2@b2 --node-dir /etc/skiff
   skiff pki create --brokers 3@b3+b3.example.com+10.0.0.3 --clients alice`,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if o.Holders, err = parseHolders(controllers, brokers, clients); err != nil {
+			if o.Holders, err = parseHolders(controllers, brokers, combined, clients); err != nil {
 				return err
 			}
 			if _, err := os.Stat(p.dir.Path("", pki.CAFile)); os.IsNotExist(err) && o.Cluster == "" {
@@ -48,13 +48,14 @@ run the command again: it never changes an existing certificate.`,
 	f.StringVar(&o.Cluster, "name", "", "`NAME` of the cluster; nodes reject certificates with another name (required for a new CA)")
 	f.StringSliceVar(&controllers, "controllers", nil, "quorum nodes, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&brokers, "brokers", nil, "brokers, as `ID@HOST+HOST,...`")
+	f.StringSliceVar(&combined, "combined", nil, "containers that have both roles, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&clients, "clients", nil, "`NAMES` of clients; the principal of alice is User:CN=alice")
 	f.StringVar(&o.NodeDir, "node-dir", "", "`DIRECTORY` to which you copy a node's files, for the paths in security.properties (default: where they are created)")
 	return cmd
 }
 
-func parseHolders(controllers, brokers, clients []string) (holders []pki.Holder, err error) {
-	for i, text := range slices.Concat(controllers, brokers) {
+func parseHolders(controllers, brokers, combined, clients []string) (holders []pki.Holder, err error) {
+	for i, text := range slices.Concat(controllers, brokers, combined) {
 		number, names, found := strings.Cut(text, "@")
 		id, err := strconv.ParseUint(number, 10, 31)
 		if !found || err != nil {
@@ -66,9 +67,11 @@ func parseHolders(controllers, brokers, clients []string) (holders []pki.Holder,
 				hosts[j] = host
 			}
 		}
-		node := pki.Broker
+		node := pki.Combined
 		if i < len(controllers) {
 			node = pki.Controller
+		} else if i < len(controllers)+len(brokers) {
+			node = pki.Broker
 		}
 		holders = append(holders, node(int32(id), hosts...))
 	}

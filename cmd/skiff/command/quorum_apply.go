@@ -159,7 +159,7 @@ func (a *applying) initialise(ctx context.Context) error {
 	if a.dryRun {
 		return nil
 	}
-	result, err := initQuorum(ctx, a.voters, bootstrap.Options{
+	result, err := a.f.initQuorum(ctx, a.voters, bootstrap.Options{
 		ClusterID: a.clusterID, Progress: func(line string) { fmt.Fprintln(a.f.stderr, line) },
 	})
 	for _, w := range result.Warnings {

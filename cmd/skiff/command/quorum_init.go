@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
-	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 )
@@ -45,7 +44,7 @@ quorum.`,
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
 			opts.Progress = func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) }
-			result, err := initQuorum(ctx, list, opts)
+			result, err := f.initQuorum(ctx, list, opts)
 			if err != nil {
 				return err
 			}
@@ -85,8 +84,11 @@ func parseVoters(text string) ([]bootstrap.Voter, error) {
 }
 
 // initQuorum initialises a quorum and converts errors to exit errors.
-func initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (bootstrap.Result, error) {
-	result, err := bootstrap.Init(ctx, voters, opts)
+func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Options) (result bootstrap.Result, err error) {
+	if opts.TLS, err = f.quorumTLS(); err != nil {
+		return result, err
+	}
+	result, err = bootstrap.Init(ctx, voters, opts)
 	if err == nil {
 		return result, nil
 	}
@@ -98,14 +100,4 @@ func initQuorum(ctx context.Context, voters []bootstrap.Voter, opts bootstrap.Op
 		return result, &config.ExitError{Code: config.ExitUsage, Cause: err.Error(), Fix: "list each voter once, with a unique id and address", Err: err}
 	}
 	return result, &config.ExitError{Code: config.ExitFailed, Cause: fmt.Sprintf("init: %v", err), Fix: "start the nodes and repeat the command; it resumes", Err: err}
-}
-
-// initialise initialises the quorum of a local cluster.
-func initialise(ctx context.Context, nodes []localcluster.Spec) error {
-	voters := make([]bootstrap.Voter, 0, len(nodes))
-	for _, s := range nodes {
-		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
-	}
-	_, err := initQuorum(ctx, voters, bootstrap.Options{})
-	return err
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // restoring holds the flags and output streams of `skiff snapshot restore`.
@@ -90,13 +89,17 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+	certificate, err := r.f.quorumTLS()
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, r.f.timeout)
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, voters,
 		bootstrap.Restoration{
 			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.f.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
 		},
-		bootstrap.Options{ClusterID: r.clusterID, Progress: r.note})
+		bootstrap.Options{ClusterID: r.clusterID, Progress: r.note, TLS: certificate})
 	if err != nil {
 		return restoreError(err)
 	}
@@ -224,7 +227,7 @@ const leaderTimeout = 15 * time.Second
 // awaitLeader waits for an active controller. A timeout is only a warning, because the restore itself is complete.
 func (r *restoring) awaitLeader() {
 	controllers := addressesOfVoters(r.voters)
-	c, err := client.New(client.Config{Controllers: controllers})
+	c, err := r.f.dialQuorum(controllers)
 	if err != nil {
 		r.note(fmt.Sprintf("warning: %v", err))
 		return

@@ -156,11 +156,8 @@ func (s *saving) live(ctx context.Context, sink *snapshotSink) (saved, error) {
 // source selects the node to save from: --from, the active controller, or the most up-to-date node, in that order.
 func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 	if s.from != "" {
-		c, err := client.New(client.Config{Controllers: []string{s.from}})
-		if err != nil {
-			return nil, "", config.Usage("write --from HOST:PORT", "%v", err)
-		}
-		return c, s.from, nil
+		c, err := s.f.dialQuorum([]string{s.from})
+		return c, s.from, err
 	}
 	c, controllers, err := s.f.quorum()
 	if err != nil {

@@ -1,13 +1,17 @@
 package command
 
 import (
+	"context"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/security/pki"
 )
 
 func upCommand() *cobra.Command {
@@ -21,6 +25,7 @@ If the data directory already contains a cluster, that cluster is started again.
 Brokers listen on ports 9092, 9192, 9292, ..., and quorum nodes on 9093, 9193, 9293, ... Use --port
 to shift all ports.`,
 		Example: `  skiff up
+  skiff up --secure
   skiff up --brokers 6 --racks a,b,c
   skiff up --controllers 1 --brokers 1 --port 0 --ready-file ready.json`,
 		Args: noArgs,
@@ -31,7 +36,7 @@ to shift all ports.`,
 			if err != nil {
 				return config.Failed("", "cannot find the path of this binary: %v", err)
 			}
-			o.Executable, o.Init = executable, initialise
+			o.Executable, o.Init = executable, localFinder(o.Data, o.Wait).initialise
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if o.Data == "" {
 				return config.Usage("write --data DIRECTORY", "--data is empty")
@@ -51,18 +56,51 @@ to shift all ports.`,
 			return localcluster.Run(ctx, abort, o)
 		},
 	}
-	f := cmd.Flags()
+	addUpFlags(cmd.Flags(), &o)
+	return cmd
+}
+
+func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 	f.IntVar(&o.Controllers, "controllers", 3, "number of quorum nodes")
 	f.IntVar(&o.Brokers, "brokers", 3, "number of brokers")
 	f.StringVar(&o.Data, "data", dataDefault(), "`DIRECTORY` for the cluster's data and logs (env SKIFF_DATA)")
 	f.IntVar(&o.Port, "port", 9092, "port of the first broker; 0 picks free ports and reuses them on later starts")
 	f.StringSliceVar(&o.Racks, "racks", nil, "`RACKS` to assign to the brokers round-robin, for example a,b,c")
+	f.BoolVar(&o.Secure, "secure", false, "create a cluster with TLS, SASL and ACLs, and print how to connect")
 	f.BoolVar(&o.Namespaces, "network-namespaces", false, "run each node in its own network namespace, for skiff node isolate (requires Linux and root)")
 	f.StringVar(&o.ReadyFile, "ready-file", "", "write the cluster's addresses to this JSON `FILE` when all nodes are ready")
 	f.StringArrayVar(&o.Set, "set", nil, "set a config key on all nodes, as `KEY=VALUE` (repeatable)")
 	o.Wait = time.Minute
 	f.Var((*timeoutFlag)(&o.Wait), "wait", "how long to wait for all nodes to become ready")
-	return cmd
+}
+
+// initialise initialises the quorum of a local cluster. In a secure cluster it also sets the super user's password.
+func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) error {
+	voters := make([]bootstrap.Voter, 0, len(nodes))
+	for _, s := range nodes {
+		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
+	}
+	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{}); err != nil || f.localCredentials() == "" {
+		return err
+	}
+	password, err := localcluster.Secrets(f.data).Password()
+	if err != nil {
+		return err
+	}
+	requests, err := passwordRequests(pki.Admin, bothMechanisms, scramIterations, password)
+	if err != nil {
+		return err
+	}
+	c, _, err := f.quorum()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	out, err := alterScram(ctx, c, requests, false)
+	if err != nil {
+		return quorumError("create the user admin", err)
+	}
+	return out.failed("create the user admin")
 }
 
 // dataDefault returns the default of --data.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
@@ -38,6 +39,8 @@ type Options struct {
 	// Namespaces gives every node its own network namespace, so that tests can partition the network. See
 	// NeedNamespaces.
 	Namespaces bool
+	// Secure turns on TLS, SASL and the authorizer, as `skiff up --secure` does.
+	Secure bool
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
 	// Binary overrides the skiff binary, for example with one built with a tag.
@@ -52,6 +55,7 @@ type Cluster struct {
 	binary  string
 	ready   localcluster.Ready
 	client  *localcluster.Client
+	admin   config.Client // zero unless the cluster is secure
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when cmd has ended
 	output  bytes.Buffer  // output of `skiff up`; read it only after exited is closed
@@ -73,6 +77,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	t.Cleanup(c.close)
 	c.Start()
+	if o.Secure {
+		c.loadCredentials()
+	}
 	return c
 }
 
@@ -124,6 +131,9 @@ func (c *Cluster) arguments(readyFile string) []string {
 	}
 	if len(c.options.Racks) > 0 {
 		args = append(args, "--racks", strings.Join(c.options.Racks, ","))
+	}
+	if c.options.Secure {
+		args = append(args, "--secure")
 	}
 	if c.options.Namespaces {
 		args = append(args, "--network-namespaces")
@@ -238,6 +248,9 @@ func (c *Cluster) close() {
 	c.Stop()
 }
 
+// Output returns what `skiff up` has printed. The cluster must be stopped.
+func (c *Cluster) Output() string { return c.output.String() }
+
 // Dir is the cluster's directory.
 func (c *Cluster) Dir() string { return c.dir }
 
@@ -248,13 +261,16 @@ func (c *Cluster) BootstrapServers() []string { return slices.Clone(c.ready.Boot
 func (c *Cluster) Controllers() []string { return slices.Clone(c.ready.Controllers) }
 
 // Skiff runs the tool on this cluster and returns its standard output.
-func (c *Cluster) Skiff(args ...string) (string, error) {
+func (c *Cluster) Skiff(args ...string) (string, error) { return c.SkiffWithInput("", args...) }
+
+// SkiffWithInput is like Skiff, with the given standard input.
+func (c *Cluster) SkiffWithInput(stdin string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), verbTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.binary, args...)
 	cmd.Env = append(os.Environ(), "SKIFF_DATA="+c.dir)
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
 	if err := cmd.Run(); err != nil {
 		return stdout.String(), fmt.Errorf("skiff %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
 	}

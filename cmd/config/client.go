@@ -1,0 +1,104 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	kgosasl "github.com/twmb/franz-go/pkg/sasl"
+
+	"github.com/skiffmq/skiff/security/sasl"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// Client holds the security settings of the command-line tool. The zero value connects in plaintext.
+type Client struct {
+	// Protocol is the security protocol for brokers. Empty means PLAINTEXT.
+	Protocol string
+	// SASL is nil unless Protocol uses SASL.
+	SASL kgosasl.Mechanism
+	// BrokerTLS and QuorumTLS are nil for plaintext.
+	BrokerTLS, QuorumTLS *tlsfiles.Store
+	// QuorumError is set if the file has no credentials for the quorum. Brokers can still be used.
+	QuorumError error
+}
+
+// ProtocolID returns Kafka's number of the protocol, as in a broker's registration.
+func (c *Client) ProtocolID() int32 { return protocolIDs[c.Protocol] }
+
+// LoadClient reads a file with Kafka's client keys, and the certificates that it names. It ignores keys that do not
+// concern security, because producers and consumers often share the file. The error is an [*ExitError].
+func LoadClient(path string) (*Client, error) {
+	c, err := readClient(path)
+	if err != nil {
+		return nil, &ExitError{Code: ExitUsage, Cause: fmt.Sprintf("--command-config %s: %v", path, err), Fix: "correct the file; docs/security.md has examples", Err: err}
+	}
+	return c, nil
+}
+
+func readClient(path string) (*Client, error) {
+	data, err := readBounded(path)
+	if err != nil {
+		return nil, err
+	}
+	settings, err := parseFile(path, data)
+	if err != nil {
+		return nil, err
+	}
+	values := make(map[string]string)
+	for _, s := range settings {
+		values[s.Key] = s.Value
+	}
+	c := &Client{Protocol: strings.ToUpper(cmp.Or(values["security.protocol"], "PLAINTEXT"))}
+	if _, ok := protocolIDs[c.Protocol]; !ok {
+		return nil, fmt.Errorf("security.protocol is %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", c.Protocol)
+	}
+	if strings.HasPrefix(c.Protocol, "SASL_") {
+		if c.SASL, err = clientLogin(values); err != nil {
+			return nil, err
+		}
+	}
+	return c, c.openTLS(path, values)
+}
+
+func clientLogin(values map[string]string) (kgosasl.Mechanism, error) {
+	if values["sasl.mechanism"] == "" || values["sasl.jaas.config"] == "" {
+		return nil, errors.New("SASL needs sasl.mechanism and sasl.jaas.config")
+	}
+	jaas, err := sasl.ParseJAAS(values["sasl.jaas.config"])
+	if err != nil {
+		return nil, fmt.Errorf("sasl.jaas.config: %w", err)
+	}
+	return jaas.Client(values["sasl.mechanism"])
+}
+
+// openTLS loads the certificates. A file that uses TLS never causes a plaintext connection to the quorum, unless it
+// says controller.tls=off.
+func (c *Client) openTLS(path string, values map[string]string) error {
+	settings, err := tlsfiles.ParseConfig(func(key string) (string, bool) {
+		value, ok := values[key]
+		return value, ok
+	})
+	if err != nil {
+		return err
+	}
+	store, err := tlsfiles.Open(settings, nil)
+	if err != nil {
+		return err
+	}
+	if strings.HasSuffix(c.Protocol, "SSL") {
+		c.BrokerTLS = store
+	}
+	switch mode := strings.ToLower(values["controller.tls"]); {
+	case mode == "off":
+	case mode != "" && mode != "required":
+		return fmt.Errorf("controller.tls is %q, want off or required", mode)
+	case settings.Key.IsSet():
+		c.QuorumTLS = store
+	case c.BrokerTLS != nil || mode == "required":
+		c.QuorumError = Usage("add ssl.keystore.location to it, or controller.tls=off if the quorum has no TLS; or pass only --bootstrap-server",
+			"the quorum accepts only client certificates, and %s has none", path)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package command
+
+import (
+	"context"
+	"net"
+	"os"
+	"slices"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// Every connection of the tool gets its TLS and SASL settings from this file. TestCommandsDialInOnePlace checks that.
+
+func (f *finder) commandConfigFlag(flags *pflag.FlagSet) {
+	flags.StringVar(&f.commandConfig, "command-config", os.Getenv("SKIFF_COMMAND_CONFIG"), "`FILE` with Kafka's client keys for TLS and SASL (env SKIFF_COMMAND_CONFIG)")
+}
+
+// credentials reads the security settings. Order of precedence: --command-config, SKIFF_COMMAND_CONFIG, the super user
+// of a local cluster, and the node's certificate in a container.
+func (f *finder) credentials() (*config.Client, error) {
+	if f.commandConfig != "" {
+		return config.LoadClient(f.commandConfig)
+	}
+	if path := f.localCredentials(); path != "" {
+		return config.LoadClient(path)
+	}
+	if !inContainerImage() || f.onlyBrokers() {
+		return &config.Client{}, nil
+	}
+	c, err := config.LoadContainer("/", os.Environ())
+	if err != nil {
+		return &config.Client{}, nil // the image can also run only the tool; find reports the error if it matters
+	}
+	store, err := localcluster.QuorumTLS(c)
+	return &config.Client{QuorumTLS: store}, err
+}
+
+// localCredentials returns a file that `skiff up --secure` wrote, or "" if the command is for another cluster.
+func (f *finder) localCredentials() string {
+	state, err := localcluster.ReadState(f.data)
+	if err != nil || !state.Secure {
+		return "" // find reports the error if the directory matters
+	}
+	found, err := f.find()
+	if err != nil {
+		return ""
+	}
+	own := slices.Concat(state.Addresses(localcluster.Quorum), state.Addresses(localcluster.Broker), state.TLSAddresses())
+	if slices.ContainsFunc(slices.Concat(found.brokers, found.controllers), func(a string) bool { return !slices.Contains(own, a) }) {
+		return ""
+	}
+	if len(f.bootstrap) > 0 && !slices.Contains(state.TLSAddresses(), f.bootstrap[0]) {
+		return localcluster.Secrets(f.data).PasswordConfig()
+	}
+	return localcluster.Secrets(f.data).CertificateConfig()
+}
+
+// quorumTLS returns the certificates for connections to quorum nodes, or nil for plaintext.
+func (f *finder) quorumTLS() (*tlsfiles.Store, error) {
+	credentials, err := f.credentials()
+	if err != nil {
+		return nil, err
+	}
+	return credentials.QuorumTLS, credentials.QuorumError
+}
+
+// dialQuorum returns a client for the given quorum nodes.
+func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
+	store, err := f.quorumTLS()
+	if err != nil {
+		return nil, err
+	}
+	return client.New(client.Config{Controllers: controllers, TLS: store})
+}
+
+// dialBrokers returns a Kafka client and its bootstrap servers.
+func (f *finder) dialBrokers(ctx context.Context) (*kgo.Client, []string, error) {
+	credentials, err := f.credentials()
+	if err != nil {
+		return nil, nil, err
+	}
+	servers, err := f.brokers(ctx, credentials)
+	if err != nil {
+		return nil, nil, err
+	}
+	options := []kgo.Opt{
+		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
+		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
+	}
+	if credentials.SASL != nil {
+		options = append(options, kgo.SASL(credentials.SASL))
+	}
+	if credentials.BrokerTLS != nil {
+		options = append(options, kgo.Dialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, hungAfter)
+			defer cancel()
+			return credentials.BrokerTLS.Dial(ctx, address)
+		}))
+	}
+	cl, err := kgo.NewClient(options...)
+	if err != nil {
+		return nil, nil, config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+	}
+	return cl, servers, nil
+}
