@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,9 +17,18 @@ var ignoredVariables = []struct {
 	reason  string
 }{
 	{regexp.MustCompile(`^((.*_)?OPTS|(JMX|JVM|GC|LOG4J|TOOLS_LOG4J)_.*)$`), "Skiff has no JVM"},
-	{regexp.MustCompile(`^(TLS_.*|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|(CLIENT|CONTROLLER|INTER_BROKER|CERTIFICATE)_(USER|PASSWORD)S?)$`), "Skiff does not support TLS or SASL yet"},
+	{regexp.MustCompile(`^(TLS_TYPE|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|(CLIENT|CONTROLLER|INTER_BROKER|CERTIFICATE)_(USER|PASSWORD)S?)$`), "Skiff takes Kafka's ssl.* and sasl.* keys instead (docs/install.md)"},
 	{regexp.MustCompile(`^(MAX_REQUEST_SIZE|MAX_PARTITION_FETCH_BYTES)$`), "they are client settings"},
 	{regexp.MustCompile(`^(HOME|VERSION|DEBUG|ENABLE_KRAFT|KRAFT_(MODE|VERSION)|SKIP_KRAFT_STORAGE_INIT)$`), "they configure the scripts of another image"},
+}
+
+// apacheSecrets translates the variables of Apache's image that name a file in /etc/kafka/secrets.
+var apacheSecrets = map[string]string{
+	"SSL_KEYSTORE_FILENAME":      "SSL_KEYSTORE_LOCATION",
+	"SSL_KEYSTORE_CREDENTIALS":   "SSL_KEYSTORE_PASSWORD_FILE",
+	"SSL_KEY_CREDENTIALS":        "SSL_KEY_PASSWORD_FILE",
+	"SSL_TRUSTSTORE_FILENAME":    "SSL_TRUSTSTORE_LOCATION",
+	"SSL_TRUSTSTORE_CREDENTIALS": "SSL_TRUSTSTORE_PASSWORD_FILE",
 }
 
 // anyServiceLink matches the variables that Kubernetes sets for Services with names such as kafka-ui or skiff-headless.
@@ -69,8 +79,14 @@ func (v variable) ignoredReason() string {
 }
 
 // setting converts the variable. For NAME_FILE, the value is the content of the file.
-func (v variable) setting() (Setting, error) {
+func (v variable) setting(root string) (Setting, error) {
+	if suffix, ok := apacheSecrets[v.suffix]; ok {
+		v.suffix, v.value = suffix, filepath.Join(root, "etc/kafka/secrets", v.value)
+	}
 	suffix, inFile := strings.CutSuffix(v.suffix, "_FILE")
+	if _, isKey := lookupKey(variableToKey.Replace(strings.ToLower(v.suffix))); isKey { // such as tls.cert.file
+		suffix, inFile = v.suffix, false
+	}
 	s := Setting{Key: variableToKey.Replace(strings.ToLower(suffix)), Value: v.value, Source: Source{Kind: SourceEnv, Name: v.name}}
 	if inFile {
 		data, err := readBounded(v.value)
@@ -84,6 +100,8 @@ func (v variable) setting() (Setting, error) {
 	switch s.Key {
 	case "kraft.cluster.id":
 		s.Key = "cluster.id"
+	case "tls.client.auth":
+		s.Key = "ssl.client.auth"
 	case "initial.controllers":
 		s.Key, s.Value = "controller.quorum.voters", directoryID.ReplaceAllString(s.Value, "$1")
 	}
@@ -97,7 +115,7 @@ func (l *containerLoader) readVariables(environ []string) error {
 			ignored[reason] = append(ignored[reason], v.name)
 			continue
 		}
-		s, err := v.setting()
+		s, err := v.setting(l.root)
 		if err != nil {
 			return err
 		}

@@ -55,6 +55,10 @@ func (l *containerLoader) defaultBrokerListeners() ([]Listener, error) {
 	if slices.ContainsFunc(advertised, func(a Listener) bool { return a.Name != "PLAINTEXT" && a.Name != "INTERNAL" }) {
 		return onAllInterfaces(advertised), nil
 	}
+	// An added plaintext listener would bypass the protection of the other one.
+	if protocols, err := parseProtocols(l.value("listener.security.protocol.map")); err == nil && protocols["INTERNAL"] == "" && cmp.Or(protocols["PLAINTEXT"], "PLAINTEXT") != "PLAINTEXT" {
+		return nil, l.invalid("listener.security.protocol.map", "the default listener INTERNAL would have no protection", "set listeners, or add INTERNAL to the map")
+	}
 	l.defaultToPlaintext("INTERNAL")
 	internal, external := Listener{Name: "INTERNAL", Port: 19092}, Listener{Name: "PLAINTEXT", Port: 9092}
 	// Other containers connect without a port mapping, so INTERNAL must bind the port that it advertises.

@@ -41,7 +41,7 @@ func TestContainer(t *testing.T) {
 				}
 			}
 		}
-		return out.String() + strings.Join(c.Warnings, "\n")
+		return strings.ReplaceAll(out.String(), root, "") + strings.Join(c.Warnings, "\n")
 	})
 }
 
