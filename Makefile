@@ -121,6 +121,22 @@ test-operations: ## replace, move, recover and upgrade the quorum nodes of real 
 test-security: ## test TLS, SASL, ACLs and quotas on real clusters
 	@$(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)'
 
+# The directory is named after the pinned versions, so changing one reinstalls the clients.
+CLIENT_PINS := cmd/test/security/testdata/clients
+CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
+
+.PHONY: test-clients
+test-clients: ## run the Python clients and Kafka's Java tools over TLS and SASL (needs pip, java 17 and mvn)
+	@dir='$(CLIENTS)'; if [ ! -e "$$dir/installed" ]; then \
+		python3 -m pip install -q --upgrade --no-deps --only-binary :all: --target "$$dir/python" -r $(CLIENT_PINS)/requirements.txt; \
+		mvn -q -B -f $(CLIENT_PINS)/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$$dir/java"; \
+		touch "$$dir/installed"; \
+	fi; SKIFF_TEST_CLIENTS="$$dir" $(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)' RUN=TestPythonAndJavaClients
+
+.PHONY: testssl
+testssl: ## scan every port of the production setup with testssl.sh; a few minutes (needs testssl.sh)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run TestProductionSetup $(SECURITY_TESTS) -args -testssl "$$(command -v testssl.sh || echo testssl)"
+
 .PHONY: race
 race: ## run every test under the race detector, or fail when there is no C compiler
 	@[ -n "$(RACE)" ] || { echo 'race: no C compiler found' >&2; exit 1; }
@@ -137,10 +153,12 @@ sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one
 # Fault injection on a real cluster. SECONDS is the duration, OUT the report file, and SEED repeats an earlier run.
 SECONDS ?= 900
 OUT ?=
-TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+# SECURE=1 turns on TLS, SASL and ACLs, renews all certificates every 10 s and replaces the CA once.
+SECURE ?= 0
+TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
-verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42)
+verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42 SECURE=1)
 	$(call TORTURE,60)
 
 .PHONY: torture

@@ -11,9 +11,8 @@ import (
 )
 
 // ReadAll reads every partition of the topic from its start to its current high watermark.
-func ReadAll(ctx context.Context, seeds []string, topic string) ([]Read, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+func ReadAll(ctx context.Context, seeds []string, topic string, options ...kgo.Opt) ([]Read, error) {
+	client, err := newConsumer(seeds, topic, options)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", topic, err)
 	}
@@ -39,6 +38,11 @@ func ReadAll(ctx context.Context, seeds []string, topic string) ([]Read, error) 
 		})
 	}
 	return read, nil
+}
+
+// newConsumer returns a client that reads a topic from its start.
+func newConsumer(seeds []string, topic string, options []kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}, options...)...)
 }
 
 // distances returns the end offset of each non-empty partition.

@@ -23,8 +23,8 @@ type Tail struct {
 }
 
 // NewTail returns a Tail that connects on first use. It fails only on invalid options.
-func NewTail(seeds []string, topic string) (*Tail, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+func NewTail(seeds []string, topic string, options ...kgo.Opt) (*Tail, error) {
+	client, err := newConsumer(seeds, topic, options)
 	if err != nil {
 		return nil, fmt.Errorf("tail %s: %w", topic, err)
 	}

@@ -16,6 +16,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // Settings of the clients that create and delete topics.
@@ -36,12 +37,12 @@ type churn struct {
 	ops []records.TopicOp
 }
 
-func newChurn(controllers []string) (*churn, error) {
+func newChurn(controllers []string, certificate *tlsfiles.Store) (*churn, error) {
 	c := &churn{began: time.Now()}
 	for i := range churners {
 		// Each client starts at a different node, so that some of them need a redirect.
 		known := slices.Concat(controllers[i%len(controllers):], controllers[:i%len(controllers)])
-		one, err := client.New(client.Config{Controllers: known})
+		one, err := client.New(client.Config{Controllers: known, TLS: certificate})
 		if err != nil {
 			return nil, errors.Join(err, c.close())
 		}

@@ -32,6 +32,9 @@ type Report struct {
 	LeftOut []string       `json:"left_out,omitempty"`
 	Steps   int            `json:"steps"`
 	Faults  map[string]int `json:"faults"`
+	// Renewals and CAChanges count how often a secure run replaced all certificates, and the CA.
+	Renewals  int `json:"renewals,omitempty"`
+	CAChanges int `json:"ca_changes,omitempty"`
 	// SlowestSeconds is the longest recovery, from the end of a step's faults until every partition accepted records.
 	SlowestSeconds float64 `json:"slowest_seconds"`
 	// Sent, Acknowledged and Read count records. Consumed has the count of each consumer.
@@ -66,6 +69,9 @@ func newReport(o Options) *Report {
 			words = append(words, string(k))
 		}
 		asked = fmt.Sprintf(" ARGS='-kinds %q'", strings.Join(words, ","))
+	}
+	if o.Secure {
+		asked += " SECURE=1"
 	}
 	return &Report{
 		asked: asked, Seed: o.Seed, CPUs: runtime.NumCPU(), Seconds: o.For.Seconds(), began: time.Now(),

@@ -42,6 +42,8 @@ type Options struct {
 	Kinds []Kind
 	// StepsMax limits the number of steps; 0 means no limit.
 	StepsMax int
+	// Secure turns on TLS, SASL and ACLs, renews all certificates every 10 s, and replaces the CA once.
+	Secure bool
 	// Binary and Set are for the cluster, see harness.Options.
 	Binary string
 	Set    []string
@@ -84,14 +86,18 @@ func (r *run) prepare() {
 	kinds, disks := r.possible(dir)
 	r.report.Kinds = kinds
 	wired := slices.ContainsFunc(kinds, func(k Kind) bool { return slices.Contains(networkKinds, k) })
-	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: r.options.Set, Namespaces: wired})
-	must(createTopic(r.t.Context(), cluster.BootstrapServers()))
+	set := r.options.Set
+	if r.options.Secure {
+		set = slices.Concat(secureSettings, set)
+	}
+	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure})
+	must(createTopic(r.t.Context(), cluster.BootstrapServers(), cluster.KafkaOptions()...))
 	var err error
 	r.system, err = newSystem(r.t.Context(), cluster, topicName)
 	must(err)
-	r.work, err = newWorkload(cluster.BootstrapServers(), topicName, partitions, perSecond)
+	r.work, err = newWorkload(cluster.BootstrapServers(), topicName, partitions, perSecond, r.workloadLogin(cluster)...)
 	must(err)
-	r.churn, err = newChurn(cluster.Controllers())
+	r.churn, err = newChurn(cluster.Controllers(), cluster.AdminTLS())
 	must(err)
 	r.watch = newObserver(r.system)
 	r.nemesis = newNemesis(r.system, r.work, disks, r.report.note(r.t.Logf))
@@ -165,6 +171,8 @@ func (r *run) torture() {
 	r.work.start(sending, working)
 	r.churn.start(asking, r.options.Seed)
 	r.watch.start(asking)
+	rotated := make(chan error, 1)
+	go func() { rotated <- r.rotateCertificates(ctx, asking.Done()) }()
 
 	err := r.work.awaitProgress(ctx)
 	if err == nil {
@@ -186,6 +194,7 @@ func (r *run) torture() {
 	if told := r.work.drained(); told != nil && err == nil {
 		r.report.found(records.Violation{Kind: records.Told, Detail: fmt.Sprintf("a producer: %v", told)})
 	}
+	r.stalled(<-rotated)
 	r.check(ctx)
 }
 
@@ -196,7 +205,7 @@ func (r *run) check(ctx context.Context) {
 	acked := r.work.acked()
 	reading, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	read, err := records.ReadAll(reading, r.system.cluster.BootstrapServers(), topicName)
+	read, err := records.ReadAll(reading, r.system.cluster.BootstrapServers(), topicName, r.system.cluster.KafkaOptions()...)
 	r.stalled(err)
 	if err == nil {
 		r.report.found(records.Check(acked, read)...)
@@ -238,10 +247,10 @@ func (r *run) checkTails(ctx context.Context, read []records.Read) {
 }
 
 // createTopic creates the topic of the run.
-func createTopic(ctx context.Context, seeds []string) error {
+func createTopic(ctx context.Context, seeds []string, options ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
+	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(seeds...))...)
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func newSystem(ctx context.Context, cluster *harness.Cluster, topic string) (*sy
 	}
 	s.wires, s.wired = state.Wires()
 	for _, n := range s.ofRole(localcluster.Broker) {
-		if s.views[n.Name], err = bench.NewView(n.Addresses[0]); err != nil {
+		if s.views[n.Name], err = bench.NewView(n.Addresses[0], s.cluster.KafkaOptions()...); err != nil {
 			return nil, err
 		}
 	}

@@ -16,6 +16,7 @@ var (
 	seconds = flag.Int("seconds", 0, "seconds of fault injection; 0 means 20, or 60 with SKIFF_CI=1")
 	seed    = flag.Uint64("seed", 0, "seed of the schedule and the workload; 0 picks a random one")
 	kinds   = flag.String("kinds", "", "comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
+	secure  = flag.Bool("secure", false, "turn on TLS, SASL and ACLs, and rotate the certificates")
 	out     = flag.String("out", "", "file for the report in Markdown")
 )
 
@@ -54,7 +55,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
 	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f", *seed, duration(), *seed, duration().Seconds())
-	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), AckedLeast: 20_000, Kinds: asked()})
+	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
 		if err := report.WriteMarkdown(*out); err != nil {

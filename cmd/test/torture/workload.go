@@ -35,12 +35,12 @@ type workload struct {
 }
 
 // newWorkload creates the producers and consumers. perSecond is the total record rate of all producers.
-func newWorkload(seeds []string, topic string, partitions, perSecond int) (*workload, error) {
+func newWorkload(seeds []string, topic string, partitions, perSecond int, login ...kgo.Opt) (*workload, error) {
 	w := &workload{partitions: partitions}
 	for i := range producers {
 		p, err := records.NewProducer(records.ProducerOptions{
 			Seeds: seeds, Topic: topic, Producer: uint32(i), InFlight: inFlight, PerSecond: perSecond / producers, ValueBytes: valueBytes,
-			Client: []kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])},
+			Client: append([]kgo.Opt{kgo.ProducerBatchCompression(codecs[i%len(codecs)])}, login...),
 		})
 		if err != nil {
 			return nil, err
@@ -48,7 +48,7 @@ func newWorkload(seeds []string, topic string, partitions, perSecond int) (*work
 		w.producers = append(w.producers, p)
 	}
 	for range consumers {
-		tail, err := records.NewTail(seeds, topic)
+		tail, err := records.NewTail(seeds, topic, login...)
 		if err != nil {
 			return nil, err
 		}

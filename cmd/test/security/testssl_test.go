@@ -1,0 +1,59 @@
+package security
+
+import (
+	"encoding/json"
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+var testssl = flag.String("testssl", "", "path of testssl.sh, to scan the ports of the production setup")
+
+// scanResult is one line of testssl.sh's report.
+type scanResult struct{ ID, Severity, Finding string }
+
+// publicCAChecks are about services that only public CAs use: revocation lists, OCSP and CAA records in DNS.
+var publicCAChecks = []string{"cert_revocation", "DNS_CAArecord"}
+
+// scanFindings returns the results that are worse than informational. A scan that did not finish is a finding too.
+func scanFindings(results []scanResult) (findings []scanResult) {
+	for _, id := range []string{"TLS1_3", "cert_chain_of_trust", "RC4"} {
+		if !slices.ContainsFunc(results, func(r scanResult) bool { return r.ID == id }) {
+			findings = append(findings, scanResult{id, "FATAL", "not checked"})
+		}
+	}
+	for _, r := range results {
+		if r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(publicCAChecks, r.ID) {
+			findings = append(findings, r)
+		}
+	}
+	return findings
+}
+
+func TestScanFindingsAreReported(t *testing.T) {
+	if got := scanFindings([]scanResult{{ID: "TLS1_3", Severity: "OK"}, {ID: "RC4", Severity: "LOW"}}); len(got) != 2 {
+		t.Errorf("got %v, want the missing check and RC4", got)
+	}
+}
+
+// scanPort checks the protocols, ciphers, certificate and known vulnerabilities of a port.
+func scanPort(t *testing.T, address, ca string) {
+	if *testssl == "" {
+		t.Skip("`make testssl` runs the scan")
+	}
+	report := filepath.Join(t.TempDir(), "report.json")
+	out, exit := exec.CommandContext(t.Context(), *testssl, "--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--add-ca", ca,
+		"--jsonfile", report, "-p", "-s", "-f", "-P", "-S", "-U", address).CombinedOutput()
+	var results []scanResult
+	data, err := os.ReadFile(report)
+	if err == nil {
+		err = json.Unmarshal(data, &results)
+	}
+	if findings := scanFindings(results); err != nil || len(findings) > 0 {
+		t.Fatalf("findings: %q\nexit: %v, report: %v\n%s", findings, exit, err, out)
+	}
+	t.Logf("%d checks", len(results))
+}
