@@ -110,3 +110,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "An unclean leader election may have lost acknowledged records. Run skiff history."
+      - alert: SkiffCertificateExpiresSoon
+        expr: skiff_tls_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within 30 days. Renew it."
+      - alert: SkiffCertificateReloadFails
+        expr: increase(skiff_tls_reload_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} rejects its new certificate files, and may not start again. Read its log."

@@ -137,6 +137,7 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 			{"CreateTopics", `topics {name: "a"}`, authorizer.Create, authorizer.Topic("a")},
 			{"CreateTopics", `topics {name: "a"} topics {name: "b"}`, authorizer.Create, authorizer.Cluster()},
 			{"DeleteTopics", `topics {name: "a"}`, authorizer.Delete, authorizer.Topic("a")},
+			{"DeleteTopics", `topics {name: "a" topic_id: "0123456789abcdef"}`, authorizer.Delete, authorizer.Cluster()},
 			{"CreatePartitions", `topics {name: "a"}`, authorizer.Alter, authorizer.Topic("a")},
 			{"AlterConfigs", `resources {type: 2 name: "a"}`, authorizer.AlterConfigs, authorizer.Topic("a")},
 			{"AlterConfigs", `resources {type: 4 name: "a"}`, authorizer.AlterConfigs, authorizer.Cluster()},
@@ -149,7 +150,6 @@ func TestACLsApplyOnTheQuorumPort(t *testing.T) {
 			q.allow("alice", c.needs, c.on)
 			q.wantAccess(true, alice, c.method, c.request)
 		}
-		q.wantAccess(false, alice, "DeleteTopics", `topics {name: "a" topic_id: "0123456789abcdef"}`)
 		q.allow("alice", authorizer.All, authorizer.Cluster())
 		for name := range strings.FieldsSeq("SaveSnapshot Entries Prepare RegisterController PrepareRecovery") {
 			q.wantAccess(false, alice, name, "")
