@@ -18,8 +18,6 @@ type accessRule struct {
 	// sender returns the node that a message claims to come from. If it is set, only that node may send the message, and
 	// being a super user does not help.
 	sender func(message any) int32
-	// firstOnly is set for a stream whose handler reads the sender only from the first message.
-	firstOnly bool
 	// acl decides for other users, who need Describe on the cluster too. The request is nil when a stream opens.
 	acl func(c *call, request any) bool
 }
@@ -65,12 +63,12 @@ var accessRules = map[string]accessRule{
 
 	// A quorum without a majority may have stale ACLs, and a recovery replaces them.
 	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
-	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID, firstOnly: true},
+	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID},
 	quorumv1.RecoveryService_Inspect_FullMethodName:         superUsersOnly,
 	quorumv1.RecoveryService_DownloadCopy_FullMethodName:    superUsersOnly,
 	quorumv1.RecoveryService_PrepareRecovery_FullMethodName: superUsersOnly,
 	quorumv1.RecoveryService_AbandonRecovery_FullMethodName: superUsersOnly,
-	quorumv1.RecoveryService_FindSuccessor_FullMethodName:   superUsersOnly,
+	quorumv1.RecoveryService_FindSuccessor_FullMethodName:   {roles: controllers},
 
 	controllerv1.AdminService_CreateTopics_FullMethodName:       {roles: brokers, acl: typed(mayCreateTopics)},
 	controllerv1.AdminService_DeleteTopics_FullMethodName:       {roles: brokers, acl: typed(mayDeleteTopics)},

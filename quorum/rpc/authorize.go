@@ -90,16 +90,13 @@ type checkedStream struct {
 	grpc.ServerStream
 	authorizer Authorizer
 	method     string
-	done       bool // the remaining messages need no check; owned by the receiving goroutine
 }
 
 func (s *checkedStream) RecvMsg(message any) error {
-	if err := s.ServerStream.RecvMsg(message); err != nil || s.done {
+	if err := s.ServerStream.RecvMsg(message); err != nil {
 		return err
 	}
-	err := s.authorizer.authorize(s.Context(), s.method, message)
-	s.done = err == nil && accessRules[s.method].firstOnly
-	return err
+	return s.authorizer.authorize(s.Context(), s.method, message)
 }
 
 // authorize checks one message, or the start of a stream if message is nil. It also writes the true caller into the
