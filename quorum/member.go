@@ -358,7 +358,7 @@ func (m *member) handshake() (transport.Handshake, bool) {
 // is at least as new.
 func (m *member) members() transport.Members {
 	commit, servers := m.raft.CommitIndex(), m.servers()
-	return transport.Members{CommitIndex: commit, Has: func(p transport.PeerID) bool {
+	return transport.Members{CommitIndex: commit, Voters: m.voters(), Has: func(p transport.PeerID) bool {
 		return slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == p.ServerID() })
 	}}
 }

@@ -125,6 +125,20 @@ func TestALearnerVotesOnlyWhenEveryVoterReachesIt(t *testing.T) {
 	})
 }
 
+func TestANodeThatMissedAReplacementElectsTheNewVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		leader := c.Active()
+		away, replaced := c.Others(leader)[0], c.Others(leader)[1]
+		c.Crash(away)
+		wantMembers(t, c.Change(replaceVoter, c.Add(replaced.ID)), 3, 0)
+		c.Crash(replaced)
+		c.Crash(leader)
+		c.Start(away)
+		c.AwaitSame()
+	})
+}
+
 func TestAReplacementCanBeUndone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 1, nil)

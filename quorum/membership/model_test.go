@@ -31,7 +31,7 @@ type world struct {
 }
 
 // model explores every order of steps, commits, crashes, restarts, elections and requests. Any number of nodes may be
-// down at once.
+// down at once. Elections are abstract: any running voter of a configuration with a majority can win.
 type model struct {
 	next func(State) Step
 	// exclusive plants a fault: a request is refused while another node id is changing.

@@ -21,6 +21,8 @@ type Gate struct {
 type Members struct {
 	// Has reports whether the configuration has the peer.
 	Has func(PeerID) bool
+	// Voters are the members that vote.
+	Voters []PeerID
 	// CommitIndex is this node's commit index.
 	CommitIndex uint64
 }

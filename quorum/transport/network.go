@@ -32,6 +32,8 @@ type Network struct {
 	leaders leaderTracker
 	blocked atomic.Pointer[BlockedOnDisk]
 	votes   votes
+	// members is Gate.Members.
+	members func() Members
 	// stuck is called when a peer needs a snapshot that it has installed already.
 	stuck func()
 
@@ -56,7 +58,7 @@ func NewNetwork(layer *Layer, logger hclog.Logger) *Network {
 	})
 	n := &Network{
 		NetworkTransport: inner, self: layer.gate.Self, acked: layer.gate.Acked, votes: newVotes(), leaders: leaderTracker{changes: make(chan struct{}, 1)}, stuck: func() {},
-		logger: logger, inbound: make(chan raft.RPC), closed: make(chan struct{}),
+		members: layer.gate.Members, logger: logger, inbound: make(chan raft.RPC), closed: make(chan struct{}),
 	}
 	inner.SetHeartbeatHandler(n.heartbeat)
 	n.wg.Go(n.relay)
@@ -75,6 +77,7 @@ func (n *Network) relay() {
 				continue
 			}
 			n.leaders.observe(rpc.Command)
+			n.admitNewVoter(rpc.Command)
 			select {
 			case n.inbound <- n.observeVote(rpc):
 			case <-n.closed:

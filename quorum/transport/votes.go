@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -49,6 +50,34 @@ func (n *Network) observeVote(rpc raft.RPC) raft.RPC {
 		}
 	})
 	return rpc
+}
+
+// admitNewVoter lets Raft consider a candidate that became a voter while this node was away.
+//
+// hashicorp/raft rejects a candidate that is not a voter in the local configuration. Suppose that C is replaced by D
+// while B is down, then A fails and B returns. B and D are a majority, but B rejects D as unknown and D rejects B for
+// its shorter log. Raft's safety does not need the check (Ongaro's dissertation, section 4.1).
+//
+// The library uses the header's ID only for that check, and records the vote under Addr. So the request gets the ID of
+// a known voter. A candidate without entries beyond the commit index cannot have a newer configuration, and is still
+// rejected.
+func (n *Network) admitNewVoter(command any) {
+	var header *raft.RPCHeader
+	var lastIndex uint64
+	switch req := command.(type) {
+	case *raft.RequestVoteRequest:
+		header, lastIndex = &req.RPCHeader, req.LastLogIndex
+	case *raft.RequestPreVoteRequest:
+		header, lastIndex = &req.RPCHeader, req.LastLogIndex
+	}
+	if header == nil || n.members == nil {
+		return
+	}
+	m := n.members()
+	known := slices.ContainsFunc(m.Voters, func(p PeerID) bool { return p.String() == string(header.ID) })
+	if !known && lastIndex > m.CommitIndex && len(m.Voters) > 0 {
+		header.ID = []byte(m.Voters[0].String())
+	}
 }
 
 // Refusals signals that this node has rejected a candidate. RefusedTerm returns the term.
