@@ -37,7 +37,7 @@ func (f *flow) refuseIfRunning(ctx context.Context) error {
 	if len(ids) == 0 {
 		return f.refuseIfBrokerIsServed(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
 	}
-	return refuse("nothing was changed. To replace one node's disk, see \"Replace a quorum node\" in docs/restore.md; "+
+	return refuse("nothing was changed. To replace one node's disk, run `skiff quorum replace`; "+
 		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum",
 		"a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
 		f.restore.Image.ClusterID(), len(ids), voters, joinIDs(ids))

@@ -44,8 +44,8 @@ Without --replace, the result is a separate cluster with a new id. Use that to t
 
 With --replace, the new quorum takes over the original cluster. Its brokers join automatically, and
 old quorum nodes stop permanently when they reach the new ones. The restore fails while a majority of
-the old quorum is running. If only one node has lost its disk, see "Replace a quorum node" in
-docs/restore.md.
+the old quorum is running. If only one node has lost its disk, use "skiff quorum replace"
+instead.
 
 After the restore, each partition elects the replica with the most complete log. Changes to topics
 and configs are rejected until you run "skiff quorum confirm".

@@ -69,6 +69,7 @@ func TestAllQuorumNodesAreReplacedUnderLoad(t *testing.T) {
 			t.Errorf("broker %s was %+v and is %+v", before.Name, before.View, now.View)
 		}
 	}
+	c.CrashAll() // the new quorum nodes stop first, and the brokers would wait for a controlled shutdown
 }
 
 func TestApplyInitialisesNewNodesOnce(t *testing.T) {
@@ -107,11 +108,9 @@ func (q *changingQuorum) run(args ...string) (string, error) {
 func (q *changingQuorum) expect(want string, args ...string) {
 	q.t.Helper()
 	harness.Eventually(q.t, patience, args[0]+" prints "+want, func() error {
-		got := fmt.Sprint(q.run(args...))
-		if !strings.Contains(got, want) {
+		if got := fmt.Sprint(q.run(args...)); !strings.Contains(got, want) {
 			return errors.New(got)
 		}
-		q.t.Logf("%v\n%s", args, got)
 		return nil
 	})
 }
@@ -235,6 +234,6 @@ func (l *mixedLoad) check() {
 		}
 		return err
 	})
-	l.records.End(l.t, l.seeds)
+	l.t.Log(l.records.End(l.t, l.seeds))
 	l.t.Logf("%d topics; the slowest creation took %s", l.topics.Load(), l.slowest.Round(time.Millisecond))
 }
