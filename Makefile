@@ -221,6 +221,10 @@ bench-kafka: ## run Kafka's own metadata code and ours side by side for ten minu
 bench-brokers: ## compare produce, consume and latency with Apache Kafka, six minutes a round (ROUNDS=3; needs java and mvn)
 	cmd/skiff/bench/brokers-vs-kafka.sh $(ROUNDS)
 
+.PHONY: bench-tls
+bench-tls: ## compare the servers' CPU time per GB with and without TLS, about a minute
+	go test -run '^$$' -bench TLSOverhead -benchtime 5x ./cmd/test/security
+
 .PHONY: check
 check: lint breaking race clean-tree ## run the checks of CI, except fuzzing
 

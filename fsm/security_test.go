@@ -267,6 +267,10 @@ func TestManySecurityObjectsAreRefused(t *testing.T) {
 		"renewers": func(r record) {
 			r.GetDelegationToken().Renewers = strings.Split(strings.Repeat("User:a ", MaxRenewers)+"User:a", " ")
 		},
+		"credentials": func(r record) {
+			c := parseRecord(t, "scram user=t").GetUserScramCredential()
+			r.GetDelegationToken().Credentials = []*metadatav1.UserScramCredential{c, c}
+		},
 		"owner": func(r record) { r.GetDelegationToken().Owner = "User:" + strings.Repeat("x", maxStringBytes) },
 		"id":    func(r record) { r.GetDelegationToken().TokenId = strings.Repeat("x", maxStringBytes+1) },
 	} {

@@ -262,7 +262,7 @@ func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
 		s.limited.Warn("follower fetch rejected on a client listener", "broker", id, "client", c.peer, "listener", c.listener,
 			"fix", "use the same inter.broker.listener.name on all brokers, or add the listener to follower.listeners")
 		return kerr.ClusterAuthorizationFailed
-	case c.conn.checkBrokerCertificate(id, false) != nil:
+	case !c.certifiedAsBroker(id):
 		return kerr.ClusterAuthorizationFailed
 	case brokerEpoch < 0:
 		return kerr.InvalidRequest

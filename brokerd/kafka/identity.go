@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/connlimit"
+	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/principal"
 	"github.com/skiffmq/skiff/security/sasl"
 	"github.com/skiffmq/skiff/security/tlsfiles"
@@ -49,7 +51,7 @@ type securedListener struct {
 type AuthenticationStats struct {
 	// Succeeded counts authenticated connections, and Renewed their re-authentications.
 	Succeeded, Renewed int64
-	// Failed counts failed TLS handshakes and SASL logins. It excludes connections that sent nothing.
+	// Failed counts failed TLS handshakes and SASL logins. It excludes clients that only disconnected.
 	Failed int64
 	// Expired and Revoked count the connections that were closed because their session ended or their credential was removed.
 	Expired, Revoked int64
@@ -62,6 +64,9 @@ const authenticatingMin, authenticatingMax = 16, 4096
 func (s *Server) secureListeners() {
 	size := min(max(s.limits.ConnectionsMax/4, authenticatingMin), authenticatingMax)
 	s.authenticating = connlimit.NewQueue(size, size/8)
+	if s.audit = access.NewAudit(s.logger); s.config.Authorizer != nil {
+		s.audit = s.config.Authorizer.Audit()
+	}
 	s.secured = map[string]*securedListener{}
 	for name, security := range s.config.Security {
 		if security.TLS != nil || security.SASL != nil {
@@ -116,24 +121,31 @@ func (c *conn) authenticated(user string, byToken bool) {
 	c.server.logger.Debug("client authenticated", "client", c.peer(), "listener", c.listener, "principal", user)
 }
 
-// checkBrokerCertificate returns an error if the client's certificate does not let it fetch as a broker. clusterAction
-// says that an ACL grants that right.
+// certifiedAsBroker reports whether the client's certificate lets it fetch for a broker, and logs a denial.
 //
 // The check applies where certificates can identify brokers: the listener asks for them, and ours has a node name.
 // Elsewhere only the authorizer decides, as in Kafka.
-func (c *conn) checkBrokerCertificate(id int32, clusterAction bool) error {
-	if c.tls == nil || !c.security.TLS.AsksForCertificates() {
-		return nil
+func (c *call) certifiedAsBroker(id int32) bool {
+	conn := c.conn
+	if conn.tls == nil || !conn.security.TLS.AsksForCertificates() {
+		return true
 	}
-	policy := c.security.TLS.NodePolicy()
+	policy := conn.security.TLS.NodePolicy()
 	if policy.Cluster == "" && !policy.RequireName {
-		return nil
+		return true
 	}
-	user, err := principal.Parse(c.principal)
+	user, err := principal.Parse(conn.principal)
+	if err == nil {
+		clusterAction := c.server.config.Authorizer != nil && c.hasClusterAction()
+		err = policy.Check(principal.Peer{Principal: user, Nodes: conn.tls.Peer.Nodes}, principal.Broker, id, clusterAction)
+	}
 	if err != nil {
-		return err
+		// The reason omits the claimed id, because each new text would get its own line.
+		c.server.audit.Denied(access.Event{
+			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: "Fetch", Reason: "the certificate does not name this follower",
+		})
 	}
-	return policy.Check(principal.Peer{Principal: user, Nodes: c.tls.Peer.Nodes}, principal.Broker, id, clusterAction)
+	return err == nil
 }
 
 // authenticationError ends a connection that failed the TLS handshake or SASL.

@@ -22,6 +22,22 @@ func (f *fakeAdmin) AlterScramCredentials(_ context.Context, req *controllerv1.A
 	return recordCall[*controllerv1.AlterScramCredentialsResponse](f, req)
 }
 
+func (f *fakeAdmin) CreateDelegationToken(_ context.Context, req *controllerv1.CreateDelegationTokenRequest) (*controllerv1.CreateDelegationTokenResponse, error) {
+	return recordCall[*controllerv1.CreateDelegationTokenResponse](f, req)
+}
+
+func (f *fakeAdmin) RenewDelegationToken(_ context.Context, req *controllerv1.RenewDelegationTokenRequest) (*controllerv1.RenewDelegationTokenResponse, error) {
+	return recordCall[*controllerv1.RenewDelegationTokenResponse](f, req)
+}
+
+func (f *fakeAdmin) ExpireDelegationToken(_ context.Context, req *controllerv1.ExpireDelegationTokenRequest) (*controllerv1.ExpireDelegationTokenResponse, error) {
+	return recordCall[*controllerv1.ExpireDelegationTokenResponse](f, req)
+}
+
+func (f *fakeAdmin) ListDelegationTokens(_ context.Context, req *controllerv1.ListDelegationTokensRequest) (*controllerv1.ListDelegationTokensResponse, error) {
+	return recordCall[*controllerv1.ListDelegationTokensResponse](f, req)
+}
+
 // ACL and token requests must fail as they do in Kafka without an authorizer and without authentication.
 func TestUnenforcedSecurityAPIsReturnErrors(t *testing.T) {
 	ts := newTestServer(t, nil)

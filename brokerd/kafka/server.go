@@ -16,6 +16,7 @@ import (
 	"github.com/skiffmq/skiff/connlimit"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/loglimit"
+	"github.com/skiffmq/skiff/security/access"
 )
 
 // ErrServerClosed is returned by [Server.Serve] after [Server.Shutdown].
@@ -59,6 +60,8 @@ type Server struct {
 	// secured has the listeners with TLS or SASL, and authenticating their connections that are not authenticated yet.
 	secured        map[string]*securedListener
 	authenticating *connlimit.Queue
+	// audit logs denials by certificate, which also occur without an authorizer.
+	audit *access.Audit
 
 	// decoding is a semaphore for decoding large requests; see decode.
 	decoding chan struct{}

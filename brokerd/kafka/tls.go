@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -39,8 +40,11 @@ func (c *conn) handshake(ctx context.Context) (err error) {
 
 // handshakeFailed returns the error with which the connection ends.
 func (c *conn) handshakeFailed(err error) error {
-	if !c.tlsSocket.received || c.server.draining.Err() != nil {
-		return errGone // health checks and the controller's probes connect and send nothing
+	// A peer that disconnects or stays silent has not failed to authenticate. Health checks and the controller's probes do
+	// that, and so does a follower whose partitions change.
+	op, isNetwork := errors.AsType[*net.OpError](err)
+	if isNetwork && (op.Op == "read" || op.Op == "write") || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || isTimeout(err) || c.server.draining.Err() != nil {
+		return fmt.Errorf("%w: TLS handshake: %w", errGone, err)
 	}
 	if header, ok := errors.AsType[tls.RecordHeaderError](err); ok && header.Conn != nil {
 		return &authenticationError{"TLS", errors.New("the client does not use TLS; set its security.protocol to SSL or SASL_SSL")}
@@ -94,9 +98,6 @@ func (c *conn) send(parts net.Buffers) error {
 // tlsSocket is the socket as package tls sees it. It can collect writes in a buffer instead of sending them.
 type tlsSocket struct {
 	net.Conn
-	// received is set once the client has sent a byte. The reader owns it.
-	received bool
-
 	// mu guards collected, because a reload of the CAs can close the connection from another goroutine.
 	mu        sync.Mutex
 	collected []byte
@@ -108,13 +109,6 @@ func (s *tlsSocket) collect(buf []byte) []byte {
 	defer s.mu.Unlock()
 	buf, s.collected = s.collected, buf
 	return buf
-}
-
-// Read implements net.Conn.
-func (s *tlsSocket) Read(p []byte) (int, error) {
-	n, err := s.Conn.Read(p)
-	s.received = s.received || n > 0
-	return n, err
 }
 
 // Write implements net.Conn.

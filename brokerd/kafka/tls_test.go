@@ -111,6 +111,9 @@ func TestOnlyItsCertificateFetchesForABroker(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
+	if log := strings.Join(ts.logged.all(), ""); strings.Count(log, "does not name this follower") != 5 {
+		t.Errorf("want one audit line for each denial on INSIDE:\n%s", log)
+	}
 }
 
 func TestAFollowerChecksWhichBrokerAnswers(t *testing.T) {
@@ -227,5 +230,33 @@ func TestShutdownResetsANewTLSConnection(t *testing.T) {
 	ts.interruptReads()
 	if _, err := io.ReadAll(c); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("got %v, want a reset", err)
+	}
+}
+
+// The closing alert of TLS must not hide the end of the stream.
+func TestAbandonedOverTLS(t *testing.T) {
+	ts := newTLSServer(t)
+	l, err := net.Listen("unix", t.TempDir()+"/s") // unlike TCP, it delivers the close synchronously
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	near, dialErr := net.Dial("unix", l.Addr().String())
+	far, acceptErr := l.Accept()
+	if err := errors.Join(dialErr, acceptErr); err != nil {
+		t.Fatal(err)
+	}
+	client, server, sent := ts.client(near, nil), newConn(ts.Server, far, "OUTSIDE"), make(chan error)
+	defer server.close()
+	go func() { sent <- client.Handshake() }()
+	if err := errors.Join(server.handshake(t.Context()), <-sent); err != nil || server.abandoned() {
+		t.Fatalf("the connection is not open: %v", err)
+	}
+	_, err = client.Write(wire.FormatRequest(&kmsg.DeleteTopicsRequest{TopicNames: []string{"foo"}}, "c", 1))
+	if err := errors.Join(err, client.CloseWrite(), near.(*net.UnixConn).CloseWrite(), near.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := server.read(t.Context()); err != nil || !server.abandoned() {
+		t.Errorf("the request would be handled: %v", err)
 	}
 }

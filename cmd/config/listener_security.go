@@ -76,6 +76,10 @@ func (b *Broker) readSecurity(v *Values) error {
 		}
 		b.Security = append(b.Security, s)
 	}
+	usesTLS := b.ControllerTLS != nil || slices.ContainsFunc(b.Security, func(s ListenerSecurity) bool { return s.TLS != nil })
+	if !usesTLS && v.word("ssl.client.auth") != "none" && v.word(unenforced) != "accept" {
+		return v.problem("ssl.client.auth", "remove the key, or map a listener to SSL in listener.security.protocol.map", "no listener has TLS")
+	}
 	return nil
 }
 

@@ -91,6 +91,9 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 	if refused := refuseFull("delegation tokens", img.NumTokens()+1, fsm.MaxTokens); refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
 	}
+	if refused := refuseTokenExcess(img, requester, append([]string{owner}, req.GetRenewers()...)); refused != nil {
+		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
+	}
 	now, lifetime := env.Now.UnixMilli(), env.Defaults.Tokens.lifetimeMs()
 	if ms := req.GetMaxLifetimeMs(); ms > 0 {
 		lifetime = min(lifetime, ms)
@@ -100,11 +103,41 @@ func CreateDelegationToken(img *fsm.Image, env *Env, req *controllerv1.CreateDel
 		TokenId: id.String(), Owner: owner, Requester: requester, Renewers: req.GetRenewers(),
 		IssueTimeMs: now, ExpiryTimeMs: now + min(lifetime, env.Defaults.Tokens.expiryMs()), MaxTimeMs: now + lifetime,
 	}
-	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was created", id, owner), []*metadatav1.Record{tokenRecord(t)})
+	stored, err := withCredentials(img, env.Defaults.Tokens.SecretKey, t)
+	if err != nil {
+		return refuse[*controllerv1.CreateDelegationTokenResponse](controllerv1.ErrorCode_ERROR_CODE_UNKNOWN_SERVER_ERROR, "%v", err)
+	}
+	batches, refused := env.oneBatch(img, reason("token_created", "delegation token %s of %s was created", id, owner), []*metadatav1.Record{tokenRecord(stored)})
 	if refused != nil {
 		return Decision[*controllerv1.CreateDelegationTokenResponse]{Refused: refused}
 	}
 	return Decision[*controllerv1.CreateDelegationTokenResponse]{Batches: batches, Reply: &controllerv1.CreateDelegationTokenResponse{Token: t}}
+}
+
+// Every authenticated user may create tokens. These limits keep one user from filling the metadata (I20).
+const (
+	maxTokensPerRequester = 10_000
+	maxTokenNameBytes     = 8 << 10
+)
+
+// refuseTokenExcess checks those limits for a new token. names are its owner and its renewers.
+func refuseTokenExcess(img *fsm.Image, requester string, names []string) *Refusal {
+	if n := len(strings.Join(names, "")); n > maxTokenNameBytes {
+		return refusal(invalidACL, "the names of the token's owner and renewers have %d bytes, but the limit is %d", n, maxTokenNameBytes)
+	}
+	if img.NumTokens() < maxTokensPerRequester {
+		return nil
+	}
+	n := 0
+	for t := range img.Tokens() {
+		if t.Requester == requester {
+			n++
+		}
+	}
+	if n >= maxTokensPerRequester {
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_POLICY_VIOLATION, "%s has requested %d delegation tokens, which is the limit; expire some of them", requester, n)
+	}
+	return nil
 }
 
 func tokenRecord(t *metadatav1.DelegationToken) *metadatav1.Record {

@@ -59,6 +59,18 @@ func (s *securityService) ExpireDelegationToken(ctx context.Context, req *contro
 	return doAdmin(ctx, s.Deps, controller.ExpireDelegationToken, req, "ExpireDelegationToken")
 }
 
+// ListDelegationTokens lists tokens. On request it adds the HMACs of the caller's own tokens.
 func (s *securityService) ListDelegationTokens(ctx context.Context, req *controllerv1.ListDelegationTokensRequest) (*controllerv1.ListDelegationTokensResponse, error) {
-	return doAdmin(ctx, s.Deps, controller.ListDelegationTokens, req, "ListDelegationTokens")
+	resp, err := doAdmin(ctx, s.Deps, controller.ListDelegationTokens, req, "ListDelegationTokens")
+	if err != nil || !req.GetOwnHmacs() {
+		return resp, err
+	}
+	resp = proto.CloneOf(resp) // retries may share the response
+	resp.Hmacs = make([][]byte, len(resp.GetTokens()))
+	for i, t := range resp.GetTokens() {
+		if t.GetOwner() == principalOf(req.GetContext()) {
+			resp.Hmacs[i] = controller.TokenHMAC(s.TokenSecret, t.GetTokenId())
+		}
+	}
+	return resp, nil
 }
