@@ -192,6 +192,15 @@ membership: ## explore the model of membership changes with three requests, and 
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
 	cmd/test/conformance/streams/run.sh bin/skiff
 
+.PHONY: autojoin
+autojoin: ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
+	go test -tags '$(TAGS)' -count=1 -v -run TestWipedNodeVotesAgainByItself ./quorum -args -join-seeds 50
+
+.PHONY: quorum-tool
+quorum-tool: ## add, describe and remove a quorum node with kafka-metadata-quorum.sh (needs java and mvn)
+	mvn -q -B -f cmd/test/operations/testdata/kafka-tools/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory='$(CURDIR)/bin/kafka-tools'
+	go test -tags '$(TAGS)' -count=1 -v -run TestOperationsPage/kafka $(OPERATIONS_TESTS) -args -kafka-tools '$(CURDIR)/bin/kafka-tools'
+
 .PHONY: fuzz
 fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)
 	@.ci/fuzz '$(FUZZTIME)' '$(RUN)' '$(PKG)'
