@@ -117,6 +117,10 @@ test-faults: ## run the tests of the simulator, and short crash, mutation and to
 test-operations: ## replace, move, recover and upgrade the quorum nodes of real clusters
 	@$(MAKE) --no-print-directory test PKG='$(OPERATIONS_TESTS)'
 
+.PHONY: recoveries
+recoveries: ## destroy two of three quorum disks in 20 random runs, and check each recovery report (about 3 minutes)
+	go test -tags '$(TAGS)' -count=1 -v -timeout 20m -parallel 4 -run TestTwoOfThreeDisksAreDestroyed $(OPERATIONS_TESTS) -recoveries 20
+
 .PHONY: test-security
 test-security: ## test TLS, SASL, ACLs and quotas on real clusters
 	@$(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)'

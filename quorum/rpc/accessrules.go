@@ -61,10 +61,10 @@ var accessRules = map[string]accessRule{
 	quorumv1.QuorumService_Announce_FullMethodName:           {acl: alterCluster},
 	quorumv1.HistoryService_History_FullMethodName:           {acl: describeCluster},
 
-	// A quorum without a majority may have stale ACLs, and a recovery replaces them.
+	// A quorum without a majority may have stale ACLs, and a recovery replaces them. A container inspects the nodes for init.
 	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
 	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID},
-	quorumv1.RecoveryService_Inspect_FullMethodName:         superUsersOnly,
+	quorumv1.RecoveryService_Inspect_FullMethodName:         {roles: controllers},
 	quorumv1.RecoveryService_DownloadCopy_FullMethodName:    superUsersOnly,
 	quorumv1.RecoveryService_PrepareRecovery_FullMethodName: superUsersOnly,
 	quorumv1.RecoveryService_AbandonRecovery_FullMethodName: superUsersOnly,

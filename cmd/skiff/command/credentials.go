@@ -90,6 +90,12 @@ func (f *finder) dialBrokers(ctx context.Context) (*kgo.Client, []string, error)
 	if err != nil {
 		return nil, nil, err
 	}
+	cl, err := f.dialServers(credentials, servers)
+	return cl, servers, err
+}
+
+// dialServers returns a Kafka client for the given bootstrap servers. The overrides replace default options.
+func (f *finder) dialServers(credentials *config.Client, servers []string, overrides ...kgo.Opt) (*kgo.Client, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(servers...), kgo.SoftwareNameAndVersion("skiff", daemon.Version()),
 		kgo.RetryTimeout(f.timeout), kgo.DialTimeout(hungAfter), kgo.RequestTimeoutOverhead(hungAfter),
@@ -104,9 +110,9 @@ func (f *finder) dialBrokers(ctx context.Context) (*kgo.Client, []string, error)
 			return credentials.BrokerTLS.Dial(ctx, address)
 		}))
 	}
-	cl, err := kgo.NewClient(options...)
+	cl, err := kgo.NewClient(append(options, overrides...)...)
 	if err != nil {
-		return nil, nil, config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
+		return nil, config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
 	}
-	return cl, servers, nil
+	return cl, nil
 }

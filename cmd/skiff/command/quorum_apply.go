@@ -160,7 +160,8 @@ func (a *applying) initialise(ctx context.Context) error {
 		return nil
 	}
 	result, err := a.f.initQuorum(ctx, a.voters, bootstrap.Options{
-		ClusterID: a.clusterID, Progress: func(line string) { fmt.Fprintln(a.f.stderr, line) },
+		ClusterID: a.clusterID, NewCluster: a.newCluster, WatchForBrokers: true,
+		Progress: func(line string) { fmt.Fprintln(a.f.stderr, line) },
 	})
 	for _, w := range result.Warnings {
 		fmt.Fprintln(a.f.stderr, "warning:", w)

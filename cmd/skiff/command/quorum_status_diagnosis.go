@@ -20,8 +20,8 @@ type quorumVoter struct {
 // diagnosis holds the cause of a problem and the next step. It is the zero value for a healthy quorum.
 type diagnosis struct{ cause, fix string }
 
-// restorePage is the runbook for lost quorum disks.
-const restorePage = "docs/restore.md"
+// recoveryPage is the runbook for lost quorum disks.
+const recoveryPage = `"Lose the majority" in docs/operations.md`
 
 // diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
@@ -94,16 +94,16 @@ func (s quorumStatus) beforeInit() diagnosis {
 	}
 	switch {
 	case prepared:
-		return diagnosis{"an init or a restore was interrupted", "repeat the same `skiff quorum init` or `skiff snapshot restore`: it resumes where it stopped"}
+		return diagnosis{"an init, a recovery or a restore was interrupted", "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"}
 	case len(silent) > 0:
 		return diagnosis{
 			fmt.Sprintf("the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", ")),
-			fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), restorePage),
+			fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), recoveryPage),
 		}
 	}
 	return diagnosis{
 		"the quorum is not initialised",
-		fmt.Sprintf("for a new cluster: `skiff quorum init --voters %s`; if these nodes had a cluster before, their disks are lost: follow %s", strings.Join(voters, ","), restorePage),
+		fmt.Sprintf("for a new cluster: `skiff quorum init --voters %s`; if these nodes had a cluster before, their disks are lost: follow %s", strings.Join(voters, ","), recoveryPage),
 	}
 }
 
@@ -204,12 +204,12 @@ func (v survey) diagnose() diagnosis {
 	case v.voters-len(v.lost) < need:
 		return diagnosis{
 			fmt.Sprintf("%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself", len(v.lost), v.voters, ids(v.lost), need),
-			fmt.Sprintf("restore the metadata: follow %s, and keep the disks that are left", restorePage),
+			fmt.Sprintf("recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left", recoveryPage),
 		}
 	case len(v.serving) < need:
 		d := joined(v.remarks)
 		d.cause = fmt.Sprintf("%d of %d voters can vote and %d are needed, so no change is possible: %s", len(v.serving), v.voters, need, d.cause)
-		d.fix += "; if a majority of the disks is lost, follow " + restorePage
+		d.fix += "; if a majority of the disks is lost, follow " + recoveryPage
 		return d
 	case !v.active:
 		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column"}}, v.remarks...))

@@ -93,7 +93,7 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 		t.Errorf("%s: %+v", name, d)
 	}
 	for want, text := range map[string]bool{
-		"restore the metadata":     healthy > 0 && n-empty < need,
+		"recover the metadata":     healthy > 0 && n-empty < need,
 		"skiff quorum replace":     healthy > 0 && n-empty >= need && empty > 0,
 		"the quorum still works":   healthy == need && healthy < n,
 		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
@@ -119,7 +119,7 @@ func TestDiagnosisNamesTheCause(t *testing.T) {
 		cause  string
 		fix    string
 	}{
-		"two of three disks are gone": {func(s *quorumStatus) { s.wipe(1); s.wipe(2) }, "2 of 3 voters have lost their disks (102,103)", "follow docs/restore.md"},
+		"two of three disks are gone": {func(s *quorumStatus) { s.wipe(1); s.wipe(2) }, "2 of 3 voters have lost their disks (102,103)", "skiff quorum recover"},
 		"another cluster": {func(s *quorumStatus) { s.Nodes[1].Cluster, s.Nodes[1].Directory = "Y", "other" },
 			"node 102 at c2:9093 belongs to cluster Y, the others to cluster X", "mount the volume of cluster X on node 102"},
 		"before a restore": {func(s *quorumStatus) { s.Nodes[1].Lineage = "0/w" }, "node 102 has metadata from before a restore", "start node 102 with the directory"},

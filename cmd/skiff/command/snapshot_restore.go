@@ -93,11 +93,12 @@ func (r *restoring) run(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.f.timeout+2*askBrokerTimeout) // an unreachable broker delays both checks
 	defer cancel()
 	restored, err := bootstrap.Restore(ctx, voters,
 		bootstrap.Restoration{
 			Image: img, Replace: r.replace, Witnesses: witnesses, Controllers: r.f.knownControllers(), EndRunning: r.endRunning, DryRun: r.dryRun,
+			AskBroker: r.f.askBroker,
 		},
 		bootstrap.Options{ClusterID: r.clusterID, Progress: r.note, TLS: certificate})
 	if err != nil {

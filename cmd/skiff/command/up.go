@@ -80,7 +80,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) erro
 	for _, s := range nodes {
 		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
 	}
-	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{}); err != nil || f.localCredentials() == "" {
+	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true}); err != nil || f.localCredentials() == "" {
 		return err
 	}
 	password, err := localcluster.Secrets(f.data).Password()

@@ -135,7 +135,7 @@ func (c *operatedCluster) init(ctx context.Context, voters ...*service) error {
 	for _, s := range voters {
 		list = append(list, fmt.Sprintf("%d@%s", s.id, s.address))
 	}
-	return c.skiff(ctx, "quorum", "init", "--voters", strings.Join(list, ","))
+	return c.skiff(ctx, "quorum", "init", "--new-cluster", "--voters", strings.Join(list, ","))
 }
 
 // leaderFirst returns the voters, starting with the active controller.
