@@ -56,7 +56,7 @@ type Survivor struct {
 // Electable returns the ids of survivors that can elect a controller among themselves, or nil if there are none.
 //
 // Counting disks is not enough. Suppose that node 102 dies while node 101 is removing node 103. Two of three disks are
-// intact. But 101 now needs the vote of 102, and 101 no longer votes for 103.
+// intact. But 101 now needs the vote of 102, and does not vote for 103, whose log lacks the removal.
 func Electable(survivors []Survivor) []int32 {
 	for _, candidate := range survivors {
 		if candidate.Faulty || !candidate.Log.hasVoter(candidate.Directory) {
@@ -64,7 +64,7 @@ func Electable(survivors []Survivor) []int32 {
 		}
 		var votes []int32
 		for _, s := range survivors {
-			if candidate.Log.hasVoter(s.Directory) && s.Log.hasVoter(candidate.Directory) && compareLogs(&s.Log, &candidate.Log) <= 0 {
+			if candidate.Log.hasVoter(s.Directory) && compareLogs(&s.Log, &candidate.Log) <= 0 {
 				votes = append(votes, s.NodeID)
 			}
 		}

@@ -178,6 +178,7 @@ func TestElectable(t *testing.T) {
 		{"two of four", []Survivor{survivor(1, 5, 1, 2, 3, 4), survivor(2, 5, 1, 2, 3, 4)}, nil},
 		{"a voter and a learner", []Survivor{survivor(1, 5, 1, 2, 3, -4), survivor(4, 5, 1, 2, 3, -4)}, nil},
 		{"an unfinished removal", []Survivor{survivor(1, 6, 1, 2), survivor(3, 5, 1, 2, 3)}, nil},
+		{"a new voter that the other node has not heard of", []Survivor{survivor(1, 5, 1, 2, 3), survivor(4, 9, 1, 2, 4)}, []int32{1, 4}},
 		{"a faulty node votes", []Survivor{faulty(survivor(1, 5, 1, 2, 3)), survivor(2, 5, 1, 2, 3)}, []int32{1, 2}},
 		{"only a faulty node can win", []Survivor{faulty(survivor(1, 6, 1, 2, 3)), survivor(2, 5, 1, 2, 3)}, nil},
 	} {
