@@ -192,6 +192,12 @@ membership: ## explore the model of membership changes with three requests, and 
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run TestEveryReachableState ./quorum/membership -args -requests 3
 	go test -tags '$(TAGS)' -count=1 -timeout 60m -run TestMembersChangeUnderFaults ./quorum -args -membership-seeds 50
 
+UPGRADES ?= 20
+
+.PHONY: upgrades
+upgrades: ## upgrade a cluster of the last published build node by node, in UPGRADES=20 random orders (SEED=42 is the first)
+	go test -tags '$(TAGS)' -count=1 -v -parallel 1 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
+
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
 	cmd/test/conformance/streams/run.sh bin/skiff

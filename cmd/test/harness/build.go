@@ -71,16 +71,18 @@ func compile(name string, tags ...string) (string, error) {
 	if invariants.Enabled {
 		tags = append(tags, "invariants")
 	}
+	root, err := moduleRoot()
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(run.dir, name)
+	return path, runIn(root, "go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, "./cmd/skiff")
+}
+
+func moduleRoot() (string, error) {
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}").Output()
 	if err != nil {
 		return "", fmt.Errorf("find the module: %w", err)
 	}
-	path := filepath.Join(run.dir, name)
-	cmd := exec.Command("go", "build", "-trimpath", "-tags", strings.Join(tags, ","), "-o", path, "./cmd/skiff")
-	cmd.Dir = strings.TrimSpace(string(root))
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build skiff: %w\n%s", err, out)
-	}
-	return path, nil
+	return strings.TrimSpace(string(root)), nil
 }

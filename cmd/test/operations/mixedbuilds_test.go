@@ -1,0 +1,132 @@
+package operations
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/cmd/test/harness"
+)
+
+// mixedCluster is a cluster that the previous build has created. Each of its nodes can run either build.
+//
+// `skiff up` starts every node from its own path. The test replaces the file at that path, as a package manager does.
+type mixedCluster struct {
+	*harness.Cluster
+	t                            *testing.T
+	installed, previous, current string
+}
+
+func startPreviousBuild(t *testing.T, o harness.Options) *mixedCluster {
+	t.Helper()
+	c := &mixedCluster{t: t, installed: filepath.Join(t.TempDir(), "skiff"), previous: harness.PreviousBinary(t), current: harness.Binary(t)}
+	// A file that this process writes can fail to execute with ETXTBSY if a parallel test forks (golang/go#22315).
+	if out, err := exec.Command("cp", c.previous, c.installed).CombinedOutput(); err != nil {
+		t.Fatalf("copy the binary: %v: %s", err, out)
+	}
+	o.Binary = c.installed
+	c.Cluster = harness.Start(t, o)
+	c.install(c.current)
+	return c
+}
+
+func (c *mixedCluster) install(binary string) {
+	c.t.Helper()
+	if err := errors.Join(os.Symlink(binary, c.installed+".new"), os.Rename(c.installed+".new", c.installed)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// startWith starts a node with the given binary, and does not wait. Commands keep using the current build.
+func (c *mixedCluster) startWith(name, binary string) {
+	c.t.Helper()
+	c.install(binary)
+	c.StartNode(name)
+	c.install(c.current)
+}
+
+// wipe kills a node and deletes its data.
+func (c *mixedCluster) wipe(name string) {
+	c.t.Helper()
+	c.Kill(name)
+	if err := os.RemoveAll(filepath.Join(c.Dir(), name)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// retry repeats a command until it succeeds.
+func (c *mixedCluster) retry(args ...string) {
+	c.t.Helper()
+	harness.Eventually(c.t, patience, "the command succeeds", func() error { _, err := c.Skiff(args...); return err })
+}
+
+// mustRefusePrevious checks that the previous build exits with code 78 on a stopped node.
+func (c *mixedCluster) mustRefusePrevious(name string) {
+	c.t.Helper()
+	c.startWith(name, c.previous)
+	harness.Eventually(c.t, patience, "the previous build of "+name+" refuses to run", func() error {
+		if n := c.Node(name); n.State != localcluster.Refused {
+			return fmt.Errorf("it is %s; last exit: %s", n.State, n.LastExit)
+		}
+		return nil
+	})
+}
+
+// describeTree lists the mode, modification time and checksum of everything in a directory.
+func describeTree(t *testing.T, dir string) string {
+	t.Helper()
+	var list strings.Builder
+	err := filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+		var content []byte
+		if err == nil && !info.IsDir() {
+			content, err = os.ReadFile(path)
+		}
+		if err == nil {
+			fmt.Fprintf(&list, "%s %s %d %x\n", path, info.Mode(), info.ModTime().UnixNano(), sha256.Sum256(content))
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return list.String()
+}
+
+func TestDescribeTreeShowsAChangedByte(t *testing.T) {
+	dir := t.TempDir()
+	write := func(content string) string {
+		if err := os.WriteFile(filepath.Join(dir, "file"), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return describeTree(t, dir)
+	}
+	if write("a") == write("b") {
+		t.Error("the descriptions are equal")
+	}
+}
+
+func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
+	harness.PreviousBinary(t)
+	t.Parallel()
+	c := startPreviousBuild(t, harness.Options{Controllers: 1, Brokers: 1})
+	initAgain := func(flags ...string) {
+		c.wipe("b1")
+		c.wipe("c1")
+		c.startWith("c1", c.current)
+		c.retry(append([]string{"quorum", "init", "--voters", "101@" + c.Controllers()[0]}, flags...)...)
+	}
+	initAgain("--level", "1")
+	c.startWith("b1", c.previous)
+	c.AwaitReady("b1")
+	c.AwaitAgreement(patience)
+
+	initAgain()
+	c.mustRefusePrevious("b1")
+}
