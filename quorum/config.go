@@ -59,6 +59,8 @@ type Endpoint struct {
 
 // Config configures a Node. Unless noted otherwise, a zero value selects the default.
 type Config struct {
+	// Build is the release that Status reports. It may be empty.
+	Build string
 	// NodeID must not be negative.
 	NodeID int32
 	// DataDir is created if it does not exist.

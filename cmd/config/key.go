@@ -206,6 +206,7 @@ var keys = []Key{
 	{Name: "admin.token", Secret: true, kind: anyText, roles: roleBoth, Doc: "Bearer token that /status and /metrics require, at least 16 characters. Use admin.token.file to read it from a file."},
 	{Name: "admin.allow.anonymous", Default: "false", kind: boolean, roles: roleBoth, Doc: "Let a node that requires TLS serve /status and /metrics to other machines without admin.tls or admin.token."},
 	{Name: "admin.listeners", kind: addressList, roles: roleBoth, Doc: "Addresses of the HTTP server for health checks and metrics, as host:port,...; empty disables it. Default: 127.0.0.1:9644 (quorumd), 127.0.0.1:9645 (brokerd)."},
+	{Name: "refusal.stay", Default: "false", kind: boolean, roles: roleBoth, Doc: "Stay up instead of exiting with code 78: the process is live, never ready, and /readyz gives the reason. Use it under Kubernetes, which restarts a container after every exit code."},
 	{Name: "log.format", Default: "text", kind: oneOf("text", "json"), roles: roleBoth, Doc: "Format of the messages that the process logs to standard error: text or json."},
 	{Name: "log.level", Default: "info", kind: oneOf("trace", "debug", "info", "warn", "error"), roles: roleBoth, Doc: "Minimum level of logged messages: trace, debug, info, warn or error."},
 }

@@ -36,6 +36,8 @@ type Node struct {
 	ControllerTLS *tlsfiles.Config
 	// PlaintextByDefault is set if no key says whether the quorum port uses TLS.
 	PlaintextByDefault bool
+	// RefusalStay keeps the process up after an error with [ExitRefused].
+	RefusalStay bool
 	// Warnings should be logged once at startup.
 	Warnings []string
 	// Values are all keys with their sources.
@@ -91,6 +93,7 @@ func (v *Values) node() (Node, error) {
 		Topic:            v.topicDefaults(),
 		Logging:          Logging{JSON: v.word("log.format") == "json", Level: v.word("log.level")},
 		SuperUsers:       v.superUsers(),
+		RefusalStay:      v.flag("refusal.stay"),
 		Warnings:         slices.Concat(v.warnings, v.checkScopes()),
 		Values:           v,
 	}

@@ -52,7 +52,8 @@ func Command() *cobra.Command {
 		logger := cfg.Logging.Logger(cmd.ErrOrStderr(), "brokerd")
 		ctx, stop := daemon.Signals(logger)
 		defer stop()
-		return exitError(run(ctx, cfg, logger))
+		daemon.LogWarnings(ctx, logger, daemon.CheckPlatform(cfg.LogDirs, cfg.Advertised...))
+		return daemon.Stay{Node: cfg.Node, Role: "broker", Logger: logger}.After(ctx, exitError(run(ctx, cfg, logger)))
 	}
 	return cmd
 }

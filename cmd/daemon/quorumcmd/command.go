@@ -54,7 +54,8 @@ func Command() *cobra.Command {
 		logger := cfg.Logging.Logger(cmd.ErrOrStderr(), "quorumd").With("node", cfg.NodeID)
 		ctx, stop := daemon.Signals(logger)
 		defer stop()
-		return exitError(run(ctx, cfg, logger))
+		daemon.LogWarnings(ctx, logger, daemon.CheckPlatform([]string{cfg.DataDir}, cfg.Advertised))
+		return stay(cfg, logger).After(ctx, exitError(run(ctx, cfg, logger)))
 	}
 	return cmd
 }
@@ -123,6 +124,7 @@ const garbagePercent = 200
 // nodeConfig converts the loaded configuration to a [quorum.Config].
 func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Registry) quorum.Config {
 	return quorum.Config{
+		Build:                  daemon.Version(),
 		NodeID:                 cfg.NodeID,
 		DataDir:                cfg.DataDir,
 		Advertised:             quorum.Endpoint{Name: cfg.Advertised.Name, Host: cfg.Advertised.Host, Port: cfg.Advertised.Port, HostGuessed: cfg.Advertised.Guessed},
