@@ -146,6 +146,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		LeaderContactAgeMs: -1, Ready: s.Ready, NotReadyReason: s.NotReady,
 	}
 	out.IncarnationId = n.incarnation.Bytes()
+	out.Build, out.TimeMs, out.NotRegistered = n.cfg.Build, time.Now().UnixMilli(), strings.ToValidUTF8(s.NotRegistered, "?")
 	if !n.cfg.reportOlderBuild {
 		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}
@@ -162,6 +163,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 	if m := n.member.Load(); m != nil {
 		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
 		out.SecondQuorum, out.RolledBack = m.secondQuorumText(), m.rollbackReason()
+		out.DiskStalled, out.PeerProblems = m.stallReason(), m.peerProblemsProto()
 		out.Learners = m.serversProto(raft.Nonvoter)
 		if s.Active {
 			out.Membership = m.membershipProto(m.reconciler.state(), fsm.QuorumVoter{})

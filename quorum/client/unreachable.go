@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/status"
+
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -85,4 +87,14 @@ func Reason(err error) string {
 		return "timed out"
 	}
 	return text
+}
+
+// NodeRefusal returns why the called node refuses to run (see refusal.stay), or nil for any other error.
+func NodeRefusal(err error) *quorumv1.NodeRefusal {
+	for _, detail := range status.Convert(err).Details() {
+		if refusal, ok := detail.(*quorumv1.NodeRefusal); ok {
+			return refusal
+		}
+	}
+	return nil
 }

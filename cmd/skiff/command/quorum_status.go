@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -50,6 +51,7 @@ type nodeStatus struct {
 	Voters    []quorumVoter `json:"-"`
 	learners  []quorumVoter
 	lineage   fsm.LineageID
+	result    statusResult
 }
 
 // quorumStatus is the whole output of status.
@@ -136,12 +138,17 @@ func (n nodeStatus) silent() bool { return n.State == unreachable || n.State == 
 
 // fetchQuorumStatus queries the nodes at the known addresses, and then any other voters that they list.
 func fetchQuorumStatus(ctx context.Context, c *client.Client, known []string) quorumStatus {
+	return collectQuorumStatus(known, func(list []string) []statusResult { return fetchNodeStatuses(ctx, c, list) })
+}
+
+// collectQuorumStatus calls fetch until the responses name no further address.
+func collectQuorumStatus(known []string, fetch func([]string) []statusResult) quorumStatus {
 	result := quorumStatus{ActiveID: -1}
 	asked := make(map[string]bool)
 	ids := make(map[string]int32) // node ids by address, from the voter lists
 	seen := make(map[string]bool) // directory ids of the nodes that have responded
 	for len(known) > 0 {
-		results := fetchNodeStatuses(ctx, c, known)
+		results := fetch(known)
 		for _, a := range known {
 			asked[a] = true
 		}
@@ -208,6 +215,8 @@ type statusResult struct {
 	address string
 	status  *quorumv1.StatusResponse
 	err     error
+	// sent and received are the times of the request and the response.
+	sent, received time.Time
 }
 
 func fetchNodeStatuses(ctx context.Context, c *client.Client, list []string) []statusResult {
@@ -215,8 +224,9 @@ func fetchNodeStatuses(ctx context.Context, c *client.Client, list []string) []s
 	var all sync.WaitGroup
 	for i, address := range list {
 		all.Go(func() {
+			sent := time.Now()
 			status, err := c.QuorumStatus(ctx, address)
-			results[i] = statusResult{address: address, status: status, err: err}
+			results[i] = statusResult{address: address, status: status, err: err, sent: sent, received: time.Now()}
 		})
 	}
 	all.Wait()
@@ -226,7 +236,7 @@ func fetchNodeStatuses(ctx context.Context, c *client.Client, list []string) []s
 // add appends one node.
 func (s *quorumStatus) add(a statusResult) {
 	if a.status == nil {
-		n := nodeStatus{ID: -1, Address: a.address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.err)}
+		n := nodeStatus{ID: -1, Address: a.address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.err), result: a}
 		if strings.Contains(n.Trouble, "connection refused") {
 			n.State = dead
 		}
@@ -241,7 +251,7 @@ func (s *quorumStatus) add(a statusResult) {
 		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive(), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: directoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
-		learners: votersOf(st.GetLearners()),
+		learners: votersOf(st.GetLearners()), result: a,
 	}
 	if n.State == "" {
 		n.State = strings.ToLower(strings.TrimPrefix(st.GetState().String(), "NODE_STATE_"))

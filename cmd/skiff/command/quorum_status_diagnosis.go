@@ -153,11 +153,12 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	return out
 }
 
-// nodeOf returns the status of the node with the voter's id, or a placeholder if no such node responded.
+// nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
 func (s quorumStatus) nodeOf(v quorumVoter) nodeStatus {
 	best := nodeStatus{ID: v.ID, Address: v.Address, State: unreachable}
 	for _, n := range s.Nodes {
-		if n.ID == v.ID && n.reachable() && (best.silent() || n.Directory == v.Directory) {
+		atItsAddress := best.silent() && n.Address == v.Address
+		if n.ID == v.ID && (atItsAddress || n.reachable() && (best.silent() || n.Directory == v.Directory)) {
 			best = n
 		}
 	}

@@ -39,7 +39,7 @@ func Command() *cobra.Command {
 		return config.FlagError(cmd.CommandPath(), cmd.Flags(), err)
 	})
 	root.AddCommand(upCommand(), nodeCommand(), quorumCommand(), brokerCommand(), topicCommand(), groupCommand(), reassignCommand(), electCommand(), featureCommand(), quotaCommand(), aclCommand(), scramCommand(), tokenCommand(), snapshotCommand(), logCommand(), historyCommand(), explainCommand(), benchCommand(), configCommand(), versionCommand())
-	root.AddCommand(containerCommand(), healthCommand())
+	root.AddCommand(containerCommand(), healthCommand(), doctorCommand())
 	root.AddCommand(pkiCommand(), userCommand(), securityCommand())
 	root.AddCommand(daemons()...)
 	refuseEmpty(root)

@@ -120,7 +120,7 @@ func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
 		c.wipe("b1")
 		c.wipe("c1")
 		c.startWith("c1", c.current)
-		c.retry(append([]string{"quorum", "init", "--voters", "101@" + c.Controllers()[0]}, flags...)...)
+		c.retry(append([]string{"quorum", "init", "--new-cluster", "--voters", "101@" + c.Controllers()[0]}, flags...)...)
 	}
 	initAgain("--level", "1")
 	c.startWith("b1", c.previous)

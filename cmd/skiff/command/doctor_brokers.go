@@ -1,0 +1,139 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+)
+
+// brokerSurvey holds what doctor has found out about the brokers.
+type brokerSurvey struct {
+	image   *fsm.Image
+	brokers []*probedBroker
+}
+
+// probedBroker is a registered broker with the result of one connection to it.
+type probedBroker struct {
+	*fsm.Broker
+	// dialError is nil if the port accepted the connection, including the TLS handshake if there was one.
+	dialError error
+	// expires is the end of the validity of the listener's certificate. It is zero without TLS.
+	expires time.Time
+	// refusal says why the controller last refused to register a fenced broker. It may be empty.
+	refusal string
+}
+
+// fetchBrokers reads the metadata from the active controller, and connects to every registered broker.
+func (f *finder) fetchBrokers(ctx context.Context, controller *nodeStatus) (*brokerSurvey, error) {
+	credentials, err := f.credentials()
+	if err != nil {
+		return nil, err
+	}
+	c, err := f.dialQuorum([]string{controller.Address})
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	img, err := followUntil(ctx, c, controller.MetadataOffset+1)
+	if img == nil || img.AppliedOffset() < controller.MetadataOffset {
+		return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
+	}
+	s := &brokerSurvey{image: img}
+	var probes sync.WaitGroup
+	for b := range img.Brokers() {
+		p := &probedBroker{Broker: b}
+		s.brokers = append(s.brokers, p)
+		probes.Go(func() { p.expires, p.dialError = probeBroker(ctx, credentials, b) })
+		if b.Fenced {
+			probes.Go(func() {
+				if resp, err := c.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil { // older builds lack the call
+					p.refusal = resp.GetRefusedRegistration()
+				}
+			})
+		}
+	}
+	probes.Wait()
+	return s, nil
+}
+
+// addTo appends the state of the brokers and partitions to a report.
+func (s *brokerSurvey) addTo(r *doctorReport) {
+	var problems []*problem
+	active := 0
+	for _, b := range s.brokers {
+		p := b.problem(s.image)
+		if problems = append(problems, p); p == nil {
+			r.Notes = append(r.Notes, b.notes()...)
+		}
+		if b.Active() {
+			active++
+		}
+	}
+	if problems = byCause(problems); len(problems) == 0 {
+		problems = byCause([]*problem{s.leaderless()})
+	}
+	r.Problems = append(r.Problems, problems...)
+	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader",
+		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions()))
+}
+
+// leaderless names one partition without a leader, or returns nil.
+func (s *brokerSurvey) leaderless() *problem {
+	for id := range s.image.Leaderless() {
+		if topic, ok := s.image.Topic(id.Topic); ok {
+			name := fmt.Sprintf("%s-%d", topic.Name(), id.Partition)
+			return newProblem(problemNotReady, "run `skiff explain "+name+"`", "partition %s has no leader", name)
+		}
+	}
+	return nil
+}
+
+func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
+
+func (b *probedBroker) problem(img *fsm.Image) *problem {
+	if p := certificateProblem("this command", b.name(), fmt.Sprint(b.dialError)); p != nil {
+		return p
+	}
+	explain := fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
+	switch {
+	case b.HeldFenced():
+		return nil
+	case b.Fenced && b.refusal != "":
+		return newProblem(problemRefused, "correct that and start it again; "+explain, "the controller refuses to register %s: %s", b.name(), b.refusal)
+	case b.Fenced && b.dialError != nil:
+		return newProblem(problemNodeDown, "start it, and read its log if it exits; "+explain, "%s is fenced and does not answer: %v", b.name(), b.dialError)
+	case b.Fenced:
+		return newProblem(problemNotReady, "read its log, and check that it can reach the quorum; "+explain,
+			"%s is fenced although its port is open: it is starting, hung or cut off from the quorum", b.name())
+	}
+	offline := 0
+	for id := range img.PartitionsOf(b.ID) {
+		if p, ok := img.Partition(id); ok && !b.Online(p.DirectoryOf(b.ID)) {
+			offline++
+		}
+	}
+	if offline > 0 {
+		return newProblem(problemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
+			"%s has %d replicas in a failed log directory", b.name(), offline)
+	}
+	return nil
+}
+
+// notes describes a broker without a problem. A failed connection is only a note, because administrators often cannot
+// reach the clients' network.
+func (b *probedBroker) notes() []string {
+	switch {
+	case b.HeldFenced() || b.Drained():
+		return []string{fmt.Sprintf("an operator has %s %s; `skiff broker resume %d` ends that", brokerHold(b.Broker), b.name(), b.ID)}
+	case b.dialError != nil:
+		return []string{fmt.Sprintf("%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError)}
+	case !b.expires.IsZero():
+		return expiryNote(b.name(), b.expires, time.Now())
+	}
+	return nil
+}

@@ -1,0 +1,156 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/transport"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// name returns "node 101", or the address if the id is unknown.
+func (n nodeStatus) name() string {
+	if n.ID < 0 {
+		return "the node at " + n.Address
+	}
+	return fmt.Sprint("node ", n.ID)
+}
+
+// rejection explains why a running process did not return its status. It is nil for all other nodes.
+func (n nodeStatus) rejection() *problem {
+	if refusal := client.NodeRefusal(n.result.err); refusal != nil {
+		return newProblem(problemRefused, refusal.GetFix(), "%s refuses to run: %s", n.name(), refusal.GetCause())
+	}
+	if n.reachable() {
+		return nil
+	}
+	return certificateProblem("this command", n.name(), n.Trouble)
+}
+
+// certificateProblem classifies the error of a connection from one process to another, or returns nil. It matches
+// text, because gRPC and Status pass on only the text of a dial error.
+func certificateProblem(from, to, failure string) *problem {
+	has := func(text string) bool { return strings.Contains(failure, text) }
+	holder, verifier := to, from
+	if has(tlsfiles.ErrCertificateRefused.Error()) || has("remote error: tls") && has("certificate") {
+		holder, verifier = from, to
+	} else if has("requires TLS") {
+		return newProblem(problemCertificate, "give "+from+" a certificate: see docs/security.md", "%s cannot connect to %s: %s", from, to, failure)
+	} else if !has("x509: ") {
+		return nil
+	}
+	fix := fmt.Sprintf("check the certificate of %s with `skiff pki show`", holder)
+	switch {
+	case has("expired"):
+		fix = fmt.Sprintf("check the clocks; then run `skiff pki renew` and install the new files for %s", holder)
+	case has("authority"):
+		fix = fmt.Sprintf("give %s a certificate of the cluster's CA, or add its CA to the truststore of %s; `skiff pki show` lists the certificates", holder, verifier)
+	}
+	return newProblem(problemCertificate, fix, "%s rejects the certificate of %s: %s", verifier, holder, failure)
+}
+
+// voterProblem returns the most basic problem of the node n that should be the voter v, or nil.
+func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatus) *problem {
+	member := known.member(v)
+	switch {
+	case member.GetLeaving():
+		return nil // diagnose reports the progress of the change
+	case n.State == unreachable && member.GetHealthy():
+		return newProblem(problemAddress, "check the network from this machine, and advertised.listeners of that node",
+			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)
+	case n.silent():
+		return newProblem(problemNodeDown,
+			fmt.Sprintf("start it, and read its log if it exits; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v.ID)),
+			"%s does not answer (%s): %s", n.name(), orUnknownAddress(n.Address), cmp.Or(n.Trouble, "no node with this id was found"))
+	case n.Lineage == "" && n.Directory == v.Directory:
+		return nil // diagnose reports the interrupted init
+	case n.Lineage == "":
+		return newProblem(problemLostDisk, "if its volume is only unmounted, mount it and restart the node; otherwise "+s.replaceAdvice(known, v.ID),
+			"%s has lost its disk: its data directory is empty", n.name())
+	case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
+		return n.wrongDisk(known).as(problemWrongCluster)
+	}
+	return cmp.Or(n.ownProblem(s.level(known)), s.connectionProblem(n))
+}
+
+// member returns the active controller's view of a voter. It is nil if n is not the active controller.
+func (n nodeStatus) member(v quorumVoter) *quorumv1.Member {
+	for _, m := range n.result.status.GetMembership().GetMembers() {
+		if directoryText(m.GetDirectoryId()) == v.Directory {
+			return m
+		}
+	}
+	return nil
+}
+
+func (s quorumStatus) replaceAdvice(known *nodeStatus, id int32) string {
+	advice := fmt.Sprintf("run `skiff quorum replace %d`", id)
+	if s.level(known) < fsm.Level2 {
+		advice += fmt.Sprintf(", after `skiff feature upgrade %s=%d --without %d`", fsm.FeatureVersion, fsm.Level2, id)
+	}
+	return advice
+}
+
+// ownProblem returns what a node reports about its build and its disk, or nil.
+func (n nodeStatus) ownProblem(level int32) *problem {
+	st := n.result.status
+	switch newest := max(fsm.Level1, st.GetNewestLevel()); {
+	case newest < level:
+		return newProblem(problemVersion, "restart it with the build of the other nodes; its data is intact",
+			"%s runs an older build (%s) that supports %s up to %d, but the cluster is at level %d", n.name(), cmp.Or(st.GetBuild(), "version unknown"), fsm.FeatureVersion, newest, level)
+	case st.GetDiskStalled() != "":
+		return newProblem(problemDisk, fmt.Sprintf("check the device; if it has failed, start the node on an empty disk and run `skiff quorum replace %d`", n.ID),
+			"%s is waiting for its %s", n.name(), st.GetDiskStalled())
+	case n.DiskLow:
+		return newProblem(problemDisk, "free space on that disk or enlarge it; do not delete files in the data directory", "the disk of %s is nearly full", n.name())
+	case n.Frozen:
+		return newProblem(problemNotReady, "inspect the entry with `skiff log dump DIRECTORY`", "%s cannot apply the metadata: %s", n.name(), n.Trouble)
+	}
+	return nil
+}
+
+// connectionProblem explains why the other nodes do not use a voter that is running, or returns nil.
+func (s quorumStatus) connectionProblem(n nodeStatus) *problem {
+	for _, other := range s.Nodes {
+		// Only a leader or a node that looks for one keeps dialing. The errors of a follower can be very old.
+		if n.Ready || other.LeaderID >= 0 && other.LeaderID != other.ID {
+			continue
+		}
+		for _, p := range other.result.status.GetPeerProblems() {
+			if directoryText(p.GetPeer().GetDirectoryId()) != n.Directory {
+				continue
+			}
+			if found := n.dialProblem(other, p); found != nil {
+				return found
+			}
+		}
+	}
+	if reason := n.result.status.GetNotRegistered(); reason != "" && s.ActiveID >= 0 {
+		return newProblem(problemAddress, "check advertised.listeners of that node", "%s cannot register its address: %s", n.name(), reason)
+	}
+	return nil
+}
+
+// dialProblem classifies a failed connection from another node to n. It returns nil if the cause is not n.
+func (n nodeStatus) dialProblem(from nodeStatus, p *quorumv1.PeerProblem) *problem {
+	switch p.GetHandshakeResult() {
+	case uint32(transport.LostEntries):
+		if n.LastLogIndex >= from.LastLogIndex { // both sides get this result
+			return nil
+		}
+		return newProblem(problemLostDisk, "stop it, run `skiff quorum rejoin --data-dir DIR` on its machine, and start it",
+			"the disk of %s has lost entries that it had acknowledged; it may have been restored from a backup", n.name())
+	case uint32(transport.NotServing), uint32(transport.NotMember):
+		return nil
+	}
+	fix := fmt.Sprintf("check the firewall and DNS on %s", from.name())
+	if p.GetPeer().GetAddress() != n.Address {
+		fix = fmt.Sprintf("run `skiff quorum set-address %d@%s`", n.ID, n.Address)
+	}
+	return cmp.Or(certificateProblem(from.name(), n.name(), p.GetError()),
+		newProblem(problemAddress, fix, "%s runs at %s, but %s cannot reach it: %s", n.name(), n.Address, from.name(), p.GetError()))
+}

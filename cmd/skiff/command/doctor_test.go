@@ -1,0 +1,186 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+)
+
+// examinedQuorum is like quorumOf, with the responses that only doctor reads.
+func examinedQuorum(n int) quorumStatus {
+	s, now := quorumOf(n), time.Unix(2e9, 0)
+	for i := range s.Nodes {
+		s.Nodes[i].result = statusResult{
+			sent: now, received: now, status: &quorumv1.StatusResponse{Level: fsm.Level2, NewestLevel: fsm.Level2, TimeMs: now.UnixMilli()},
+		}
+	}
+	return s
+}
+
+func checkCause(t *testing.T, list []*problem, kind problemKind, text string) {
+	t.Helper()
+	first := problem{}
+	if len(list) > 0 {
+		first = *list[0]
+	}
+	if first.Kind != kind || !strings.Contains(first.Cause+"\n"+first.Fix, text) {
+		t.Errorf("got %+v, want %q with %q", first, kind, text)
+	}
+}
+
+func TestDoctorNamesTheCauseFirst(t *testing.T) {
+	const expired = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid"
+	var s quorumStatus
+	third := func() *quorumv1.StatusResponse { return s.Nodes[2].result.status }
+	fail := func(trouble string, nodes ...int) {
+		for _, i := range nodes {
+			s.silence(i)
+			s.Nodes[i].Trouble = trouble
+		}
+	}
+	for name, c := range map[string]struct {
+		change func()
+		kind   problemKind
+		text   string
+	}{
+		"healthy":                {func() {}, "", ""},
+		"one down":               {func() { s.silence(2) }, problemNodeDown, "node 103 does not answer (c3:9093): connection refused"},
+		"all down":               {func() { fail("timed out", 0, 1, 2) }, problemNodeDown, "no quorum node answers"},
+		"lost disk":              {func() { s.wipe(2) }, problemLostDisk, "`skiff quorum replace 103`"},
+		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, problemNoMajority, "start node 102"},
+		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, problemNoMajority, "skiff quorum recover"},
+		"lost disk at level 1": {func() { s.wipe(2); s.Nodes[0].result.status.Level, s.Nodes[1].result.status.Level = 1, 1 },
+			problemLostDisk, "skiff.version=2 --without 103"},
+		"wrong cluster":       {func() { s.Nodes[2].Cluster = "Y" }, problemWrongCluster, "mount the volume of cluster X on node 103"},
+		"full disk":           {func() { s.Nodes[2].DiskLow = true }, problemDisk, "the disk of node 103 is nearly full"},
+		"stalled disk":        {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, problemDisk, "node 103 is waiting for its disk"},
+		"frozen by old build": {func() { third().NewestLevel, s.Nodes[2].Frozen = 0, true }, problemVersion, "node 103 runs an older build"},
+		"frozen":              {func() { s.Nodes[2].Frozen = true }, problemNotReady, "skiff log dump"},
+		"not registered":      {func() { third().NotRegistered = "no such host" }, problemAddress, "advertised.listeners"},
+		"fast clock":          {func() { third().TimeMs += 1100 }, problemClock, "node 103 differs most"},
+		"slow clock":          {func() { third().TimeMs -= 1100 }, problemClock, "node 103 differs most"},
+		"slow response":       {func() { third().TimeMs += 5000; s.Nodes[2].result.received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
+		"expired majority":    {func() { fail(expired, 1, 2) }, problemCertificate, "`skiff pki renew` and install the new files for node 102"},
+		"our own certificate": {func() { fail("remote error: tls: unknown certificate authority", 0, 1, 2) }, problemCertificate, "give this command a certificate"},
+		"second quorum":       {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, problemTwoQuorums, "1/x and 2/y"},
+		"two controllers":     {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, problemTwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
+		"rolled back":         {func() { third().RolledBack = "broker 1 is ahead" }, problemRolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s = examinedQuorum(3)
+			c.change()
+			checkCause(t, s.problems(), c.kind, c.text)
+		})
+	}
+}
+
+// For all mixes of healthy, stopped and wiped nodes, doctor must agree with status, and must not put a change of
+// members or a recovery first when it would be refused.
+func TestDoctorAdvisesOnlyWhatIsPossible(t *testing.T) {
+	const voters, combinations = 5, 3 * 3 * 3 * 3 * 3
+	for c := range combinations {
+		s := examinedQuorum(voters)
+		for i, rest := 0, c; i < voters; i, rest = i+1, rest/3 {
+			[]func(int){func(int) {}, s.silence, s.wipe}[rest%3](i)
+		}
+		list := s.problems()
+		if (len(list) == 0) != (s.diagnose() == diagnosis{}) {
+			t.Errorf("combination %d: doctor has %d problems, and status has %+v", c, len(list), s.diagnose())
+		}
+		for _, p := range list {
+			if s.ActiveID >= 0 && strings.Contains(p.Fix, "recover") || s.ActiveID < 0 && p.Kind == problemLostDisk {
+				t.Errorf("combination %d with controller %d: %+v", c, s.ActiveID, p)
+			}
+		}
+	}
+}
+
+// examineNodes gives real nodes time to notice a fault, and returns the problems that doctor finds.
+func examineNodes(t *testing.T, c *quorumtest.Cluster) []*problem {
+	t.Helper()
+	time.Sleep(25 * time.Second)
+	var addresses []string
+	for _, n := range c.Nodes {
+		addresses = append(addresses, n.Addr)
+	}
+	tool, err := client.New(client.Config{Controllers: addresses, Dial: c.Net.Host("tool").Dial})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tool.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	return fetchQuorumStatus(ctx, tool, addresses).problems()
+}
+
+func TestDoctorFindsAChangedAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		checkCause(t, examineNodes(t, c), "", "")
+		for _, n := range c.Nodes {
+			c.Crash(n)
+			c.Move(n)
+		}
+		for _, n := range c.Nodes {
+			c.Start(n)
+		}
+		checkCause(t, examineNodes(t, c), problemAddress, "`skiff quorum set-address 101@c1:9094`")
+	})
+}
+
+func TestDoctorFindsADiskFromABackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		n, backup := c.Nodes[2], filepath.Join(t.TempDir(), "backup")
+		c.Crash(n)
+		if err := os.CopyFS(backup, os.DirFS(n.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		c.Await("another controller", func() bool { return c.Active() != nil })
+		c.Start(n) // it acknowledges its own new registration
+		checkCause(t, examineNodes(t, c), "", "")
+		c.Crash(n)
+		n.Dir = backup
+		c.Start(n)
+		checkCause(t, examineNodes(t, c), problemLostDisk, "skiff quorum rejoin")
+	})
+}
+
+func TestDoctorExplainsAFencedBroker(t *testing.T) {
+	fenced := &fsm.Broker{ID: 2, Fenced: true}
+	for kind, b := range map[problemKind]probedBroker{
+		problemNodeDown:    {Broker: fenced, dialError: errors.New("connection refused")},
+		problemNotReady:    {Broker: fenced},
+		problemRefused:     {Broker: fenced, dialError: errors.New("connection refused"), refusal: "its disk is empty"},
+		problemCertificate: {Broker: fenced, dialError: errors.New("x509: certificate signed by unknown authority")},
+	} {
+		checkCause(t, []*problem{b.problem(nil)}, kind, "broker 2")
+	}
+}
+
+func TestDoctorFindsFailedDirectoriesAndLeaderlessPartitions(t *testing.T) {
+	file, err := os.Open("../../../fsm/testdata/golden/5-full.snapshot")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	img, err := fsm.ReadSnapshot(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var partitions, disks doctorReport
+	(&brokerSurvey{image: img}).addTo(&partitions)
+	checkCause(t, partitions.Problems, problemNotReady, "skiff explain b.b-3")
+	(&brokerSurvey{image: img, brokers: []*probedBroker{{Broker: &fsm.Broker{ID: 4, Directories: []fsm.UUID{{0xff}}}}}}).addTo(&disks)
+	checkCause(t, disks.Problems, problemDisk, "broker 4 has 1 replicas in a failed log directory")
+}
