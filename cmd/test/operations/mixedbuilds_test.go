@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
@@ -129,4 +130,35 @@ func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
 
 	initAgain()
 	c.mustRefusePrevious("b1")
+}
+
+// A voter that was left out of an upgrade returns with the previous build. It freezes, and the current build repairs it.
+func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
+	if *upgrades == 1 {
+		t.Skip("waits for a minute; run make upgrades")
+	}
+	harness.PreviousBinary(t)
+	t.Parallel()
+	c := startPreviousBuild(t, harness.Options{NoBrokers: true})
+	c.Restart("c1")
+	c.Restart("c2")
+	c.Kill("c3")
+	harness.Eventually(t, time.Minute+patience, "the level is raised", func() error {
+		_, err := c.Skiff("feature", "upgrade", "skiff.version=2", "--without", "103")
+		return err
+	})
+	added := harness.StartQuorumd(t, 104)
+	c.retry("quorum", "add", "104@"+added.Address) // writes a record of level 2
+	c.startWith("c3", c.previous)
+	harness.Eventually(t, patience, "node 103 freezes", func() error {
+		status, err := c.Status("c3")
+		if err == nil && status.Frozen == "" {
+			err = fmt.Errorf("it is at metadata offset %d", status.MetadataOffset)
+		}
+		return err
+	})
+	awaitCause(t, c.Cluster, "version", "node 103 runs an older build")
+	c.Restart("c3")
+	c.AwaitAgreement(patience)
+	awaitCause(t, c.Cluster, "", "")
 }
