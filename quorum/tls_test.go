@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,9 +34,10 @@ type tlsQuorum struct {
 	t       *testing.T
 	ca      *pkitest.CA
 	logFile string
-	// mode is controller.tls, and flaws change the certificate. Both apply to the nodes that start next.
-	mode  string
-	flaws []func(*x509.Certificate)
+	// mode is controller.tls, and flaws change the certificate. These fields apply to the nodes that start next.
+	mode     string
+	flaws    []func(*x509.Certificate)
+	autoJoin bool
 }
 
 func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings) *tlsQuorum {
@@ -45,6 +47,7 @@ func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings
 	t.Cleanup(func() { log.Close() })
 	q.Cluster = quorumtest.Start(t, nodes, func(cfg *quorum.Config) {
 		cfg.Access, cfg.Logger, cfg.Defaults.Tokens.SecretKey = settings, hclog.New(&hclog.LoggerOptions{Output: log}), "secret"
+		cfg.AutoJoin, cfg.Bootstrap = q.autoJoin, []string{"c1:9093", "c2:9093", "c3:9093"}[:nodes]
 		cfg.TLS = q.store(q.ca.Issue(pki.Controller(cfg.NodeID, cfg.Advertised.Host), q.flaws...), q.mode)
 	})
 	options := q.BootstrapOptions()
@@ -250,5 +253,33 @@ func TestAcceptReportsWhatRequiredWouldReject(t *testing.T) {
 		restart(q.Nodes[1], "required")
 		restart(q.Nodes[0], "required")
 		await(false, false)
+	})
+}
+
+// Joining takes calls in both directions, with node certificates only.
+func TestAnEmptyNodeJoinsOnlyWithItsOwnCertificate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 3, "required", access.Settings{})
+		q.autoJoin = true
+		for _, n := range q.Nodes {
+			q.Crash(n)
+			q.Start(n)
+			q.AwaitSame()
+		}
+		node := q.Others(q.Active())[0]
+		q.Crash(node)
+		node.Dir = t.TempDir()
+		q.flaws = append(q.flaws, func(c *x509.Certificate) { c.URIs[0].Path = "/controller/9" })
+		q.Start(node)
+		q.Await("the refusal", func() bool { return strings.Contains(node.Status().NotReady, "controller/9 may not act as") })
+		q.Crash(node)
+		q.flaws = nil
+		q.Start(node)
+		admin := q.connect(q.as(pki.Client("admin")))
+		q.Await("the new voter", func() bool {
+			s, _ := q.status(admin)
+			return slices.ContainsFunc(s.GetVoters(), func(v *quorumv1.Voter) bool { return slices.Equal(v.GetDirectoryId(), peerOf(node).Directory.Bytes()) })
+		})
+		q.AwaitSame()
 	})
 }
