@@ -173,7 +173,7 @@ func (l *containerLoader) input(role Role) Input {
 	var in Input
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
-		if key, ok := keysByName[strings.TrimSuffix(name, secretFileSuffix)]; ok && l.roles == roleBoth && key.roles&role == 0 {
+		if key, ok := lookupKey(strings.TrimSuffix(name, secretFileSuffix)); ok && l.roles == roleBoth && key.roles&role == 0 {
 			continue // used by the other process
 		}
 		switch name {

@@ -93,6 +93,7 @@ func (s Secrets) properties(n Spec) []string {
 		"listener.security.protocol.map=SASL_SSL:SASL_SSL,INTERNAL:SSL,CONTROLLER:SSL",
 		"controller.listener.names=CONTROLLER",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"admin.allow.anonymous=true", // an address in a network namespace is not loopback, but just as local
 		"node.identity=certificate",
 		"super.users=User:CN=admin;User:admin",
 	)

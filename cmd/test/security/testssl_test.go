@@ -44,6 +44,7 @@ func scanPort(t *testing.T, address, ca string) {
 	if *testssl == "" {
 		t.Skip("`make testssl` runs the scan")
 	}
+	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report.json")
 	out, exit := exec.CommandContext(t.Context(), *testssl, "--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--add-ca", ca,
 		"--jsonfile", report, "-p", "-s", "-f", "-P", "-S", "-U", address).CombinedOutput()

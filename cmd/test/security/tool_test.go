@@ -68,7 +68,7 @@ func TestToolWorksWithACertificateOrAPassword(t *testing.T) {
 	expectOutput(t, c, "acl add --allow-principal User:bob --producer --topic orders"+asOps)
 	expectOutput(t, c, "acl remove --allow-principal User:bob --operation Create --topic orders"+asOps, "to create", "!to write")
 	expectOutput(t, c, "acl list --topic orders"+asOps, "allow User:bob from * to write topic literal orders", "!to create")
-	expectOutput(t, c, "user delete bob --dry-run", "SCRAM-SHA-256", "SCRAM-SHA-512")
+	expectOutput(t, c, "user delete bob --dry-run -o json", "SCRAM-SHA-256", "SCRAM-SHA-512")
 	expectOutput(t, c, "user delete bob"+asOps)
 	expectToolError(t, c, "user delete bob", "no such credential")
 	expectOutput(t, c, "history --by User:ops", "credential removed", "by User:ops", "!was created")

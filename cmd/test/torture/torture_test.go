@@ -54,7 +54,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
-	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f", *seed, duration(), *seed, duration().Seconds())
+	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t", *seed, duration(), *seed, duration().Seconds(), *secure)
 	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
