@@ -30,6 +30,9 @@ type Cluster struct {
 
 // Attach connects to the `skiff up` process that uses the directory data.
 func Attach(data string) (*Cluster, error) {
+	if state, err := localcluster.ReadState(data); err == nil && state.Secure {
+		return nil, fmt.Errorf("the cluster in %s uses TLS; benchmarks need one that was created without --secure", data)
+	}
 	client, err := localcluster.NewClient(data)
 	if err != nil {
 		return nil, err
