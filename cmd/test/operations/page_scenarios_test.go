@@ -38,6 +38,7 @@ func TestOperationsPage(t *testing.T) {
 	scenarios := map[string]func(*operator){
 		"brokers": (*operator).manageBrokers, "voters": (*operator).changeVoters, "disks": (*operator).loseDisks,
 		"kubernetes": (*operator).joinAndMove, "kafka": (*operator).useKafkaRequests,
+		"majority": (*operator).loseMajority, "split": (*operator).splitQuorum,
 	}
 	var running sync.WaitGroup
 	var finished atomic.Int32
@@ -68,7 +69,7 @@ func (o *operator) addQuorum() {
 // initQuorum starts and initialises three quorum nodes.
 func (o *operator) initQuorum(flags string) {
 	o.addQuorum()
-	o.run("skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 " + flags)
+	o.run("skiff quorum init --new-cluster --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093 " + flags)
 	o.awaitVoters("c1", "c2", "c3")
 }
 
@@ -183,8 +184,50 @@ func (o *operator) loseDisks() {
 	o.run("test -e c3/aside-*/raft/raft.db")
 }
 
+func (o *operator) loseMajority() {
+	o.initQuorum("")
+	o.addBroker(1)
+	o.run("skiff topic describe orders || skiff topic create orders --partitions 1 --replication-factor 1")
+	seeds := []string{o.address("b1")}
+	load := harness.StartLoad(o.t, seeds, "orders", 1, 50)
+	o.loseDisk("c2")
+	o.loseDisk("c3")
+	o.start("c2")
+	o.start("c3")
+	o.follow("Lose the majority")
+	o.awaitVoters("c1", "c2", "c3")
+	load.AwaitProgress(o.t)
+	o.t.Log(load.End(o.t, seeds))
+}
+
+// splitQuorum recovers node 101 while the others work. Each side has moved to addresses that the other cannot find,
+// which has the effect of a network partition.
+func (o *operator) splitQuorum() {
+	o.initQuorum("")
+	o.moveQuorum()
+	o.start("c1")
+	o.bootstrap = []string{"new2", "new3"}
+	o.start("c2")
+	o.start("c3")
+	o.run("skiff quorum recover --voters 101@new1.example:9093 --lost 102,103 --confirm")
+	o.awaitVoters("c1")
+
+	o.machines["c1"].host = "c1"
+	o.run("export SKIFF_CONTROLLERS=c1.example:9093,new2.example:9093,new3.example:9093")
+	o.follow("Two quorums")
+	o.awaitVoters("c1", "c2", "c3")
+}
+
+// moveQuorum kills the quorum nodes and gives them new addresses.
+func (o *operator) moveQuorum() {
+	for i, name := range o.bootstrap {
+		o.signal(name, syscall.SIGKILL)
+		o.machines[name].host = fmt.Sprint("new", i+1)
+	}
+}
+
 func (o *operator) joinAndMove() {
-	o.quorumSettings = []string{"controller.quorum.auto.join.enable=true"}
+	o.quorumSettings = []string{"controller.quorum.auto.join.enable=true", "refusal.stay=true"}
 	o.addQuorum()
 	o.follow("Kubernetes")
 	o.awaitVoters("c1", "c2", "c3")
@@ -195,10 +238,7 @@ func (o *operator) joinAndMove() {
 	o.t.Logf("the wiped node votes again after %s", time.Since(wiped).Round(100*time.Millisecond))
 	o.follow("Kubernetes")
 
-	for i, name := range o.bootstrap {
-		o.signal(name, syscall.SIGKILL)
-		o.machines[name].host = fmt.Sprint("new", i+1)
-	}
+	o.moveQuorum()
 	for _, name := range o.bootstrap {
 		o.start(name)
 	}
