@@ -259,7 +259,7 @@ func TestWipedDiskStaysOut(t *testing.T) {
 		}
 		c.Start(wiped)
 		c.Await("the node to hear of its old directory", func() bool {
-			return strings.Contains(wiped.Status().NotReady, fmt.Sprintf("go on without node %d", wiped.ID))
+			return strings.Contains(wiped.Status().NotReady, fmt.Sprintf("skiff quorum replace %d", wiped.ID))
 		})
 		if _, err := initWith(t, c, c.Voters(), bootstrap.Options{}); err == nil {
 			t.Error("init admitted the wiped node")
