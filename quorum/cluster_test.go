@@ -450,7 +450,7 @@ func TestNodeThatLostWhatItAcknowledgedIsKeptOut(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Start(old)
-		c.Await("the refusal", func() bool { return strings.Contains(old.Status().NotReady, "go on without node") })
+		c.Await("the refusal", func() bool { return strings.Contains(old.Status().NotReady, "skiff quorum rejoin") })
 		if hasBroker(old, 15) || c.Active() != leader {
 			t.Errorf("the node was admitted (%t) or disturbed the leader (%t)", hasBroker(old, 15), c.Active() != leader)
 		}
