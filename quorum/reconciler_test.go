@@ -95,8 +95,10 @@ func TestARestoredQuorumGrowsFromOneNode(t *testing.T) {
 		if _, err := bootstrap.Restore(t.Context(), c.Voters(), bootstrap.Restoration{Image: img}, c.BootstrapOptions()); err != nil {
 			t.Fatal(err)
 		}
-		wantMembers(t, c.Change(addVoter, c.Add(102)), 2, 0)
-		wantMembers(t, c.Change(addVoter, c.Add(103)), 3, 1)
+		second := c.Add(102)
+		startChange(t, c, changeOf(addVoter, second))
+		c.Change(addVoter, c.Add(103)) // both join side by side
+		wantMembers(t, c.Change(addVoter, second), 3, 1)
 		wantMembers(t, c.Change(removeVoter, c.Nodes[0]), 2, 0)
 		c.Crash(c.Nodes[0])
 		c.AwaitSame()
