@@ -3,6 +3,8 @@ package quorum_test
 import (
 	"context"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -138,6 +140,31 @@ func TestANodeThatMissedAReplacementElectsTheNewVoter(t *testing.T) {
 		c.Crash(leader)
 		c.Start(away)
 		c.AwaitSame()
+	})
+}
+
+// Raft falls back to an older snapshot. On a new node that is the empty one, to which the log must not be applied.
+func TestANewNodeNeverFallsBackToItsEmptySnapshot(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 1, nil)
+		n := c.Add(102)
+		c.Change(addVoter, n)
+		c.Crash(n)
+		received, err := filepath.Glob(filepath.Join(n.Dir, raftstore.DirName, "snapshots", "1-1-*", "state.bin"))
+		if err != nil || len(received) == 0 {
+			t.Fatal(received, err)
+		}
+		for _, file := range received {
+			if err := os.Truncate(file, 10); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := raftstore.ReadDisk(n.Dir); err == nil {
+			t.Error("ReadDisk returned metadata")
+		}
+		if err := c.TryStart(n); err == nil || !strings.Contains(err.Error(), "when it joined") {
+			t.Errorf("start: %v", err)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -29,10 +30,11 @@ func (c *Cluster) NewAuditor() *Auditor {
 }
 
 // Audit reads the logs of the running nodes, and returns the number of changes so far. Call it before a disk is wiped,
-// and at the end.
+// and at the end. It must run in a synctest bubble.
 func (a *Auditor) Audit() int {
 	t := a.cluster.t
 	t.Helper()
+	synctest.Wait() // no node writes during the read
 	for _, n := range a.cluster.Running() {
 		commit := n.Status().CommitIndex
 		if commit == 0 {

@@ -36,6 +36,9 @@ func preflight(logs raft.LogStore, snapshots raft.SnapshotStore, size *logSize, 
 	if err != nil {
 		return StartState{}, cannotStart(self, "%w", err)
 	}
+	if base.Term == SeedTerm && last > 0 {
+		return StartState{}, cannotStart(self, "the snapshot that this node received when it joined is missing or unreadable")
+	}
 	if base.Index != newest && last < newest {
 		return StartState{}, cannotStart(self, "raft entries [%d,%d] are missing: the newest snapshot is unreadable and the log does not have them", last+1, newest)
 	}

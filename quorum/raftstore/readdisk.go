@@ -48,7 +48,11 @@ func ReadDisk(dir string) (*DiskState, error) {
 		return nil, err
 	}
 	defer unlock()
-	return ReadOwnDisk(dir)
+	d, err := ReadOwnDisk(dir)
+	if err == nil && d.SnapshotTerm == SeedTerm {
+		return nil, fmt.Errorf("%s has no metadata: the node was still joining the quorum; use another node's directory", dir)
+	}
+	return d, err
 }
 
 // ReadOwnDisk is ReadDisk for a caller that already holds the directory's lock.
@@ -56,6 +60,9 @@ func ReadOwnDisk(dir string) (*DiskState, error) {
 	d, err := readNewestSnapshot(filepath.Join(dir, DirName, "snapshots"))
 	if err != nil {
 		return nil, err
+	}
+	if d.SnapshotTerm == SeedTerm { // the log continues the leader's snapshot, not this one
+		return d, nil
 	}
 	r := &diskReader{DiskState: d, next: d.SnapshotIndex + 1}
 	d.Trouble = errors.Join(d.Trouble, ReadLog(dir, r.next, r.entry))
