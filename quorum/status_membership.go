@@ -61,6 +61,8 @@ func (c *checkRound) waiting(s membership.State, who membership.Member) string {
 		return "being removed"
 	case who.Role == membership.Joining:
 		return "initialising its directory"
+	case !who.Healthy:
+		return "receiving the metadata"
 	}
 	return fmt.Sprintf("it votes after keeping up for %s", learnerStableFor)
 }

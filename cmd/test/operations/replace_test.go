@@ -35,11 +35,7 @@ func TestAllQuorumNodesAreReplacedUnderLoad(t *testing.T) {
 	processes := c.Nodes()
 	load := startMixedLoad(t, c)
 
-	c.Kill("c3")
-	if err := os.Rename(c.Node("c3").Data, c.Node("c3").Data+".lost"); err != nil {
-		t.Fatal(err)
-	}
-	c.StartNode("c3")
+	loseDisk(t, c, "c3")
 	q.expect("skiff quorum replace 103@", "status")
 	q.expect("exit status 78", "add", "103@"+q.voters[103])
 	q.expect("as a learner", "replace", "103", "--dry-run")
@@ -70,6 +66,28 @@ func TestAllQuorumNodesAreReplacedUnderLoad(t *testing.T) {
 		}
 	}
 	c.CrashAll() // the new quorum nodes stop first, and the brokers would wait for a controlled shutdown
+}
+
+// The controller sends the join plan with its node certificate, so the access rules of an empty node must allow that.
+func TestADiskIsReplacedUnderMutualTLS(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Secure: true, Brokers: 1})
+	loseDisk(t, c, "c3")
+	harness.Eventually(t, patience, "replace succeeds", func() error {
+		_, err := c.Skiff("quorum", "replace", "103")
+		return err
+	})
+	c.AwaitReady("c3")
+}
+
+// loseDisk kills a node and starts it with an empty directory.
+func loseDisk(t *testing.T, c *harness.Cluster, name string) {
+	t.Helper()
+	c.Kill(name)
+	if err := os.Rename(c.Node(name).Data, c.Node(name).Data+".lost"); err != nil {
+		t.Fatal(err)
+	}
+	c.StartNode(name)
 }
 
 func TestApplyInitialisesNewNodesOnce(t *testing.T) {
