@@ -187,6 +187,11 @@ matrix: ## kill processes at every write, sync, rename and removal of a file, an
 moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
+.PHONY: record-kafka
+record-kafka: ## record the responses of Apache Kafka for cmd/test/conformance again; needs java and mvn
+	cmd/test/conformance/record.sh
+	cmd/test/conformance/record-access.sh
+
 .PHONY: membership
 membership: ## explore the model of membership changes with three requests, and change real voters under 50 fault seeds
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run TestEveryReachableState ./quorum/membership -args -requests 3

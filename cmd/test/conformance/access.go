@@ -34,7 +34,7 @@ type Responses map[string]map[string]string
 
 // AskAsEveryUser creates the users, topics and groups of the comparison, and sends every probe as every user.
 func AskAsEveryUser(ctx context.Context, cluster Secured) (Responses, error) {
-	f := &fixture{Secured: cluster, conns: map[string]*wire.Conn{}, values: map[string]any{}, names: map[[16]byte]string{}}
+	f := newFixture(cluster)
 	defer f.close()
 	if err := f.create(ctx); err != nil {
 		return nil, fmt.Errorf("prepare the cluster: %w", err)
@@ -64,6 +64,10 @@ type fixture struct {
 	// "hmac" for the secret of a token of the user "owner".
 	values map[string]any
 	names  map[[16]byte]string
+}
+
+func newFixture(cluster Secured) *fixture {
+	return &fixture{Secured: cluster, conns: map[string]*wire.Conn{}, values: map[string]any{}, names: map[[16]byte]string{}}
 }
 
 func (f *fixture) close() {

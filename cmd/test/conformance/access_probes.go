@@ -135,7 +135,7 @@ func groupProbes() []Probe {
 		probes = append(probes,
 			Probe{kmsg.JoinGroup, group, v(2, 9), member + `,"SessionTimeoutMillis":30000,"RebalanceTimeoutMillis":30000,"ProtocolType":"p","Protocols":[{"Name":"p"}]`},
 			Probe{kmsg.Heartbeat, group, v(0, 4), member},
-			Probe{kmsg.SyncGroup, group, v(0, 5), member},
+			Probe{kmsg.SyncGroup, group, v(0, 5), member + `,"ProtocolType":"p","Protocol":"p"`},
 			Probe{kmsg.LeaveGroup, group, v(0, 5), member + `,"Members":[{"MemberID":"m"}]`},
 			Probe{kmsg.OffsetDelete, group, v(0), `"Group":"` + group + `",` + eachTopic(`{"Topic":"@","Partitions":[{}]}`)},
 		)

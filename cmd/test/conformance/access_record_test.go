@@ -27,7 +27,7 @@ func TestRecordAccess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile("testdata/kafka-4.1.1-access.txt", []byte(responses.Format()), 0o644); err != nil {
+	if err := os.WriteFile(accessGoldenFile, []byte(responses.Format()), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
