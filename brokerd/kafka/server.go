@@ -111,6 +111,9 @@ func New(config Config) (*Server, error) {
 	s.counters.apis = make([]apiCounters, len(s.apis))
 	s.counters.traffic.byTopic = map[fsm.UUID]Traffic{}
 	for i := range s.apis {
+		if s.apis[i].guard.isZero() {
+			return nil, fmt.Errorf("kafka: API %d has no guard", s.apis[i].key)
+		}
 		s.byKey[s.apis[i].key] = servedAPI{&s.apis[i], &s.counters.apis[i]}
 	}
 	s.adminBudget = newBudget(s.limits.InFlightBytesMax / adminBudgetDivisor)
