@@ -181,6 +181,9 @@ func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 	defer ticker.Stop()
 	for {
 		now, err := f.fetchOffsets(ctx, c, cl)
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			return nil // a user without Describe on the cluster reads like any Kafka client
+		}
 		if err != nil {
 			return fmt.Errorf("no controller is active: %w", err)
 		}

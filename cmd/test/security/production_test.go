@@ -108,18 +108,18 @@ func TestProductionSetup(t *testing.T) {
 		p.start(pki.Broker(int32(n)), n, broker, strings.Replace(start, "quorumd", "brokerd", 1))
 	}
 	saveLines(t, filepath.Join(p.dir, "alice.properties"), client)
+	const asAlice = " --command-config alice.properties --bootstrap-server b1.example:9092"
 	scripts := []string{
 		initialise,
 		"skiff health --command-config pki/admin/client.properties --controllers c1.example:9093 --admin https://b1.example:9645,https://b2.example:9645,https://b3.example:9645",
-	}
-	for n := 1; n <= 3; n++ { // each broker learns of the user at its own time
-		asAlice := fmt.Sprintf(" --command-config alice.properties --bootstrap-server b%d.example:9092", n)
-		scripts = append(scripts, "skiff topic describe orders"+asAlice+" || skiff topic create orders"+asAlice)
+		"skiff topic describe orders" + asAlice + " || skiff topic create orders" + asAlice,
+		// The list comes without a warning once all brokers have the user, the ACLs and the topic.
+		`warning=$(skiff topic list --command-config pki/admin/client.properties --controllers c1.example:9093 2>&1 >/dev/null); test -z "$warning"`,
 	}
 	for _, script := range scripts {
 		harness.Eventually(t, patience, "the commands succeed", func() error { return p.shell(script) })
 	}
-	if err := p.shell("skiff topic create payroll --command-config alice.properties --bootstrap-server b1.example:9092"); err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
+	if err := p.shell("skiff topic create payroll" + asAlice); err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
 		t.Errorf("creating a topic without an ACL: %v", err)
 	}
 

@@ -15,8 +15,12 @@ var testssl = flag.String("testssl", "", "path of testssl.sh, to scan the ports 
 // scanResult is one line of testssl.sh's report.
 type scanResult struct{ ID, Severity, Finding string }
 
-// publicCAChecks are about services that only public CAs use: revocation lists, OCSP and CAA records in DNS.
-var publicCAChecks = []string{"cert_revocation", "DNS_CAArecord"}
+// notApplicable lists the results that say nothing about the port.
+var notApplicable = []string{
+	"cert_revocation", "DNS_CAArecord", // a private CA has no revocation service and no DNS record
+	"engine_problem", // the scanner's own OpenSSL lacks the GOST ciphers
+	"service",        // the protocol is not HTTP
+}
 
 // scanFindings returns the results that are worse than informational. A scan that did not finish is a finding too.
 func scanFindings(results []scanResult) (findings []scanResult) {
@@ -26,7 +30,7 @@ func scanFindings(results []scanResult) (findings []scanResult) {
 		}
 	}
 	for _, r := range results {
-		if r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(publicCAChecks, r.ID) {
+		if r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(notApplicable, r.ID) {
 			findings = append(findings, r)
 		}
 	}
