@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/skiffmq/skiff/cmd/config"
@@ -21,6 +22,26 @@ const (
 	freePortDefault = 32_000
 )
 
+// reservations keeps the sockets of reservePort open until the process exits.
+var reservations struct {
+	sync.Mutex
+	sockets []net.PacketConn
+}
+
+// reservePort keeps other local clusters from picking a TCP port, and reports whether none of them has reserved it. A
+// node's port looks unused until the node starts, and while it is down. So the UDP port with the same number serves as
+// a lock between processes.
+func reservePort(address string) bool {
+	socket, err := net.ListenPacket("udp", address)
+	if err != nil {
+		return !errors.Is(err, syscall.EADDRINUSE) // a sandbox may forbid UDP
+	}
+	reservations.Lock()
+	defer reservations.Unlock()
+	reservations.sockets = append(reservations.sockets, socket)
+	return true
+}
+
 // freePorts assigns unused ports to every node.
 func freePorts(list []Spec) error {
 	var held []net.Listener
@@ -33,7 +54,11 @@ func freePorts(list []Spec) error {
 	pick := func() (int, error) {
 		for range freePortTries {
 			port := freePortMin + rand.IntN(most-freePortMin)
-			l, err := net.Listen("tcp", net.JoinHostPort(loopback, strconv.Itoa(port)))
+			address := net.JoinHostPort(loopback, strconv.Itoa(port))
+			if !reservePort(address) {
+				continue
+			}
+			l, err := net.Listen("tcp", address)
 			if err == nil {
 				held = append(held, l)
 				return port, nil
@@ -91,6 +116,7 @@ func checkPorts(list []Spec) error {
 			continue // no conflicts in a private namespace
 		}
 		for _, address := range append(s.listeners(), s.Admin()) {
+			reservePort(address) // for a cluster that restarts; a new one has its reservations already
 			l, err := net.Listen("tcp", address)
 			switch {
 			case errors.Is(err, syscall.EADDRINUSE):
