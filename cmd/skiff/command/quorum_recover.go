@@ -154,8 +154,8 @@ func (r *recovering) finish(ctx context.Context, done bootstrap.Recovered) (err 
 	if r.dryRun || value.Confirmed {
 		return nil
 	}
-	at := "--controllers " + strings.Join(addressesOfVoters(r.voters), ",")
-	next := fmt.Sprintf("check `skiff quorum awaiting %s`, then allow metadata changes with `skiff quorum confirm %s`", at, at)
+	at := strings.Join(addressesOfVoters(r.voters), ",")
+	next := fmt.Sprintf("check `skiff quorum awaiting --controllers %s`, then allow metadata changes with `skiff quorum confirm --controllers %s`", at, at)
 	if r.confirm {
 		return &config.ExitError{Code: config.ExitUnhealthy, Cause: "recovered, but not confirmed: metadata is lost, or a broker was not available", Fix: next}
 	}
