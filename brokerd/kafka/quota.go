@@ -28,7 +28,7 @@ type quotaUsage struct {
 func (c *conn) beginUsage(req request) {
 	c.usage = quotaUsage{}
 	key := kmsg.Key(req.header.Key)
-	if c.isBroker || !c.server.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || key == kmsg.ApiVersions && !c.trusted {
+	if c.isBroker || !c.server.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || key == kmsg.ApiVersions && (!c.trusted || c.authenticationTimer != nil) {
 		return
 	}
 	img, clientID := c.server.config.Image(), req.header.ClientID

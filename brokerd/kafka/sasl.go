@@ -27,7 +27,8 @@ import (
 //	                                        +-------------------------+
 //	                                  (only if the session has an end, KIP-368)
 type saslSession struct {
-	sentVersions bool
+	// An ApiVersions request with an unsupported version sets only triedVersions, and may be repeated once.
+	triedVersions, sentVersions bool
 	// exchange is set during an exchange, which uses the mechanism requested. bare is set after SaslHandshake version 0.
 	exchange  sasl.Exchange
 	requested string
@@ -61,7 +62,8 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 		c.security.expired.Add(1)
 		return fmt.Errorf("%w: the SASL session has expired", errGone)
 	case key == kmsg.ApiVersions:
-		allowed, session.sentVersions = !session.sentVersions, !isUnknownApiVersions(header)
+		allowed = !session.sentVersions
+		session.sentVersions, session.triedVersions = session.triedVersions || !isUnknownApiVersions(header), true
 	}
 	if !allowed {
 		return &authenticationError{"SASL", fmt.Errorf("unexpected %s request before the login; check the client's security.protocol", key.Name())}

@@ -296,3 +296,15 @@ func TestTheLoginHasOneDeadline(t *testing.T) {
 		}
 	})
 }
+
+func TestAnUnsupportedApiVersionsMayBeRepeatedOnce(t *testing.T) {
+	saslTest(t, 0, func(t *testing.T, ts *testServer) {
+		nc := ts.pipe("INSIDE")
+		for i := range 3 {
+			_, _ = nc.Write(rawRequest(18, 99, 1, "c", nil))
+			if _, err := wire.ReadFrame(nc, 1<<20); (err == nil) != (i < 2) {
+				t.Errorf("request %d: %v", i, err)
+			}
+		}
+	})
+}
