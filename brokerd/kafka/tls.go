@@ -66,7 +66,7 @@ func (c *conn) rejectTLS() {
 
 // send writes parts to the client, and modifies the slice.
 //
-// Package tls makes one system call for each record of 16 KiB, which costs more than the encryption. So send collects
+// Package tls makes one system call for each record of 16 KiB, and each can wake the client. So send collects
 // the records and writes them in batches (ADR 0068).
 func (c *conn) send(parts net.Buffers) error {
 	if c.tls == nil {
