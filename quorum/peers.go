@@ -19,7 +19,6 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/transport"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 const (
@@ -187,7 +186,7 @@ func refusalCode(err error) controllerv1.ErrorCode {
 // dialQuorum returns a lazy gRPC connection to another quorum node.
 func (n *Node) dialQuorum(address string) (*grpc.ClientConn, error) {
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy()}
-	options = append(options, grpc.WithContextDialer(n.cfg.TLS.QuorumDialer(n.cfg.Dial, tlsfiles.ProtocolGRPC)))
+	options = append(options, grpc.WithContextDialer(n.cfg.TLS.PeerDialer(n.cfg.Dial)))
 	conn, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)

@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -14,7 +15,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
@@ -281,5 +285,45 @@ func TestAnEmptyNodeJoinsOnlyWithItsOwnCertificate(t *testing.T) {
 			return slices.ContainsFunc(s.GetVoters(), func(v *quorumv1.Voter) bool { return slices.Equal(v.GetDirectoryId(), peerOf(node).Directory.Bytes()) })
 		})
 		q.AwaitSame()
+	})
+}
+
+// falseController responds to every registration with an exclusion.
+type falseController struct {
+	quorumv1.UnimplementedQuorumServiceServer
+	status *quorumv1.StatusResponse
+}
+
+func (f falseController) Status(context.Context, *quorumv1.StatusRequest) (*quorumv1.StatusResponse, error) {
+	return f.status, nil
+}
+
+func (falseController) RegisterController(context.Context, *quorumv1.RegisterControllerRequest) (*quorumv1.RegisterControllerResponse, error) {
+	refusal, err := status.New(codes.PermissionDenied, "").WithDetails(&quorumv1.Excluded{Reason: quorumv1.Exclusion_EXCLUSION_NOT_A_MEMBER})
+	if err != nil {
+		return nil, err
+	}
+	return nil, refusal.Err()
+}
+
+// Another service on the host of a stopped node has a certificate of the same CA, and takes the node's port.
+func TestOnlyAQuorumNodeCanExcludeAnother(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 2, "required", access.Settings{})
+		stopped := q.Nodes[0]
+		copied, err := q.status(q.connect(q.as(pki.Client("admin"))))
+		q.want(err, "")
+		q.Crash(stopped)
+		listener, err := q.Net.Host(stopped.Name).Listen(9093)
+		q.want(err, "")
+		server := grpc.NewServer(grpc.Creds(credentials.NewTLS(q.as(pki.Broker(1, stopped.Name), pkitest.NoNodeName).ServerConfig(tlsfiles.ProtocolGRPC))))
+		defer server.Stop()
+		quorumv1.RegisterQuorumServiceServer(server, falseController{status: copied})
+		go server.Serve(listener) //nolint:errcheck // runs until Stop
+		select {
+		case err := <-q.Nodes[1].Done():
+			t.Errorf("the other node has exited: %v", err)
+		case <-time.After(10 * time.Second):
+		}
 	})
 }

@@ -30,6 +30,20 @@ type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 // gRPC clients pass the result to grpc.WithContextDialer, with insecure credentials. gRPC's own credentials cannot dial
 // again, which [Config.Optional] needs for a peer without TLS.
 func (s *Store) QuorumDialer(dial DialFunc, protocol string) DialFunc {
+	return s.dialer(dial, protocol, func(server principal.Peer) error {
+		return s.NodePolicy().CheckServer(server, principal.Controller, principal.AnyID)
+	})
+}
+
+// PeerDialer is QuorumDialer for the gRPC calls of one quorum node to another. A response can stop the caller, so a
+// matching host name is not enough: the certificate must be one that Raft accepts.
+func (s *Store) PeerDialer(dial DialFunc) DialFunc {
+	return s.dialer(dial, ProtocolGRPC, func(server principal.Peer) error {
+		return s.NodePolicy().Check(server, principal.Controller, principal.AnyID, false)
+	})
+}
+
+func (s *Store) dialer(dial DialFunc, protocol string, check func(server principal.Peer) error) DialFunc {
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -52,7 +66,7 @@ func (s *Store) QuorumDialer(dial DialFunc, protocol string) DialFunc {
 			}
 			return nil, err
 		}
-		if err := s.checkQuorumNode(conn, address, protocol); err != nil {
+		if err := s.checkQuorumNode(conn, address, protocol, check); err != nil {
 			conn.Close()
 			return nil, err
 		}
@@ -63,11 +77,11 @@ func (s *Store) QuorumDialer(dial DialFunc, protocol string) DialFunc {
 	}
 }
 
-func (s *Store) checkQuorumNode(conn *Conn, address, protocol string) error {
+func (s *Store) checkQuorumNode(conn *Conn, address, protocol string, check func(principal.Peer) error) error {
 	if conn.ConnectionState().NegotiatedProtocol != protocol {
 		return fmt.Errorf("this is not a quorum node, because it does not offer the ALPN protocol %s; is it the address of a broker?", protocol)
 	}
-	return s.RecordServer(address, protocol, cmp.Or(conn.Unverified, s.NodePolicy().CheckServer(conn.Peer, principal.Controller, principal.AnyID)))
+	return s.RecordServer(address, protocol, cmp.Or(conn.Unverified, check(conn.Peer)))
 }
 
 // RecordServer returns problem, the result of checking the certificate of a dialed server. With [Config.Optional] it
