@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -197,5 +198,41 @@ func TestAClientCertificateCannotFillTheMemory(t *testing.T) {
 				t.Errorf("after 33 unfinished calls of %s, the connection is %s", user, state)
 			}
 		}
+	})
+}
+
+// The request is malformed, so decoding it would fail with the code Internal.
+func TestRequestsWithoutAnyRightAreNotDecoded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
+		alice, malformed := q.connect(q.as(pki.Client("alice"))), &emptypb.Empty{}
+		malformed.ProtoReflect().SetUnknown([]byte{0xff})
+		for name, method := range allMethods() {
+			err := alice.Invoke(t.Context(), "/"+string(method.Parent().FullName())+"/"+name, malformed, &emptypb.Empty{})
+			if status.Code(err) != codes.PermissionDenied {
+				t.Fatalf("%s: %v", name, err)
+			}
+		}
+	})
+}
+
+// The metadata stream would otherwise deliver the passwords that an operator sets after a break-in.
+func TestAStreamEndsWithItsACL(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
+		q.allow("alice", authorizer.ClusterAction, authorizer.Cluster())
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		stream, err := controllerv1.NewMetadataServiceClient(q.connect(q.as(pki.Client("alice")))).Follow(ctx, &controllerv1.FollowRequest{})
+		q.want(err, "")
+		_, err = stream.Recv()
+		q.want(err, "")
+		const everyACL = "filters {resource_type: 1 pattern_type: 1 operation: 1 permission: 1}"
+		_, err = q.call(q.connect(q.as(pki.Client("admin"))), "DeleteAcls", everyACL)
+		q.want(err, "")
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		q.want(err, "User:CN=alice may not call Follow")
 	})
 }

@@ -14,8 +14,9 @@ import (
 // serveUnformatted serves the QuorumService before init. All other services fail with UNFORMATTED.
 func (n *Node) serveUnformatted() *grpc.Server {
 	server := grpc.NewServer(append(rpc.ServerOptions(n.Image, n.cfg.Panics, n.authorizer), grpc.UnknownServiceHandler(answerUnformatted))...)
-	quorumv1.RegisterQuorumServiceServer(server, &service{node: n})
-	quorumv1.RegisterRecoveryServiceServer(server, &recoveryService{node: n})
+	services := n.authorizer.Registrar(server)
+	quorumv1.RegisterQuorumServiceServer(services, &service{node: n})
+	quorumv1.RegisterRecoveryServiceServer(services, &recoveryService{node: n})
 	listener := n.mux.GRPC()
 	n.wg.Go(func() {
 		if err := server.Serve(listener); err != nil {
@@ -32,10 +33,11 @@ func answerUnformatted(any, grpc.ServerStream) error {
 // newServer returns the gRPC server of an initialised node.
 func (m *member) newServer() *grpc.Server {
 	server := grpc.NewServer(rpc.ServerOptions(m.node.Image, m.cfg.Panics, m.node.authorizer)...)
-	quorumv1.RegisterQuorumServiceServer(server, &service{node: m.node})
-	quorumv1.RegisterRecoveryServiceServer(server, &recoveryService{node: m.node})
-	quorumv1.RegisterHistoryServiceServer(server, m.history.service)
-	rpc.RegisterServices(server, rpc.Deps{
+	services := m.node.authorizer.Registrar(server)
+	quorumv1.RegisterQuorumServiceServer(services, &service{node: m.node})
+	quorumv1.RegisterRecoveryServiceServer(services, &recoveryService{node: m.node})
+	quorumv1.RegisterHistoryServiceServer(services, m.history.service)
+	rpc.RegisterServices(services, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, Panics: m.cfg.Panics,
 	})

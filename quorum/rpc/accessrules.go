@@ -30,6 +30,9 @@ var (
 	superUsersOnly  = accessRule{}
 	describeCluster = onCluster(authorizer.Describe)
 	alterCluster    = onCluster(authorizer.Alter)
+
+	// anyRight allows every caller that some rule may allow.
+	anyRight = accessRule{roles: allNodes, acl: describeCluster}
 )
 
 // accessRules has a row for every gRPC method; TestEveryMethodHasAnAccessRule checks that. Where Kafka has the same

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -68,6 +69,48 @@ func NewAuthorizer(store *tlsfiles.Store, settings access.Settings, image func()
 // Audit returns the node's audit log.
 func (a Authorizer) Audit() *access.Audit { return a.checker.Audit() }
 
+// enforces reports whether controller.tls is required.
+func (a Authorizer) enforces() bool { return a.tls != nil && !a.tls.Optional() }
+
+// Registrar returns the registrar for the services of server. It denies the calls of a peer without any right before
+// gRPC decodes them, which an interceptor cannot do. A list of empty messages grows about 60-fold when decoded (I20).
+func (a Authorizer) Registrar(server *grpc.Server) grpc.ServiceRegistrar {
+	if !a.enforces() {
+		return server
+	}
+	return screeningRegistrar{server, a}
+}
+
+type screeningRegistrar struct {
+	server     *grpc.Server
+	authorizer Authorizer
+}
+
+func (r screeningRegistrar) RegisterService(service *grpc.ServiceDesc, implementation any) {
+	screened := *service
+	screened.Methods = slices.Clone(service.Methods)
+	for i, method := range service.Methods {
+		name := "/" + service.ServiceName + "/" + method.MethodName
+		screened.Methods[i].Handler = func(srv any, ctx context.Context, decode func(any) error, next grpc.UnaryServerInterceptor) (any, error) {
+			if err := r.authorizer.screen(ctx, name); err != nil {
+				return nil, err
+			}
+			return method.Handler(srv, ctx, decode, next)
+		}
+	}
+	r.server.RegisterService(&screened, implementation)
+}
+
+// screen returns the denial for a caller whom no rule could allow, whatever the request contains.
+func (a Authorizer) screen(ctx context.Context, method string) error {
+	if conn, ok := connectionOf(ctx); ok {
+		if caller, verified := conn.Peer(); verified && a.newCall(caller, conn, method).check(anyRight, nil) == nil {
+			return nil
+		}
+	}
+	return a.authorize(ctx, method, nil)
+}
+
 func (a Authorizer) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := a.authorize(ctx, info.FullMethod, req); err != nil {
 		return nil, err
@@ -79,17 +122,25 @@ func (a Authorizer) stream(srv any, stream grpc.ServerStream, info *grpc.StreamS
 	if err := a.authorize(stream.Context(), info.FullMethod, nil); err != nil {
 		return err
 	}
-	if a.tls != nil && accessRules[info.FullMethod].sender != nil {
+	if a.tls != nil {
 		stream = &checkedStream{ServerStream: stream, authorizer: a, method: info.FullMethod}
 	}
 	return handle(srv, stream)
 }
 
-// checkedStream authorizes the messages of a stream, because each one names its sender.
+// checkedStream authorizes the messages of a stream. Each request may name another sender, and the ACL that opened
+// the stream may have been deleted since.
 type checkedStream struct {
 	grpc.ServerStream
 	authorizer Authorizer
 	method     string
+}
+
+func (s *checkedStream) SendMsg(message any) error {
+	if err := s.authorizer.authorize(s.Context(), s.method, nil); err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(message)
 }
 
 func (s *checkedStream) RecvMsg(message any) error {
@@ -99,10 +150,10 @@ func (s *checkedStream) RecvMsg(message any) error {
 	return s.authorizer.authorize(s.Context(), s.method, message)
 }
 
-// authorize checks one message, or the start of a stream if message is nil. It also writes the true caller into the
+// authorize checks one message, or only the caller if message is nil. It also writes the true caller into the
 // message, so that handlers can rely on its cause.
 func (a Authorizer) authorize(ctx context.Context, method string, message any) error {
-	enforce := a.tls != nil && !a.tls.Optional()
+	enforce := a.enforces()
 	var caller principal.Peer
 	conn, verified := connectionOf(ctx)
 	if verified {

@@ -78,7 +78,7 @@ type Deps struct {
 }
 
 // RegisterServices adds the four services to a server that was made with ServerOptions.
-func RegisterServices(s *grpc.Server, d Deps) {
+func RegisterServices(s grpc.ServiceRegistrar, d Deps) {
 	if d.Logger == nil {
 		d.Logger = hclog.NewNullLogger()
 	}
