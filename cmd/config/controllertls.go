@@ -41,8 +41,11 @@ func (v *Values) controllerTLSMode() (string, error) {
 func (n *Node) readControllerTLS(v *Values) error {
 	mode, err := v.controllerTLSMode()
 	n.PlaintextByDefault = mode == ""
-	if err != nil || mode == "" || mode == "off" {
+	if err != nil {
 		return err
+	}
+	if mode == "" || mode == "off" {
+		return n.checkPlaintextQuorum(v)
 	}
 	c, err := v.tls(v.controllerListener())
 	if err != nil {
@@ -55,6 +58,25 @@ func (n *Node) readControllerTLS(v *Values) error {
 		n.Warnings = append(n.Warnings, "the quorum port uses TLS and super.users is empty, so no operator can manage the cluster; set it, for example to User:CN=admin")
 	}
 	n.ControllerTLS = &c
+	return nil
+}
+
+// checkPlaintextQuorum reports the keys that ask to protect a quorum port without TLS, where they have no effect. A
+// request for certificates is an error, unless another key has chosen plaintext.
+func (n *Node) checkPlaintextQuorum(v *Values) error {
+	if v.role != RoleQuorum {
+		return nil
+	}
+	const fix = "set controller.tls=required, or controller.tls=off on a network that you trust"
+	for _, key := range []string{"node.identity", v.forListener(v.controllerListener(), "ssl.client.auth")} {
+		// Without a prefix, ssl.client.auth may be meant for a broker that shares the file.
+		if asks := v.word(key) == "certificate" || v.word(key) == "required"; asks && key != "ssl.client.auth" && n.PlaintextByDefault {
+			return v.problem(key, fix, "the quorum port has no TLS, so it would serve peers without a certificate")
+		}
+	}
+	if v.text("authorizer.class.name") != "" {
+		n.Warnings = append(n.Warnings, "ACLs are not checked on the quorum port, because it has no TLS: every program that reaches it may do everything; set controller.tls=required")
+	}
 	return nil
 }
 

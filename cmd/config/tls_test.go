@@ -58,3 +58,17 @@ func TestKeysWithAListenerPrefixTakePrecedence(t *testing.T) {
 		t.Errorf("want a warning about the unknown listener, got %q", warnings)
 	}
 }
+
+func TestProtectionOfAPlaintextQuorumPortIsNeverIgnoredSilently(t *testing.T) {
+	for _, setting := range []Setting{flagged("node.identity", "certificate"), flagged("listener.name.controller.ssl.client.auth", "required")} {
+		_, err := LoadQuorum(quorumWithCertificate(setting))
+		refused(t, err, ExitUsage, "the quorum port has no TLS")
+		q, err := LoadQuorum(quorumWithCertificate(setting, flagged("controller.tls", "off"), flagged("authorizer.class.name", standardAuthorizer)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(strings.Join(q.Warnings, "\n"), "ACLs are not checked on the quorum port") {
+			t.Errorf("got the warnings %q", q.Warnings)
+		}
+	}
+}
