@@ -44,7 +44,8 @@ func Choose(all []Witness) (*Choice, error) {
 		}
 	}
 	if len(usable) == 0 {
-		return nil, ErrNoCopy
+		w := witnesses[0]
+		return nil, fmt.Errorf("%w: %s has the newest lineage, %s, but %s", ErrNoCopy, w.Name, w.Lineage, w.Unusable)
 	}
 	c.Source = slices.MaxFunc(usable, func(a, b Witness) int {
 		return cmp.Or(cmp.Compare(c.provedPart(&a).Next, c.provedPart(&b).Next), compareLogs(a.Log, b.Log))

@@ -82,6 +82,7 @@ func TestChooseFails(t *testing.T) {
 	b := broker(1, Position{2, 8})
 	for want, witnesses := range map[string][]Witness{
 		"no usable copy":     {stopped(inLineage(b, 2, 2)), b},
+		"broker 1 has the":   {stopped(inLineage(b, 2, 2)), broker(2, Position{2, 8})},
 		"was found":          nil,
 		"different restore":  {inLineage(b, 2, 2), inLineage(b, 2, 3)},
 		"belongs to cluster": {b, {ClusterID: "other"}},
