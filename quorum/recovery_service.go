@@ -89,7 +89,7 @@ func (s *recoveryService) PrepareRecovery(ctx context.Context, req *quorumv1.Pre
 }
 
 // refuseIfServing returns a refusal if this node has a leader, unless that leader has detected a rollback. The tool
-// checks much more, but no request may stop a working quorum.
+// checks much more. This prevents mistakes, not attacks: without TLS, the caller can forge the report of a rollback.
 func (n *Node) refuseIfServing(ctx context.Context) string {
 	m := n.member.Load()
 	if m == nil {
