@@ -1,7 +1,7 @@
 package authorizer
 
 import (
-	iradix "github.com/hashicorp/go-immutable-radix"
+	"github.com/benbjohnson/immutable"
 
 	"github.com/skiffmq/skiff/fsm"
 )
@@ -13,16 +13,13 @@ import (
 // many ACLs and prefix lengths there are.
 type Index struct {
 	acls fsm.ACLSet
-	// names maps a resourceKey to *patterns.
-	names *iradix.Tree
+	// names has one tree for each resource type.
+	names [len(resourceTypes)]node
 	// wildcards has the ACLs for the literal name "*", by resource type.
 	wildcards [len(resourceTypes)]rules
-	// writers maps a writerKey to the fsm.ACL. It has the ACLs that allow writing to topics.
-	writers *iradix.Tree
+	// writers has the patterns of the ACLs that allow writing to topics, by writerKey.
+	writers *immutable.SortedMap[string, pattern]
 }
-
-// patterns holds the ACLs of one resource name. Invariant: at least one list is not empty.
-type patterns struct{ literal, prefixed rules }
 
 // pattern is the resource pattern of an ACL.
 type pattern struct {
@@ -38,15 +35,13 @@ func patternOf(a fsm.ACL) (pattern, bool) {
 
 func (p pattern) isWildcard() bool { return !p.prefixed && p.Name == wildcard }
 
-func resourceKey(buf []byte, r Resource) []byte { return append(append(buf, byte(r.Type)), r.Name...) }
+func writerPrefix(principal string) string { return principal + "\x00" }
 
-func writerPrefix(principal string) []byte { return append([]byte(principal), 0) }
-
-func writerKey(a fsm.ACL) []byte { return append(writerPrefix(a.Principal), a.ID[:]...) }
+func writerKey(a fsm.ACL) string { return writerPrefix(a.Principal) + string(a.ID[:]) }
 
 // NewIndex returns the index of a set of ACLs.
 func NewIndex(acls fsm.ACLSet) *Index {
-	empty := &Index{names: iradix.New(), writers: iradix.New()}
+	empty := &Index{writers: immutable.NewSortedMap[string, pattern](nil)}
 	return empty.Update(acls, acls.ChangedSince(empty.acls))
 }
 
@@ -58,7 +53,8 @@ func (x *Index) ACLs() fsm.ACLSet { return x.acls }
 func (x *Index) Update(acls fsm.ACLSet, changed []fsm.UUID) *Index {
 	// The changes are grouped by pattern, so that a long list of rules is copied only once.
 	added, removed := make(map[pattern]rules), make(map[fsm.UUID]bool)
-	writers := x.writers.Txn()
+	next := *x
+	next.acls = acls
 	for _, id := range changed {
 		old, existed := x.acls.Get(id)
 		if p, known := patternOf(old); existed && known {
@@ -66,44 +62,26 @@ func (x *Index) Update(acls fsm.ACLSet, changed []fsm.UUID) *Index {
 			if added[p] == nil {
 				added[p] = rules{}
 			}
-			writers.Delete(writerKey(old))
+			next.writers = next.writers.Delete(writerKey(old))
 		}
 		now, exists := acls.Get(id)
 		if p, known := patternOf(now); exists && known {
 			r := ruleOf(now)
 			added[p] = append(added[p], r)
 			if p.Type == TypeTopic && r.allowed.Has(Write) {
-				writers.Insert(writerKey(now), now)
+				next.writers = next.writers.Set(writerKey(now), p)
 			}
 		}
 	}
-	next := &Index{acls: acls, wildcards: x.wildcards, writers: writers.CommitOnly()}
-	names := x.names.Txn()
 	for p, list := range added {
-		if p.isWildcard() {
+		switch {
+		case p.isWildcard():
 			next.wildcards[p.Type] = x.wildcards[p.Type].edited(list, removed)
-		} else {
-			editPattern(names, p, list, removed)
+		case p.prefixed:
+			next.names[p.Type].edit(p.Name, func(n *node) { n.prefixed = n.prefixed.edited(list, removed) })
+		default:
+			next.names[p.Type].edit(p.Name, func(n *node) { n.literal = n.literal.edited(list, removed) })
 		}
 	}
-	next.names = names.CommitOnly()
-	return next
-}
-
-func editPattern(names *iradix.Txn, p pattern, added rules, removed map[fsm.UUID]bool) {
-	key := resourceKey(nil, p.Resource)
-	var lists patterns
-	if old, ok := names.Get(key); ok {
-		lists = *old.(*patterns)
-	}
-	if p.prefixed {
-		lists.prefixed = lists.prefixed.edited(added, removed)
-	} else {
-		lists.literal = lists.literal.edited(added, removed)
-	}
-	if len(lists.literal)+len(lists.prefixed) == 0 {
-		names.Delete(key)
-		return
-	}
-	names.Insert(key, &lists)
+	return &next
 }

@@ -39,7 +39,7 @@ func model(acls []fsm.ACL, c Client, op Operation, r Resource) (allowed, covered
 
 // The values are few and overlap, so that most ACLs interact. 99 stands for a value of a newer build.
 var (
-	modelNames   = []string{"*", "a", "ab", "abc", "b", "*a"}
+	modelNames   = []string{"*", "a", "ab", "abc", "b", "*a", "abde", "abdf", "aé", "aü"}
 	modelClients = []Client{
 		{"User:a", netip.MustParseAddr("::ffff:10.0.0.1")}, {"User:a", netip.MustParseAddr("::1")},
 		{"User:ab", netip.MustParseAddr("10.0.0.1")}, {"Group:c", netip.Addr{}},
@@ -88,13 +88,11 @@ func checkAgainstModel(t *rapid.T, x *Index, acls []fsm.ACL) {
 }
 
 func contents(x *Index) (list []any) {
-	add := func(key []byte, value any) bool {
-		list = append(list, string(key), value)
-		return false
+	for it := x.writers.Iterator(); !it.Done(); {
+		key, p, _ := it.Next()
+		list = append(list, key, p)
 	}
-	x.names.Root().Walk(add)
-	x.writers.Root().Walk(add)
-	return append(list, x.wildcards)
+	return append(list, x.names, x.wildcards)
 }
 
 // TestIndexAgreesWithTheModel also checks that an updated index equals a rebuilt one (I11), and that an update leaves

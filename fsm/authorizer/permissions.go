@@ -1,6 +1,6 @@
 package authorizer
 
-import "github.com/skiffmq/skiff/fsm"
+import "strings"
 
 // Permissions is what the ACLs say about one client and one resource.
 type Permissions struct {
@@ -18,7 +18,7 @@ func (p Permissions) Denied() Operations { return p.denied }
 // to resources that have none.
 func (p Permissions) Covered() bool { return p.covered }
 
-// Permissions looks up a client's permissions on a resource. It does not allocate for names of up to 255 bytes.
+// Permissions looks up a client's permissions on a resource. It does not allocate.
 func (x *Index) Permissions(c Client, r Resource) Permissions {
 	return x.lookup(c, pattern{Resource: r})
 }
@@ -28,17 +28,13 @@ func (x *Index) lookup(c Client, target pattern) (p Permissions) {
 	if !target.Type.known() {
 		return Permissions{covered: true}
 	}
-	c.Address = canonical(c.Address)
-	x.wildcards[target.Type].match(c, &p)
-	var buf [256]byte
-	key := resourceKey(buf[:0], target.Resource)
-	x.names.Root().WalkPath(key, func(prefix []byte, value any) (stop bool) {
-		lists := value.(*patterns)
-		lists.prefixed.match(c, &p)
-		if len(prefix) == len(key) && !target.prefixed {
-			lists.literal.match(c, &p)
+	key := keyOf(c)
+	x.wildcards[target.Type].match(key, &p)
+	x.names[target.Type].walk(target.Name, func(n *node, whole bool) {
+		n.prefixed.match(key, &p)
+		if whole && !target.prefixed {
+			n.literal.match(key, &p)
 		}
-		return false
 	})
 	return p
 }
@@ -50,14 +46,18 @@ func (x *Index) lookup(c Client, target pattern) (p Permissions) {
 // ends at the first.
 func (x *Index) AnyTopic(c Client) Permissions {
 	all := x.lookup(c, pattern{Topic(""), true})
-	found := all.allowed.Has(Write) || all.denied.Has(Write)
-	for _, principal := range [...]string{c.Principal, wildcardPrincipal} {
-		x.writers.Root().WalkPrefix(writerPrefix(principal), func(_ []byte, value any) (stop bool) {
-			if p, _ := patternOf(value.(fsm.ACL)); !found && x.lookup(c, p).Allowed().Has(Write) {
-				all.allowed, found = setOf(Write), true
+	if all.allowed.Has(Write) || all.denied.Has(Write) {
+		return all
+	}
+	for _, prefix := range [...]string{writerPrefix(c.Principal), writerPrefix(wildcardPrincipal)} {
+		it := x.writers.Iterator()
+		it.Seek(prefix)
+		for key, p, ok := it.Next(); ok && strings.HasPrefix(key, prefix); key, p, ok = it.Next() {
+			if x.lookup(c, p).Allowed().Has(Write) {
+				all.allowed = setOf(Write)
+				return all
 			}
-			return found
-		})
+		}
 	}
 	return all
 }

@@ -8,6 +8,8 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/skiffmq/skiff/fsm"
 )
 
@@ -29,27 +31,37 @@ type Client struct {
 	Address netip.Addr
 }
 
-// canonical removes the differences between spellings of an address, such as ::ffff:10.0.0.1 and 10.0.0.1.
-func canonical(address netip.Addr) netip.Addr { return address.Unmap().WithZone("") }
+// clientKey orders rules. It starts with a hash of the principal, so that a search does not load the names that it skips.
+type clientKey struct {
+	hash uint64
+	Client
+}
 
-func compareClients(a, b Client) int {
-	if c := strings.Compare(a.Principal, b.Principal); c != 0 {
-		return c
+// keyOf also removes the differences between spellings of an address, such as ::ffff:10.0.0.1 and 10.0.0.1.
+func keyOf(c Client) clientKey {
+	return clientKey{xxh3.HashString(c.Principal), Client{c.Principal, c.Address.Unmap().WithZone("")}}
+}
+
+var wildcardKey = keyOf(Client{Principal: wildcardPrincipal})
+
+func (k *clientKey) compare(other *clientKey) int {
+	if k.hash != other.hash {
+		return cmp.Compare(k.hash, other.hash)
 	}
-	return a.Address.Compare(b.Address)
+	return cmp.Or(strings.Compare(k.Principal, other.Principal), k.Address.Compare(other.Address))
 }
 
 // rule is an ACL without its resource pattern.
 type rule struct {
 	// client has the zero Address for the host "*".
-	client          Client
+	client          clientKey
 	allowed, denied Operations
 	id              fsm.UUID
 }
 
 func ruleOf(a fsm.ACL) rule {
 	address, err := netip.ParseAddr(a.Host)
-	r := rule{client: Client{a.Principal, canonical(address)}, id: a.ID}
+	r := rule{client: keyOf(Client{a.Principal, address}), id: a.ID}
 	switch {
 	case err != nil && a.Host != wildcard:
 		// Kafka stores host names, but compares only addresses. Such an ACL matches no client.
@@ -70,28 +82,29 @@ func (list rules) edited(added rules, removed map[fsm.UUID]bool) rules {
 	kept := slices.DeleteFunc(slices.Clone(list), func(r rule) bool { return removed[r.id] })
 	result := slices.Concat(kept, added)
 	slices.SortFunc(result, func(a, b rule) int {
-		return cmp.Or(compareClients(a.client, b.client), bytes.Compare(a.id[:], b.id[:]))
+		return cmp.Or(a.client.compare(&b.client), bytes.Compare(a.id[:], b.id[:]))
 	})
 	return result
 }
 
 // match adds the rules that match a client to p.
-func (list rules) match(c Client, p *Permissions) {
+func (list rules) match(c clientKey, p *Permissions) {
 	if len(list) == 0 {
 		return
 	}
 	p.covered = true
-	for _, principal := range [...]string{c.Principal, wildcardPrincipal} {
-		rest := list.collect(Client{Principal: principal}, p)
-		if len(rest) > 0 && rest[0].client.Principal == principal { // the principal has rules for single hosts
-			rest.collect(Client{principal, c.Address}, p)
+	for _, key := range [...]clientKey{c, wildcardKey} {
+		key.Address = netip.Addr{}
+		if rest := list.collect(key, p); len(rest) > 0 && rest[0].client.hash == key.hash { // rules for single hosts follow
+			key.Address = c.Address
+			rest.collect(key, p)
 		}
 	}
 }
 
 // collect adds the rules for exactly this client to p, and returns the rules after them.
-func (list rules) collect(c Client, p *Permissions) rules {
-	i := sort.Search(len(list), func(i int) bool { return compareClients(list[i].client, c) >= 0 })
+func (list rules) collect(c clientKey, p *Permissions) rules {
+	i := sort.Search(len(list), func(i int) bool { return list[i].client.compare(&c) >= 0 })
 	for ; i < len(list) && list[i].client == c; i++ {
 		p.allowed |= list[i].allowed
 		p.denied |= list[i].denied

@@ -4,9 +4,11 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -115,7 +117,11 @@ func BenchmarkAuthorize(b *testing.B) {
 				clients[i], topics[i] = client(user), pattern+suffix
 			}
 			checker := NewChecker(Settings{Enabled: true, SuperUsers: []string{"User:admin"}}, hclog.New(nil))
-			checker.Apply(&fsm.Delta{Snapshot: true}, imageWith(b, acls...))
+			img := imageWith(b, acls...)
+			begun := time.Now()
+			checker.Apply(&fsm.Delta{Snapshot: true}, img)
+			defer b.ReportMetric(float64(time.Since(begun).Milliseconds()), "ms/index")
+			runtime.GC()
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i = (i + 1) % fsm.MaxACLs {
 				if r := checker.Rights(clients[i], "Produce"); !r.Authorize(authorizer.Write, authorizer.Topic(topics[i])) {
