@@ -37,7 +37,7 @@ const (
 // SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
 // nodes return NOT_CONTROLLER.
 type SecurityServiceClient interface {
-	// CreateAcls adds ACLs (Kafka's CreateAcls). They are stored, but not enforced yet.
+	// CreateAcls adds ACLs (Kafka's CreateAcls).
 	CreateAcls(ctx context.Context, in *CreateAclsRequest, opts ...grpc.CallOption) (*CreateAclsResponse, error)
 	// DeleteAcls removes the access control entries that match filters (Kafka's DeleteAcls).
 	DeleteAcls(ctx context.Context, in *DeleteAclsRequest, opts ...grpc.CallOption) (*DeleteAclsResponse, error)
@@ -163,7 +163,7 @@ func (c *securityServiceClient) ListDelegationTokens(ctx context.Context, in *Li
 // SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
 // nodes return NOT_CONTROLLER.
 type SecurityServiceServer interface {
-	// CreateAcls adds ACLs (Kafka's CreateAcls). They are stored, but not enforced yet.
+	// CreateAcls adds ACLs (Kafka's CreateAcls).
 	CreateAcls(context.Context, *CreateAclsRequest) (*CreateAclsResponse, error)
 	// DeleteAcls removes the access control entries that match filters (Kafka's DeleteAcls).
 	DeleteAcls(context.Context, *DeleteAclsRequest) (*DeleteAclsResponse, error)

@@ -2945,7 +2945,7 @@ func (x *RequestAnswered) GetMetadataOffset() int64 {
 }
 
 // AccessControlEntry adds an ACL (Kafka's AccessControlEntryRecord). The numbers are those of Kafka's protocol. ACLs
-// are not enforced yet.
+// take effect on nodes that have an authorizer.
 type AccessControlEntry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id of the entry, a uuid (16 bytes).
