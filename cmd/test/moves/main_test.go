@@ -1,7 +1,6 @@
 package moves
 
 import (
-	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -194,11 +193,6 @@ func brokerID(t *testing.T, m *moves, name string) int32 {
 		t.Fatalf("%s is no broker", name)
 	}
 	return n.ID
-}
-
-// within returns a context for one request.
-func within(t *testing.T) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(t.Context(), patience)
 }
 
 // since returns the elapsed time for the report.

@@ -95,7 +95,7 @@ func newDisaster(t *testing.T, seed int) *disaster {
 	}
 	t.Cleanup(func() { d.tool.Close() })
 	random := func() brokerFate { return brokerFate(d.rand.IntN(int(brokerFates))) }
-	d.fates = [][3]brokerFate{{}, {brokerLags, brokerLags, brokerLags}, {brokerLags, brokerReportsAndStops, brokerLags}, {random(), random(), random()}}[seed%4]
+	d.fates = [][3]brokerFate{{brokerRuns, brokerRuns, brokerRuns}, {brokerLags, brokerLags, brokerLags}, {brokerLags, brokerReportsAndStops, brokerLags}, {random(), random(), random()}}[seed%4]
 	return d
 }
 
