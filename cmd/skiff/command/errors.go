@@ -76,7 +76,7 @@ func fixForCode(code controllerv1.ErrorCode) string {
 		return "`skiff user list` shows the existing credentials"
 	case controllerv1.ErrorCode(kerr.TopicAuthorizationFailed.Code), controllerv1.ErrorCode(kerr.GroupAuthorizationFailed.Code),
 		controllerv1.ErrorCode(kerr.ClusterAuthorizationFailed.Code):
-		return "the broker's audit log names the missing right; a super user can grant it with `skiff acl add`"
+		return "the node's audit log names the missing right; a super user can grant it with `skiff acl add`"
 	case controllerv1.ErrorCode(kerr.SecurityDisabled.Code):
 		return "set authorizer.class.name on the brokers; to prepare ACLs before that, pass --controllers"
 	case controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED:

@@ -352,7 +352,11 @@ func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.
 		}
 	}
 	if faults == nil {
-		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(controllers, ", "))
+		var reasons []string
+		for _, n := range status.Nodes {
+			reasons = append(reasons, n.Address+": "+n.Trouble)
+		}
+		return config.Failed("check the nodes with `skiff quorum status`", "no answer from the quorum at %s", strings.Join(reasons, "; "))
 	}
 	return quorumError(what, faults)
 }

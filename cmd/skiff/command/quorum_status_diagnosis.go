@@ -26,7 +26,7 @@ const recoveryPage = `"Lose the majority" in docs/operations.md`
 // diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
 	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
-		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses"}
+		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses; if they use TLS, check --command-config"}
 	}
 	known := s.reference()
 	if known == nil {
