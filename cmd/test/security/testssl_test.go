@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -30,7 +31,9 @@ func scanFindings(results []scanResult) (findings []scanResult) {
 		}
 	}
 	for _, r := range results {
-		if r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(notApplicable, r.ID) {
+		// The scanner has no client certificate, so it cannot run these two checks on ports that require one.
+		skipped := (r.ID == "secure_client_renego" || r.ID == "BREACH") && strings.HasSuffix(r.Finding, "authentication prevents this from being tested")
+		if !skipped && r.Severity != "OK" && r.Severity != "INFO" && !slices.Contains(notApplicable, r.ID) {
 			findings = append(findings, r)
 		}
 	}
