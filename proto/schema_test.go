@@ -20,7 +20,6 @@ import (
 
 // planned reserves field numbers for future record kinds. A number can never be reused once a cluster has written it.
 var planned = map[int]string{
-	15: "VoterRemoved",
 	16: "ControllerUnregistered",
 }
 
