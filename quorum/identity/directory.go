@@ -54,7 +54,10 @@ func Open(cfg Config) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := []string{MetaFile, planFile, supersededFile, rejoinFile, stagedPrefix + "*", raftstore.LockFile, raftstore.DirName, "*.tmp"}
+	own := []string{
+		MetaFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, raftstore.LockFile, raftstore.DirName,
+		stagedPrefix + "*", oldStorePrefix + "*", reportPath("", "*"), "aside-*", "*.tmp",
+	}
 	privatefiles.Correct(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
 	d := &Directory{cfg: cfg, lock: lock}
 	if err := d.load(); err != nil {
