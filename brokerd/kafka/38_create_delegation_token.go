@@ -20,6 +20,7 @@ var createTokenAPI = api{
 	advertised: versions(1, 3),
 	served:     versions(1, 3),
 	alters:     true,
+	serial:     true,
 	guard:      guardInHandler("CreateTokens on the owner, unless that is the client"),
 	handle:     handled((*Server).createToken),
 }

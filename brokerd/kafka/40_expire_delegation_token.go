@@ -16,6 +16,7 @@ var expireTokenAPI = api{
 	advertised: versions(1, 2),
 	served:     versions(1, 2),
 	alters:     true,
+	serial:     true,
 	guard:      guardNone("the controller accepts only the token's owner and renewers"),
 	handle:     handled((*Server).expireToken),
 }

@@ -23,6 +23,7 @@ var describeTokensAPI = api{
 	advertised: versions(1, 3),
 	served:     versions(1, 3),
 	waits:      true,
+	serial:     true,
 	guard:      guardInHandler("Describe on the token or DescribeTokens on its owner, unless the client may renew it"),
 	handle:     handled((*Server).describeTokens),
 }

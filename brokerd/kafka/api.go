@@ -31,6 +31,8 @@ type api struct {
 	// waits is set if the handler mostly waits for other group members, replicas or the controller. That time does not
 	// count against request_percentage. alters implies it.
 	waits bool
+	// serial is set if a client needs no ACL to make the controller work; see awaitSerialTurn.
+	serial bool
 	// guard is the right that a client needs. Every API must have one.
 	guard guard
 	// handle serves a request, which has the kmsg type for key.

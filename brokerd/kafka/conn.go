@@ -250,6 +250,9 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if err := c.server.decode(ctx, body, req.frame.body); err != nil {
 		return nil, err
 	}
+	if err := c.checkLoginItems(body); err != nil {
+		return nil, err
+	}
 	c.usage.work = time.Since(received)
 	if req.api.detached {
 		req.frame.release()

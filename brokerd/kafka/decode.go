@@ -60,6 +60,9 @@ func (s *Server) decode(ctx context.Context, req kmsg.Request, body []byte) erro
 // caller must call done after the handler. A turn also ends after turnMax, because the handler may be waiting for the
 // controller. Produce and Fetch do not take turns, because they routinely wait.
 func (s *Server) awaitTurn(ctx context.Context, req request, body kmsg.Request) (done func(), err error) {
+	if req.api.serial {
+		return s.awaitSerialTurn(ctx)
+	}
 	if s.budgetOf(req.api) == s.dataBudget || len(req.frame.body) <= manyItems || countItems(reflect.ValueOf(body)) <= manyItems {
 		return func() {}, nil
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,6 +37,21 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 		rc.KnownTopics = knownTopics(c.server.config.Image(), topics)
 	}
 	return rc
+}
+
+// awaitSerialTurn lets one delegation token request run at a time. The caller must call done after the handler.
+//
+// Every user may send these requests, and each can cost the controller milliseconds. Without turns, a user with many
+// connections could fill the controller's queue, in which ISR changes wait too.
+func (s *Server) awaitSerialTurn(ctx context.Context) (done func(), err error) {
+	select {
+	case s.serial <- struct{}{}:
+		return func() { <-s.serial }, nil
+	case <-time.After(adminTimeoutDefault):
+		return nil, fmt.Errorf("a delegation token request waited %s for earlier ones", adminTimeoutDefault)
+	case <-ctx.Done():
+		return nil, errGone
+	}
 }
 
 // knownTopics resolves topic names to ids. It skips unknown names.

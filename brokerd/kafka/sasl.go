@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -70,6 +71,18 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 	}
 	if err := wire.CheckSize(size, c.security.SASLBytesMax); err != nil {
 		return &authenticationError{"SASL", fmt.Errorf("%w (sasl.server.max.receive.size)", err)}
+	}
+	return nil
+}
+
+// loginItemsMax bounds the tagged fields of a request before the login. Kafka defines none for these requests.
+const loginItemsMax = 64
+
+// checkLoginItems rejects a request that an unauthenticated client has padded with tagged fields. 64 KiB of them decode
+// into a megabyte, and the request would compete with logged-in users for a turn; see awaitTurn.
+func (c *conn) checkLoginItems(req kmsg.Request) error {
+	if c.usesSASL() && c.sasl.login.Load() == nil && countItems(reflect.ValueOf(req)) > loginItemsMax {
+		return &authenticationError{"SASL", fmt.Errorf("a request before the login has more than %d tagged fields, or an oversized string", loginItemsMax)}
 	}
 	return nil
 }

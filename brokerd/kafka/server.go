@@ -67,6 +67,8 @@ type Server struct {
 	decoding chan struct{}
 	// expanding is a semaphore for handling requests with many items; see awaitTurn.
 	expanding chan struct{}
+	// serial is a semaphore for the APIs with api.serial.
+	serial chan struct{}
 	// opened is closed by Open.
 	opened chan struct{}
 
@@ -106,6 +108,7 @@ func New(config Config) (*Server, error) {
 		byListener: map[string]int{},
 		decoding:   make(chan struct{}, 1),
 		expanding:  make(chan struct{}, 1),
+		serial:     make(chan struct{}, 1),
 		opened:     make(chan struct{}),
 	}
 	s.counters.apis = make([]apiCounters, len(s.apis))
