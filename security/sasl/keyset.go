@@ -26,6 +26,8 @@ const (
 	keyFetchTimeout = 10 * time.Second
 	// unknownKeyInterval is the minimum time between fetches for unknown key ids, which any client can make up.
 	unknownKeyInterval = time.Minute
+	// keyIDBytesMax is the longest unknown key id that is worth a fetch.
+	keyIDBytesMax = 1 << 10
 	// rsaBitsMin is the smallest RSA key that RFC 7518 allows.
 	rsaBitsMin = 2048
 )
@@ -99,12 +101,18 @@ func (s *keySet) find(ctx context.Context, id string) ([]jose.JSONWebKey, error)
 	if keys, err := s.cached(id); err == nil {
 		return keys, nil
 	}
-	if fetching := s.requestFetch(); fetching != nil {
-		select {
-		case <-fetching:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: wait for the signing keys: %w", ErrUnavailable, ctx.Err())
-		}
+	if len(id) > keyIDBytesMax {
+		return nil, fmt.Errorf("the token's key id is longer than %d bytes", keyIDBytesMax)
+	}
+	fetching := s.requestFetch()
+	if fetching == nil {
+		// The key may be new, and any client can use up the fetch. A rejection would be fatal for a valid client.
+		return nil, fmt.Errorf("%w: the token is signed with an unknown key, and it is too early to fetch the keys again", ErrUnavailable)
+	}
+	select {
+	case <-fetching:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: wait for the signing keys: %w", ErrUnavailable, ctx.Err())
 	}
 	return s.cached(id)
 }

@@ -139,3 +139,22 @@ func TestSigningKeysFollowTheProvider(t *testing.T) {
 		expect(first, ErrUnavailable)
 	})
 }
+
+func TestAForgedKeyIDDoesNotFailLoginsWithANewKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := NewServer(Config{Mechanisms: []string{OAuthBearer}, OAuth: oauthConfig()}, hclog.NewNullLogger())
+		p, added := newProvider(server, newKey("old")), newKey("new")
+		go server.Run(t.Context())
+		synctest.Wait()
+		if _, err := oauthLogin(t, server, sign(newKey("forged"), validClaims())); err == nil {
+			t.Fatal("a forged token was accepted")
+		}
+		p.key.Store(&added)
+		for i, want := range []error{ErrUnavailable, nil} {
+			if _, err := oauthLogin(t, server, sign(added, validClaims())); !errors.Is(err, want) || int(p.fetches.Load()) != 2+i {
+				t.Errorf("got %v after %d fetches, want %v after %d", err, p.fetches.Load(), want, 2+i)
+			}
+			time.Sleep(unknownKeyInterval)
+		}
+	})
+}
