@@ -16,7 +16,7 @@ var ownVariables = regexp.MustCompile(`^SKIFF_(DATA|CONTROLLERS|COMMAND_CONFIG|C
 var serviceLink = regexp.MustCompile(`^(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_\d+_(TCP|UDP)(_.*)?)?)$`)
 
 // kafkaNoKeys matches variables that configure Kafka's start scripts and images, such as KAFKA_HEAP_OPTS.
-var kafkaNoKeys = regexp.MustCompile(`^(HEAP_OPTS|OPTS|HOME|VERSION|DEBUG|MODE|JMX_.*|JVM_.*|GC_.*|LOG4J_.*|CFG_.*|LOG_DIR_PATH|USER|DIR|BIN.*|ENABLE_.*)$`)
+var kafkaNoKeys = regexp.MustCompile(`^(HEAP_OPTS|OPTS|HOME|VERSION|DEBUG|MODE|JMX_.*|JVM_.*|GC_.*|LOG4J_.*|LOG_DIR_PATH|USER|DIR|BIN.*|ENABLE_.*)$`)
 
 // envFound holds the settings found in the environment.
 type envFound struct {

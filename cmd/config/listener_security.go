@@ -80,7 +80,7 @@ func (b *Broker) readSecurity(v *Values) error {
 	if !usesTLS && v.word("ssl.client.auth") != "none" && v.word(unenforced) != "accept" {
 		return v.problem("ssl.client.auth", "remove the key, or map a listener to SSL in listener.security.protocol.map", "no listener has TLS")
 	}
-	return nil
+	return v.checkAuthenticationScopes(b.Listeners)
 }
 
 func (v *Values) listenerSecurity(l Listener) (s ListenerSecurity, err error) {

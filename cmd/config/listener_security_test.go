@@ -32,6 +32,15 @@ func TestUnusableListenerSettingsSayWhatToWrite(t *testing.T) {
 		{withPlain + `com.example.Ldap required password="hunter2";`, "com.example.Ldap is not supported", plainModule},
 		{withPlain + plainModule + `user_a="${file:/hunter2:a}";`, "config.providers", "sasl.jaas.config.file"},
 		{withScram + "listener.name.sasl_ssl.plain.sasl.server.callback.handler.class=com.example.Ldap", "not loaded", "SCRAM users"},
+		{"admin.token=${env:hunter2}\nconfig.providers.env.class=a", "placeholders", "admin.token.file"},
+		{"super.users=User:${env:ADMIN}", "placeholders", "SKIFF_SUPER_USERS"},
+		{"ssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIGHhunter2\nhunter2==", "is not key=value", "backslash"},
+		{withScram + "listener.name.sasl_ssl.ssl.client.auht=required", "unknown key", "NAME.KEY"},
+		{withScram + "listener.name.sasl_ssl.ssl.principal.mapping.rule=DEFAULT", "unknown key", "NAME.KEY"},
+		{withScram + "listener.name.ssl.key.password=hunter2", "unknown key", "NAME.KEY"},
+		{withScram + "listener.name.sasl_sll.ssl.client.auth=required", "no such listener", "NAME.ssl.client.auth"},
+		{withScram + "listener.name.sasl_ssl.plain.ssl.client.auth=required", "no such listener", "NAME.ssl.client.auth"},
+		{"listeners=CLIENT://:1\nsasl.enabled.mechanisms=SCRAM-SHA-512", "would default to PLAINTEXT", "CLIENT:SASL_SSL"},
 		{withOAuth, "unsigned tokens", "https://"},
 		{withOAuth + "sasl.oauthbearer.jwks.endpoint.url=https://idp/keys", "other services", "expected.issuer"},
 		{withOAuth + "sasl.oauthbearer.expected.audiance=kafka", "unknown key", "expected.audience"},
@@ -88,6 +97,22 @@ func TestWarningsAboutUnprotectedListeners(t *testing.T) {
 		got := b.SecurityWarnings()
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) || b.Security[0].Exposed != c.exposed {
 			t.Errorf("%s: got %q, want %q", c.text, got, c.want)
+		}
+	}
+}
+
+func TestSettingsForOtherProcessesOnlyCauseWarnings(t *testing.T) {
+	ignored := []string{
+		"KAFKA_CFG_AUTHORIZER_CLASS_NAME", "KAFKA_LISTENER_NAME_SASL__SSL_NUM_NETWORK_THREADS",
+		"KAFKA_LISTENER_NAME_SASL_SSL_OAUTHBEARER_SASL_LOGIN_CLASS", "KAFKA_LISTENER_NAME_OTHER_SASL_ENABLED_MECHANISMS",
+	}
+	for _, variable := range ignored {
+		b, err := loadListeners(t, withScram+"listener.security.protocol.map=OTHER:SASL_SSL\nlistener.name.controller.ssl.client.auth=required", variable+"=1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(strings.Join(b.Warnings, ""), variable) {
+			t.Errorf("no warning about %s in %q", variable, b.Warnings)
 		}
 	}
 }

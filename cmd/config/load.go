@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -216,6 +217,11 @@ func (l *layers) validate(v *Values) error {
 		fix = "use the path of a readable file that contains the secret"
 	}
 	for _, s := range l.unknown {
+		if s.Source.Kind == SourceFile && strings.Trim(s.Value, "=") == "" && base64Line.MatchString(s.Key) { // it may be part of a private key
+			wrong = append(wrong, fmt.Sprintf("%s is not key=value", s.Source))
+			fix = cmp.Or(fix, "if a value has several lines, end all but the last with a backslash")
+			continue
+		}
 		wrong = append(wrong, fmt.Sprintf("unknown key %q (%s)", s.Key, s.Source))
 		if near := nearest(v.role, s.Key); near != "" && fix == "" {
 			fix = fmt.Sprintf("did you mean %s?", near)
@@ -226,6 +232,11 @@ func (l *layers) validate(v *Values) error {
 		if quoted(value.Text) {
 			wrong = append(wrong, fmt.Sprintf("%s = %s (%s): the quotes would be part of the value", k.Name, value.Shown(), value.Source))
 			fix = cmp.Or(fix, "write the value without quotes")
+			continue
+		}
+		if providerReference.MatchString(value.Text) { // for a secret, the placeholder itself would become the password
+			wrong = append(wrong, fmt.Sprintf("%s (%s): placeholders of config.providers are not supported", k.Name, value.Source))
+			fix = cmp.Or(fix, placeholderFix(k))
 			continue
 		}
 		if value.Source.Kind == SourceDefault || k.kind.ok(value.Text) {
@@ -247,6 +258,20 @@ func (l *layers) validate(v *Values) error {
 	}
 	return Usage(fix, "configuration: %s", strings.Join(wrong, "; "))
 }
+
+// providerReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.
+var providerReference = regexp.MustCompile(`\$\{\w+:[^}]*\}`)
+
+// placeholderFix says what to write instead of a providerReference.
+func placeholderFix(k Key) string {
+	if k.Secret {
+		return "put the whole value into a file, and set " + k.Name + secretFileSuffix
+	}
+	return "write the value itself, or set the variable SKIFF_" + envName(k.Name)
+}
+
+// base64Line matches a line of a PEM block. Keys have dots or are in lower case.
+var base64Line = regexp.MustCompile(`^[a-z]*[A-Z0-9+/][a-zA-Z0-9+/]*$`)
 
 // quoted reports whether a value is enclosed in quotes. Java properties keep the quotes, so log.dirs="/data" would be a
 // relative path.

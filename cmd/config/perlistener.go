@@ -30,6 +30,18 @@ func lookupKey(name string) (*Key, bool) {
 	return nil, false
 }
 
+// unknownAfterPrefix reports whether name has a listener prefix, followed by a key that neither Skiff nor Kafka has.
+func unknownAfterPrefix(name string) bool {
+	rest, scoped := strings.CutPrefix(name, listenerPrefix)
+	for more := scoped; more; {
+		_, rest, more = strings.Cut(rest, ".")
+		if keysByName[rest] != nil || unusedKey(rest) {
+			return false
+		}
+	}
+	return scoped
+}
+
 var separators = regexp.MustCompile(`[._-]+`)
 
 // foldKey makes all spellings of a key equal. The name of an environment variable does not show which of its underscores
@@ -73,8 +85,34 @@ func (v *Values) scopedKeys() []Key {
 	return list
 }
 
-// checkScopes returns a warning for each key whose prefix names no listener. After a typo in
+// checkAuthenticationScopes rejects authentication settings that miss their listener. After a typo in the prefix of
 // listener.name.internal.ssl.client.auth, that listener would accept clients without a certificate.
+func (v *Values) checkAuthenticationScopes(listeners []Listener) error {
+	const mapKey, mechanisms = "listener.security.protocol.map", "sasl.enabled.mechanisms"
+	if v.word(unenforced) == "accept" {
+		return nil
+	}
+	protocols, _ := parseProtocols(v.text(mapKey)) // Load has validated the value
+	// A file that several nodes share can configure listeners that this one does not have.
+	names := slices.Concat(slices.Collect(maps.Keys(protocols)), v.list("controller.listener.names"), []string{v.controllerListener()})
+	for _, l := range listeners {
+		names = append(names, l.Name)
+		if key := v.forListener(l.Name, mechanisms); protocols[l.Name] == "" && l.Name != l.Protocol && v.text(key) != "" {
+			return v.problem(key, "add "+l.Name+":SASL_SSL or "+l.Name+":PLAINTEXT to "+mapKey, "listener %s has no security protocol, and would default to PLAINTEXT", l.Name)
+		}
+	}
+	for _, scoped := range v.scopedKeys() {
+		for _, key := range []string{"ssl.client.auth", mechanisms} {
+			applies := func(listener string) bool { return v.forListener(listener, key) == scoped.Name }
+			if strings.HasSuffix(scoped.Name, "."+key) && !slices.ContainsFunc(names, applies) {
+				return v.problem(scoped.Name, "write "+listenerPrefix+"NAME."+key+" with a name from listeners, or remove the key", "no such listener")
+			}
+		}
+	}
+	return nil
+}
+
+// checkScopes returns a warning for each key whose prefix names no listener of this process.
 func (v *Values) checkScopes() (warnings []string) {
 	listeners, _ := ParseListeners(v.text("listeners")) // Load has validated the value
 	listeners = append(listeners, Listener{Name: v.controllerListener()})

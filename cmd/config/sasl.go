@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,9 +14,6 @@ import (
 )
 
 const jaasKey = "sasl.jaas.config"
-
-// providerReference matches a placeholder for Kafka's config.providers, such as ${file:/run/secrets:password}.
-var providerReference = regexp.MustCompile(`\$\{\w+:[^}]*\}`)
 
 // forMechanism is like forListener, but first looks for listener.name.LISTENER.MECHANISM.KEY.
 func (v *Values) forMechanism(listener, mechanism, key string) string {
@@ -70,9 +66,6 @@ func (v *Values) jaas(listener, mechanism string) (sasl.JAAS, error) {
 	key := v.forListener(listener+"."+mechanism, jaasKey)
 	if key == jaasKey || v.text(key) == "" {
 		return sasl.JAAS{}, nil
-	}
-	if providerReference.MatchString(v.text(key)) { // the placeholder itself would become the password
-		return sasl.JAAS{}, v.problem(key, "put the whole value into a file, and set "+key+secretFileSuffix, "placeholders of config.providers are not supported")
 	}
 	jaas, err := sasl.ParseJAAS(v.text(key))
 	if err == nil && !slices.ContainsFunc([]string{sasl.Plain, sasl.ScramSHA512, sasl.OAuthBearer}, func(m string) bool { return sasl.LoginModule(m) == jaas.Module }) {

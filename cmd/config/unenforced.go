@@ -61,6 +61,10 @@ func (l *layers) checkProtections(v *Values) error {
 	var asked []string
 	fix := ""
 	for _, s := range l.unused {
+		if unknownAfterPrefix(s.Key) { // the value is not shown, because it may be a password
+			return Usage("write "+listenerPrefix+"NAME.KEY with a key from `skiff config print`; or write "+unenforced+"=accept to ignore it",
+				"configuration: unknown key %q (%s)", s.Key, s.Source)
+		}
 		p, asks := asksFor(s)
 		if !asks || last[s.Key] != s {
 			continue

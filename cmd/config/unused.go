@@ -10,8 +10,8 @@ import (
 
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
-	"confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
-	"principal.", "producer.id.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
+	"config.providers.", "confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
+	"principal.builder.", "producer.id.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
 	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
 
