@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -20,6 +21,9 @@ func (f *finder) aclAdd() *cobra.Command {
 			entries, err := expandACLs(&flags, aclFlags{}, (*aclFlags).entries)
 			if err != nil {
 				return err
+			}
+			for _, name := range slices.Concat(flags.allow, flags.deny, []string{flags.principal}) {
+				warnOfPrincipalType(cmd.ErrOrStderr(), name)
 			}
 			return f.mutateSecurity(cmd, dryRun, "add ACLs", func(ctx context.Context, c securityClient) (outcome, error) {
 				resp, err := c.CreateAcls(ctx, &controllerv1.CreateAclsRequest{Context: requestContext("CreateAcls"), Entries: entries, ValidateOnly: dryRun})

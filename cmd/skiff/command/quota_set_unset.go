@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -45,6 +46,8 @@ Rates are per second. controller_mutation_rate applies to the whole cluster, the
 			if err := f.noteUnset(cmd, target); err != nil {
 				return err
 			}
+		} else if i := slices.Index(args[:len(args)-1], "user"); i >= 0 {
+			warnOfUserPrefix(cmd.ErrOrStderr(), args[i+1])
 		}
 		return f.mutate(cmd, dryRun, alterQuotas(target.entity, changes))
 	}

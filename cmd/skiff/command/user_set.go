@@ -77,6 +77,7 @@ func (f *finder) userSet(mechanism mechanismFlag) *cobra.Command {
 			if iterations < 1 || iterations > 1<<20 { // the controller checks the exact range; this only bounds the hashing time
 				return config.Usage("use a value from 4096 to 16384", "--iterations %d is out of range", iterations)
 			}
+			warnOfUserPrefix(cmd.ErrOrStderr(), args[0])
 			requests, err := passwordRequests(args[0], mechanism, iterations, password)
 			if err != nil {
 				return err
