@@ -130,7 +130,7 @@ func (n *Node) begin() (err error) {
 		n.awaitPlan()
 		return nil
 	}
-	n.logger.Info("node is not initialised; waiting for skiff quorum init or skiff snapshot restore",
+	n.logger.Info("node is not initialised; waiting for `skiff quorum init`, or for `skiff quorum add`, `replace` or `recover`",
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.awaitPlan()
 	if rejoin := n.identity.Rejoin(); n.cfg.AutoJoin || rejoin != nil {
@@ -270,7 +270,7 @@ func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 	if known != "" || n.cfg.AutoJoin || n.joining.Load() != nil {
 		return
 	}
-	n.logger.Error("disk was wiped or replaced; this node does not vote", "node", self.NodeID, "cluster_id", p.ClusterID,
+	n.logger.Error("disk was wiped or replaced; this node does not vote", "cluster_id", p.ClusterID,
 		"directory_id", self.Directory.String(), "expected_directory_id", p.To.Directory.String(),
 		"peer", p.From.String(), "fix", transport.LostDisk(self.NodeID))
 }
@@ -294,7 +294,7 @@ func (n *Node) unformattedReason() string {
 	if known := n.wipedDirectory(); known != "" {
 		return fmt.Sprintf("this directory is empty, and the quorum knows this node by directory %s: %s", known, transport.LostDisk(n.cfg.NodeID))
 	}
-	return "not initialised: run skiff quorum init to create a cluster, or skiff snapshot restore to recover one"
+	return "not initialised: run skiff quorum init to create a cluster, or skiff quorum recover to get a lost one back"
 }
 
 // registeredAddress returns the address that a peer has registered in the metadata, or else the one it joined with.

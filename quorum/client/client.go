@@ -164,8 +164,14 @@ func (c *Client) checkHeader(addr string, header metadata.MD) error {
 	return nil
 }
 
+// anyCluster is a call option that turns off the comparison of cluster ids.
+type anyCluster struct{ grpc.EmptyCallOption }
+
 // unary is the interceptor that sends the cluster id and lineage and checks the response header.
 func (c *Client) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if slices.Contains(opts, grpc.CallOption(anyCluster{})) {
+		return invoke(ctx, method, req, reply, conn, opts...)
+	}
 	var header metadata.MD
 	err := invoke(metadata.AppendToOutgoingContext(ctx, c.callMetadata()...), method, req, reply, conn, append(opts, grpc.Header(&header))...)
 	if mismatch := c.checkHeader(conn.CanonicalTarget(), header); mismatch != nil {

@@ -24,6 +24,11 @@ func (c *Client) QuorumStatus(ctx context.Context, addr string) (*quorumv1.Statu
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{}, quorumv1.QuorumServiceClient.Status)
 }
 
+// AnyClusterStatus is like QuorumStatus, but the node may belong to any cluster, and the client does not adopt its id.
+func (c *Client) AnyClusterStatus(ctx context.Context, addr string) (*quorumv1.StatusResponse, error) {
+	return callNode(ctx, c, addr, &quorumv1.StatusRequest{}, quorumv1.QuorumServiceClient.Status, anyCluster{})
+}
+
 // QuorumObservers is like QuorumStatus, but the active controller also reports the progress of the brokers.
 func (c *Client) QuorumObservers(ctx context.Context, addr string) (*quorumv1.StatusResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{Observers: true}, quorumv1.QuorumServiceClient.Status)
@@ -50,7 +55,9 @@ func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int
 }
 
 // callNode calls one node without retries. A rejection with an error code is returned as an *Error.
-func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Req, method func(quorumv1.QuorumServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error)) (Resp, error) {
+func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Req,
+	method func(quorumv1.QuorumServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error), opts ...grpc.CallOption,
+) (Resp, error) {
 	var none Resp
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
@@ -58,7 +65,7 @@ func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Re
 	if err != nil {
 		return none, err
 	}
-	resp, err := method(quorumv1.NewQuorumServiceClient(conn), ctx, req)
+	resp, err := method(quorumv1.NewQuorumServiceClient(conn), ctx, req, opts...)
 	if err == nil {
 		return resp, nil
 	}

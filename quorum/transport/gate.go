@@ -71,7 +71,8 @@ func IsRefused(err error, result Result) bool {
 
 // LostDisk returns the advice for an operator whose node has lost its disk or part of its log.
 func LostDisk(nodeID int32) string {
-	return fmt.Sprintf("If the node has a new, empty disk, run `skiff quorum replace %d`. Otherwise stop it, run `skiff quorum rejoin --data-dir DIR`, and start it", nodeID)
+	return fmt.Sprintf("If the node has a new, empty disk, run `skiff quorum replace %d`. Otherwise stop it, run `skiff quorum rejoin --data-dir DIR`, and start it. "+
+		"Both need a majority; without one, run `skiff doctor`", nodeID)
 }
 
 // Check returns the response to a preamble. It has no side effects.

@@ -103,11 +103,7 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 		return nil, err
 	}
 	defer c.Close()
-	status := collectQuorumStatus(controllers, func(list []string) []statusResult {
-		ctx, cancel := context.WithTimeout(ctx, f.timeout/3) // a node that hangs must not use up the time for the others
-		defer cancel()
-		return fetchNodeStatuses(ctx, c, list)
-	})
+	status := inspectQuorum(ctx, c, controllers, f.timeout/3) // a node that hangs must not use up the time for the others
 	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
 		r.State = append(r.State, "the brokers were not checked, because only an active controller tracks them")

@@ -25,10 +25,28 @@ func (n nodeStatus) rejection() *problem {
 	if refusal := client.NodeRefusal(n.result.err); refusal != nil {
 		return newProblem(problemRefused, refusal.GetFix(), "%s refuses to run: %s", n.name(), refusal.GetCause())
 	}
-	if n.reachable() {
+	switch fix := credentialsFix(n.Trouble); {
+	case n.reachable():
 		return nil
+	case fix != "":
+		return newProblem(problemCertificate, fix, "%s rejects this command: %s", n.name(), n.Trouble)
+	case strings.Contains(n.Trouble, "may be plaintext"):
+		return newProblem(problemCertificate,
+			fmt.Sprintf("restart %s with its certificate and controller.tls=required; if the quorum has no TLS, add controller.tls=off to the file of --command-config", n.name()),
+			"%s does not accept TLS: %s", n.name(), n.Trouble)
 	}
 	return certificateProblem("this command", n.name(), n.Trouble)
+}
+
+// wrongID returns a problem if a node with another id responds at the address of the missing voter n.
+func (s quorumStatus) wrongID(n nodeStatus) *problem {
+	for _, other := range s.Nodes {
+		if other.reachable() && other.Address == n.Address && other.ID != n.ID {
+			return newProblem(problemAddress, fmt.Sprintf("correct node.id of that process, or start %s at another address", n.name()),
+				"%s is the address of %s, but %s runs there", n.Address, n.name(), other.name())
+		}
+	}
+	return nil
 }
 
 // certificateProblem classifies the error of a connection from one process to another, or returns nil. It matches
@@ -47,6 +65,8 @@ func certificateProblem(from, to, failure string) *problem {
 	switch {
 	case has("expired"):
 		fix = fmt.Sprintf("check the clocks; then run `skiff pki renew` and install the new files for %s", holder)
+	case has("wanted to match") || has("certificate is valid for") || has("IP SANs"):
+		fix = "connect by a host name that the certificate has, or issue a new one; `skiff pki show` lists the names"
 	case has("authority"):
 		fix = fmt.Sprintf("give %s a certificate of the cluster's CA, or add its CA to the truststore of %s; `skiff pki show` lists the certificates", holder, verifier)
 	}
@@ -62,6 +82,8 @@ func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatu
 	case n.State == unreachable && member.GetHealthy():
 		return newProblem(problemAddress, "check the network from this machine, and advertised.listeners of that node",
 			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)
+	case n.silent() && s.wrongID(n) != nil:
+		return s.wrongID(n)
 	case n.silent():
 		return newProblem(problemNodeDown,
 			fmt.Sprintf("start it, and read its log if it exits; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v.ID)),

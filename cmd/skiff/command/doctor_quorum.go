@@ -120,6 +120,9 @@ func (s quorumStatus) clockSkew() *problem {
 
 // summary says whether the quorum works, and how many more failures it tolerates.
 func (s quorumStatus) summary() string {
+	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
+		return "the state of the quorum is unknown, because no node returned its status"
+	}
 	known := s.reference()
 	if known == nil || !known.Active {
 		return "no active controller was found; without one the metadata cannot change, and brokers keep their current roles"

@@ -120,7 +120,7 @@ func examineNodes(t *testing.T, c *quorumtest.Cluster) []*problem {
 	defer tool.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	return fetchQuorumStatus(ctx, tool, addresses).problems()
+	return inspectQuorum(ctx, tool, addresses, time.Minute).problems()
 }
 
 func TestDoctorFindsAChangedAddress(t *testing.T) {
@@ -136,6 +136,56 @@ func TestDoctorFindsAChangedAddress(t *testing.T) {
 		}
 		checkCause(t, examineNodes(t, c), problemAddress, "`skiff quorum set-address 101@c1:9094`")
 	})
+}
+
+func TestDoctorFindsADiskOfAnotherCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, other := quorumtest.New(t, 3, nil), quorumtest.New(t, 1, nil)
+		other.Crash(other.Nodes[0])
+		n := c.Nodes[0]
+		c.Crash(n)
+		n.Dir = other.Nodes[0].Dir // as the only voter of that cluster, the node also becomes an active controller
+		c.Start(n)
+		checkCause(t, examineNodes(t, c), problemWrongCluster, "node 101 at c1:9093 belongs to cluster")
+	})
+}
+
+func TestNoCommandAdvisesToStartARunningNode(t *testing.T) {
+	check := func(s quorumStatus, kind problemKind, want string) {
+		t.Helper()
+		checkCause(t, s.problems(), kind, want)
+		if fix := s.diagnose().fix; !strings.Contains(fix, want) {
+			t.Errorf("status advises %q, want %q", fix, want)
+		}
+	}
+	for trouble, want := range map[string]string{
+		"the quorum port requires TLS":    "SKIFF_COMMAND_CONFIG",
+		"User:CN=bob may not call Status": "a super user",
+		"remote error: tls: protocol version not supported (the port may be plaintext)": "controller.tls=required",
+		"x509: certificate signed by unknown authority":                                 "the cluster's CA",
+		"x509: certificate is valid for c1, not localhost":                              "host name",
+	} {
+		s := examinedQuorum(3)
+		for i := range s.Nodes {
+			s.silence(i)
+			s.Nodes[i].Trouble = trouble
+			check(s, problemCertificate, want)
+		}
+	}
+	s := examinedQuorum(3)
+	s.wipe(2)
+	s.Nodes[2].ID = 104
+	check(s, problemAddress, "correct node.id")
+}
+
+func TestInterruptedRecoveryDoesNotLookLikeAnEmptyDisk(t *testing.T) {
+	s := examinedQuorum(3)
+	s.wipe(2)
+	s.Nodes[2].State, s.Nodes[2].Directory = preparedState, "disk2"
+	checkCause(t, s.problems(), problemNotReady, "skiff quorum recover")
+	if trouble := s.shortTrouble(s.Nodes[2]); strings.Contains(trouble, "empty") {
+		t.Errorf("TROUBLE is %q", trouble)
+	}
 }
 
 func TestDoctorFindsADiskFromABackup(t *testing.T) {

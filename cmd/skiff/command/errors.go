@@ -117,6 +117,30 @@ func withFix(err error, fix string) error {
 	return &with
 }
 
+// credentialsFix returns the next step if a quorum node has rejected the tool's credentials, or "". It matches text,
+// because an error for several nodes keeps only their messages.
+func credentialsFix(failure string) string {
+	switch {
+	case strings.Contains(failure, "the quorum port requires TLS"):
+		return "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
+	case strings.Contains(failure, " may not call "):
+		return "pass --command-config with the certificate of a super user, such as pki/admin/client.properties"
+	}
+	return ""
+}
+
+// withCredentialsFix replaces the next step of a command that the quorum has rejected. The command's own advice assumes
+// that the nodes are down.
+func withCredentialsFix(err error) error {
+	var exit *config.ExitError
+	if !errors.As(err, &exit) || exit.Code != config.ExitFailed || credentialsFix(exit.Cause) == "" {
+		return err
+	}
+	with := *exit
+	with.Fix = credentialsFix(exit.Cause)
+	return &with
+}
+
 // failures collects per-item errors of a command that continues with the other items.
 type failures struct {
 	texts []string

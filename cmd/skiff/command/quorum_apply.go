@@ -113,7 +113,7 @@ func (a *applying) addresses() (list []string, err error) {
 func (a *applying) awaitNodes(ctx context.Context) (running bool, err error) {
 	for reported := ""; ; {
 		asking, cancel := context.WithTimeout(ctx, nodeTimeout)
-		running, silent, err := classifyNodes(fetchNodeStatuses(asking, a.client, a.f.controllers), a.clusterID)
+		running, silent, err := classifyNodes(fetchNodeStatuses(asking, a.client.QuorumStatus, a.f.controllers), a.clusterID)
 		cancel()
 		if err != nil || running || len(silent) == 0 {
 			return running, err

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -77,7 +78,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			status := fetchQuorumStatus(ctx, c, controllers)
+			status := inspectQuorum(ctx, c, controllers, f.timeout)
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
@@ -138,7 +139,36 @@ func (n nodeStatus) silent() bool { return n.State == unreachable || n.State == 
 
 // fetchQuorumStatus queries the nodes at the known addresses, and then any other voters that they list.
 func fetchQuorumStatus(ctx context.Context, c *client.Client, known []string) quorumStatus {
-	return collectQuorumStatus(known, func(list []string) []statusResult { return fetchNodeStatuses(ctx, c, list) })
+	return collectQuorumStatus(known, func(list []string) []statusResult { return fetchNodeStatuses(ctx, c.QuorumStatus, list) })
+}
+
+// inspectQuorum is like fetchQuorumStatus, but also returns nodes of other clusters, so that a diagnosis can name them.
+// Each round of requests takes at most timeout.
+func inspectQuorum(ctx context.Context, c *client.Client, known []string, timeout time.Duration) quorumStatus {
+	return collectQuorumStatus(known, func(list []string) []statusResult {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return fetchNodeStatuses(ctx, c.AnyClusterStatus, list)
+	})
+}
+
+// commonCluster returns the cluster id of most of the initialised nodes, or "" if there is none.
+func commonCluster(results []statusResult) (common string) {
+	counts := make(map[string]int)
+	for _, r := range results {
+		if id := r.status.GetPlan().GetClusterId(); r.status.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED {
+			if counts[id]++; counts[id] > counts[common] || counts[id] == counts[common] && r.status.GetActive() {
+				common = id
+			}
+		}
+	}
+	return common
+}
+
+// isForeign reports whether a node belongs to another cluster than most nodes.
+func (s quorumStatus) isForeign(st *quorumv1.StatusResponse) bool {
+	id := st.GetPlan().GetClusterId()
+	return id != "" && s.ClusterID != "" && id != s.ClusterID
 }
 
 // collectQuorumStatus calls fetch until the responses name no further address.
@@ -149,6 +179,7 @@ func collectQuorumStatus(known []string, fetch func([]string) []statusResult) qu
 	seen := make(map[string]bool) // directory ids of the nodes that have responded
 	for len(known) > 0 {
 		results := fetch(known)
+		result.ClusterID = cmp.Or(result.ClusterID, commonCluster(results))
 		for _, a := range known {
 			asked[a] = true
 		}
@@ -162,6 +193,9 @@ func collectQuorumStatus(known []string, fetch func([]string) []statusResult) qu
 				continue
 			}
 			seen[string(a.status.GetDirectoryId())] = true
+			if result.isForeign(a.status) {
+				continue // its voters are not ours
+			}
 			for _, v := range slices.Concat(a.status.GetVoters(), a.status.GetLearners()) {
 				ids[v.GetAddress()] = v.GetNodeId()
 				if address := v.GetAddress(); address != "" && !asked[address] && !slices.Contains(known, address) {
@@ -219,13 +253,13 @@ type statusResult struct {
 	sent, received time.Time
 }
 
-func fetchNodeStatuses(ctx context.Context, c *client.Client, list []string) []statusResult {
+func fetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*quorumv1.StatusResponse, error), list []string) []statusResult {
 	results := make([]statusResult, len(list))
 	var all sync.WaitGroup
 	for i, address := range list {
 		all.Go(func() {
 			sent := time.Now()
-			status, err := c.QuorumStatus(ctx, address)
+			status, err := ask(ctx, address)
 			results[i] = statusResult{address: address, status: status, err: err, sent: sent, received: time.Now()}
 		})
 	}
@@ -248,7 +282,7 @@ func (s *quorumStatus) add(a statusResult) {
 		ID: st.GetNodeId(), Address: a.address, State: st.GetRaftState(), Term: st.GetTerm(), LeaderID: st.GetLeaderId(),
 		LastLogIndex: st.GetLastLogIndex(), CommitIndex: st.GetCommitIndex(), AppliedIndex: st.GetAppliedIndex(),
 		SnapshotIndex: st.GetSnapshotIndex(), MetadataOffset: max(0, st.GetNextMetadataOffset()-1), Epoch: st.GetControllerEpoch(),
-		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive(), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
+		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
 		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: directoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
 		learners: votersOf(st.GetLearners()), result: a,

@@ -23,16 +23,33 @@ type diagnosis struct{ cause, fix string }
 // recoveryPage is the runbook for lost quorum disks.
 const recoveryPage = `"Lose the majority" in docs/operations.md`
 
+// resumeFix is the next step for a node that has a plan which is not committed.
+const resumeFix = "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"
+
 // diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
 	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
-		return diagnosis{"no quorum node answers at " + addressesOf(s.Nodes), "start the nodes, or correct the addresses; if they use TLS, check --command-config"}
+		return s.noStatus()
 	}
 	known := s.reference()
 	if known == nil {
 		return s.beforeInit()
 	}
 	return s.survey(known).diagnose()
+}
+
+// noStatus diagnoses a quorum in which no node has returned its status.
+func (s quorumStatus) noStatus() diagnosis {
+	var reasons []string
+	for _, n := range s.Nodes {
+		if p := n.rejection(); p != nil {
+			return diagnosis{p.Cause, p.Fix}
+		}
+		if !slices.Contains(reasons, n.Trouble) {
+			reasons = append(reasons, n.Trouble)
+		}
+	}
+	return diagnosis{fmt.Sprintf("no quorum node answers at %s: %s", addressesOf(s.Nodes), strings.Join(reasons, "; ")), "start the nodes, or correct the addresses; if they use TLS, check --command-config"}
 }
 
 func (n nodeStatus) reachable() bool { return !n.silent() }
@@ -94,7 +111,7 @@ func (s quorumStatus) beforeInit() diagnosis {
 	}
 	switch {
 	case prepared:
-		return diagnosis{"an init, a recovery or a restore was interrupted", "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"}
+		return diagnosis{"an init, a recovery or a restore was interrupted", resumeFix}
 	case len(silent) > 0:
 		return diagnosis{
 			fmt.Sprintf("the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", ")),
@@ -129,11 +146,9 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		switch {
 		case s.isLeaving(v) && n.Directory != v.Directory: // changeRemarks has it
 		case n.silent():
-			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d does not answer", v.ID),
-				fmt.Sprintf("start node %d (%s); if it exits again, check its log", v.ID, orUnknownAddress(n.Address))})
+			out.remarks = append(out.remarks, s.missingVoter(n))
 		case n.Lineage == "" && n.Directory == v.Directory:
-			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not completed the init or the restore", v.ID),
-				"repeat the same `skiff quorum init` or `skiff snapshot restore`: it resumes where it stopped"})
+			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not completed the init, recovery or restore", v.ID), resumeFix})
 		case n.Lineage == "":
 			out.lost = append(out.lost, v.ID)
 			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
@@ -151,6 +166,14 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	}
 	out.remarks = append(out.remarks, later...)
 	return out
+}
+
+// missingVoter diagnoses a voter that has not returned its status.
+func (s quorumStatus) missingVoter(n nodeStatus) diagnosis {
+	if p := cmp.Or(n.rejection(), s.wrongID(n)); p != nil {
+		return diagnosis{p.Cause, p.Fix}
+	}
+	return diagnosis{fmt.Sprintf("node %d does not answer", n.ID), fmt.Sprintf("start node %d (%s); if it exits again, check its log", n.ID, orUnknownAddress(n.Address))}
 }
 
 // nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
@@ -177,7 +200,7 @@ func (n nodeStatus) wrongDisk(known *nodeStatus) diagnosis {
 	switch {
 	case n.Cluster != known.Cluster:
 		return diagnosis{fmt.Sprintf("node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster),
-			fmt.Sprintf("mount the volume of cluster %s on node %d, or correct the address", known.Cluster, n.ID)}
+			fmt.Sprintf("mount the volume of cluster %s on node %[2]d, or correct the address; if that volume is lost, start node %[2]d with an empty directory", known.Cluster, n.ID)}
 	case n.Lineage != known.Lineage:
 		return diagnosis{fmt.Sprintf("node %d has metadata from before a restore", n.ID),
 			fmt.Sprintf("start node %d with the directory that the restore was written to", n.ID)}
@@ -190,7 +213,8 @@ func (n nodeStatus) wrongDisk(known *nodeStatus) diagnosis {
 func (n nodeStatus) notAVoter(known *nodeStatus) diagnosis {
 	switch {
 	case n.silent():
-		return diagnosis{"nothing answers at " + n.Address, "start the node at " + n.Address + ", or correct the address; leave out the addresses of removed nodes"}
+		return diagnosis{"nothing answers at " + n.Address + ", and no voter has registered that address",
+			"if a node has moved or was removed, correct the address in --controllers or SKIFF_CONTROLLERS"}
 	case n.Lineage != "" && n.Cluster != known.Cluster:
 		return n.wrongDisk(known)
 	}
@@ -213,7 +237,7 @@ func (v survey) diagnose() diagnosis {
 		d.fix += "; if a majority of the disks is lost, follow " + recoveryPage
 		return d
 	case !v.active:
-		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column"}}, v.remarks...))
+		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column of `skiff quorum status`"}}, v.remarks...))
 	}
 	d := joined(append(v.remarks, v.degraded()...))
 	if len(v.serving) == need && len(v.serving) < v.voters {
@@ -231,7 +255,7 @@ func (v survey) degraded() []diagnosis {
 			list = append(list, diagnosis{fmt.Sprintf("node %d cannot apply the metadata", n.ID),
 				fmt.Sprintf("start the newest version on node %d; `skiff log dump DIRECTORY` shows the entry", n.ID)})
 		case !n.Ready:
-			list = append(list, diagnosis{fmt.Sprintf("node %d is not ready yet", n.ID), "repeat the command in a few seconds; the TROUBLE column shows what the node is waiting for"})
+			list = append(list, diagnosis{fmt.Sprintf("node %d is not ready yet", n.ID), "repeat the command in a few seconds; the TROUBLE column of `skiff quorum status` shows what the node is waiting for"})
 		case n.DiskLow:
 			list = append(list, diagnosis{fmt.Sprintf("the disk of node %d is nearly full", n.ID), fmt.Sprintf("free space on the disk of node %d, or delete topics", n.ID)})
 		}
@@ -263,6 +287,9 @@ func (s quorumStatus) unconfirmed() bool {
 // shortTrouble returns the TROUBLE cell of a node. It omits "peer unreachable" if that peer's own row shows the cause.
 func (s quorumStatus) shortTrouble(n nodeStatus) string {
 	if n.reachable() && n.Lineage == "" && !n.isJoining() {
+		if n.State == preparedState { // the survivor of a recovery may have the only copy of the metadata
+			return "an init, a recovery or a restore is unfinished; keep this disk"
+		}
 		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
 			return "empty: its disk was lost or replaced"
 		}

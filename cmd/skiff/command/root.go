@@ -27,7 +27,11 @@ func Main(args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(output.Escape(stderr))
-	return config.Report(stderr, "skiff", root.ExecuteContext(context.Background()))
+	cmd, err := root.ExecuteContextC(context.Background())
+	if cmd.Flag("command-config") != nil {
+		err = withCredentialsFix(err)
+	}
+	return config.Report(stderr, "skiff", err)
 }
 
 // Command returns the whole tree of commands.
