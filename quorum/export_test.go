@@ -63,3 +63,8 @@ func ReportOlderBuild(cfg *Config) { cfg.reportOlderBuild = true }
 
 // Campaign starts an election without a pre-vote, as the target of a leadership transfer does.
 func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campaignOnce() }
+
+// StartRemoval appends a configuration without the other node, as the reconciler does once its checks have passed.
+func (n *Node) StartRemoval(other *Node) {
+	n.member.Load().raft.RemoveServer(other.view.Load().self.ServerID(), 0, 0)
+}

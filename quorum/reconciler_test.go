@@ -222,3 +222,21 @@ func TestUnsafeChangesAreRefused(t *testing.T) {
 		}
 	})
 }
+
+// Replacing a running node passes through four voters. The other three must survive the leader's failure even if it
+// could reach only the node that it was removing.
+func TestAnUncommittedRemovalDoesNotBlockTheElection(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 4, nil)
+		c.AwaitSame()
+		leader := c.Active()
+		others := c.Others(leader)
+		for _, n := range others[1:] {
+			c.Net.Partition(leader.Name, n.Name)
+		}
+		leader.StartRemoval(others[0].Node)
+		time.Sleep(100 * time.Millisecond)
+		c.Crash(leader)
+		c.Await("a new controller", func() bool { return c.Active() != nil })
+	})
+}

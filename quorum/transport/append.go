@@ -2,6 +2,7 @@ package transport
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +25,7 @@ func (n *Network) RetryAppendsWhile(f Replicating) { n.replicating.Store(&f) }
 // after a minute would then keep the leader's lease alive without receiving entries. If the other follower stopped in
 // that time, as in a rolling restart, nothing could be committed for up to 10 s.
 func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	withholdRemoval(id, args)
 	for {
 		number, sent := n.progress.next(), time.Now()
 		err := errors.Join(n.NetworkTransport.AppendEntries(id, target, args, resp), checkTerm(resp.Term, args.Term))
@@ -37,6 +39,24 @@ func (n *Network) AppendEntries(id raft.ServerID, target raft.ServerAddress, arg
 		}
 		n.logger.Warn("retrying a failed append", "peer", id, "error", err)
 		*resp = raft.AppendEntriesResponse{}
+	}
+}
+
+// withholdRemoval cuts the entries before an uncommitted configuration that removes their receiver. hashicorp/raft reads
+// the request again afterwards, so it counts only what was sent.
+//
+// In hashicorp/raft a node stops campaigning as soon as its removal is in its log. Suppose that A removes D from four
+// voters, reaches only D, and fails. B and C still need three votes, but D rejects them for their shorter logs. Three
+// live voters of four would have no leader (Ongaro's dissertation, section 4.2.2).
+//
+// Only an entry of the leader's own term can be such a removal. An older one may date from before the receiver joined.
+func withholdRemoval(id raft.ServerID, args *raft.AppendEntriesRequest) {
+	removes := func(e *raft.Log) bool {
+		return e.Type == raft.LogConfiguration && e.Term == args.Term && e.Index > args.LeaderCommitIndex &&
+			!slices.ContainsFunc(raft.DecodeConfiguration(e.Data).Servers, func(s raft.Server) bool { return s.ID == id })
+	}
+	if i := slices.IndexFunc(args.Entries, removes); i >= 0 {
+		args.Entries = args.Entries[:i]
 	}
 }
 
