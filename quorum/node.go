@@ -102,7 +102,7 @@ func Open(cfg Config, listener net.Listener) (*Node, error) {
 	}
 	n.authorizer = rpc.NewAuthorizer(cfg.TLS, cfg.Access, n.Image, cfg.Logger)
 	n.mux.UseTLS(cfg.TLS, n.authorizer.Audit())
-	n.book.Registered = n.registeredAddress
+	n.book.Registered, n.book.Added = n.registeredAddress, n.addedAddresses
 	n.publish()
 	if err := n.begin(); err != nil {
 		n.Close()
@@ -317,6 +317,21 @@ func (n *Node) registeredAddress(peer transport.PeerID) (string, bool) {
 		return v.Address, true
 	}
 	return "", false
+}
+
+// addedAddresses returns the addresses at which the current voters joined. A recovery may run on such a voter, and this
+// node must then believe it. A target that does not vote yet has proved nothing.
+func (n *Node) addedAddresses() (addresses []string) {
+	m := n.member.Load()
+	if m == nil {
+		return nil
+	}
+	for v := range m.machine.image.Load().QuorumVoters() {
+		if m.committed.votes(transport.PeerID{NodeID: v.ID, Directory: v.DirectoryID}) {
+			addresses = append(addresses, v.Address)
+		}
+	}
+	return addresses
 }
 
 // Image returns the node's image, or nil before init. It may lag behind the leader's.

@@ -16,6 +16,8 @@ type AddressBook struct {
 	Bootstrap []string
 	// Registered returns the peer's address from the metadata. It may be nil.
 	Registered func(PeerID) (string, bool)
+	// Added returns the addresses at which voters were added after init. It may be nil.
+	Added func() []string
 
 	initial atomic.Pointer[map[PeerID]string]
 
@@ -34,8 +36,8 @@ type announcement struct{ address, registered string }
 // SetInitial sets the addresses from `skiff quorum init`.
 func (b *AddressBook) SetInitial(addresses map[PeerID]string) { b.initial.Store(&addresses) }
 
-// Given returns the addresses from the configuration and from init. They are trusted more than registered addresses,
-// because any client of the quorum port can send a registration.
+// Given returns the addresses from the configuration, from init, and from changes of the voters. They are trusted more
+// than registered addresses, because any client of the quorum port can send a registration.
 func (b *AddressBook) Given() []string {
 	var given []string
 	add := func(address string) {
@@ -51,6 +53,11 @@ func (b *AddressBook) Given() []string {
 	}
 	if initial := b.initial.Load(); initial != nil {
 		for _, address := range *initial {
+			add(address)
+		}
+	}
+	if b.Added != nil {
+		for _, address := range b.Added() {
 			add(address)
 		}
 	}
