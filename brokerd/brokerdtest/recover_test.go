@@ -108,6 +108,10 @@ func TestRolledBackQuorumStopsAndIsRecovered(t *testing.T) {
 		if q.Active() != nil || c.Image().NextOffset() != stopped || c.Brokers[0].Status().Image.Digest() != lost.Digest() {
 			t.Fatalf("the quorum continued after the rollback:\n%s", c.Describe())
 		}
+		_, err := bootstrap.Recover(t.Context(), q.Voters()[:1], bootstrap.Recovery{}, q.BootstrapOptions())
+		if err == nil || !strings.Contains(err.Error(), "nodes 102, 103 would") {
+			t.Fatalf("a recovery that leaves the old majority running: got %v, want a refusal", err)
+		}
 		recoverFromBrokers(t, c, lost)
 	})
 }

@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"slices"
@@ -43,6 +44,10 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 	if ids := recovery.Electable(survivors); ids != nil && !f.rolledBack {
 		return nil, refuse(fix, "the quorum has not lost its majority: nodes %s can elect a leader", joinIDs(ids))
 	}
+	if ids := recovery.Electable(slices.DeleteFunc(survivors, f.isNewVoter)); ids != nil { // possible only after a rollback
+		return nil, refuse("nothing was changed; add them to --voters, or stop them and name them in --lost",
+			"nodes %s would keep running as a second quorum", joinIDs(ids))
+	}
 	if err := f.refuseIfBrokerIsServed(ctx, f.image, f.AskBroker, fixNoRecovery); err != nil {
 		return nil, err
 	}
@@ -61,6 +66,11 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 			"these members do not respond: %s. They may be stopped, or still working behind a network partition; this command cannot tell", joinIDs(missing))
 	}
 	return unreachable, nil
+}
+
+// isNewVoter reports whether the recovery takes a survivor out of the old quorum.
+func (f *recoverFlow) isNewVoter(s recovery.Survivor) bool {
+	return bytes.Equal(f.status[s.NodeID].GetDirectoryId(), s.Directory.Bytes())
 }
 
 // AskBroker asks a broker for the active controller, with Kafka's DescribeQuorum request. It returns the controller's
