@@ -110,9 +110,13 @@ func (h *nodeHistory) log() *history.Log {
 }
 
 func (h *nodeHistory) start() {
-	if h.recorder != nil {
-		h.m.wg.Go(h.record)
-		h.m.wg.Go(func() { h.backfill.Run(h.m.ctx) })
+	if h.recorder == nil {
+		return
+	}
+	h.m.wg.Go(h.record)
+	h.m.wg.Go(func() { h.backfill.Run(h.m.ctx) })
+	if h.m.plan.Join != nil {
+		h.m.wg.Go(func() { h.backfill.CopyPrefix(h.m.ctx) })
 	}
 }
 

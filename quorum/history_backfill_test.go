@@ -366,3 +366,26 @@ func wantImagesAround(t *testing.T, cl *client.Client, n *quorumtest.Node, hole 
 func asOfOffset(offset int64) *quorumv1.AsOf {
 	return &quorumv1.AsOf{Moment: &quorumv1.AsOf_MetadataOffset{MetadataOffset: offset}}
 }
+
+func TestTheHistorySurvivesTheReplacementOfEveryNode(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
+		n := c.Nodes[0]
+		early := n.Image()
+		for broker := range int32(2) {
+			mustRegister(t, c, 1+broker)
+			if err := n.TakeSnapshot(); err != nil {
+				t.Fatal(err)
+			}
+			old := n
+			n = c.Add(old.ID)
+			c.Change(replaceVoter, n)
+			c.Crash(old)
+		}
+		restart(t, c, n)
+		got, err := n.HistoryLog().At(t.Context(), early.NextOffset())
+		if err != nil || got.Digest() != early.Digest() || len(n.HistoryLog().Holes()) > 0 {
+			t.Fatalf("the last node lacks the first one's history: %v, spans %+v", err, n.HistoryLog().Spans())
+		}
+	})
+}

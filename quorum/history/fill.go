@@ -42,11 +42,16 @@ func (l *Log) Fill(ctx context.Context, h Hole) (*Fill, error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := l.At(ctx, h.Next)
+	before, err := l.At(ctx, h.From)
 	if err != nil {
 		return nil, err
 	}
-	before, err := l.At(ctx, h.From)
+	return l.fillAfter(ctx, h, before, remaining)
+}
+
+// fillAfter starts filling the hole that follows the image before. It may write up to remaining bytes.
+func (l *Log) fillAfter(ctx context.Context, h Hole, before *fsm.Image, remaining int64) (*Fill, error) {
+	after, err := l.At(ctx, h.Next)
 	if err != nil {
 		return nil, err
 	}

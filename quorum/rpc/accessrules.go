@@ -62,7 +62,7 @@ var accessRules = map[string]accessRule{
 	quorumv1.QuorumService_ChangeQuorum_FullMethodName:       {roles: brokers, acl: alterCluster},
 	quorumv1.QuorumService_TransferLeadership_FullMethodName: {acl: alterCluster},
 	quorumv1.QuorumService_Announce_FullMethodName:           {acl: alterCluster},
-	quorumv1.HistoryService_History_FullMethodName:           {acl: describeCluster},
+	quorumv1.HistoryService_History_FullMethodName:           {roles: controllers, acl: describeCluster},
 
 	// A quorum without a majority may have stale ACLs, and a recovery replaces them. A container inspects the nodes for init.
 	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
