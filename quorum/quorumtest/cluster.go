@@ -261,6 +261,8 @@ func (c *Cluster) Await(what string, ok func() bool) {
 func (c *Cluster) AwaitSame() {
 	c.t.Helper()
 	c.Await("equal images", func() bool {
+		// A node can claim the role during this check. The images from before its claim are equal, but outdated.
+		active := c.Active()
 		positions := map[string]bool{}
 		for _, n := range c.Running() {
 			s := n.Status()
@@ -269,7 +271,7 @@ func (c *Cluster) AwaitSame() {
 			}
 			positions[position(s)] = true
 		}
-		return len(positions) == 1 && c.Active() != nil
+		return len(positions) == 1 && active != nil && c.Active() == active
 	})
 }
 

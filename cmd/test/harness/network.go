@@ -8,6 +8,16 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
 )
 
+// FreeAddress returns an unused loopback address. No other cluster picks it until the test process exits.
+func FreeAddress(t testing.TB) string {
+	t.Helper()
+	address, err := localcluster.FreeAddress()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address
+}
+
 // NeedNamespaces skips the test if network namespaces are unavailable. For root with SKIFF_CI=1 it fails the test
 // instead.
 func NeedNamespaces(t testing.TB) {

@@ -1,10 +1,13 @@
 package operations
 
 import (
+	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -32,10 +35,32 @@ func startPreviousBuild(t *testing.T, o harness.Options) *mixedCluster {
 	if out, err := exec.Command("cp", c.previous, c.installed).CombinedOutput(); err != nil {
 		t.Fatalf("copy the binary: %v: %s", err, out)
 	}
-	o.Binary = c.installed
+	o.Binary, o.Dir = c.installed, harness.NewDir(t)
+	reservePorts(t, o)
 	c.Cluster = harness.Start(t, o)
 	c.install(c.current)
 	return c
+}
+
+// reservePorts writes the cluster's up.json. The previous build ignores port reservations, so it could pick the port of
+// a stopped node of a parallel test, or lose its own to one.
+func reservePorts(t *testing.T, o harness.Options) {
+	t.Helper()
+	port := func() int { return int(netip.MustParseAddrPort(harness.FreeAddress(t)).Port()) }
+	state := localcluster.State{Version: 1}
+	add := func(prefix, role string, firstID, count int) {
+		for i := range cmp.Or(count, 3) {
+			state.Nodes = append(state.Nodes, localcluster.Spec{Name: fmt.Sprint(prefix, i+1), Role: role, ID: int32(firstID + i), Port: port(), AdminPort: port()})
+		}
+	}
+	add("c", localcluster.Quorum, 101, o.Controllers)
+	if !o.NoBrokers {
+		add("b", localcluster.Broker, 1, o.Brokers)
+	}
+	data, err := json.Marshal(state)
+	if err := errors.Join(err, os.WriteFile(filepath.Join(o.Dir, "up.json"), data, 0o600)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (c *mixedCluster) install(binary string) {
@@ -103,7 +128,8 @@ func describeTree(t *testing.T, dir string) string {
 func TestDescribeTreeShowsAChangedByte(t *testing.T) {
 	dir := t.TempDir()
 	write := func(content string) string {
-		if err := os.WriteFile(filepath.Join(dir, "file"), []byte(content), 0o600); err != nil {
+		path, fixed := filepath.Join(dir, "file"), time.Unix(1, 0) // only the content may differ
+		if err := errors.Join(os.WriteFile(path, []byte(content), 0o600), os.Chtimes(path, fixed, fixed)); err != nil {
 			t.Fatal(err)
 		}
 		return describeTree(t, dir)

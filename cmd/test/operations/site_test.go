@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -20,14 +17,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
-)
-
-// Sites use ports below those of `skiff up --port 0` and of outgoing connections, so a stopped node keeps its port.
-const sitePortMin, sitePorts = 11_000, 4_000
-
-var (
-	sitePortOffset = rand.Int32N(sitePorts)
-	sitePortsUsed  atomic.Int32
 )
 
 // site is a cluster of separately started processes. Unlike `skiff up`, it can add machines and change addresses.
@@ -77,15 +66,8 @@ func (s *site) must(err error) {
 
 // address returns the address of a host, and assigns it at the first call.
 func (s *site) address(host string) string {
-	for s.addresses[host] == "" {
-		address := fmt.Sprint("127.0.0.1:", sitePortMin+(sitePortOffset+sitePortsUsed.Add(1))%sitePorts)
-		l, err := net.Listen("tcp", address)
-		if errors.Is(err, syscall.EADDRINUSE) {
-			continue
-		}
-		s.must(err)
-		s.must(l.Close())
-		s.addresses[host] = address
+	if s.addresses[host] == "" {
+		s.addresses[host] = harness.FreeAddress(s.t)
 	}
 	return s.addresses[host]
 }

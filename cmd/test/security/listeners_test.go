@@ -215,15 +215,10 @@ func (l *listenerTest) checkPrincipals() {
 
 // checkKcat covers the repeated SCRAM nonce of old librdkafka versions.
 func (l *listenerTest) checkKcat() {
-	if _, err := exec.LookPath("kcat"); err != nil {
-		l.Log("kcat is not installed")
-		return
-	}
-	out, err := exec.CommandContext(l.Context(), "kcat", "-L", "-m", "90", "-b", l.addresses["SASL_PLAINTEXT"], "-X", "security.protocol=SASL_PLAINTEXT",
-		"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=ann", "-X", "sasl.password="+scramAnn.Pass).CombinedOutput()
-	if err != nil {
-		l.Errorf("kcat: %v\n%s", err, out)
-	}
+	l.Run("kcat", func(t *testing.T) {
+		runProgram(t.Context(), t, "", "kcat", "-L", "-m", "90", "-b", l.addresses["SASL_PLAINTEXT"], "-X", "security.protocol=SASL_PLAINTEXT",
+			"-X", "sasl.mechanism=SCRAM-SHA-256", "-X", "sasl.username=ann", "-X", "sasl.password="+scramAnn.Pass)
+	})
 }
 
 func (l *listenerTest) checkTokens() {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -51,14 +49,8 @@ func (p *productionSetup) localize(text string) string {
 		if !strings.Contains(address, ":") {
 			return "127.0.0.1"
 		}
-		for p.addresses[address] == "" {
-			free, err := localcluster.FreeAddress()
-			if err != nil {
-				p.t.Fatal(err)
-			}
-			if !slices.Contains(slices.Collect(maps.Values(p.addresses)), free) {
-				p.addresses[address] = free
-			}
+		if p.addresses[address] == "" {
+			p.addresses[address] = harness.FreeAddress(p.t)
 		}
 		return p.addresses[address]
 	})
@@ -94,8 +86,8 @@ func (p *productionSetup) start(holder pki.Holder, n int, properties, line strin
 	p.t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills the process
 }
 
-// The test is not parallel, because another cluster could pick a port that a node has not bound yet.
 func TestProductionSetup(t *testing.T) {
+	t.Parallel()
 	blocks := productionBlocks(t)
 	create, quorum, broker, start, initialise, client := blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
 	p := &productionSetup{t: t, dir: harness.NewDir(t), starter: localcluster.NewStarter(), addresses: map[string]string{}}

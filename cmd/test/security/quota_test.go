@@ -21,7 +21,7 @@ func (c *throttleCounter) OnBrokerThrottle(kgo.BrokerMetadata, time.Duration, bo
 // The test asserts only a minimum duration, which a slow machine cannot break.
 func TestQuotasSlowDownRealClients(t *testing.T) {
 	t.Parallel()
-	const records, recordBytes = 3, 150_000 // each record exceeds the burst of 100,000 bytes
+	const records, recordBytes = 3, 160_000 // each record exceeds the burst of 100,000 bytes
 	c := harness.Start(t, harness.Options{Controllers: 1, Brokers: 1, Secure: true, Set: []string{"quota.window.num=2"}})
 	skiff(t, c, "quota", "set", "user", "admin", "producer_byte_rate=100000", "consumer_byte_rate=100000")
 	skiff(t, c, "topic", "create", "slow") // a broker that knows the topic also knows the quota
@@ -46,8 +46,8 @@ func TestQuotasSlowDownRealClients(t *testing.T) {
 		}
 	}
 	wantSlow("produce", func() error { return client.ProduceSync(ctx, kgo.SliceRecord(make([]byte, recordBytes))).FirstErr() })
-	client.AddConsumeTopics("slow")
 	wantSlow("consume", func() error {
+		client.AddConsumeTopics("slow") // not earlier, because the client starts to fetch at once
 		fetches := client.PollRecords(ctx, 1)
 		if fetches.NumRecords() != 1 {
 			return errors.Join(errors.New("no record"), fetches.Err())

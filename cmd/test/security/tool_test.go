@@ -72,7 +72,7 @@ func TestToolWorksWithACertificateOrAPassword(t *testing.T) {
 	expectOutput(t, c, "user delete bob"+asOps)
 	expectToolError(t, c, "user delete bob", "no such credential")
 	expectOutput(t, c, "history --by User:ops", "credential removed", "by User:ops", "!was created")
-	expectOutput(t, c, "history --by User:CN=admin", "topic orders", "!bob")
+	expectOutput(t, c, "history --by User:CN=admin", "topic orders", "!user bob", "!User:bob")
 }
 
 // The cluster is open, so a client without credentials can create a password.
