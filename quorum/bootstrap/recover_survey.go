@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,7 +89,7 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 		f.opts.Progress(fmt.Sprintf("reading the metadata of %s, up to offset %d", source.Name, end.Next-1))
 		from := s.copies[slices.IndexFunc(s.copies, func(c Copy) bool { return c.Name == source.Name })]
 		if f.image, err = from.Load(ctx, end.Next); err != nil {
-			return fmt.Errorf("read the metadata of %s: %w", source.Name, err)
+			return f.explainFailedLoad(ctx, s, fmt.Errorf("read the metadata of %s: %w", source.Name, err))
 		}
 		if !loaded() {
 			return fmt.Errorf("the metadata of %s changed while it was being read", source.Name)
@@ -103,6 +104,21 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 		f.addAddresses(m.Addresses)
 	}
 	return nil
+}
+
+// explainFailedLoad returns a refusal if a broker has an active controller, and cause otherwise. A broker also reports
+// during an ordinary failover, but it no longer sends its copy once it has found the new controller.
+func (f *recoverFlow) explainFailedLoad(ctx context.Context, s *survey, cause error) error {
+	for _, c := range s.copies {
+		alone, err := recovery.Choose([]recovery.Witness{c.Witness})
+		if err != nil || c.Log == nil {
+			continue
+		}
+		if img, err := c.Load(ctx, alone.End.Next); err == nil { // any quorum disk has the brokers' addresses
+			return cmp.Or(f.refuseIfBrokerIsServed(ctx, img, f.AskBroker, fixNoRecovery), cause)
+		}
+	}
+	return cause
 }
 
 func (f *recoverFlow) addAddresses(addresses []string) {
