@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
@@ -130,6 +131,15 @@ func (p *proposer) submit(pr *proposal) {
 			p.blockedByTransfer()
 		}
 	})
+}
+
+// awaitFuture returns the error of a future, or raft.ErrRaftShutdown if ctx is done first.
+func awaitFuture(ctx context.Context, future raft.Future) error {
+	expired := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() { close(expired) })
+	defer stop()
+	cancelWaitOn(future, expired)
+	return future.Error()
 }
 
 // cancelWaitOn makes future.Error return when the channel is closed. Raft never completes some futures at shutdown

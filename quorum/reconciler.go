@@ -99,10 +99,7 @@ func (r *reconciler) execute(step membership.Step, index uint64) error {
 	case membership.Remove:
 		future = r.m.raft.RemoveServer(peer.ServerID(), index, stepTimeout/2)
 	}
-	expired := make(chan struct{})
-	context.AfterFunc(ctx, func() { close(expired) })
-	cancelWaitOn(future, expired)
-	return future.Error()
+	return awaitFuture(ctx, future)
 }
 
 // state returns the membership as the leader sees it. It does not block.

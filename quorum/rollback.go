@@ -79,11 +79,7 @@ func (m *member) findLostPosition() *quorumv1.BrokerPosition {
 func (m *member) raftBarrier() error {
 	ctx, cancel := context.WithTimeout(m.ctx, rollbackBarrierTimeout)
 	defer cancel()
-	expired := make(chan struct{})
-	context.AfterFunc(ctx, func() { close(expired) })
-	future := m.raft.Barrier(rollbackBarrierTimeout)
-	cancelWaitOn(future, expired)
-	return future.Error()
+	return awaitFuture(ctx, m.raft.Barrier(rollbackBarrierTimeout))
 }
 
 // rollbackExpiry returns a channel that fires when the evidence must be checked again, or nil if there is none.
