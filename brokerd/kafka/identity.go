@@ -142,7 +142,7 @@ func (c *call) certifiedAsBroker(id int32) bool {
 	if err != nil {
 		// The reason omits the claimed id, because each new text would get its own line.
 		c.server.audit.Denied(access.Event{
-			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: "Fetch", Reason: "the certificate does not name this follower",
+			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: "Fetch", Reason: access.ReasonWrongNode,
 		})
 	}
 	return err == nil

@@ -111,7 +111,7 @@ func TestOnlyItsCertificateFetchesForABroker(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
-	if log := strings.Join(ts.logged.all(), ""); strings.Count(log, "does not name this follower") != 5 {
+	if log := strings.Join(ts.logged.all(), ""); strings.Count(log, "wrong_node_identity") != 5 {
 		t.Errorf("want one audit line for each denial on INSIDE:\n%s", log)
 	}
 }

@@ -180,7 +180,7 @@ func (a Authorizer) authorize(ctx context.Context, method string, message any) e
 		return nil
 	}
 	a.Audit().Allowed(c.event)
-	if c.event.Reason != reasonACL {
+	if c.event.Reason != access.ReasonAllowACL {
 		conn.Called()
 	}
 	c.attribute(message, conn.String())
@@ -215,12 +215,10 @@ func (a Authorizer) newCall(caller principal.Peer, from net.Addr, method string)
 	return c
 }
 
-const reasonACL = "allow_acl"
-
 // check returns why the rule denies the message, or nil.
 func (c *call) check(rule accessRule, message any) (problem error) {
 	id := principal.AnyID
-	c.event.Reason = "wrong_node_identity"
+	c.event.Reason = access.ReasonWrongNode
 	if rule.sender != nil && message != nil {
 		if id = rule.sender(message); id < 0 {
 			return fmt.Errorf("%s has the invalid node id %d", c.event.Request, id)
@@ -228,7 +226,7 @@ func (c *call) check(rule accessRule, message any) (problem error) {
 	}
 	for _, role := range rule.roles {
 		if problem = c.actsAs(role, id); problem == nil {
-			c.event.Reason = "node_identity"
+			c.event.Reason = access.ReasonNode
 			return nil
 		}
 	}
@@ -236,18 +234,18 @@ func (c *call) check(rule accessRule, message any) (problem error) {
 	case rule.sender != nil:
 		return problem
 	case c.policy.IsSuperUser(c.peer.Principal):
-		c.event.Reason = "super_user"
+		c.event.Reason = access.ReasonSuperUser
 		return nil
 	case len(c.peer.Nodes) > 0 && problem != nil:
 		return problem
 	case rule.acl == nil:
-		c.event.Reason = "not_a_super_user"
+		c.event.Reason = access.ReasonNotSuperUser
 		return fmt.Errorf("%s may not call %s: it is not in super.users of the quorum nodes", c.peer.Principal, c.event.Request)
 	case describeCluster(c, nil) && rule.acl(c, message):
-		c.event.Reason = reasonACL
+		c.event.Reason = access.ReasonAllowACL
 		return nil
 	}
-	c.event.Reason = "no_matching_acl"
+	c.event.Reason = access.ReasonNoMatch
 	return fmt.Errorf("%s may not call %s: it is not in super.users of the quorum nodes, and no ACL allows %s on %.300s",
 		c.peer.Principal, c.event.Request, c.event.Operation, c.event.Resource)
 }

@@ -124,7 +124,7 @@ func authenticateDialer(conn net.Conn, from PeerID) error {
 	}
 	address, _ := netip.ParseAddrPort(caller.String()) // zero on a test network
 	client := authorizer.Client{Principal: peer.Principal.String(), Address: address.Addr()}
-	m.audit.Denied(access.Event{Client: client, Request: "Raft", Reason: "wrong_node_identity", NotEnforced: !m.requiresTLS()})
+	m.audit.Denied(access.Event{Client: client, Request: "Raft", Reason: access.ReasonWrongNode, NotEnforced: !m.requiresTLS()})
 	if m.requiresTLS() {
 		return err
 	}

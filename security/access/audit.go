@@ -22,6 +22,19 @@ const (
 	auditNameBytesMax = 256
 )
 
+// The values of [Event.Reason]. Operators search the audit log for them, so brokers and quorum nodes use the same ones.
+const (
+	ReasonSuperUser    = "super_user"
+	ReasonNotSuperUser = "not_a_super_user"
+	ReasonNode         = "node_identity"
+	ReasonWrongNode    = "wrong_node_identity"
+	ReasonAllowACL     = "allow_acl"
+	ReasonDenyACL      = "deny_acl"
+	ReasonNoMatch      = "no_matching_acl"
+	ReasonNoACL        = "resource_has_no_acl"
+	ReasonNotLoaded    = "acls_unavailable"
+)
+
 // Event is one result of authorization.
 type Event struct {
 	Client authorizer.Client

@@ -14,16 +14,6 @@ type Rights struct {
 // Unrestricted returns rights that allow everything and log nothing. A broker without an authorizer uses them.
 func Unrestricted() Rights { return Rights{super: true} }
 
-// The reasons for a result, as the audit log shows them.
-const (
-	reasonSuperUser = "super_user"
-	reasonAllowACL  = "allow_acl"
-	reasonDenyACL   = "deny_acl"
-	reasonNoMatch   = "no_matching_acl"
-	reasonNoACL     = "resource_has_no_acl"
-	reasonNotLoaded = "acls_unavailable"
-)
-
 // Authorize reports whether the client may perform an operation that it has asked for. A denial is logged and counted.
 // With Settings.AuditOnly the result is always true.
 func (r *Rights) Authorize(op authorizer.Operation, resource authorizer.Resource) bool {
@@ -89,15 +79,15 @@ func (r *Rights) lookup(resource authorizer.Resource) authorizer.Permissions {
 func (r *Rights) decide(op authorizer.Operation, p authorizer.Permissions) (allowed bool, reason string) {
 	switch {
 	case r.super:
-		return true, reasonSuperUser
+		return true, ReasonSuperUser
 	case r.index == nil:
-		return false, reasonNotLoaded
+		return false, ReasonNotLoaded
 	case p.Denied().Has(op):
-		return false, reasonDenyACL
+		return false, ReasonDenyACL
 	case p.Allowed().Has(op):
-		return true, reasonAllowACL
+		return true, ReasonAllowACL
 	case p.Covered():
-		return false, reasonNoMatch
+		return false, ReasonNoMatch
 	}
-	return r.checker.settings.AllowIfNoACL, reasonNoACL
+	return r.checker.settings.AllowIfNoACL, ReasonNoACL
 }
