@@ -5,12 +5,13 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"net"
-	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // expirySpreadDays spreads the expiry dates of nodes. If the renewal is forgotten, one node fails first instead of all
@@ -99,9 +100,9 @@ func (a *Authority) Template(h Holder, now time.Time) *x509.Certificate {
 	// Consecutive ids expire a week apart, and 31 consecutive ids all expire on different days.
 	template.NotAfter = template.NotAfter.Add(-time.Duration(int64(h.id)*7%expirySpreadDays) * day)
 	template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
-	for _, role := range []string{"controller", "broker"} {
-		if h.role == role || h.role == bothRoles {
-			template.URIs = append(template.URIs, &url.URL{Scheme: "skiff", Host: a.Cluster, Path: fmt.Sprintf("/%s/%d", role, h.id)})
+	for _, role := range []principal.Role{principal.Controller, principal.Broker} {
+		if h.role == string(role) || h.role == bothRoles {
+			template.URIs = append(template.URIs, principal.Node{Cluster: a.Cluster, Role: role, ID: h.id}.URI())
 		}
 	}
 	for _, host := range h.Hosts {

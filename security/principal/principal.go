@@ -15,8 +15,6 @@ type Principal struct {
 	// Type is "User" for every principal that Skiff authenticates.
 	Type string
 	Name string
-	// TokenAuthenticated is set if the user logged in with a delegation token. Such a user may not manage tokens (KIP-48).
-	TokenAuthenticated bool
 }
 
 // Anonymous is the principal of a connection without authentication.
