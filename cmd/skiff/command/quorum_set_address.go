@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -17,9 +16,6 @@ import (
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
 )
-
-// announceStatusTimeout limits the wait for a node that may be down.
-const announceStatusTimeout = 3 * time.Second
 
 // announcedTo is the result of set-address on one node.
 type announcedTo struct {
@@ -88,7 +84,7 @@ func announce(ctx context.Context, c *client.Client, targets []string, request *
 	var calls sync.WaitGroup
 	for i, target := range targets {
 		calls.Go(func() {
-			asking, cancel := context.WithTimeout(ctx, announceStatusTimeout)
+			asking, cancel := context.WithTimeout(ctx, nodeTimeout)
 			defer cancel()
 			node, err := c.QuorumStatus(asking, target)
 			if err != nil || node.GetNodeId() == request.GetNodeId() || node.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED {
