@@ -29,7 +29,7 @@ func (m *member) belongs(who transport.PeerID) bool {
 	return who == m.self || slices.Contains(m.otherServers(), who)
 }
 
-// isLeaving reports whether the metadata wants another directory, or none, under the node id.
+// isLeaving reports whether the node id was removed, or has another directory as its target.
 func isLeaving(img *fsm.Image, who transport.PeerID) bool {
 	target, ok := img.QuorumVoter(who.NodeID)
 	return ok && target.DirectoryID != who.Directory

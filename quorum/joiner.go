@@ -28,7 +28,7 @@ const (
 	autoRejoinInterval = 24 * time.Hour
 )
 
-// errNoController is returned when no quorum node leads the way to an active controller.
+// errNoController is returned when no quorum node reports an active controller.
 var errNoController = errors.New("no active controller was found")
 
 // joiner asks the active controller to let an empty node take the place of its lost directory. See service.Join for

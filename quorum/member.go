@@ -84,8 +84,8 @@ type member struct {
 	brokerAhead signal
 	// rolledBack holds the result of rollbackReason, or nil.
 	rolledBack atomic.Pointer[string]
-	// unconfirmed rate-limits the warnings of supersede.
-	unconfirmed loglimit.Limiter
+	// successorLog rate-limits the log lines about a successor.
+	successorLog loglimit.Limiter
 	// stall is the store operation that is hanging, or nil.
 	stall atomic.Pointer[raftstore.Operation]
 

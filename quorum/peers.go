@@ -70,7 +70,7 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 	for _, p := range others {
 		next = append(next, m.node.book.Lookup(p)...)
 	}
-	next = append(append(next, m.cfg.Bootstrap...), m.registrar.advertised()) // a cloned machine advertises the original
+	next = append(append(next, m.cfg.Bootstrap...), m.registrar.advertised()) // a clone advertises the original node's address
 	var asked []string
 	for range roundsMax {
 		var round []string

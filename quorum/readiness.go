@@ -35,7 +35,7 @@ type checkRound struct {
 	results    map[membership.ID]checkResult
 }
 
-// checkResult says whether a member was fit for its next role.
+// checkResult says whether a member was ready for its next role.
 type checkResult struct {
 	role membership.Role
 	err  error
@@ -68,7 +68,7 @@ func (m *member) checkMembers(s membership.State, previous *checkRound) *checkRo
 	return round
 }
 
-// checkMemberReady returns why a member is not fit for its next role. For a joining node, it sends the join plan.
+// checkMemberReady returns why a member is not ready for its next role. For a joining node, it sends the join plan.
 func (m *member) checkMemberReady(ctx context.Context, s membership.State, who membership.Member, nextOffset int64) error {
 	peer := transport.PeerID(who.ID)
 	if who.Leader {

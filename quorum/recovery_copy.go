@@ -20,7 +20,7 @@ import (
 
 type downloadStream = grpc.ServerStreamingServer[quorumv1.DownloadCopyResponse]
 
-// DownloadCopy sends the metadata on this node's disk, or a broker's. SaveSnapshot cannot do the first, because a
+// DownloadCopy sends the metadata on this node's disk, or a broker's. SaveSnapshot would miss entries, because a
 // restarted node applies its log only when it has a leader.
 func (s *recoveryService) DownloadCopy(req *quorumv1.DownloadCopyRequest, stream downloadStream) error {
 	release, err := s.node.acquireSave(stream.Context())
@@ -52,7 +52,7 @@ func (n *Node) writeCopy(ctx context.Context, req *quorumv1.DownloadCopyRequest,
 	return fsm.WriteSnapshot(img, to)
 }
 
-// acquireSave waits for one of the slots that limit the images held for callers.
+// acquireSave waits for a slot in n.saves. Each download or inspection keeps a whole image in memory, so few may run.
 func (n *Node) acquireSave(ctx context.Context) (release func(), err error) {
 	select {
 	case n.saves <- struct{}{}:

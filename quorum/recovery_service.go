@@ -107,7 +107,7 @@ func (n *Node) refuseIfServing(ctx context.Context) string {
 	return fmt.Sprintf("node %d needs no recovery: node %d leads its quorum", m.self.NodeID, leader.NodeID)
 }
 
-// stopMember stops Raft and serves as an uninitialised node does. The caller holds change.
+// stopMember stops Raft. The node then serves the same calls as before init. It must run inside n.exclusively.
 func (n *Node) stopMember() error {
 	m := n.member.Load()
 	if m == nil {

@@ -28,7 +28,7 @@ const (
 // secondQuorum is what a member knows about a successor that has not superseded it.
 type secondQuorum struct {
 	recorded atomic.Pointer[identity.SecondQuorum]
-	// deciding admits one writer of the file.
+	// deciding is set while a goroutine writes the second-quorum file.
 	deciding atomic.Bool
 	// seen is the time of the last handshake with it, or nil.
 	seen atomic.Pointer[time.Time]
@@ -41,7 +41,7 @@ func (m *member) outlives(by transport.Successor) bool {
 		if !m.serving.Load() {
 			return true
 		}
-		// Old nodes that start together can elect a leader before the successor responds. They were not working.
+		// Old nodes that restart together can elect a leader before the successor responds. That leader does not count.
 		if time.Since(m.node.opened) < electionAllowance {
 			return false
 		}
@@ -64,7 +64,7 @@ func (m *member) outlives(by transport.Successor) bool {
 	}
 	m.second.seen.Store(new(time.Now()))
 	m.successorHint.set() // keeps confirmSuccessor checking until the second quorum is gone
-	if suppressed, due := m.unconfirmed.Allow("second quorum"); due {
+	if suppressed, due := m.successorLog.Allow("second quorum"); due {
 		m.logger.Error("the cluster has a second quorum; this one keeps running", "address", by.Address, "lineage", by.Lineage.String(),
 			"suppressed", suppressed, "fix", `stop one of them; see "Two quorums" in docs/operations.md`)
 	}

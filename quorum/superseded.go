@@ -27,7 +27,7 @@ func (m *member) storedOffset(img *fsm.Image) int64 {
 // can register a false address in the metadata.
 func (m *member) supersede(by transport.Successor) {
 	if !m.node.book.IsGiven(by.Address) {
-		if suppressed, due := m.unconfirmed.Allow("successor"); due {
+		if suppressed, due := m.successorLog.Allow("successor"); due {
 			m.logger.Warn("an unverified peer reports that the quorum was restored; ignoring it",
 				"address", by.Address, "lineage", by.Lineage.String(), "suppressed", suppressed,
 				"fix", fmt.Sprintf("if the quorum was restored, stop this node; or confirm the address with --peer %d@%s", by.Peer.NodeID, by.Address))

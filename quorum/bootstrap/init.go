@@ -133,7 +133,7 @@ type flow struct {
 	restore *restoreState                      // nil for Init
 	plan    *quorumv1.Plan
 	result  Result
-	// brokersNotAsked holds the ids in the last warning of refuseIfBrokerIsServed.
+	// brokersNotAsked holds the ids in the last warning of refuseIfBrokerHasController.
 	brokersNotAsked []int32
 }
 

@@ -105,7 +105,7 @@ func (f *flow) checkSame(plan *quorumv1.Plan) error {
 }
 
 // seesWantedVoters reports whether v's Raft configuration has exactly the requested directories. After a membership
-// change, the voters of a plan are only history.
+// change, the voters in the plan are outdated.
 func (f *flow) seesWantedVoters(v Voter) bool {
 	current := f.status[v.NodeID].GetVoters()
 	return len(current) == len(f.voters) && !slices.ContainsFunc(current, func(c *quorumv1.Voter) bool {

@@ -19,7 +19,7 @@ type Recovery struct {
 	Copies []Copy
 	// Controllers lists extra addresses at which old members may be running.
 	Controllers []string
-	// AskBroker may be nil.
+	// AskBroker checks whether brokers still reach the old quorum. If it is nil, that check is skipped.
 	AskBroker AskBroker
 	// DryRun computes the report without changing any node.
 	DryRun bool

@@ -15,8 +15,8 @@ import (
 
 const fixNoRecovery = "nothing was changed; run `skiff doctor`. To replace a lost disk, use `skiff quorum replace`"
 
-// refuseIfLed refuses if any node has a leader. That leader may be out of the tool's reach.
-func (f *recoverFlow) refuseIfLed(s *survey) error {
+// refuseIfLeaderKnown refuses if any node has a leader. That leader may be out of the tool's reach.
+func (f *recoverFlow) refuseIfLeaderKnown(s *survey) error {
 	for _, m := range s.members {
 		if leader := m.status.GetLeaderId(); leader >= 0 && !f.rolledBack {
 			return refuse(fixNoRecovery, "the quorum has not lost its majority: node %d reports that node %d is the leader", m.NodeID, leader)
@@ -28,7 +28,7 @@ func (f *recoverFlow) refuseIfLed(s *survey) error {
 // checkMajorityLost refuses unless all evidence, and the operator, agree that the old quorum cannot work. It returns
 // the members that did not respond at all.
 func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
-	if err := f.refuseIfLed(s); err != nil {
+	if err := f.refuseIfLeaderKnown(s); err != nil {
 		return nil, err
 	}
 	var survivors []recovery.Survivor
@@ -48,7 +48,7 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 		return nil, refuse("nothing was changed; add them to --voters, or stop them and name them in --lost",
 			"nodes %s would keep running as a second quorum", joinIDs(ids))
 	}
-	if err := f.refuseIfBrokerIsServed(ctx, f.image, f.AskBroker, fixNoRecovery); err != nil {
+	if err := f.refuseIfBrokerHasController(ctx, f.image, f.AskBroker, fixNoRecovery); err != nil {
 		return nil, err
 	}
 	var missing []int32
@@ -80,9 +80,9 @@ type AskBroker func(ctx context.Context, clusterID string, broker *fsm.Broker) (
 // brokersAtOnce limits the concurrent requests to brokers.
 const brokersAtOnce = 128
 
-// refuseIfBrokerIsServed refuses if any broker of img reaches an active controller. A broker may see across a network
+// refuseIfBrokerHasController refuses if any broker of img reaches an active controller. A broker may see across a network
 // partition that hides the quorum from the tool.
-func (f *flow) refuseIfBrokerIsServed(ctx context.Context, img *fsm.Image, ask AskBroker, fix string) error {
+func (f *flow) refuseIfBrokerHasController(ctx context.Context, img *fsm.Image, ask AskBroker, fix string) error {
 	if ask == nil {
 		return nil
 	}

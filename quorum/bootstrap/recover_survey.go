@@ -58,7 +58,7 @@ func (f *recoverFlow) collect(ctx context.Context) (*survey, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err = f.refuseIfLed(s); err == nil {
+		if err = f.refuseIfLeaderKnown(s); err == nil {
 			err = f.chooseCopy(ctx, s)
 		}
 		if len(f.addresses) > tried {
@@ -115,7 +115,7 @@ func (f *recoverFlow) explainFailedLoad(ctx context.Context, s *survey, cause er
 			continue
 		}
 		if img, err := c.Load(ctx, alone.End.Next); err == nil { // any quorum disk has the brokers' addresses
-			return cmp.Or(f.refuseIfBrokerIsServed(ctx, img, f.AskBroker, fixNoRecovery), cause)
+			return cmp.Or(f.refuseIfBrokerHasController(ctx, img, f.AskBroker, fixNoRecovery), cause)
 		}
 	}
 	return cause

@@ -24,7 +24,7 @@ type Restoration struct {
 	Witnesses []Witness
 	// Controllers lists extra addresses to check for running nodes of the old quorum.
 	Controllers []string
-	// AskBroker may be nil.
+	// AskBroker checks whether brokers still reach the old quorum. If it is nil, that check is skipped.
 	AskBroker AskBroker
 	// EndRunning allows the restore even if a majority of the old quorum is running.
 	EndRunning bool

@@ -35,7 +35,7 @@ func (f *flow) refuseIfRunning(ctx context.Context) error {
 		return nil
 	}
 	if len(ids) == 0 {
-		return f.refuseIfBrokerIsServed(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
+		return f.refuseIfBrokerHasController(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
 	}
 	return refuse("nothing was changed. To replace one node's disk, run `skiff quorum replace`; "+
 		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum",

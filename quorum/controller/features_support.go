@@ -104,7 +104,7 @@ func (e *Env) checkWithout(without []int32) (list []string) {
 	return list
 }
 
-// orLeaveOut returns the second half of the advice for a voter that is unreachable, and "" for any other.
+// orLeaveOut returns the advice to pass --without if the voter is unreachable, and "" otherwise.
 func (e *Env) orLeaveOut(id int32) string {
 	if away := e.unreachableFor(id); away > 0 {
 		return fmt.Sprintf(", or pass --without %d: it has been unreachable for %s", id, away)

@@ -28,7 +28,7 @@ type Config struct {
 	LogStore  raftstore.Kind
 	// OtherFiles names the caller's own files in the directory. Open restricts their permissions too.
 	OtherFiles []string
-	// LineageFiles names those of them that belong to one lineage. A recovery moves them away with the old store.
+	// LineageFiles names the OtherFiles that belong to one lineage. A recovery moves them away with the old store.
 	LineageFiles []string
 	// Logger is for this package, StoreLogger for the store's libraries.
 	Logger, StoreLogger hclog.Logger

@@ -118,7 +118,7 @@ func (d *Directory) removeReport(planID string) error {
 	return nil
 }
 
-// moveOldStore makes room for the new store. It can be repeated: once the target exists, any directory under the old
+// moveOldStore moves the old store into a subdirectory. It can be repeated: once that is done, any directory under the old
 // name is an incomplete new store.
 func (d *Directory) moveOldStore() error {
 	target := filepath.Join(d.cfg.DataDir, oldStorePrefix+d.plan.Plan.ID)

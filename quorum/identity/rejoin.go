@@ -89,7 +89,7 @@ func (p *RejoinPlan) inspect(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	old, damage := loadMeta(p.dir) // a damaged meta file is moved like a sound one
+	old, damage := loadMeta(p.dir) // a damaged meta file is moved too
 	formatted := old != nil && old.formatted()
 	hasData := formatted || damage != nil || slices.Contains(names, planFile) || slices.Contains(names, raftstore.DirName)
 	switch {

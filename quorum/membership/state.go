@@ -31,12 +31,12 @@ type Member struct {
 	Role Role
 	// Leaving is true if the target of the node id is another directory, or none.
 	Leaving bool
-	// Leader is true for the node that decides.
+	// Leader is true for the Raft leader.
 	Leader bool
 	// Healthy is true if the member responds to the leader and keeps up with its log. A node with a frozen image is
 	// healthy, because it still stores entries and votes.
 	Healthy bool
-	// Ready is true if the member is fit for the next role: a joining node to learn, a learner to vote, a voter to lead.
+	// Ready is true if a joining node can become a learner, a learner can become a voter, or a voter can lead.
 	Ready bool
 }
 

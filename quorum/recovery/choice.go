@@ -52,7 +52,7 @@ func Choose(all []Witness) (*Choice, error) {
 	})
 	c.Proved, c.End = c.provedPart(&c.Source), c.Source.End()
 	if c.Proved.Next < c.Known {
-		// Some records were committed at the tail's offsets, and nothing shows that they are these. A later leader may
+		// Records were committed at the tail's offsets, but they may differ from the tail's records. A later leader may
 		// have overwritten the tail.
 		c.End = c.Proved
 	}

@@ -67,9 +67,9 @@ type Unknown struct {
 func (c *Choice) Report(brokers []int32) *Report {
 	r := &Report{
 		ClusterID: c.Source.ClusterID, Lineage: c.Source.Lineage.String(), Source: c.Source.Name,
-		Kept:      Proof{Range: Range{Next: c.Proved.Next}, ProvedBy: c.knowing(c.Proved.Next)},
+		Kept:      Proof{Range: Range{Next: c.Proved.Next}, ProvedBy: c.provedBy(c.Proved.Next)},
 		Uncertain: Uncertain{Range: Range{First: c.Proved.Next, Next: c.End.Next}, Changes: []Change{}},
-		Lost:      Proof{Range: Range{First: c.Proved.Next, Next: c.Known}, ProvedBy: c.knowing(c.Proved.Next + 1)},
+		Lost:      Proof{Range: Range{First: c.Proved.Next, Next: c.Known}, ProvedBy: c.provedBy(c.Proved.Next + 1)},
 		Unknown:   Unknown{First: max(c.End.Next, c.Known), AbsentBrokers: append([]int32{}, brokers...)},
 		Warnings:  []string{},
 	}
@@ -94,8 +94,8 @@ func (c *Choice) Report(brokers []int32) *Report {
 	return r
 }
 
-// knowing names the witnesses that prove that all records below next were committed.
-func (c *Choice) knowing(next int64) []string {
+// provedBy names the witnesses that prove that all records below next were committed.
+func (c *Choice) provedBy(next int64) []string {
 	names := []string{}
 	for _, w := range c.Witnesses {
 		if w.known() >= next {

@@ -31,7 +31,7 @@ var (
 	describeCluster = onCluster(authorizer.Describe)
 	alterCluster    = onCluster(authorizer.Alter)
 
-	// anyRight allows every caller that some rule may allow.
+	// anyRight is the weakest rule. A caller that it denies is denied by every other rule too.
 	anyRight = accessRule{roles: allNodes, acl: describeCluster}
 )
 
@@ -120,7 +120,7 @@ func onCluster(op authorizer.Operation) func(*call, any) bool {
 	return func(c *call, _ any) bool { return c.may(op, authorizer.Cluster()) }
 }
 
-// typed denies a request of another type.
+// typed adapts a check of one request type to accessRule.acl. It denies requests of other types.
 func typed[Request any](may func(*call, Request) bool) func(*call, any) bool {
 	return func(c *call, message any) bool {
 		request, ok := message.(Request)

@@ -61,7 +61,7 @@ type Authorizer struct {
 
 // NewAuthorizer returns the Authorizer of a quorum node. store is nil without TLS. image may return nil.
 func NewAuthorizer(store *tlsfiles.Store, settings access.Settings, image func() *fsm.Image, logger hclog.Logger) Authorizer {
-	// These settings ease the introduction of ACLs on brokers. Here they would make every client certificate a broker's.
+	// These settings ease the introduction of ACLs on brokers. Here they would let every client act as a broker.
 	settings.AllowIfNoACL, settings.AuditOnly = false, false
 	return Authorizer{tls: store, checker: access.NewChecker(settings, logger), image: image}
 }
@@ -101,7 +101,7 @@ func (r screeningRegistrar) RegisterService(service *grpc.ServiceDesc, implement
 	r.server.RegisterService(&screened, implementation)
 }
 
-// screen returns the denial for a caller whom no rule could allow, whatever the request contains.
+// screen denies a caller that has no right at all. It does not need the request.
 func (a Authorizer) screen(ctx context.Context, method string) error {
 	if conn, ok := connectionOf(ctx); ok {
 		if caller, verified := conn.Peer(); verified && a.newCall(caller, conn, method).check(anyRight, nil) == nil {

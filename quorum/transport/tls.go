@@ -94,7 +94,7 @@ func (m *Mux) isTrusted(peer principal.Peer) bool {
 // goAwayInsecure is an HTTP/2 GOAWAY frame with the code INADEQUATE_SECURITY. Package client recognises it.
 const goAwayInsecure = "\x00\x00\x14\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x0c" + "TLS required"
 
-// refusePlaintext says in Raft's or gRPC's own terms that the port requires TLS. The deadline from sniff bounds it.
+// refusePlaintext sends "TLS required" as a Raft or gRPC error. The deadline that sniff has set still applies.
 func (m *Mux) refusePlaintext(conn *muxConn, k kind) {
 	defer conn.Close()
 	m.limited.Warn("refused a plaintext connection, because controller.tls=required", "address", conn.RemoteAddr().String())

@@ -120,9 +120,9 @@ func (c *Config) checkOwn(loaded *credentials) error {
 	return nil
 }
 
-// checkSuccessor returns an error if a reload would change who this process is. That is usually another node's file,
+// checkSameIdentity returns an error if a reload would change who this process is. That is usually another node's file,
 // copied by mistake.
-func (c *Config) checkSuccessor(old, next *credentials) error {
+func (c *Config) checkSameIdentity(old, next *credentials) error {
 	if old.pair.Leaf == nil {
 		return nil
 	}

@@ -144,7 +144,7 @@ func (s *Store) Reload() error {
 	if err != nil {
 		return err
 	}
-	if err := s.config.checkSuccessor(old, next); err != nil {
+	if err := s.config.checkSameIdentity(old, next); err != nil {
 		return err
 	}
 	if !s.current.CompareAndSwap(old, next) {
