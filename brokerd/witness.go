@@ -15,7 +15,7 @@ import (
 // witnessInterval is the time between two reports, and the time without a controller after which they start.
 const witnessInterval = time.Second
 
-// witness remembers what the metadata stream has proved. If the quorum loses its disks, `skiff quorum recover` needs
+// witness records the last commit that the quorum announced. If the quorum loses its disks, `skiff quorum recover` needs
 // that to find the best copy and to report what is missing. It is safe for concurrent use.
 type witness struct {
 	mu sync.Mutex

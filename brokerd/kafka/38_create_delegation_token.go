@@ -60,5 +60,5 @@ func (s *Server) createToken(ctx context.Context, c *call, req *kmsg.CreateDeleg
 }
 
 // mayUseTokenAPIs reports whether the client has authenticated with something other than a token. A stolen token could
-// otherwise replace itself for ever.
+// otherwise be used to create new tokens indefinitely.
 func (c *call) mayUseTokenAPIs() bool { return c.conn.principal != anonymous && !c.conn.byToken }

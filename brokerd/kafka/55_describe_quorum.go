@@ -98,8 +98,8 @@ func (m quorumMember) node(img *fsm.Image) kmsg.DescribeQuorumResponseNode {
 	return n
 }
 
-// queryQuorum returns the voters and then the learners. Only Raft's configuration says who they are, so the registered
-// nodes are asked for it. If none responds, they count as the voters.
+// queryQuorum returns the voters and then the learners. The image does not list them, so it asks the registered
+// nodes for Raft's configuration. If no node responds, it returns the registered nodes as the voters.
 func (s *Server) queryQuorum(ctx context.Context, img *fsm.Image) []quorumMember {
 	var members []quorumMember
 	for c := range img.Controllers() {
@@ -150,7 +150,7 @@ func (s *Server) fillStatuses(ctx context.Context, members []quorumMember, asked
 	for i, m := range members {
 		asked[m.address] = m.status
 		if !bytes.Equal(m.status.GetDirectoryId(), m.directory[:]) {
-			members[i].status = nil // a new disk responds at this address
+			members[i].status = nil // the node at this address has another directory
 		}
 	}
 }

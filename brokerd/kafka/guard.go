@@ -33,7 +33,7 @@ func guardCluster[Q kmsg.Request, P kmsg.Response](op authorizer.Operation, deny
 	}}
 }
 
-// guardInHandler is for a handler that calls call.rights itself, by the given rule.
+// guardInHandler is for a handler that checks call.rights itself. rule only documents that check.
 func guardInHandler(rule string) guard { return guard{note: rule} }
 
 // guardNone is for an API that every client may use, for the given reason.

@@ -140,7 +140,7 @@ func (c *call) certifiedAsBroker(id int32) bool {
 		err = policy.Check(principal.Peer{Principal: user, Nodes: conn.tls.Peer.Nodes}, principal.Broker, id, clusterAction)
 	}
 	if err != nil {
-		// The reason omits the claimed id, because each new text would get its own line.
+		// The event omits the claimed id. Otherwise a client could cause a new log line with each id.
 		c.server.audit.Denied(access.Event{
 			Client: authorizer.Client{Principal: conn.principal, Address: conn.address}, Request: "Fetch", Reason: access.ReasonWrongNode,
 		})

@@ -53,7 +53,7 @@ func (u *quotaUsage) addHandlerTime(a *api, took time.Duration) {
 func (u *quotaUsage) excludeWait(begun time.Time) { u.work -= time.Since(begun) }
 
 // limitFetch applies the quotas to a fetch. It returns false if the consumer is above its quota and must get an empty
-// response. A consumer that waits for its throttle time sees that only if it shares the quota with others.
+// response. That happens only if it ignores the throttle time, or shares the quota with other connections.
 func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 	if req.ReplicaID != replica.ConsumerReplicaID {
 		c.usage = quotaUsage{} // a client quota must not slow down replication
@@ -72,7 +72,7 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 }
 
 // endUsage records the usage of a request. It returns the time for which the connection must pause, and writes it into
-// resp. resp is nil for a Produce with acks=0, which pauses all the same.
+// resp. resp is nil for a Produce with acks=0, which is throttled too.
 func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 	s, u := c.server, &c.usage
 	if fetched, ok := resp.(*kmsg.FetchResponse); ok && u.byteRate.Value > 0 {

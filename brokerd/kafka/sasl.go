@@ -17,8 +17,8 @@ import (
 	"github.com/skiffmq/skiff/security/sasl"
 )
 
-// saslSession is the state of a connection on a SASL listener. Until it is open, any request without an arrow closes
-// the connection before its body is read.
+// saslSession is the state of a connection on a SASL listener. Until the session is open, only the requests in the
+// diagram are allowed. Any other closes the connection before its body is read.
 //
 //	        ApiVersions (once)      SaslAuthenticate
 //	          +---+                    +---+
@@ -30,14 +30,14 @@ import (
 type saslSession struct {
 	// An ApiVersions request with an unsupported version sets only triedVersions, and may be repeated once.
 	triedVersions, sentVersions bool
-	// exchange is set during an exchange, which uses the mechanism requested. bare is set after SaslHandshake version 0.
+	// exchange is the login in progress, and requested is its mechanism. bare is set after SaslHandshake version 0.
 	exchange  sasl.Exchange
 	requested string
 	bare      bool
 	// login is nil until the first exchange succeeds. It is the only field that other goroutines read.
 	login     atomic.Pointer[sasl.Login]
 	mechanism string
-	// ends is when the client must have authenticated again, or zero. renewed is when it last began to.
+	// ends is the deadline for the next re-authentication, or zero. renewed is when the last one began.
 	ends, renewed time.Time
 	// failure ends the connection after the current response.
 	failure error
@@ -167,7 +167,7 @@ func (s *Server) CloseRevoked(d *fsm.Delta, img *fsm.Image) {
 	})
 }
 
-// logAuthenticationFailure logs and counts the end of a connection if it failed to authenticate, and reports whether it did.
+// logAuthenticationFailure reports whether the connection ended with a failed authentication. It logs and counts that.
 func (c *conn) logAuthenticationFailure(err error) bool {
 	if rejected := sasl.Rejected(c.sasl.exchange); rejected != nil {
 		err = &authenticationError{c.sasl.requested, rejected}

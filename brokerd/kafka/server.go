@@ -57,7 +57,7 @@ type Server struct {
 	// held is a semaphore for connections above their IP quota; see closeAfter.
 	held chan struct{}
 
-	// secured has the listeners with TLS or SASL, and authenticating their connections that are not authenticated yet.
+	// secured holds the listeners with TLS or SASL. authenticating holds their unauthenticated connections.
 	secured        map[string]*securedListener
 	authenticating *connlimit.Queue
 	// audit logs denials by certificate, which also occur without an authorizer.

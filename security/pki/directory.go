@@ -134,8 +134,8 @@ func (d Directory) issue(ca *Authority, trusted []*x509.Certificate, h Holder, n
 		file{KeyFile, pair.KeyPEM}, file{CertFile, pair.CertPEM})
 }
 
-// Renew replaces the keys and certificates that are invalid or expire within [RenewBefore], or else all of them. It
-// returns the names of their holders.
+// Renew replaces the keys and certificates that are invalid or expire within [RenewBefore]. If all is set, it replaces
+// every one. It returns the names of their holders.
 func (d Directory) Renew(all bool, now time.Time) (renewed []string, err error) {
 	ca, trusted, err := d.open()
 	if err != nil {

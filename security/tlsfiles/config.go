@@ -20,7 +20,7 @@ type Config struct {
 	Key, Chain Source
 	// KeyPassword decrypts the key. It defaults to Key.Password.
 	KeyPassword string
-	// Trust has the CAs. If it is empty, servers are checked against the system's roots. Clients never are.
+	// Trust has the CAs. If it is empty, the system's roots verify servers, and clients cannot be verified.
 	Trust Source
 	// ClientAuth is NoClientCert, VerifyClientCertIfGiven or RequireAndVerifyClientCert.
 	ClientAuth tls.ClientAuthType
@@ -37,7 +37,7 @@ type Config struct {
 	// ReloadInterval is how often [Store.Watch] reads the files. The default is 30 s.
 	ReloadInterval time.Duration
 
-	// BetweenNodes says that the peers have the same CAs. The store then rejects an own certificate that they would reject.
+	// BetweenNodes says that the peers have the same CAs. The store then rejects its own certificate if they would.
 	BetweenNodes bool
 	// RequireNodeName and SuperUsers go into [Store.NodePolicy].
 	RequireNodeName bool
@@ -56,7 +56,7 @@ type KeyError struct {
 
 func (e *KeyError) Error() string { return fmt.Sprintf("%s: %s; %s", e.Key, e.Problem, e.Fix) }
 
-// The ways to give the own certificate, and the CAs. The keys of one way go together, and exclude the other ways.
+// The forms in which the certificate and the CAs can be configured. A form needs all its keys, and excludes the others.
 var (
 	keyForms   = [][]string{{"tls.key.file", "tls.cert.file"}, {"ssl.keystore.location"}, {"ssl.keystore.key", "ssl.keystore.certificate.chain"}}
 	trustForms = [][]string{{"tls.ca.file"}, {"ssl.truststore.location"}, {"ssl.truststore.certificates"}}

@@ -120,7 +120,7 @@ func (c *Config) checkOwn(loaded *credentials) error {
 	return nil
 }
 
-// checkSameIdentity returns an error if a reload would change who this process is. That is usually another node's file,
+// checkSameIdentity returns an error if a reload would change the identity. That is usually another node's file,
 // copied by mistake.
 func (c *Config) checkSameIdentity(old, next *credentials) error {
 	if old.pair.Leaf == nil {

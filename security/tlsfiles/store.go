@@ -68,7 +68,7 @@ func (s *Store) Optional() bool { return s.config.Optional }
 // AsksForCertificates reports whether [Store.Accept] asks clients for a certificate.
 func (s *Store) AsksForCertificates() bool { return s.config.ClientAuth != tls.NoClientCert }
 
-// NodePolicy returns the rules by which peers act as nodes of the cluster that the own certificate names.
+// NodePolicy returns the rules for peers that claim to be nodes. The cluster name comes from the store's certificate.
 func (s *Store) NodePolicy() principal.NodePolicy {
 	policy := principal.NodePolicy{RequireName: s.config.RequireNodeName, SuperUsers: s.config.SuperUsers}
 	if nodes := s.current.Load().nodes; len(nodes) > 0 {
@@ -77,7 +77,7 @@ func (s *Store) NodePolicy() principal.NodePolicy {
 	return policy
 }
 
-// CheckSelf returns an error if peers with the same settings would not let the own certificate act as this node. It
+// CheckSelf returns an error if peers with the same settings would not accept the certificate for this node. It
 // assumes that a broker has ClusterAction, because only the quorum has the ACLs.
 func (s *Store) CheckSelf(role principal.Role, id int32) error {
 	leaf := s.current.Load().pair.Leaf

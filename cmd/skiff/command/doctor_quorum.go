@@ -36,7 +36,7 @@ func (s quorumStatus) problems() []*problem {
 	return byCause(append(list, s.clockSkew()))
 }
 
-// voterProblems checks the voters that the node known lists.
+// voterProblems checks each voter in known.Voters.
 func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
 	var list []*problem
 	for _, v := range known.Voters {
@@ -47,7 +47,7 @@ func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
 	if known.Active || len(s.survey(known).serving) > len(known.Voters)/2 {
 		return list
 	}
-	// The diagnosis names the missing voters. Their own advice would need a majority.
+	// Drop the advice for single voters, because it needs a majority. The diagnosis names the missing voters.
 	list = slices.DeleteFunc(byCause(list), func(p *problem) bool { return p.Kind == problemLostDisk || p.Kind == problemNodeDown })
 	return append(list, s.diagnose().as(problemNoMajority))
 }
@@ -134,7 +134,7 @@ func (s quorumStatus) summary() string {
 	return fmt.Sprintf("node %d is the active controller; %d more of the %d voters may fail", known.ID, max(spare, 0), len(known.Voters))
 }
 
-// level returns the highest level of skiff.version that a node of the same lineage as known reports.
+// level returns the highest level of skiff.version among the nodes in known.Lineage.
 func (s quorumStatus) level(known *nodeStatus) int32 {
 	level := fsm.Level1
 	for _, n := range s.Nodes {

@@ -90,7 +90,7 @@ func (a *applying) run(cmd *cobra.Command) (err error) {
 	return a.print(cmd)
 }
 
-// addresses returns those of the listed nodes and of an explicitly named quorum. A local cluster in the default
+// addresses returns the addresses of --voters and of an explicitly named quorum. A local cluster in the default
 // directory does not count, because its voters would all be removed.
 func (a *applying) addresses() (list []string, err error) {
 	if len(a.f.controllers) > 0 || a.f.config != "" || a.f.dataFlag() || os.Getenv("SKIFF_CONTROLLERS") != "" {

@@ -144,7 +144,7 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		n := s.nodeOf(v)
 		seen[n.Address] = true
 		switch {
-		case s.isLeaving(v) && n.Directory != v.Directory: // changeRemarks has it
+		case s.isLeaving(v) && n.Directory != v.Directory: // changeRemarks reports it
 		case n.silent():
 			out.remarks = append(out.remarks, s.missingVoter(n))
 		case n.Lineage == "" && n.Directory == v.Directory:

@@ -90,7 +90,7 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	return value, nil
 }
 
-// transferCandidate returns the id of a follower that could lead now. A negative to accepts any.
+// transferCandidate returns the id of a follower that could lead now. If to is negative, any follower will do.
 func (s quorumStatus) transferCandidate(to int32) (int32, error) {
 	for _, n := range s.Nodes {
 		healthy := s.Tolerance == nil || slices.Contains(s.Tolerance.Healthy, n.ID)

@@ -160,7 +160,7 @@ func findOrigins(history historyResult) map[[2]string]*quorumv1.HistoryEvent {
 	return origins
 }
 
-// remove deletes the grants. ACLs go last, so that no old user outlives a deny ACL.
+// remove deletes the grants. ACLs go last, so that deny ACLs still apply while the old users can log in.
 func (g grants) remove(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
 	var deletions []*controllerv1.AlterScramCredentialsRequest
 	for _, credential := range g.credentials {
