@@ -16,7 +16,7 @@ import (
 const changePoll = 100 * time.Millisecond
 
 // ErrChangeOverridden is returned by AwaitQuorumChange when a later request has set another target for the node id.
-var ErrChangeOverridden = errors.New("a later request has changed this node again")
+var ErrChangeOverridden = errors.New("a later request for the same node id has replaced this change")
 
 // AwaitQuorumChange waits until the change that ChangeQuorum has accepted is done, and returns the resulting
 // membership. progress may be nil; it receives each new reason for waiting.

@@ -131,7 +131,7 @@ uncertain  offsets 10 to 11: possibly never acknowledged, but in effect after th
 lost       no committed change that a witness has seen is missing
 unknown    offset 12 and later, if the lost nodes had any
            no such change was acknowledged before 1970-01-01 00:00:01.500 UTC
-           no broker has them, so only this tool, or a Kafka request that ran until its timeout, can have reported success
+           no broker has them; only this tool, or a Kafka request that waited for its full timeout, may have reported them as done
 
 source     node 101 (cluster c, lineage 1/AQAAAAAAAAAAAAAAAAAAAA)
 kept       all metadata offsets up to 9; committed according to node 101, broker 2

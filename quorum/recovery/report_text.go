@@ -62,5 +62,5 @@ func (r *Report) unknownLines() []string {
 	if absent := r.Unknown.AbsentBrokers; len(absent) > 0 {
 		return append(lines, "these brokers were not available and may have more: "+strings.Trim(fmt.Sprint(absent), "[]"))
 	}
-	return append(lines, "no broker has them, so only this tool, or a Kafka request that ran until its timeout, can have reported success")
+	return append(lines, "no broker has them; only this tool, or a Kafka request that waited for its full timeout, may have reported them as done")
 }

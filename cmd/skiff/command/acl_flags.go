@@ -23,7 +23,7 @@ func (k *kafkaACLFlags) add(cmd *cobra.Command) {
 	flags.StringArrayVar(&k.groups, "group", nil, "`NAME` of a consumer group, or * for all (repeatable)")
 	flags.StringArrayVar(&k.transactionalIDs, "transactional-id", nil, "a transactional `ID`, or * for all (repeatable)")
 	flags.StringArrayVar(&k.tokens, "delegation-token", nil, "`ID` of a delegation token, or * for all (repeatable)")
-	flags.StringArrayVar(&k.users, "user-principal", nil, "`PRINCIPAL` whose delegation tokens the ACL is about (repeatable)")
+	flags.StringArrayVar(&k.users, "user-principal", nil, "`PRINCIPAL` that owns the delegation tokens (repeatable)")
 	flags.BoolVar(&k.cluster, "cluster", false, "select the cluster resource")
 	flags.StringVar(&k.pattern, "resource-pattern-type", "", "`TYPE` of the names: literal or prefixed. To list or remove all ACLs that apply to a name, use match")
 	flags.StringArrayVar(&k.allow, "allow-principal", nil, "`PRINCIPAL` that is allowed, for example User:alice (repeatable)")
@@ -58,7 +58,7 @@ func (k *kafkaACLFlags) check() error {
 	case len(k.topics) == 0 || k.consumer && len(k.groups) == 0:
 		problem = "--producer needs --topic, and --consumer needs --topic and --group"
 	case slices.ContainsFunc(k.resources(""), func(r aclFlags) bool { return len(r.operations) == 0 }):
-		problem = "one of the resources has no operation for --producer or --consumer"
+		problem = "--producer applies only to --topic and --transactional-id, and --consumer only to --topic and --group"
 	}
 	if problem == "" {
 		return nil

@@ -17,7 +17,7 @@ func TestACLFlagsOfKafkaAreExpanded(t *testing.T) {
 		"--allow-principal User:a --topic t":                                                          "needs a principal, an operation and a resource",
 		"--allow-principal User:a --deny-host ::1 --topic t --operation read":                         "--deny-host needs --deny-principal",
 		"--allow-principal User:a --consumer --topic t":                                               "--consumer needs --topic and --group",
-		"--allow-principal User:a --producer --topic t --group g":                                     "has no operation",
+		"--allow-principal User:a --producer --topic t --group g":                                     "--producer applies only to",
 	} {
 		var flags kafkaACLFlags
 		cmd := &cobra.Command{}

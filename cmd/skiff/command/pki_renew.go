@@ -22,6 +22,6 @@ func (p *pkiFlags) renew() *cobra.Command {
 			return p.report(cmd, "renewed "+strings.Join(renewed, ", ")+"\ninstall the new files; nodes load them without a restart")
 		},
 	}
-	cmd.Flags().BoolVar(&all, "all", false, "renew all certificates, whenever they expire")
+	cmd.Flags().BoolVar(&all, "all", false, "renew all certificates, even those that do not expire soon")
 	return cmd
 }

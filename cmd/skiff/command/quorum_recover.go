@@ -41,7 +41,7 @@ The report puts every metadata offset into one class:
   kept       committed, and in the new quorum
   uncertain  in the new quorum, but possibly never acknowledged
   lost       committed, but in no available copy (a dry run then exits with 10)
-  unknown    at most the lost nodes, or brokers that are down, had it
+  unknown    no evidence; only lost nodes or stopped brokers can have had it
 
 The command refuses (exit code 78) while the old quorum has a leader or can elect one. It is safe to
 interrupt and repeat. Its default --timeout is 5m. See "Lose the majority" in docs/operations.md.`
@@ -67,7 +67,7 @@ func (f *finder) quorumRecover() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&r.voters, "voters", "", "all nodes of the new quorum, as `ID@HOST:PORT,...` (required)")
-	flags.Int32SliceVar(&r.lost, "lost", nil, "declare these old members lost although they do not respond, as `ID,...`")
+	flags.Int32SliceVar(&r.lost, "lost", nil, "treat these unreachable members of the old quorum as lost, as `ID,...`")
 	flags.StringArrayVar(&r.witnesses, "witness", nil, "also use the data `DIRECTORY` of a stopped quorum node or broker (repeatable)")
 	flags.StringVar(&r.clusterID, "cluster-id", "", "ignore nodes and brokers that do not belong to the cluster with this `ID`")
 	flags.BoolVar(&r.dryRun, "dry-run", false, "show the report without changing any node")
