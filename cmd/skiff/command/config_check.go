@@ -40,7 +40,7 @@ func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnin
 		if err != nil {
 			return nil, err
 		}
-		if _, err := daemon.OpenControllerTLS(q.Node, principal.Controller, nil); err != nil {
+		if err := checkCertificates(q.Node, principal.Controller, nil); err != nil {
 			return nil, err
 		}
 		exposed, err := daemon.CheckExposure(q)
@@ -50,9 +50,26 @@ func checkConfig(ctx context.Context, role config.Role, in config.Input) (warnin
 	if err != nil {
 		return nil, err
 	}
-	if _, err := daemon.OpenControllerTLS(b.Node, principal.Broker, nil); err != nil {
+	if err := checkCertificates(b.Node, principal.Broker, b.Security); err != nil {
 		return nil, err
 	}
 	unreachable, conflicts := daemon.CheckQuorum(ctx, b)
-	return slices.Concat(b.Warnings, daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
+	return slices.Concat(b.Warnings, b.SecurityWarnings(), daemon.CheckAddresses(ctx, b.CheckAddresses), unreachable, conflicts), nil
+}
+
+// checkCertificates loads every certificate that the node would load at its start.
+func checkCertificates(node config.Node, role principal.Role, listeners []config.ListenerSecurity) error {
+	if _, err := daemon.OpenControllerTLS(node, role, nil); err != nil {
+		return err
+	}
+	for _, l := range listeners {
+		if l.TLS == nil {
+			continue
+		}
+		if _, err := daemon.OpenTLS(*l.TLS, nil); err != nil {
+			return err
+		}
+	}
+	_, err := daemon.OpenAdminAccess(node.AdminAccess, nil)
+	return err
 }
