@@ -23,3 +23,13 @@ func TestSecuredNodeRejectsAnOpenAdminPort(t *testing.T) {
 		}
 	}
 }
+
+func TestAdminPortTakesItsOwnCertificateWithoutAWarning(t *testing.T) {
+	q, err := LoadQuorum(quorumFlags(flagged("admin.tls", "true"), flagged("listener.name.admin_http.ssl.keystore.location", "admin.pem")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if file := q.AdminAccess.TLS.Key.File; file != "admin.pem" || strings.Contains(fmt.Sprint(q.Warnings), "admin_http") {
+		t.Errorf("got key file %q and warnings %q", file, q.Warnings)
+	}
+}

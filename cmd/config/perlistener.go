@@ -116,6 +116,9 @@ func (v *Values) checkAuthenticationScopes(listeners []Listener) error {
 func (v *Values) checkScopes() (warnings []string) {
 	listeners, _ := ParseListeners(v.text("listeners")) // Load has validated the value
 	listeners = append(listeners, Listener{Name: v.controllerListener()})
+	if v.flag("admin.tls") {
+		listeners = append(listeners, Listener{Name: adminListener})
+	}
 	for _, key := range v.scopedKeys() {
 		named := func(l Listener) bool { return strings.HasPrefix(foldKey(key.Name), foldKey(listenerPrefix+l.Name+".")) }
 		if !slices.ContainsFunc(listeners, named) {
