@@ -131,6 +131,7 @@ func TestRunbook(t *testing.T) {
 			t.Fatalf("%s:%d: unknown kind of block %q", runbookFile, b.line, b.kind)
 		}
 	}
+	skiff(t, c, "quorum", "awaiting", "--wait", "--timeout", patience.String()) // partitions that were added again wait for their brokers
 	after := save(t, c, filepath.Join(c.Dir(), "after.snapshot"))
 	for _, name := range []string{"orders", "newer"} {
 		if _, ok := after.TopicByName(name); !ok {
