@@ -201,7 +201,7 @@ UPGRADES ?= 20
 
 .PHONY: upgrades
 upgrades: ## upgrade a cluster of the last published build node by node, in UPGRADES=20 random orders (SEED=42 is the first)
-	go test -tags '$(TAGS)' -count=1 -v -parallel 1 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
+	go test -tags '$(TAGS)' -count=1 -v -parallel 1 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
 
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)

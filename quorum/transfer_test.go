@@ -29,6 +29,23 @@ func mustWriteWithin(t *testing.T, c *quorumtest.Cluster, broker int32, limit ti
 	}
 }
 
+// mustRefuseTransfer checks that a transfer is refused within a second, and that no write waits for it.
+func mustRefuseTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.Node, to int32, want string) {
+	t.Helper()
+	result := make(chan error, 1)
+	go func() { result <- requestTransfer(t, c, leader, to) }()
+	for broker := range int32(10) {
+		time.Sleep(100 * time.Millisecond)
+		mustWriteWithin(t, c, broker, 10*time.Millisecond)
+	}
+	if len(result) == 0 {
+		t.Error("the transfer was not rejected within a second")
+	}
+	if err := <-result; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("transfer: %v, want an error with %q", err, want)
+	}
+}
+
 func TestTransferToAnUnreachableNodeDelaysNoWrite(t *testing.T) {
 	for name, fail := range map[string]func(*quorumtest.Cluster, *quorumtest.Node){
 		"dead": (*quorumtest.Cluster).Crash, "cut off": (*quorumtest.Cluster).Isolate,
@@ -41,21 +58,37 @@ func TestTransferToAnUnreachableNodeDelaysNoWrite(t *testing.T) {
 				fail(c, target)
 				mustRegister(t, c, 100)
 				time.Sleep(30 * time.Second)
-				result := make(chan error, 1)
-				go func() { result <- requestTransfer(t, c, leader, target.ID) }()
-				for broker := range int32(10) {
-					time.Sleep(100 * time.Millisecond)
-					mustWriteWithin(t, c, broker, 10*time.Millisecond)
-				}
-				if len(result) == 0 {
-					t.Error("the transfer was not rejected within a second")
-				}
-				if err := <-result; err == nil || !strings.Contains(err.Error(), "does not respond") {
-					t.Errorf("transfer: %v, want an error that says that the node does not respond", err)
-				}
+				mustRefuseTransfer(t, c, leader, target.ID, "does not respond")
 			})
 		})
 	}
+}
+
+// The target's disk hangs, so it responds to heartbeats but stores no entries.
+func TestTransferToANodeThatIsBehindDelaysNoWrite(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, disks := newOnDisks(t)
+		awaitRegistered(c)
+		c.AwaitSame()
+		leader := c.Active()
+		target := c.Others(leader)[0]
+		release := disks[target.ID].Hang()
+		defer release()
+		mustRegister(t, c, 100)
+		mustRefuseTransfer(t, c, leader, target.ID, "has not caught up")
+	})
+}
+
+func TestTransferToALearnerIsRefused(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		leader, learner := c.Active(), c.Add(104)
+		c.Net.Cut(c.Others(leader)[0].Name, learner.Name) // the learner catches up, but is not promoted
+		if err := startChange(t, c, changeOf(addVoter, learner))(); err == nil || !strings.Contains(err.Error(), "cannot reach node") {
+			t.Fatalf("add: %v, want a timeout that names the connection", err)
+		}
+		mustRefuseTransfer(t, c, leader, learner.ID, "not a voter")
+	})
 }
 
 // In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead one.

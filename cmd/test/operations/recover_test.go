@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/skiffmq/skiff/brokerd/metadata"
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -65,8 +67,14 @@ func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 			load := harness.StartLoad(t, d.BootstrapServers(), "orders", 3, 30)
 			d.destroy(seed)
 			d.prepareBrokers()
+			if seed%12 == 2 && *recoveries > 2 { // these runs can lose metadata; a dry run waits 10 s for the stopped broker
+				d.checkDryRun()
+			}
 			began := time.Now()
 			report := d.recover()
+			if !report.Complete() {
+				d.checkConfirmIsWithheld()
+			}
 			for _, name := range d.brokers(brokerReportsAndStops, brokerStaysDown) {
 				d.StartNode(name)
 			}
@@ -230,6 +238,35 @@ func (d *disaster) recover() *recovery.Report {
 	return result.Report
 }
 
+// checkDryRun checks that a dry run exits with 10 exactly if it reports a loss.
+func (d *disaster) checkDryRun() {
+	result, unhealthy := d.recoverWith("--dry-run")
+	if unhealthy == result.Report.Lost.Empty() {
+		d.t.Errorf("the exit code does not match the report:\n%s", result.Report)
+	}
+	d.t.Logf("the dry run exited with 10: %t", unhealthy)
+}
+
+// checkConfirmIsWithheld repeats an incomplete recovery with --confirm.
+func (d *disaster) checkConfirmIsWithheld() {
+	if result, unhealthy := d.recoverWith("--confirm"); result.Confirmed || !unhealthy {
+		d.t.Errorf("confirmed: %t, exit code 10: %t; want false, true", result.Confirmed, unhealthy)
+	}
+}
+
+// recoverWith repeats the command until it exits with 0 or 10. unhealthy is true for 10.
+func (d *disaster) recoverWith(option string) (result recoverOutput, unhealthy bool) {
+	harness.Eventually(d.t, patience, "recover "+option, func() error {
+		out, err := d.Skiff("quorum", "recover", "-o", "json", "--voters", voterList(d.Cluster, d.quorum), option)
+		exit, failed := errors.AsType[*exec.ExitError](err)
+		if unhealthy = failed && exit.ExitCode() == config.ExitUnhealthy; err != nil && !unhealthy {
+			return err
+		}
+		return json.Unmarshal([]byte(out), &result)
+	})
+	return result, unhealthy
+}
+
 type recoverOutput struct {
 	PlanID    string           `json:"plan_id"`
 	Confirmed bool             `json:"confirmed"`
@@ -237,13 +274,18 @@ type recoverOutput struct {
 	Warnings  []string         `json:"warnings"`
 }
 
-func recoverQuorum(t *testing.T, c *harness.Cluster, nodes []string, flags ...string) (result recoverOutput) {
-	t.Helper()
+// voterList returns the value of --voters for the named nodes.
+func voterList(c *harness.Cluster, nodes []string) string {
 	var voters []string
 	for _, name := range nodes {
 		voters = append(voters, fmt.Sprintf("%d@%s", c.Node(name).ID, c.Node(name).Addresses[0]))
 	}
-	out := skiff(t, c, append([]string{"quorum", "recover", "-o", "json", "--voters", strings.Join(voters, ",")}, flags...)...)
+	return strings.Join(voters, ",")
+}
+
+func recoverQuorum(t *testing.T, c *harness.Cluster, nodes []string, flags ...string) (result recoverOutput) {
+	t.Helper()
+	out := skiff(t, c, append([]string{"quorum", "recover", "-o", "json", "--voters", voterList(c, nodes)}, flags...)...)
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatal(err)
 	}

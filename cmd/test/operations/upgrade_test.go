@@ -23,8 +23,9 @@ import (
 )
 
 var (
-	upgrades    = flag.Uint64("upgrades", 1, "number of random orders in which TestRollingUpgrade upgrades a cluster")
-	upgradeSeed = flag.Uint64("upgrade-seed", 1, "seed of the first order; 0 chooses one")
+	upgrades       = flag.Uint64("upgrades", 1, "number of random orders in which TestRollingUpgrade upgrades a cluster")
+	upgradeSeed    = flag.Uint64("upgrade-seed", 1, "seed of the first order; 0 chooses one")
+	upgradeRestore = flag.Bool("upgrade-restore", false, "TestRollingUpgrade also restores a snapshot while both builds run")
 )
 
 const (
@@ -113,10 +114,34 @@ func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
 		return err
 	})
 	u.switchTo(broker, u.previous)
+	if *upgradeRestore {
+		u.restore(voter)
+	}
 	u.switchTo(voter, u.current)
 	u.mustRefuse(fmt.Sprintf("broker %d does not support level 2", u.Node(broker).ID), "feature", "upgrade", "skiff.version=2")
 	u.switchTo(broker, u.current)
 	u.mustRefuse("skiff feature upgrade skiff.version=2", "quorum", "remove", "103", "--accept-no-margin")
+}
+
+// restore wipes all quorum disks and restores a new snapshot. The node oldVoter runs the previous build.
+func (u *rollingUpgrade) restore(oldVoter string) {
+	snapshot, names := filepath.Join(u.t.TempDir(), "mixed.snapshot"), []string{"c1", "c2", "c3"}
+	u.retry("snapshot", "save", snapshot)
+	for _, name := range names {
+		u.wipe(name)
+	}
+	for _, name := range names {
+		if name == oldVoter {
+			u.startWith(name, u.previous)
+		} else {
+			u.startWith(name, u.current)
+		}
+	}
+	u.retry("snapshot", "restore", snapshot, "--replace", "--voters", voterList(u.Cluster, names))
+	u.retry("quorum", "awaiting", "--wait")
+	u.retry("quorum", "confirm")
+	u.check()
+	u.t.Logf("restored with the previous build on %s; %s is the active controller", oldVoter, u.ActiveController())
 }
 
 // mustRefuse checks that a command fails with the given text. It retries after other errors, such as a timeout.
