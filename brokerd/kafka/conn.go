@@ -253,6 +253,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if err := c.checkLoginItems(body); err != nil {
 		return nil, err
 	}
+	dropUnknownTags(body)
 	c.usage.work = time.Since(received)
 	if req.api.detached {
 		req.frame.release()

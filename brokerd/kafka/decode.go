@@ -100,6 +100,31 @@ func countItems(v reflect.Value) int {
 	return n
 }
 
+// dropUnknownTags frees the tagged fields that kmsg does not know. No handler reads them, and 64 KiB of them decode into
+// a megabyte, which a waiting request would hold outside the budgets.
+func dropUnknownTags(req kmsg.Request) {
+	if req.IsFlexible() {
+		clearTags(reflect.ValueOf(req))
+	}
+}
+
+func clearTags(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case kind == reflect.Pointer:
+		clearTags(v.Elem())
+	case kind == reflect.Struct && v.Type() == reflect.TypeFor[kmsg.Tags]():
+		v.SetZero()
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			clearTags(v.Field(i))
+		}
+	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct:
+		for i := range v.Len() {
+			clearTags(v.Index(i))
+		}
+	}
+}
+
 // scanProduce counts the items of a Produce request without decoding it. A frame of 100 MiB can announce 100 million
 // topics, for which kmsg would allocate gigabytes.
 func scanProduce(req *kmsg.ProduceRequest, body []byte) error {

@@ -79,7 +79,7 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 const loginItemsMax = 64
 
 // checkLoginItems rejects a request that an unauthenticated client has padded with tagged fields. 64 KiB of them decode
-// into a megabyte, and the request would compete with logged-in users for a turn; see awaitTurn.
+// into a megabyte, so the client may not repeat that on the same connection.
 func (c *conn) checkLoginItems(req kmsg.Request) error {
 	if c.usesSASL() && c.sasl.login.Load() == nil && countItems(reflect.ValueOf(req)) > loginItemsMax {
 		return &authenticationError{"SASL", fmt.Errorf("a request before the login has more than %d tagged fields, or an oversized string", loginItemsMax)}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -34,6 +35,27 @@ func TestTaggedFieldsBeforeTheLoginAreBounded(t *testing.T) {
 			if _, err := c.Request(t.Context(), &kmsg.SASLAuthenticateRequest{Version: 2, UnknownTags: tags}); (err == nil) != accepted {
 				t.Errorf("SaslAuthenticate with %d tags: %v", count, err)
 			}
+		}
+	})
+}
+
+func TestAHandlerHoldsNoUnknownTaggedFields(t *testing.T) {
+	saslTest(t, 0, func(t *testing.T, ts *testServer) {
+		ts.Open()
+		var tags kmsg.Tags
+		tags.Set(99, []byte("padding"))
+		req := &kmsg.FetchRequest{Version: 12, ReplicaID: -1, ClusterID: kmsg.StringPtr("known tag"), UnknownTags: tags}
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: "foo", UnknownTags: tags, Partitions: []kmsg.FetchRequestTopicPartition{{UnknownTags: tags}}}}
+		handled := make(chan *kmsg.FetchRequest, 1)
+		ts.byKey[req.Key()].handle = func(_ context.Context, _ *Server, _ *call, req kmsg.Request) (kmsg.Response, error) {
+			handled <- req.(*kmsg.FetchRequest)
+			return req.ResponseKind(), nil
+		}
+		if _, err := ts.saslConn(plainAnn).Request(t.Context(), req); err != nil {
+			t.Fatal(err)
+		}
+		if got := <-handled; countItems(reflect.ValueOf(got)) != 2 || got.ClusterID == nil {
+			t.Errorf("got %+v, want only the topic, the partition and the cluster id", got)
 		}
 	})
 }
