@@ -15,9 +15,6 @@ const (
 	// tlsBatchBytes is how much of a response is encrypted for one write to the socket. With tlsBatchSlack for the headers
 	// of its TLS records, it fills a pooled buffer that fits into the processor's cache.
 	tlsBatchBytes, tlsBatchSlack = 240 << 10, 16 << 10
-	// handshakeBytesMax bounds what a client may send during the handshake. Package tls would buffer a certificate chain
-	// of 256 KiB for each unauthenticated connection. Java's limit is 32 KiB for each message.
-	handshakeBytesMax = 64 << 10
 	// alertTimeout bounds the delivery of a TLS alert to a client that is rejected.
 	alertTimeout = time.Second
 )
@@ -30,11 +27,10 @@ func (c *conn) handshake(ctx context.Context) (err error) {
 	if c.security == nil || c.security.TLS == nil {
 		return nil
 	}
-	c.tlsSocket = &tlsSocket{Conn: c.nc, handshake: &io.LimitedReader{R: c.nc, N: handshakeBytesMax}}
+	c.tlsSocket = &tlsSocket{Conn: c.nc}
 	if c.tls, err = c.security.TLS.Accept(ctx, c.tlsSocket); err != nil {
 		return c.handshakeFailed(err)
 	}
-	c.tlsSocket.handshake = nil
 	c.br.Reset(c.tls)
 	if c.security.SASL == nil {
 		c.authenticated(c.tls.Peer.Principal.String(), false)
@@ -102,8 +98,6 @@ func (c *conn) send(parts net.Buffers) error {
 // tlsSocket is the socket as package tls sees it. It can collect writes in a buffer instead of sending them.
 type tlsSocket struct {
 	net.Conn
-	// handshake limits reads until the handshake is complete, and is nil afterwards.
-	handshake *io.LimitedReader
 	// mu guards collected, because a reload of the CAs can close the connection from another goroutine.
 	mu        sync.Mutex
 	collected []byte
@@ -115,17 +109,6 @@ func (s *tlsSocket) collect(buf []byte) []byte {
 	defer s.mu.Unlock()
 	buf, s.collected = s.collected, buf
 	return buf
-}
-
-// Read implements net.Conn.
-func (s *tlsSocket) Read(p []byte) (int, error) {
-	switch {
-	case s.handshake == nil:
-		return s.Conn.Read(p)
-	case s.handshake.N == 0:
-		return 0, fmt.Errorf("the client's handshake is larger than %d bytes", handshakeBytesMax)
-	}
-	return s.handshake.Read(p)
 }
 
 // Write implements net.Conn.

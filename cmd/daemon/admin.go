@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // The limits are tight, because health probes and scrapes are small requests.
@@ -80,7 +82,7 @@ func Serve(listener net.Listener, admin Admin) *Server {
 		served:   make(chan error, 1),
 	}
 	if store := admin.Access.TLS; store != nil {
-		listener = tls.NewListener(listener, store.ServerConfig("http/1.1"))
+		listener = tls.NewListener(tlsfiles.LimitReads(listener), store.ServerConfig("http/1.1"))
 		s.http.SetKeepAlivesEnabled(false)           // so that a withdrawn CA takes effect with the next request
 		s.http.ErrorLog = log.New(io.Discard, "", 0) // package http would log every failed handshake, without a limit
 	}

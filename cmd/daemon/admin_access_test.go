@@ -2,6 +2,8 @@ package daemon
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"net/http"
 	"strings"
 	"testing"
@@ -10,6 +12,13 @@ import (
 	"github.com/skiffmq/skiff/security/pki/pkitest"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
+
+// padded adds size bytes to a certificate.
+func padded(size int) func(*x509.Certificate) {
+	return func(c *x509.Certificate) {
+		c.ExtraExtensions = []pkix.Extension{{Id: []int{1, 2, 3}, Value: make([]byte, size)}}
+	}
+}
 
 func TestAdminPagesNeedCredentialsAndHealthChecksDoNot(t *testing.T) {
 	ca := pkitest.New(t)
@@ -38,6 +47,8 @@ func TestAdminPagesNeedCredentialsAndHealthChecksDoNot(t *testing.T) {
 		{url: byTLS + "/metrics", want: 401},
 		{url: byTLS + "/metrics", pair: ca.Issue(pki.Client("prometheus")), want: 200},
 		{url: byTLS + "/metrics", pair: ca.Issue(pki.Client("prometheus"), pkitest.Expired)},
+		{url: byTLS + "/metrics", pair: ca.Issue(pki.Client("prometheus"), padded(32<<10)), want: 200},
+		{url: byTLS + "/metrics", pair: ca.Issue(pki.Client("prometheus"), padded(80<<10))},
 		{url: byTLS + "/metrics", pair: pkitest.New(t).Issue(pki.Client("prometheus"))},
 	} {
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, c.url, nil)

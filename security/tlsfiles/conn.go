@@ -98,7 +98,7 @@ func (s *Store) verifyServer(chain []*x509.Certificate, host string) error {
 }
 
 // Accept does the server's side of the handshake. A peer that connects and closes without a byte, as probes do, causes
-// io.EOF. After an error the caller closes raw.
+// io.EOF. The handshake fails if the peer sends more than 64 KiB for it. After an error the caller closes raw.
 func (s *Store) Accept(ctx context.Context, raw net.Conn, protocols ...string) (*Conn, error) {
 	current := s.current.Load()
 	config := s.serverConfig(current, protocols)
@@ -117,10 +117,12 @@ func (s *Store) Accept(ctx context.Context, raw net.Conn, protocols ...string) (
 		}
 		return principal.FromCertificate(chain[0], s.config.Rules)
 	})
-	c.Conn = tls.Server(raw, config)
+	socket := &limitedConn{Conn: raw}
+	c.Conn = tls.Server(socket, config)
 	if err := c.handshake(ctx, current); err != nil {
 		return nil, err
 	}
+	socket.unlimited = true
 	return c, nil
 }
 
