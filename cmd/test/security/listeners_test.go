@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -31,6 +33,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/security/pki"
@@ -48,12 +51,16 @@ type listenerTest struct {
 	addresses map[string]string
 	logs      []string
 	secrets   []string
+	// admins has the admin address of each broker.
+	admins []string
 }
 
 var (
 	plainAdmin = plain.Auth{User: "admin", Pass: "hunter2-admin"}.AsMechanism()
 	plainBob   = plain.Auth{User: "bob", Pass: "hunter2-bob"}.AsMechanism()
 	scramAnn   = scram.Auth{User: "ann", Pass: "hunter2-ann"}
+	// expiries has the end of the brokers' certificates, by CA.
+	expiries = map[string]time.Time{"own": time.Now().AddDate(0, 0, 40), "partner": time.Now().AddDate(0, 0, 50)}
 )
 
 func TestKafkasSecuredListeners(t *testing.T) {
@@ -66,6 +73,7 @@ func TestKafkasSecuredListeners(t *testing.T) {
 	l.checkKcat()
 	l.checkTokens()
 	l.checkRemovedUser()
+	l.checkMonitoring()
 
 	l.quorum.Kill("c1")
 	_, err := l.dial(plainBob).Request(t.Context(), &kmsg.MetadataRequest{Version: 1})
@@ -115,7 +123,7 @@ func (l *listenerTest) startBrokers(keysURL string) {
 	for id := int32(1); id <= 2; id++ {
 		dir := harness.NewDir(l)
 		for name, ca := range map[string]*pkitest.CA{"own": l.own, "partner": l.partner} {
-			pair := ca.Issue(pki.Broker(id, "127.0.0.1"))
+			pair := ca.Issue(pki.Broker(id, "127.0.0.1"), func(c *x509.Certificate) { c.NotAfter = expiries[name] })
 			l.check(os.WriteFile(filepath.Join(dir, name+".pem"), slices.Concat(pair.KeyPEM, pair.CertPEM), 0o600))
 			l.check(os.WriteFile(filepath.Join(dir, name+"-ca.pem"), ca.CertPEM, 0o600))
 		}
@@ -123,8 +131,11 @@ func (l *listenerTest) startBrokers(keysURL string) {
 		l.check(os.WriteFile(file, []byte(strings.NewReplacer("${DIR}", dir, "${KEYS}", keysURL).Replace(string(template))), 0o600))
 		log, err := os.Create(filepath.Join(dir, "broker.log"))
 		l.check(err)
+		admin, err := localcluster.FreeAddress()
+		l.check(err)
+		l.admins = append(l.admins, admin)
 		cmd := exec.CommandContext(l.Context(), harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),
-			"--controllers", l.quorum.Controllers()[0], "--set", "admin.listeners=", "--set", "log.level=trace")
+			"--controllers", l.quorum.Controllers()[0], "--set", "admin.listeners="+admin, "--set", "log.level=trace")
 		cmd.Stderr, l.logs = log, append(l.logs, log.Name())
 		l.check(errors.Join(starter.Start(cmd), log.Close()))
 		l.Cleanup(func() { _ = cmd.Wait() })
@@ -282,4 +293,47 @@ func (l *listenerTest) awaitRevoked(c *wire.Conn, mechanism sasl.Mechanism) {
 	if _, err := l.dial(mechanism).Request(l.Context(), &kmsg.MetadataRequest{Version: 1}); !errors.Is(err, kerr.SaslAuthenticationFailed) {
 		l.Errorf("a new login got %v", err)
 	}
+}
+
+// adminPage returns a page from the admin port of broker 1.
+func (l *listenerTest) adminPage(path string) []byte {
+	response, err := (&http.Client{Timeout: patience}).Get("http://" + l.admins[0] + path)
+	l.check(err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	l.check(err)
+	return body
+}
+
+// checkMonitoring expects the logins, failures and revocations of the earlier checks.
+func (l *listenerTest) checkMonitoring() {
+	var status daemon.Status
+	l.check(json.Unmarshal(l.adminPage("/status"), &status))
+	if len(status.Exposed) != 0 || len(status.TLS) != 3 {
+		l.Errorf("/status has the exposed listeners %v and %d certificates, want none and 3", status.Exposed, len(status.TLS))
+	}
+	const positive = `[1-9]\d*`
+	expiry := func(ca string) string { return regexp.QuoteMeta(fmt.Sprintf("%g", float64(expiries[ca].Unix()))) }
+	harness.Eventually(l, patience, "the metrics describe each listener", func() (err error) {
+		page := l.adminPage("/metrics")
+		for series, want := range map[string]string{
+			`skiff_tls_certificate_expiry_timestamp_seconds{listener="SASL_SSL"}`: expiry("own"),
+			`skiff_tls_certificate_expiry_timestamp_seconds{listener="PARTNER"}`:  expiry("partner"),
+			`skiff_tls_trusted_cas{listener="PARTNER"}`:                           "1",
+			`skiff_tls_reload_failures_total{listener="PARTNER"}`:                 "0",
+			`skiff_listener_unprotected{listener="SASL_PLAINTEXT"}`:               "0",
+			`skiff_listener_authentications_total{listener="PARTNER"}`:            positive,
+			`skiff_listener_authentication_failures_total{listener="SASL_SSL"}`:   positive,
+			`skiff_listener_reauthentications_total{listener="PARTNER"}`:          "0",
+			`skiff_listener_sessions_expired_total{listener="SASL_SSL"}`:          "0",
+			`skiff_listener_sessions_revoked_total{listener="SASL_SSL"}`:          positive,
+			`skiff_listener_sessions_revoked_total{listener="PARTNER"}`:           "0",
+		} {
+			line := regexp.MustCompile(regexp.QuoteMeta(series) + " .*").Find(page)
+			if !regexp.MustCompile(" " + want + "$").Match(line) {
+				err = errors.Join(err, fmt.Errorf("got %q, want %s %s", line, series, want))
+			}
+		}
+		return err
+	})
 }
