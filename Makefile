@@ -129,13 +129,17 @@ test-security: ## test TLS, SASL, ACLs and quotas on real clusters
 CLIENT_PINS := cmd/test/security/testdata/clients
 CLIENTS = $(TOOLS)/clients-$(shell { cat $(CLIENT_PINS)/pom.xml $(CLIENT_PINS)/requirements.txt; python3 -V 2>&1; } | cksum | cut -d' ' -f1)
 
-.PHONY: test-clients
-test-clients: ## run the Python clients and Kafka's Java tools over TLS and SASL (needs pip, java 17 and mvn)
+.PHONY: clients
+clients:
 	@dir='$(CLIENTS)'; if [ ! -e "$$dir/installed" ]; then \
 		python3 -m pip install -q --upgrade --no-deps --only-binary :all: --target "$$dir/python" -r $(CLIENT_PINS)/requirements.txt; \
 		mvn -q -B -f $(CLIENT_PINS)/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$$dir/java"; \
 		touch "$$dir/installed"; \
-	fi; SKIFF_TEST_CLIENTS="$$dir" $(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)' RUN=TestPythonAndJavaClients
+	fi
+
+.PHONY: test-clients
+test-clients: clients ## run the Python clients and Kafka's Java tools over TLS and SASL (needs pip, java 17 and mvn)
+	@SKIFF_TEST_CLIENTS='$(CLIENTS)' $(MAKE) --no-print-directory test PKG='$(SECURITY_TESTS)' RUN=TestPythonAndJavaClients
 
 .PHONY: testssl
 testssl: ## scan every port of the production setup with testssl.sh; a few minutes (needs testssl.sh)
@@ -212,9 +216,8 @@ autojoin: ## wipe a quorum disk in 50 random runs, and check that the node votes
 	go test -tags '$(TAGS)' -count=1 -v -run TestWipedNodeVotesAgainByItself ./quorum -args -join-seeds 50
 
 .PHONY: quorum-tool
-quorum-tool: ## add, describe and remove a quorum node with kafka-metadata-quorum.sh (needs java and mvn)
-	mvn -q -B -f cmd/test/operations/testdata/kafka-tools/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory='$(CURDIR)/bin/kafka-tools'
-	go test -tags '$(TAGS)' -count=1 -v -run TestOperationsPage/kafka $(OPERATIONS_TESTS) -args -kafka-tools '$(CURDIR)/bin/kafka-tools'
+quorum-tool: clients ## add, describe and remove a quorum node with kafka-metadata-quorum.sh (needs pip, java 17 and mvn)
+	go test -tags '$(TAGS)' $(RACE) -count=1 -run TestOperationsPage/kafka $(OPERATIONS_TESTS) -args -kafka-tools '$(CLIENTS)/java'
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)
