@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -68,6 +69,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	if code, message := checkProduce(req); code != 0 {
 		for _, p := range partitions {
 			p.fail(code, message)
+			p.records = nil
 		}
 	} else {
 		for _, p := range partitions {
@@ -75,18 +77,34 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 			p.records = nil
 		}
 	}
-	if req.Acks == replica.AcksNone {
+	c.frame.release()                                  // the records are in the log; free them before any wait
+	acks, timeoutMillis := req.Acks, req.TimeoutMillis // complete must not keep req and its records alive
+	if acks == replica.AcksNone {
 		return nil, firstFailure(partitions)
 	}
-	if req.Acks == replica.AcksAll {
-		c.frame.release() // the records are in the log; free them before waiting for followers
-		defer c.conn.usage.excludeWait(time.Now())
-		s.awaitReplicated(ctx, partitions, req.TimeoutMillis)
+	complete := func(ctx context.Context) {
+		if acks == replica.AcksAll {
+			s.awaitReplicated(ctx, partitions, timeoutMillis)
+		}
+		if resp.Version >= produceHintsVersion {
+			s.hintProducers(c.listener, partitions, resp)
+		}
 	}
-	if resp.Version >= produceHintsVersion {
-		s.hintProducers(c.listener, partitions, resp)
+	if acks == replica.AcksAll && mayPipeline(partitions, resp) {
+		c.conn.complete = complete
+		return resp, nil
 	}
+	defer c.conn.usage.excludeWait(time.Now())
+	complete(ctx)
 	return resp, nil
+}
+
+// mayPipeline reports whether a response is small enough to wait in the pipeline. One with errors can hold any number of
+// long topic names and messages.
+func mayPipeline(partitions []*produced, resp *kmsg.ProduceResponse) bool {
+	return len(partitions) <= pipelinePartitionsMax &&
+		!slices.ContainsFunc(partitions, func(p *produced) bool { return p.appended == nil }) &&
+		!slices.ContainsFunc(resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
 }
 
 // hintProducers adds leader hints for the partitions that this broker does not lead.

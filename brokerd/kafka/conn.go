@@ -38,8 +38,8 @@ func (e *unsupportedError) Error() string {
 	return fmt.Sprintf("%s (key %d) version %d is not supported", kmsg.NameForKey(e.header.Key), e.header.Key, e.header.Version)
 }
 
-// conn is a client connection. One goroutine owns it, and reads, handles and responds to one request at a time.
-// Responses are therefore in request order (I18), and pipelined batches are appended in order.
+// conn is a client connection. One goroutine owns it, and reads and handles one request at a time, so batches are
+// appended in order. Responses are in request order too (I18); see pipeline.
 type conn struct {
 	server *Server
 	// nc is the socket, for deadlines and for closing it. Data goes through br and send, which add TLS.
@@ -75,6 +75,9 @@ type conn struct {
 	session *fetchSession
 	// usage is what the current request counts against quotas.
 	usage quotaUsage
+	// complete is set by a handler whose response must wait for replication. It waits, and then fills in the response.
+	complete func(context.Context)
+	pipeline pipeline
 }
 
 // request is a request whose body has not been decoded yet.
@@ -87,6 +90,8 @@ type request struct {
 	frame *frame
 }
 
+func (r request) isProduce() bool { return r.header.Key == kmsg.Produce.Int16() }
+
 func newConn(s *Server, nc net.Conn, listener string) *conn {
 	address := addressOf(nc.RemoteAddr())
 	return &conn{
@@ -96,7 +101,10 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 }
 
 // serve handles requests until the connection ends, and returns why it ended.
-func (c *conn) serve(ctx context.Context) error {
+func (c *conn) serve(ctx context.Context) (err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer func() { c.endPipeline(err, cancel) }()
 	defer c.closeSession()
 	if err := c.handshake(ctx); err != nil {
 		return err
@@ -123,25 +131,43 @@ func (c *conn) serve(ctx context.Context) error {
 // serveOne handles one request and returns the throttle time of its response.
 func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error) {
 	defer req.frame.release()
-	defer c.records.Release()
+	if !req.isProduce() { // pending responses read c.records
+		defer c.records.Release()
+	}
+	begun := time.Now()
 	c.beginUsage(req)
 	resp, err := c.handle(ctx, req)
 	if err != nil {
 		return 0, err
 	}
 	c.trusted = true
+	pause := c.endUsage(resp)
+	if complete := c.complete; complete != nil {
+		c.complete = nil
+		c.respondLater(func() error {
+			complete(ctx)
+			req.api.counters.observe(time.Since(begun))
+			return c.respond(req, resp)
+		})
+		return pause, nil
+	}
+	c.pipeline.drainTo(0)
+	return pause, c.respond(req, resp)
+}
+
+// respond sends the response to req, unless it is nil.
+func (c *conn) respond(req request, resp kmsg.Response) error {
 	if invariants.Enabled {
 		c.assertInOrder(req)
 	}
-	pause := c.endUsage(resp)
 	if resp == nil {
-		return pause, nil
+		return nil
 	}
 	if req.header.Key != kmsg.ApiVersions.Int16() {
 		c.resetOnClose(false)
 	}
 	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
-	return pause, c.write(resp, req.header.CorrelationID)
+	return c.write(resp, req.header.CorrelationID)
 }
 
 // read reads the next request. It checks the key, version and size before it reads the body.
@@ -154,6 +180,11 @@ func (c *conn) read(ctx context.Context) (request, error) {
 	req := request{sequence: c.requestsRead, header: header, api: c.server.byKey[header.Key]}
 	if err := c.admit(req, size); err != nil {
 		return request{}, err
+	}
+	if req.isProduce() { // wait before the frame takes memory
+		c.pipeline.drainTo(pipelineDepth - 1)
+	} else {
+		c.pipeline.drainTo(0)
 	}
 	if req.frame, err = c.readFrame(ctx, req.api, size); err != nil {
 		return request{}, err
@@ -171,7 +202,7 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	if !c.trusted {
 		idle = limits.FirstRequestTimeout
 	}
-	if err := c.expectBytes(idle); err != nil {
+	if err := c.awaitRequest(idle); err != nil {
 		return 0, wire.RequestHeader{}, err
 	}
 	size, err := wire.ReadSize(c.br, limits.RequestBytesMax)
@@ -190,6 +221,23 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	}
 	header, err := wire.ParsePrefix(prefix)
 	return size, header, err
+}
+
+// awaitRequest waits for the first byte of a request. A client that waits for a pending response is not idle.
+func (c *conn) awaitRequest(idle time.Duration) error {
+	for {
+		if err := c.expectBytes(idle); err != nil {
+			return err
+		}
+		_, err := c.br.Peek(1)
+		if err == nil {
+			return nil
+		}
+		if !isTimeout(err) || !c.pipeline.busy() {
+			return readError(err)
+		}
+		c.pipeline.drainTo(0)
+	}
 }
 
 // expectBytes sets the read deadline; a negative duration clears it. It checks for shutdown afterwards, because it may
@@ -280,7 +328,9 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	begun := time.Now()
 	defer func() {
 		took := time.Since(begun)
-		req.api.counters.observe(took)
+		if c.complete == nil {
+			req.api.counters.observe(took)
+		}
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
 	return req.api.serve(ctx, c.server, &call{

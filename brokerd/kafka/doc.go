@@ -8,6 +8,7 @@
 //
 //	Serve        one per listener, started by the caller: accepts connections
 //	run          one per connection: handles its requests one at a time (I18)
+//	pipeline     up to five per connection: each sends one Produce response after replication
 //	watch        one per waiting request: cancels the wait if the peer disconnects
 //	auto-create  one per batch of topics being auto-created
 //

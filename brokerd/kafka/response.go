@@ -27,14 +27,27 @@ func (c *conn) write(resp kmsg.Response, correlationID int32) error {
 	if err := c.nc.SetWriteDeadline(time.Now().Add(c.server.limits.transferTime(size))); err != nil {
 		return errGone
 	}
+	if c.tls != nil && resp.Key() == kmsg.Produce.Int16() {
+		// The next request is read meanwhile, and a TLS read can write a key update. send would lose that record.
+		_, err := parts.WriteTo(c.tls)
+		return writeError(err)
+	}
 	for len(parts) > 0 {
 		var piece net.Buffers
 		piece, parts = splitBuffers(parts, paceBytes)
 		if err := c.writePiece(piece); err != nil {
-			return fmt.Errorf("%w: write: %w", errGone, err)
+			return writeError(err)
 		}
 	}
 	return nil
+}
+
+// writeError marks a failed write as the normal end of a connection. It returns nil for nil.
+func writeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: write: %w", errGone, err)
 }
 
 // writePiece writes up to paceBytes of a response. If that takes longer than paceWindow while other fetches wait for the
