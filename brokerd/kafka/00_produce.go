@@ -59,6 +59,8 @@ type produced struct {
 	id fsm.PartitionID
 	// appended is set when the records are in the log.
 	appended *replica.Appended
+	// idempotent is set if the appended batch has a producer id and a sequence number.
+	idempotent bool
 }
 
 // produce appends the records, and waits for the ISR if acks=-1.
@@ -99,11 +101,14 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	return resp, nil
 }
 
-// mayPipeline reports whether a response is small enough to wait in the pipeline. One with errors can hold any number of
-// long topic names and messages.
+// mayPipeline reports whether the next request may be appended before this one is replicated.
+//
+// Every batch must be idempotent. A leader change can fail all pending requests and still keep their records, and the
+// retries of a plain producer would then write A B C A B C. The response must also be small, and one with errors or empty
+// topics can hold any number of long names.
 func mayPipeline(partitions []*produced, resp *kmsg.ProduceResponse) bool {
 	return len(partitions) <= pipelinePartitionsMax &&
-		!slices.ContainsFunc(partitions, func(p *produced) bool { return p.appended == nil }) &&
+		!slices.ContainsFunc(partitions, func(p *produced) bool { return !p.idempotent }) &&
 		!slices.ContainsFunc(resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
 }
 
@@ -172,7 +177,8 @@ func (s *Server) appendOne(find finder, c *call, req *kmsg.ProduceRequest, p *pr
 		p.out.ErrorRecords = errorRecords(err)
 		return
 	}
-	p.appended = &appended
+	h, err := recordbatch.Parse(p.records)
+	p.appended, p.idempotent = &appended, err == nil && h.IsIdempotent()
 	s.countTraffic(id.Topic, Traffic{BytesIn: int64(len(p.records)), MessagesIn: appended.LastOffset - appended.BaseOffset + 1})
 	p.out.BaseOffset = appended.BaseOffset
 	p.out.LogAppendTime = appended.LogAppendTimeMs

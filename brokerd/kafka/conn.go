@@ -104,7 +104,8 @@ func newConn(s *Server, nc net.Conn, listener string) *conn {
 func (c *conn) serve(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer func() { c.endPipeline(err, cancel) }()
+	c.pipeline.cancel = cancel
+	defer func() { c.endPipeline(err) }()
 	defer c.closeSession()
 	if err := c.handshake(ctx); err != nil {
 		return err
@@ -223,7 +224,8 @@ func (c *conn) readPrefix() (int, wire.RequestHeader, error) {
 	return size, header, err
 }
 
-// awaitRequest waits for the first byte of a request. A client that waits for a pending response is not idle.
+// awaitRequest waits for the first byte of a request. A client that waits for a response is not idle, so the timeout
+// starts once more after pipelined responses.
 func (c *conn) awaitRequest(idle time.Duration) error {
 	for {
 		if err := c.expectBytes(idle); err != nil {
@@ -233,7 +235,7 @@ func (c *conn) awaitRequest(idle time.Duration) error {
 		if err == nil {
 			return nil
 		}
-		if !isTimeout(err) || !c.pipeline.busy() {
+		if !isTimeout(err) || len(c.pipeline.pending) == 0 {
 			return readError(err)
 		}
 		c.pipeline.drainTo(0)

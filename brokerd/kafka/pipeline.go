@@ -22,6 +22,8 @@ const (
 type pipeline struct {
 	// pending has a channel for each response, oldest first. It is closed after the write.
 	pending []chan struct{}
+	// cancel ends the waits of all pending responses. Any goroutine may call it.
+	cancel context.CancelFunc
 }
 
 // add runs respond on a new goroutine, after all earlier responses.
@@ -49,34 +51,22 @@ func (p *pipeline) drainTo(n int) {
 	}
 }
 
-// busy reports whether a response is pending.
-func (p *pipeline) busy() bool {
-	if len(p.pending) == 0 {
-		return false
-	}
-	select {
-	case <-p.pending[len(p.pending)-1]:
-		return false
-	default:
-		return true
-	}
-}
-
 // respondLater adds respond to the pipeline. An error or a panic closes the connection.
 func (c *conn) respondLater(respond func() error) {
 	c.pipeline.add(func() {
 		if err := c.server.panics.Catch("Produce response", respond); err != nil {
 			c.server.logger.Trace("cannot send a response", "client", c.peer(), "error", err)
 			_ = c.nc.Close() // the connection's next read fails
+			c.pipeline.cancel()
 		}
 	})
 }
 
 // endPipeline waits for the pending responses of a connection that ended with err. If the client has disconnected, it
 // cancels their waits. After a shutdown or an invalid request, the client still gets them.
-func (c *conn) endPipeline(err error, cancel context.CancelFunc) {
+func (c *conn) endPipeline(err error) {
 	if errors.Is(err, errGone) && !isTimeout(err) && c.server.draining.Err() == nil {
-		cancel()
+		c.pipeline.cancel()
 	}
 	c.pipeline.drainTo(0)
 }

@@ -8,14 +8,23 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// stalledProducer sends Produce requests with the given acks, and then the bytes of after. Nothing is replicated until
+func idempotentProduce(t *testing.T, acks int16, sequence int) *kmsg.ProduceRequest {
+	t.Helper()
+	req := produceTo("foo", 0, acks, batchOf(t, recordbatch.BuildOptions{Producer: &recordbatch.Producer{BaseSequence: int32(sequence)}}, "a"))
+	req.Version, req.TimeoutMillis = 9, 60_000
+	return req
+}
+
+// stalledProducer sends idempotent Produce requests with the given acks, and then the bytes of after. Nothing is replicated until
 // the test calls readAll, which checks the responses.
 func stalledProducer(t *testing.T, ts *testServer, acks []int16, after []byte) (c net.Conn, readAll func()) {
 	t.Helper()
@@ -26,9 +35,7 @@ func stalledProducer(t *testing.T, ts *testServer, acks []int16, after []byte) (
 	}
 	var all []byte
 	for i, a := range acks {
-		req := produceKB(t, 0, a)
-		req.TimeoutMillis = 60_000
-		all = append(all, wire.FormatRequest(req, "c", int32(i))...)
+		all = append(all, wire.FormatRequest(idempotentProduce(t, a, i), "c", int32(i))...)
 	}
 	c = ts.pipe("PLAINTEXT")
 	t.Cleanup(func() { _ = c.Close() })
@@ -90,4 +97,42 @@ func TestPendingProduceResponsesAreSentBeforeAConnectionCloses(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPlainProducerIsNotPipelined(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		_, readAll := stalledProducer(t, ts, nil, slices.Repeat(wire.FormatRequest(produceKB(t, 0, -1), "c", 0), 3))
+		if got := ts.replicas.stored(fsm.PartitionID{Topic: uuid(7)}).end; got != 1 {
+			t.Errorf("%d batches were appended before the first response, want 1", got)
+		}
+		readAll()
+	})
+}
+
+func TestPipelinedProduceReportsAFailedReplication(t *testing.T) {
+	ts := newTestServer(t, nil)
+	ts.replicas.awaitErr = replica.ErrNotLeaderOrFollower
+	if got := ask[*kmsg.ProduceResponse](t, ts, idempotentProduce(t, -1, 0), 9).Topics[0].Partitions[0]; got.ErrorCode != kerr.NotLeaderForPartition.Code {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestDisconnectEndsPipelinedWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		ts.replicas.await = func(ctx context.Context, _ []replica.Appended) []error {
+			<-ctx.Done()
+			return []error{ctx.Err()}
+		}
+		c := ts.pipe("PLAINTEXT")
+		if _, err := c.Write(slices.Repeat(wire.FormatRequest(idempotentProduce(t, -1, 0), "c", 0), 3)); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		_ = c.Close()
+		if synctest.Wait(); ts.Stats().Connections != 0 {
+			t.Error("the connection still waits for replication")
+		}
+	})
 }
