@@ -24,8 +24,8 @@ func TestOneRunLineServesKcat(t *testing.T) {
 		t.Errorf("user id %s, want 1001", uid)
 	}
 	run(t, "podman", "exec", name, "skiff", "topic", "describe", "first")
-	if strings.Contains(logs(t, name), "check the configuration") {
-		t.Error("the default configuration causes a warning")
+	if log := logs(t, name); strings.Count(log, "check the configuration") != 1 || !strings.Contains(log, "are not authenticated") {
+		t.Error("want exactly one warning about the default configuration: that clients are not authenticated")
 	}
 	info, err := os.Stat(dist + "/skiff-image.tar")
 	must(t, err)
