@@ -120,7 +120,8 @@ func BenchmarkAuthorize(b *testing.B) {
 			img := imageWith(b, acls...)
 			begun := time.Now()
 			checker.Apply(&fsm.Delta{Snapshot: true}, img)
-			defer b.ReportMetric(float64(time.Since(begun).Milliseconds()), "ms/index")
+			indexed := time.Since(begun)
+			defer b.ReportMetric(float64(indexed.Milliseconds()), "ms/index")
 			runtime.GC()
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i = (i + 1) % fsm.MaxACLs {
