@@ -169,7 +169,7 @@ func (ds *directories) unlock() error {
 	var err error
 	for _, d := range ds.list {
 		if d.lock != nil {
-			err = errors.Join(err, d.lock.Close())
+			err = errors.Join(err, disk.Unlock(d.lock))
 		}
 	}
 	return err

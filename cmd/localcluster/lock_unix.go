@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // lock prevents two `up` processes from running the same cluster. The kernel releases it when the process exits, even
@@ -42,4 +43,4 @@ func acquireLock(path string) (*lock, error) {
 
 // release unlocks the file but does not remove it. Otherwise two processes could lock different files with the same
 // name.
-func (l *lock) release() error { return l.file.Close() }
+func (l *lock) release() error { return disk.Unlock(l.file) }

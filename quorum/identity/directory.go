@@ -61,7 +61,7 @@ func Open(cfg Config) (*Directory, error) {
 	privatefiles.Correct(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
 	d := &Directory{cfg: cfg, lock: lock}
 	if err := d.load(); err != nil {
-		lock.Close()
+		_ = disk.Unlock(lock) // the load error matters more
 		return nil, err
 	}
 	d.updateProperties()
@@ -260,4 +260,4 @@ func (d *Directory) WatchLock() (disk.PathWatch, error) {
 }
 
 // Close unlocks the directory.
-func (d *Directory) Close() error { return d.lock.Close() }
+func (d *Directory) Close() error { return disk.Unlock(d.lock) }

@@ -125,7 +125,7 @@ func (p *RejoinPlan) SetAside() error {
 }
 
 // Close unlocks the directory.
-func (p *RejoinPlan) Close() error { return p.lock.Close() }
+func (p *RejoinPlan) Close() error { return disk.Unlock(p.lock) }
 
 // finishMove moves the remaining files. It can be repeated after a crash.
 func (r *Rejoin) finishMove(dir string) error {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // LockFile is the file in the data directory that a running node keeps locked.
@@ -16,7 +18,7 @@ const LockFile = "lock"
 // ErrDirectoryInUse is returned when another process owns the data directory.
 var ErrDirectoryInUse = errors.New("another process uses the directory")
 
-// Lock locks dir exclusively until the returned file is closed.
+// Lock locks dir exclusively until [disk.Unlock] is called with the returned file.
 func Lock(dir string) (*os.File, error) {
 	path := filepath.Join(dir, LockFile)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
@@ -49,5 +51,5 @@ func lockShared(dir string) (unlock func(), err error) {
 		}
 		return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
-	return func() { f.Close() }, nil
+	return func() { _ = disk.Unlock(f) }, nil // a failed unlock still closes the file
 }
