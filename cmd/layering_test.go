@@ -22,6 +22,7 @@ var layers = []string{
 	"proto",
 	"fsm/invariants",
 	"connlimit",
+	"freeport",
 	"loglimit",
 	"privatefiles",
 	"security/principal",

@@ -25,7 +25,7 @@ var topLevel = []string{
 	".ci", ".gitignore", ".golangci.yml",
 	"ARCHITECTURE.md", "CHANGELOG.md", "HACKING.md", "LICENSE", "Makefile", "README.md", "SECURITY.md",
 	"buf.yaml", "go.mod", "go.sum",
-	"brokerd", "cmd", "connlimit", "docs", "fsm", "loglimit", "packaging", "privatefiles", "proto", "quorum", "security", "skifftest",
+	"brokerd", "cmd", "connlimit", "docs", "freeport", "fsm", "loglimit", "packaging", "privatefiles", "proto", "quorum", "security", "skifftest",
 }
 
 // source is a parsed Go file.

@@ -35,7 +35,7 @@ func TestNoTwoNodesShareAPort(t *testing.T) {
 	}
 }
 
-func TestFreePortsAreOutOfTheWayOfOutgoingConnections(t *testing.T) {
+func TestFreePortsAreDistinct(t *testing.T) {
 	list := specs(3, 3, 0, nil)
 	if err := freePorts(list); err != nil {
 		t.Fatal(err)
@@ -43,7 +43,7 @@ func TestFreePortsAreOutOfTheWayOfOutgoingConnections(t *testing.T) {
 	seen := make(map[int]bool)
 	for _, s := range list {
 		for _, port := range []int{s.Port, s.AdminPort} {
-			if seen[port] || port < freePortMin || port >= ephemeralPortMin() {
+			if seen[port] || port == 0 {
 				t.Errorf("port %d of %s", port, s.Name)
 			}
 			seen[port] = true

@@ -44,7 +44,7 @@ func checkPrivate(t *testing.T, dir string) {
 // left by older versions.
 func TestOtherUsersCannotReadMetadata(t *testing.T) {
 	const soon = "metadata.log.max.snapshot.interval.ms=1"
-	p := run(t, 101, filepath.Join(t.TempDir(), "data"), "127.0.0.1:0", "--set", soon)
+	p := run(t, 101, filepath.Join(t.TempDir(), "data"), freeAddress(t), "--set", soon)
 	initQuorum(t, p)
 	p.await("a snapshot", func() bool {
 		found, err := filepath.Glob(filepath.Join(p.dir, "raft/snapshots/*-*-*/state.bin"))

@@ -21,6 +21,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/daemon/quorumcmd"
+	"github.com/skiffmq/skiff/freeport"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -207,7 +208,7 @@ func startThree(t *testing.T) []*process {
 	t.Helper()
 	var ps []*process
 	for id := 101; id <= 103; id++ {
-		ps = append(ps, run(t, id, filepath.Join(t.TempDir(), fmt.Sprint(id)), "127.0.0.1:0"))
+		ps = append(ps, run(t, id, filepath.Join(t.TempDir(), fmt.Sprint(id)), freeAddress(t)))
 	}
 	initQuorum(t, ps...)
 	return ps
@@ -352,8 +353,8 @@ func TestPortInUseEndsBeforeAnythingIsWritten(t *testing.T) {
 }
 
 func TestDirectoryInUse(t *testing.T) {
-	p := run(t, 101, t.TempDir(), "127.0.0.1:0")
-	wantExit(t, launch(t, 101, p.dir, "127.0.0.1:0"), 1, p.dir)
+	p := run(t, 101, t.TempDir(), freeAddress(t))
+	wantExit(t, launch(t, 101, p.dir, freeAddress(t)), 1, p.dir)
 }
 
 func TestUnwritableDirectory(t *testing.T) {
@@ -362,7 +363,7 @@ func TestUnwritableDirectory(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantExit(t, launch(t, 101, filepath.Join(file, "data"), "127.0.0.1:0"), 1, file)
+	wantExit(t, launch(t, 101, filepath.Join(file, "data"), freeAddress(t)), 1, file)
 	if os.Getuid() == 0 {
 		return // root ignores file permissions
 	}
@@ -370,16 +371,16 @@ func TestUnwritableDirectory(t *testing.T) {
 	if err := os.Mkdir(readOnly, 0o555); err != nil {
 		t.Fatal(err)
 	}
-	wantExit(t, launch(t, 101, readOnly, "127.0.0.1:0"), 1, readOnly)
+	wantExit(t, launch(t, 101, readOnly, freeAddress(t)), 1, readOnly)
 }
 
 func TestUnknownKeyIsRefused(t *testing.T) {
-	p := launch(t, 101, t.TempDir(), "127.0.0.1:0", "--set", "node.idd=1")
+	p := launch(t, 101, t.TempDir(), freeAddress(t), "--set", "node.idd=1")
 	wantExit(t, p, 2, "node.idd")
 }
 
 func TestSingleVoterEndsWithZeroAndComesBack(t *testing.T) {
-	p := run(t, 101, t.TempDir(), "127.0.0.1:0")
+	p := run(t, 101, t.TempDir(), freeAddress(t))
 	first := initQuorum(t, p)
 	p.signal(syscall.SIGTERM)
 	if code := p.exitCode(); code != 0 {
@@ -456,7 +457,7 @@ func TestGarbageOnThePortIsHarmless(t *testing.T) {
 }
 
 func TestMetricsOfAnEmptyNodeAndOfALeader(t *testing.T) {
-	p := run(t, 101, t.TempDir(), "127.0.0.1:0")
+	p := run(t, 101, t.TempDir(), freeAddress(t))
 	read := func() string {
 		resp, err := http.Get("http://" + p.admin + "/metrics")
 		if err != nil {
@@ -481,4 +482,14 @@ func TestMetricsOfAnEmptyNodeAndOfALeader(t *testing.T) {
 			t.Errorf("a leader has no %q:\n%s", line, got)
 		}
 	}
+}
+
+// freeAddress returns an unused address. A node keeps it across restarts.
+func freeAddress(t *testing.T) string {
+	t.Helper()
+	address, err := freeport.Address()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address
 }

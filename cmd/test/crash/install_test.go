@@ -120,7 +120,7 @@ func newLagging(t testing.TB, dir string) *lagging {
 		if id != followerID {
 			at = filepath.Join(t.TempDir(), fmt.Sprint(id))
 		}
-		l := listen(t, "127.0.0.1:0")
+		l := listen(t, harness.FreeAddress(t))
 		node, stop := start(t, id, at, l)
 		q.nodes, stopThird, q.address = append(q.nodes, node), stop, l.Addr().String()
 		voters = append(voters, bootstrap.Voter{NodeID: id, Address: q.address})

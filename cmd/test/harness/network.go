@@ -6,12 +6,13 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/localcluster/netns"
+	"github.com/skiffmq/skiff/freeport"
 )
 
 // FreeAddress returns an unused loopback address. No other cluster picks it until the test process exits.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
-	address, err := localcluster.FreeAddress()
+	address, err := freeport.Address()
 	if err != nil {
 		t.Fatal(err)
 	}

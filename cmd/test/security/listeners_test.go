@@ -36,6 +36,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/freeport"
 	"github.com/skiffmq/skiff/security/pki"
 	"github.com/skiffmq/skiff/security/pki/pkitest"
 )
@@ -131,7 +132,7 @@ func (l *listenerTest) startBrokers(keysURL string) {
 		l.check(os.WriteFile(file, []byte(strings.NewReplacer("${DIR}", dir, "${KEYS}", keysURL).Replace(string(template))), 0o600))
 		log, err := os.Create(filepath.Join(dir, "broker.log"))
 		l.check(err)
-		admin, err := localcluster.FreeAddress()
+		admin, err := freeport.Address()
 		l.check(err)
 		l.admins = append(l.admins, admin)
 		cmd := exec.CommandContext(l.Context(), harness.Binary(l), "brokerd", "--config", file, "--node-id", fmt.Sprint(id), "--data", filepath.Join(dir, "data"),

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
 // mistake is one kind of operator mistake.
@@ -35,8 +37,8 @@ func (c *operatedCluster) catalog() []mistake {
 	list := []mistake{
 		{name: "id of another node", make: func(s scene) func() { return s.runWith("--node-id", strconv.Itoa(s.other.id)) }},
 		{name: "unknown id", make: func(s scene) func() { return s.runWith("--node-id", "77") }},
-		{name: "wrong port", make: func(s scene) func() { return s.runWith("--listeners", s.node.listener(s.freeAddress())) }},
-		{name: "advertises a dead address", make: func(s scene) func() { return s.advertise(s.freeAddress()) }},
+		{name: "wrong port", make: func(s scene) func() { return s.runWith("--listeners", s.node.listener(harness.FreeAddress(s.t))) }},
+		{name: "advertises a dead address", make: func(s scene) func() { return s.advertise(harness.FreeAddress(s.t)) }},
 		{name: "advertises another node", make: func(s scene) func() { return s.advertise(s.other.address) }},
 		{name: "broker as quorum address", make: func(s scene) func() { return s.runWith("--controllers", s.brokers[0].address) }},
 		{name: "file of another node", make: func(s scene) func() { return s.runWith("--config", s.other.config) }},

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,13 +29,11 @@ type operatedCluster struct {
 	voters, brokers []*service
 	// disks is nil if the test may not mount file systems.
 	disks *disks
-	// usedAddresses holds every result of freeAddress.
-	usedAddresses map[string]bool
 }
 
 func startOperatedCluster(t testing.TB) *operatedCluster {
 	t.Helper()
-	c := &operatedCluster{t: t, dir: harness.NewDir(t), binary: harness.Binary(t), usedAddresses: map[string]bool{}}
+	c := &operatedCluster{t: t, dir: harness.NewDir(t), binary: harness.Binary(t)}
 	if disks, err := mountDisks(t, c.dir, []string{"c1", "c2", "c3", "b1", "b2", "b3"}, operatedDiskBytes); err != nil {
 		t.Logf("disks cannot be filled: %v", err)
 	} else {
@@ -71,7 +67,7 @@ func (c *operatedCluster) all() []*service { return slices.Concat(c.voters, c.br
 func (c *operatedCluster) newService(starter *localcluster.Starter, name string, id int, broker bool) *service {
 	base := filepath.Join(c.dir, name)
 	s := &service{
-		t: c.t, starter: starter, name: name, id: id, broker: broker, address: c.freeAddress(), admin: c.freeAddress(),
+		t: c.t, starter: starter, name: name, id: id, broker: broker, address: harness.FreeAddress(c.t), admin: harness.FreeAddress(c.t),
 		binary: c.binary, config: base + ".properties", data: filepath.Join(base, "data"), log: base + ".log",
 	}
 	c.t.Cleanup(func() { s.stop(syscall.SIGKILL) })
@@ -92,24 +88,6 @@ func (c *operatedCluster) writeConfig(s *service) {
 		"controller.quorum.bootstrap.servers=" + strings.Join(serviceAddresses(c.voters), ","),
 		"broker.session.timeout.ms=3000",
 	}, "\n")), 0o600))
-}
-
-// freeAddress returns an unused loopback address. The port is below the ephemeral range and below the ports of
-// `skiff up --port 0`, so that it stays free while its node is down.
-func (c *operatedCluster) freeAddress() string {
-	for range 1000 {
-		address := fmt.Sprintf("127.0.0.1:%d", 11_000+rand.IntN(4_000))
-		if c.usedAddresses[address] {
-			continue
-		}
-		if l, err := net.Listen("tcp", address); err == nil {
-			c.must(l.Close())
-			c.usedAddresses[address] = true
-			return address
-		}
-	}
-	c.t.Fatal("no free port")
-	return ""
 }
 
 func serviceAddresses(services []*service) []string {
