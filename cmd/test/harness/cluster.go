@@ -110,6 +110,9 @@ func NewDir(t testing.TB) string {
 func (c *Cluster) Start() {
 	c.t.Helper()
 	file := filepath.Join(c.dir, "ready.json")
+	if err := os.RemoveAll(file); err != nil { // a killed `skiff up` leaves its file behind
+		c.t.Fatal(err)
+	}
 	c.output.Reset()
 	c.cmd = exec.Command(c.binary, c.arguments(file)...)
 	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
