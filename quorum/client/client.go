@@ -96,6 +96,14 @@ func (c *Client) ClusterID() string {
 	return c.clusterID
 }
 
+// SetClusterID sets [Config.ClusterID], for a caller that has found it with [Client.AnyClusterStatus]. It must precede
+// all other calls.
+func (c *Client) SetClusterID(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.clusterID = id
+}
+
 // ActiveController returns the cached address of the active controller, or "".
 func (c *Client) ActiveController() string {
 	c.mu.Lock()

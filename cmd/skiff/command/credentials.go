@@ -81,7 +81,7 @@ func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Controllers: controllers, TLS: store})
+	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial})
 }
 
 // dialBrokers returns a Kafka client and its bootstrap servers.

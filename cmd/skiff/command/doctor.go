@@ -98,7 +98,7 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 
 // examine returns an error only if the command line is wrong. An unreachable cluster is a problem in the report.
 func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.anyQuorum()
 	if err != nil {
 		return nil, err
 	}

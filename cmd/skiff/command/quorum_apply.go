@@ -72,7 +72,7 @@ func (a *applying) run(cmd *cobra.Command) (err error) {
 	if a.f.controllers, err = a.addresses(); err != nil {
 		return err
 	}
-	if a.client, _, err = a.f.quorum(); err != nil {
+	if a.client, _, err = a.f.quorum(ctx); err != nil {
 		return err
 	}
 	defer a.client.Close()

@@ -73,7 +73,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, controllers, err := f.quorum()
+			c, controllers, err := f.anyQuorum()
 			if err != nil {
 				return err
 			}

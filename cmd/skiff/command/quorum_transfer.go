@@ -60,7 +60,7 @@ func (f *finder) quorumTransfer() *cobra.Command {
 const transferFix = "`skiff quorum status` shows which nodes are up and caught up"
 
 func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) (transferResult, error) {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return transferResult{}, err
 	}

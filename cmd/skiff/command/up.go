@@ -91,7 +91,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) erro
 	if err != nil {
 		return err
 	}
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}
