@@ -54,6 +54,11 @@ func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int
 	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.TransferLeadership)
 }
 
+// CheckTransfer is the dry run of TransferLeadership. An older node responds with the gRPC code Unimplemented.
+func (c *Client) CheckTransfer(ctx context.Context, addr string, nodeID int32) (*quorumv1.CheckTransferResponse, error) {
+	return callNode(ctx, c, addr, &quorumv1.CheckTransferRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.CheckTransfer)
+}
+
 // callNode calls one node without retries. A rejection with an error code is returned as an *Error.
 func callNode[Req, Resp any](ctx context.Context, c *Client, addr string, req Req,
 	method func(quorumv1.QuorumServiceClient, context.Context, Req, ...grpc.CallOption) (Resp, error), opts ...grpc.CallOption,

@@ -16,8 +16,8 @@ var joining = Suite{
 		{File: "quorum/addresshints.go", Old: "h.index > m.machine.index.Load()", New: `h.index > m.machine.index.Load() && !mutated("hints")`},
 		{
 			File: "quorum/transfer.go",
-			Old:  "\tto, err := m.awaitCaughtUp(candidates)\n",
-			New:  "\tif mutated(\"target\") {\n\t\treturn m.transferUnchecked(candidates[0])\n\t}\n\tto, err := m.awaitCaughtUp(candidates)\n",
+			Old:  "\treturn m.awaitCaughtUp(candidates)\n",
+			New:  "\tif mutated(\"target\") {\n\t\treturn candidates[0], nil\n\t}\n\treturn m.awaitCaughtUp(candidates)\n",
 		},
 	},
 	Mutants: []Mutant{
