@@ -89,11 +89,19 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 	case st.GetDiskLow():
 		return errors.New("its disk is nearly full")
 	case !who.Healthy || st.GetNextMetadataOffset() < nextOffset:
-		return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), m.raft.CommitIndex())
+		return m.catchingUp(peer, st)
 	case who.Role == membership.Learner:
 		return m.checkConnections(ctx, s, found)
 	}
 	return nil
+}
+
+// catchingUp describes the progress of a member that is behind.
+func (m *member) catchingUp(peer transport.PeerID, st *quorumv1.StatusResponse) error {
+	if sent, size := m.network.SnapshotProgress(peer.ServerID()); size > 0 {
+		return fmt.Errorf("catching up: %d%% of a snapshot of %.1f MB sent", 100*sent/size, float64(size)/1e6)
+	}
+	return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), m.raft.CommitIndex())
 }
 
 // checkConnections checks that the learner and every healthy voter can dial each other. Replication uses only the
