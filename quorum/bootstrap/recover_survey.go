@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
@@ -147,7 +146,7 @@ func (f *recoverFlow) inspectAll(ctx context.Context) ([]inspection, error) {
 			list[i].address = address
 			_, err := f.nodes.status(ctx, address) // fails sooner than Inspect, which needs time to read the disk
 			if err != nil && !slices.Contains(addressesOf(f.voters), address) {
-				list[i].refused = strings.Contains(err.Error(), syscall.ECONNREFUSED.Error()) // gRPC keeps only the text
+				list[i].refused = client.DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED
 				return
 			}
 			if err == nil {

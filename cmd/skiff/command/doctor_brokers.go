@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // brokerSurvey holds what doctor has found out about the brokers.
@@ -96,7 +97,7 @@ func (s *brokerSurvey) leaderless() *problem {
 func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
 
 func (b *probedBroker) problem(img *fsm.Image) *problem {
-	if p := certificateProblem("this command", b.name(), fmt.Sprint(b.dialError)); p != nil {
+	if p := certificateProblem("this command", b.name(), client.DialFailureOf(b.dialError), fmt.Sprint(b.dialError)); p != nil {
 		return p
 	}
 	explain := fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)

@@ -277,7 +277,7 @@ func fetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*
 func (s *quorumStatus) add(a statusResult) {
 	if a.status == nil {
 		n := nodeStatus{ID: -1, Address: a.address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.err), result: a}
-		if strings.Contains(n.Trouble, "connection refused") {
+		if client.DialFailureOf(a.err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
 			n.State = dead
 		}
 		s.Nodes = append(s.Nodes, n)
