@@ -27,6 +27,10 @@ const (
 	reachTimeout = 2 * time.Second
 )
 
+// errCopyingHistory is the result of a learner that has passed all other checks. Its vote would allow the removal of old
+// voters, which may have the only copies of the history.
+var errCopyingHistory = errors.New("copying the history")
+
 // checkRound holds the results of one round of readiness checks. It is immutable.
 type checkRound struct {
 	started time.Time
@@ -60,7 +64,7 @@ func (m *member) checkMembers(s membership.State, previous *checkRound) *checkRo
 	errs := inParallel(s.Members, func(who membership.Member) error { return m.checkMemberReady(ctx, s, who, previous.nextOffset) })
 	for i, who := range s.Members {
 		result := checkResult{role: who.Role, err: errs[i], since: round.started}
-		if last, ok := previous.results[who.ID]; ok && last.err == nil && last.role == who.Role {
+		if last, ok := previous.results[who.ID]; ok && (last.err == nil || errors.Is(last.err, errCopyingHistory)) && last.role == who.Role {
 			result.since = last.since
 		}
 		round.results[who.ID] = result
@@ -91,7 +95,12 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 	case !who.Healthy || st.GetNextMetadataOffset() < nextOffset:
 		return m.catchingUp(peer, st)
 	case who.Role == membership.Learner:
-		return m.checkConnections(ctx, s, found)
+		if err := m.checkConnections(ctx, s, found); err != nil {
+			return err
+		}
+		if st.GetCopyingHistory() && s.HealthyVoters() == s.Voters() { // after a failure the vote is more urgent
+			return errCopyingHistory
+		}
 	}
 	return nil
 }
