@@ -34,6 +34,17 @@ func (c *Client) QuorumObservers(ctx context.Context, addr string) (*quorumv1.St
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{Observers: true}, quorumv1.QuorumServiceClient.Status)
 }
 
+// BrokerPositions returns the latest reports that the node at addr has from brokers without an active controller. The
+// node may be empty, or belong to any cluster.
+func (c *Client) BrokerPositions(ctx context.Context, addr string) ([]*quorumv1.BrokerPosition, error) {
+	conn, err := c.pool.get(addr)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(ctx, &quorumv1.InspectRequest{}, anyCluster{})
+	return resp.GetBrokers(), err
+}
+
 // Announce gives the node at addr the new address of another member.
 func (c *Client) Announce(ctx context.Context, addr string, req *quorumv1.AnnounceRequest) (*quorumv1.AnnounceResponse, error) {
 	return callNode(ctx, c, addr, req, quorumv1.QuorumServiceClient.Announce)

@@ -106,7 +106,7 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 	status := inspectQuorum(ctx, c, controllers, f.timeout/3) // a node that hangs must not use up the time for the others
 	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
-		r.State = append(r.State, "the brokers were not checked, because only an active controller tracks them")
+		f.examineWithoutController(ctx, c, status, r)
 	} else if brokers, err := f.fetchBrokers(ctx, known); err != nil {
 		r.Problems = append(r.Problems, newProblem(problemNotReady, "repeat the command with a longer --timeout", "cannot check the brokers: %v", err))
 	} else {

@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
-// clockSkewMax is how far the clocks of two quorum nodes may differ. The quorum's own timeouts do not depend on them,
+// clockSkewMax is how far the clocks of two nodes may differ. The quorum's own timeouts do not depend on them,
 // but certificates, tokens and the times in the history do.
 const clockSkewMax = time.Second
 

@@ -30,6 +30,8 @@ type site struct {
 	// bootstrap and quorumSettings go into the configuration of the machines that start next.
 	bootstrap      []string
 	quorumSettings []string
+	// commands replaces the skiff binary on some machines.
+	commands map[string][]string
 }
 
 // siteMachine runs one node. Ids above 100 are quorum nodes.
@@ -103,7 +105,11 @@ func (s *site) start(name string) {
 	log, err := os.OpenFile(filepath.Join(s.dir, "logs", name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	s.must(err)
 	defer log.Close()
-	cmd, exited := exec.Command(harness.Binary(s.t), program, "--config", m.config), make(chan struct{})
+	command := s.commands[name]
+	if command == nil {
+		command = []string{harness.Binary(s.t)}
+	}
+	cmd, exited := exec.Command(command[0], slices.Concat(command[1:], []string{program, "--config", m.config})...), make(chan struct{})
 	cmd.Stderr = log
 	s.must(s.starter.Start(cmd))
 	m.cmd, m.exited = cmd, exited
