@@ -45,12 +45,20 @@ func TestOperationsPage(t *testing.T) {
 	var finished atomic.Int32
 	for name, scenario := range scenarios {
 		running.Go(func() {
-			t.Run(name, func(t *testing.T) {
-				o := &operator{site: newSite(t), page: p}
-				o.follow("Operating a cluster")
-				scenario(o)
-				finished.Add(1)
-			})
+			finish := sync.OnceFunc(func() { finished.Add(1) })
+			run := func() (repeated page) {
+				t.Run(name, func(t *testing.T) {
+					o := &operator{site: newSite(t), page: p}
+					o.follow("Operating a cluster")
+					scenario(o)
+					repeated = o.repeated
+					finish()
+				})
+				return repeated
+			}
+			for _, c := range alwaysRepeated(run) {
+				t.Errorf("%s:%d failed at its first attempt on %d clusters; correct the command, or add a wait to the page: %s", pageFile, c.line, scenarioRunsMax, c.text)
+			}
 		})
 	}
 	running.Wait()
