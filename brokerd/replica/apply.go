@@ -53,6 +53,9 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.fetchers.notify()
 	m.applyBrokersAndConfigs(d, img)
 	m.applied.Store(img)
+	if begins {
+		m.purgeSoon() // the previous process may have exited because the disk was full
+	}
 	m.inventory.noteLeaderless(local.Followed)
 	m.notifyInventory(d)
 }

@@ -64,13 +64,9 @@ func (m *Manager) cleanInterval() time.Duration {
 // cleanDirty compacts logs until none is dirty enough. A log with more keys than fit in CleanMemory needs several
 // passes. If a pass fails or makes no progress, the log is skipped until the next call.
 func (m *Manager) cleanDirty(ctx context.Context) {
-	img := m.applied.Load()
-	if img == nil || !img.Confirmed() || !m.cfg.Trusted() {
-		return // compaction cannot be undone (I22)
-	}
 	skipped := map[*Partition]bool{}
 	pace := limitRate(ctx, m.cfg.CleanBytesPerSecond)
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && m.mayDelete() {
 		p, policy := m.dirtiest(skipped)
 		if p == nil {
 			return

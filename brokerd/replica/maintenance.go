@@ -42,6 +42,14 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 	}
 }
 
+// mayDelete reports whether retention, compaction and the purge of strays may run (I22). A restore stops them as soon
+// as Apply starts. A confirmation counts only when Apply has finished. Until then the strays have their old ages, and
+// the partitions may have the restored retention.ms that the operator corrected before confirming.
+func (m *Manager) mayDelete() bool {
+	applied, latest := m.applied.Load(), m.image.Load()
+	return applied != nil && applied.Confirmed() && latest.Confirmed() && applied.Lineage().ID == latest.Lineage().ID && m.cfg.Trusted()
+}
+
 // purge deletes strays, and requests a new inventory report if any were deleted.
 func (m *Manager) purge() {
 	before := m.generation(0)
@@ -85,8 +93,6 @@ func (m *Manager) shrinkAll() {
 
 func (m *Manager) retainAll(now time.Time) {
 	for _, p := range m.openPartitions() {
-		img := m.image.Load()
-		trusted := img != nil && img.Confirmed() && m.cfg.Trusted()
-		m.logIfError("cannot delete expired segments", p.retain(now, trusted))
+		m.logIfError("cannot delete expired segments", p.retain(now, m.mayDelete()))
 	}
 }

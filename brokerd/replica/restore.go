@@ -75,9 +75,6 @@ func (m *Manager) watchConfirmation(past, img *fsm.Image) {
 	if !img.Confirmed() || past != nil && !past.Confirmed() {
 		m.unconfirmed = true
 	}
-	if past == nil {
-		m.purgeSoon() // the previous process may have exited because the disk was full
-	}
 	if !m.unconfirmed || !img.Confirmed() {
 		return
 	}

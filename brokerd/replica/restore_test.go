@@ -320,3 +320,20 @@ func TestNewerMetadataIsRecognisedAfterRepeatedRestores(t *testing.T) {
 		newer = append(newer, img)
 	}
 }
+
+// The maintenance goroutine can run while Apply has published the confirmed image but not yet reset the ages.
+func TestNothingIsPurgedWhileAConfirmationIsApplied(t *testing.T) {
+	s := newTestManager(t)
+	saved := s.restoredImage()
+	s.create(1)
+	s.follow(saved)
+	confirmation := &metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}
+	confirmed, _, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.image.Store(confirmed)
+	if err := s.purgeStrays(time.Now().Add(100 * time.Hour)); err != nil || len(s.files("stray")) != 1 {
+		t.Fatalf("purged before the ages were reset: %v", err)
+	}
+}

@@ -112,7 +112,7 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 // purgeStrays deletes expired strays, and newer ones if disk space is low. It deletes nothing while the metadata is
 // unconfirmed or invalid (I22).
 func (m *Manager) purgeStrays(now time.Time) error {
-	if img := m.image.Load(); img == nil || !img.Confirmed() || !m.cfg.Trusted() {
+	if !m.mayDelete() {
 		return nil
 	}
 	var err error
