@@ -33,6 +33,8 @@ type Options struct {
 	NewCluster bool
 	// WatchForBrokers makes Init wait for such brokers until a voter has been running for BrokerWatch.
 	WatchForBrokers bool
+	// KnownBrokers lists such brokers that the caller has found itself, by broker id and cluster id.
+	KnownBrokers []*quorumv1.BrokerPosition
 	// DryRun makes Init run its checks and write nothing. A restore and a recovery have their own option.
 	DryRun bool
 	// Dial connects to host:port. The default is TCP.
