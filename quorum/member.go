@@ -82,6 +82,11 @@ type member struct {
 	second        secondQuorum
 	// brokerAhead wakes followLeadership when a broker reports metadata that the image lacks.
 	brokerAhead signal
+	// brokerReported wakes awaitBrokerPositions.
+	brokerReported signal
+	// entryLookups is the semaphore of hasOtherEntry, and lookupLog rate-limits its errors.
+	entryLookups chan struct{}
+	lookupLog    loglimit.Limiter
 	// rolledBack holds the result of rollbackReason, or nil.
 	rolledBack atomic.Pointer[string]
 	// successorLog rate-limits the log lines about a successor.
@@ -106,6 +111,7 @@ func openMember(n *Node) (*member, error) {
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1),
 		successorHint: make(signal, 1), brokerAhead: make(signal, 1), featuresChanged: make(signal, 1),
+		brokerReported: make(signal, 1), entryLookups: make(chan struct{}, entryLookupsMax),
 	}
 	second, err := identity.ReadSecondQuorum(n.cfg.DataDir)
 	if err != nil {
