@@ -236,6 +236,10 @@ bench: ## run the benchmarks into bin/bench.new (BENCH, PKG narrow them)
 bench-replace: ## measure `skiff quorum replace` with a million partitions
 	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestReplacingANodeOfALargeQuorum ./cmd/test/e2e
 
+.PHONY: bench-recover
+bench-recover: ## measure `skiff quorum recover` with a million partitions
+	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestLargeQuorumIsRecovered ./cmd/test/e2e
+
 .PHONY: bench-diff
 bench-diff: ## compare bin/bench.old with bin/bench.new
 	go run golang.org/x/perf/cmd/benchstat@$(BENCHSTAT_VERSION) bin/bench.old bin/bench.new

@@ -220,19 +220,23 @@ func (o *operator) splitQuorum() {
 	o.start("c3")
 	o.run("skiff quorum recover --voters 101@new1.example:9093 --lost 102,103 --confirm")
 	o.awaitVoters("c1")
-	o.awaitTwoQuorums()
+	o.awaitTwoQuorums("new1", `two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
 
-	o.machines["c1"].host = "c1"
+	o.awaitEstablished("new2", "new3")
+	o.signal("c1", syscall.SIGTERM)
+	o.machines["c1"].host = "c1" // the majority dials this address, so the partition heals
+	o.start("c1")
+	o.awaitTwoQuorums("c1", `the original with lineage 1/\S+ on node 10[23], and a recovered one with lineage 2/`)
 	o.run("export SKIFF_CONTROLLERS=c1.example:9093,new2.example:9093,new3.example:9093")
 	o.follow("Two quorums")
 	o.awaitVoters("c1", "c2", "c3")
 }
 
 // awaitTwoQuorums waits until doctor, which reaches both sides, names both lineages. Either side may be in an election.
-func (o *operator) awaitTwoQuorums() {
-	both := regexp.MustCompile(`two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
+func (o *operator) awaitTwoQuorums(recoveredHost, pattern string) {
+	both := regexp.MustCompile(pattern)
 	harness.Eventually(o.t, patience, "doctor names both quorums", func() error {
-		out := o.run("skiff doctor -o json --controllers new1.example:9093,new2.example:9093,new3.example:9093 # exit code 10")
+		out := o.run("skiff doctor -o json --controllers " + recoveredHost + ".example:9093,new2.example:9093,new3.example:9093 # exit code 10")
 		if !both.MatchString(out) {
 			return fmt.Errorf("it reports %s", out)
 		}

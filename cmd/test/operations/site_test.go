@@ -13,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -199,4 +202,22 @@ func (s *site) awaitVoters(names ...string) {
 		}
 		return nil
 	})
+}
+
+// awaitEstablished waits until the quorum nodes on the hosts have run for ten seconds. A younger node stops when it meets
+// a recovered quorum (ADR 0064).
+func (s *site) awaitEstablished(hosts ...string) {
+	s.t.Helper()
+	for _, host := range hosts {
+		conn, err := grpc.NewClient("passthrough:///"+s.address(host), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		s.must(err)
+		harness.Eventually(s.t, patience, host+" is established", func() error {
+			node, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(s.t.Context(), &quorumv1.InspectRequest{})
+			if node.GetUptimeMs() <= 10_000 {
+				return errors.Join(fmt.Errorf("it has run for %d ms", node.GetUptimeMs()), err)
+			}
+			return nil
+		})
+		s.must(conn.Close())
+	}
 }
