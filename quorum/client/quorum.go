@@ -5,7 +5,10 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -15,8 +18,18 @@ func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterC
 }
 
 // ChangeQuorum starts to add, replace or remove a voter. It is idempotent, and returns before the change is done.
-func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
-	return invoke(ctx, c, services.ChangeQuorum, req, idempotent)
+func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (resp *quorumv1.ChangeQuorumResponse, err error) {
+	err = c.call(ctx, idempotent, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		resp, err = quorumv1.NewQuorumServiceClient(conn).ChangeQuorum(ctx, req)
+		if status.Code(err) == codes.Unimplemented { // call would treat it as an unknown outcome, and retry until the deadline
+			return &Error{
+				Code:    controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
+				Message: "the active controller runs an older build that cannot change voters; upgrade every node, then run `skiff feature upgrade skiff.version=2`",
+			}
+		}
+		return err
+	})
+	return resp, err
 }
 
 // QuorumStatus asks the node at addr for its status.
