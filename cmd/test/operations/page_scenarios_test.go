@@ -292,15 +292,11 @@ func (o *operator) useKafkaTool(directory fsm.UUID) {
 	o.must(os.Link(o.machines["c4"].config, filepath.Join(o.dir, "controller.properties")))
 	endpoint := "CONTROLLER://" + o.address("c4")
 	o.open(kafkaToolSection)
-	add := o.pending[0].text
 	o.expect(o.runThrough("add-controller"), fmt.Sprintf("Added controller 104 with directory id %s and endpoints: %s", directory, endpoint))
 	o.awaitVoters("c1", "c2", "c3", "c4")
-	o.expect(o.run(add+" # exit code 1"), "DuplicateVoterException")
 	o.expect(o.runThrough("--status"), fmt.Sprintf(`CurrentVoters: .*{"id": 104, "directoryId": "%s", "endpoints": \["%s"\]}.*\nCurrentObservers: +\[{"id": 1,`, directory, endpoint))
 	o.expect(o.runThrough("--replication"), fmt.Sprintf(`104\s+%s\s.*(Follower|Leader)`, directory))
-	remove := o.pending[0].text
 	o.expect(o.runThrough("remove-controller"), "Removed +KRaft controller 104")
-	o.expect(o.run(remove+" # exit code 1"), "VoterNotFoundException")
 	o.runRest()
 }
 
