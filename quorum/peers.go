@@ -93,7 +93,9 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 			}
 			next = append(next, a.status.GetActiveController())
 			for _, v := range a.status.GetVoters() {
-				next = append(next, v.GetAddress())
+				if !bytes.Equal(v.GetDirectoryId(), m.self.Directory.Bytes()) { // this node's old address may be silent
+					next = append(next, v.GetAddress())
+				}
 			}
 		}
 	}
