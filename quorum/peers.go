@@ -83,6 +83,7 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 		answers, errs := m.node.fetchStatuses(m.ctx, round)
 		failures = append(failures, errs...)
 		for _, a := range answers {
+			m.maybeHintSuccessor(a)
 			peer := a.peer()
 			if !m.inSameQuorum(a) || slices.ContainsFunc(found, func(f peerStatus) bool { return f.peer() == peer }) {
 				continue
