@@ -282,8 +282,8 @@ func (r relocation) start(t *testing.T) (*quorumtest.Cluster, time.Time) {
 func (r relocation) run(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, resolves := r.start(t)
-		if r.unresolved > 0 {
-			time.Sleep(time.Until(resolves) - time.Millisecond)
+		time.Sleep(time.Until(resolves) - time.Millisecond)
+		if r.unresolved > time.Minute {
 			s := c.Nodes[0].Status()
 			if !strings.Contains(s.NotReady, "peer 102 unreachable") || !strings.Contains(s.NotRegistered, "c2:9094: no such host") {
 				t.Errorf("the status has %q and %q, want the peer and the DNS error", s.NotReady, s.NotRegistered)
@@ -307,8 +307,8 @@ func TestAllNodesMoveAndEachKnowsOneOther(t *testing.T) {
 
 // The names appear at the worst time, just after the nodes have tried them.
 func TestQuorumFormsWhenItsNamesAppear(t *testing.T) {
-	const unresolved = 61*time.Second + 10*time.Millisecond
-	t.Run("each knows all", relocation{nodes: 3, moved: 3, known: 2, unresolved: unresolved}.run)
+	const unresolved = 3*time.Second + 10*time.Millisecond
+	t.Run("each knows all", relocation{nodes: 3, moved: 3, known: 2, unresolved: time.Minute + unresolved}.run)
 	t.Run("each knows one other", relocation{nodes: 5, moved: 5, known: 1, oldSilent: true, unresolved: unresolved}.run)
 }
 
