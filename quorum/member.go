@@ -289,6 +289,7 @@ func (m *member) run() {
 	m.snaps.offset = m.machine.image.Load().NextOffset()
 	m.server = m.newServer()
 	listener := m.node.mux.GRPC()
+	m.history.start() // before the controller, which a single voter becomes at once
 	m.wg.Go(func() { m.serve(listener) })
 	m.wg.Go(m.runController)
 	m.wg.Go(m.followLeadership)
@@ -304,7 +305,6 @@ func (m *member) run() {
 	if m.archive != nil {
 		m.wg.Go(func() { m.archive.Run(m.ctx) })
 	}
-	m.history.start()
 	m.serving.Store(true)
 	m.node.mux.HandleRaft(m.layer.Admit)
 	m.logger.Info("quorum member started", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,
