@@ -48,19 +48,15 @@ func (w *witness) observe(beat *controllerv1.Beat, img *fsm.Image) {
 	}
 }
 
-// untilDue returns the time until the reports start, unless an active controller sends a beat first.
-func (w *witness) untilDue() time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return time.Until(w.served.Add(witnessInterval))
-}
-
-// position returns the report for img.
+// position returns the report for img, or nil if none is due.
 func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if img == nil || time.Since(w.served) < witnessInterval {
+		return nil
+	}
 	p := &quorumv1.BrokerPosition{
-		ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), LastBatchTimeMs: img.LastBatchTimeMs(),
+		ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
 		Applied: &quorumv1.Position{ControllerEpoch: img.ControllerEpoch(), NextMetadataOffset: img.NextOffset()},
 	}
 	if w.lineage == img.Lineage().ID {
@@ -69,17 +65,18 @@ func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 	return p
 }
 
-// reportPositions sends the broker's position to all quorum nodes while it has no active controller. The first report
-// goes out at startup, because a restarted quorum waits for it (ADR 0075).
+// reportPositions sends the broker's position to all quorum nodes while it has no active controller.
 func (b *Broker) reportPositions(ctx context.Context) {
-	for next := time.Now(); pause(ctx, time.Until(next)); {
-		if wait := b.witness.untilDue(); wait > 0 {
-			next = time.Now().Add(wait)
-			continue
+	ticker := time.NewTicker(witnessInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
 		}
-		next = time.Now().Add(witnessInterval)
-		if img := b.metadata.Image(); img != nil {
-			p := b.witness.position(img)
+		img := b.metadata.Image()
+		if p := b.witness.position(img); p != nil {
 			p.BrokerId, p.Faulty = b.cfg.NodeID, b.metadata.Alarm() != nil
 			b.client.ReportPosition(ctx, p, img)
 		}

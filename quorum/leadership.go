@@ -52,10 +52,7 @@ func (m *member) hintLeadership() {
 		m.resign(f)
 		return
 	}
-	if leading && m.isColdStart() {
-		m.awaitBrokerPositions(term)
-	}
-	if m.checkRollback() || !m.leadsIn(term) {
+	if m.checkRollback() {
 		leading = false
 	}
 	if leading {

@@ -20,12 +20,11 @@ type Observers struct {
 
 // observed is the latest progress of one broker incarnation.
 type observed struct {
-	brokerEpoch  int64
-	next         int64 // next metadata offset of the broker
-	heard        time.Time
-	caughtUp     time.Time // zero if never
-	nextThen     int64     // next metadata offset of the controller at the latest heartbeat
-	clockAheadMs int64
+	brokerEpoch int64
+	next        int64 // next metadata offset of the broker
+	heard       time.Time
+	caughtUp    time.Time // zero if never
+	nextThen    int64     // next metadata offset of the controller at the latest heartbeat
 }
 
 // NewObservers returns an empty tracker.
@@ -50,7 +49,7 @@ func (o *Observers) record(req *controllerv1.SessionRequest, img *fsm.Image, now
 	case s.nextThen > 0 && s.next >= s.nextThen:
 		s.caughtUp = s.heard
 	}
-	s.heard, s.nextThen, s.clockAheadMs = now, img.NextOffset(), req.GetClockAheadMs()
+	s.heard, s.nextThen = now, img.NextOffset()
 	o.seen[req.GetBrokerId()] = s
 }
 
@@ -77,7 +76,7 @@ func (o *Observers) List(img *fsm.Image) []*quorumv1.Observer {
 		}
 		if s, ok := o.seen[b.ID]; ok && s.brokerEpoch == b.Epoch {
 			seen[b.ID] = s
-			out.NextMetadataOffset, out.HeardMs, out.ClockAheadMs = s.next, s.heard.UnixMilli(), s.clockAheadMs
+			out.NextMetadataOffset, out.HeardMs = s.next, s.heard.UnixMilli()
 			if !s.caughtUp.IsZero() {
 				out.CaughtUpMs = s.caughtUp.UnixMilli()
 			}

@@ -87,7 +87,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 	}
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum(ctx)
+	c, _, err := f.quorum()
 	if err != nil {
 		return err
 	}

@@ -219,7 +219,7 @@ have lost.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum(ctx)
+			c, _, err := f.quorum()
 			if err != nil {
 				return err
 			}

@@ -105,7 +105,7 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	}
 	ctx, cancel := r.f.withTimeout(cmd)
 	defer cancel()
-	c, controllers, err := r.f.quorum(ctx)
+	c, controllers, err := r.f.quorum()
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func upCommand() *cobra.Command {
-	o, level := localcluster.Options{}, int32(0)
+	o := localcluster.Options{}
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a local cluster for development and testing",
@@ -36,10 +36,7 @@ to shift all ports.`,
 			if err != nil {
 				return config.Failed("", "cannot find the path of this binary: %v", err)
 			}
-			o.Executable = executable
-			o.Init = func(ctx context.Context, nodes []localcluster.Spec) error {
-				return localFinder(o.Data, o.Wait).initialise(ctx, nodes, level)
-			}
+			o.Executable, o.Init = executable, localFinder(o.Data, o.Wait).initialise
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if o.Data == "" {
 				return config.Usage("write --data DIRECTORY", "--data is empty")
@@ -60,7 +57,6 @@ to shift all ports.`,
 		},
 	}
 	addUpFlags(cmd.Flags(), &o)
-	cmd.Flags().Int32Var(&level, "level", 0, "start a new cluster at this `LEVEL` of skiff.version (default: the highest)")
 	return cmd
 }
 
@@ -79,12 +75,12 @@ func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 }
 
 // initialise initialises the quorum of a local cluster. In a secure cluster it also sets the super user's password.
-func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, level int32) error {
+func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) error {
 	voters := make([]bootstrap.Voter, 0, len(nodes))
 	for _, s := range nodes {
 		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
 	}
-	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true, Level: level}); err != nil || f.localCredentials() == "" {
+	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true}); err != nil || f.localCredentials() == "" {
 		return err
 	}
 	password, err := localcluster.Secrets(f.data).Password()
@@ -95,7 +91,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, leve
 	if err != nil {
 		return err
 	}
-	c, _, err := f.quorum(ctx)
+	c, _, err := f.quorum()
 	if err != nil {
 		return err
 	}

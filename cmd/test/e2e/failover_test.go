@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// failoverSpan is the shortest time that the producer runs.
+// failoverSpan is how long the producer runs while nodes are killed.
 const failoverSpan = 60 * time.Second
 
 // TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled kills the active controller and a partition leader,
@@ -29,8 +29,7 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 	}
 	defer producer.Close()
 	produced := make(chan error, 1)
-	spanOver := time.After(failoverSpan)
-	span, endSpan := context.WithCancel(t.Context())
+	span, endSpan := context.WithTimeout(t.Context(), failoverSpan)
 	defer endSpan()
 	drain, endDrain := context.WithTimeout(t.Context(), failoverSpan+2*patience)
 	defer endDrain()
@@ -42,8 +41,7 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 		killAndRestart(t, cluster, leaderNode(t, cluster, topic, 0))
 		awaitProgress(t, producer)
 	}
-	<-spanOver // the rest of the span is quiet
-	endSpan()
+	<-span.Done() // the rest of the span is quiet
 	if err := <-produced; err != nil {
 		t.Errorf("the producer received errors: %v", err)
 	}

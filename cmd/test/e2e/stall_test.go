@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -136,18 +135,12 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	}
 	t.Cleanup(end)
 	harness.Eventually(t, patience, "the process is traced", func() error {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
-		if len(threads) == 0 {
-			return errors.Join(errors.New("found no threads"), err)
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		if err != nil {
+			return err
 		}
-		for _, thread := range threads { // strace attaches to one at a time
-			status, err := os.ReadFile(thread)
-			if err != nil {
-				return err
-			}
-			if strings.Contains(string(status), "TracerPid:\t0\n") {
-				return errors.New("strace has not attached")
-			}
+		if strings.Contains(string(status), "TracerPid:\t0\n") {
+			return errors.New("strace has not attached")
 		}
 		return nil
 	})
@@ -200,15 +193,15 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 	awaitFullISR(t, c, topic)
 	before := leaderEpochs(t, c, topic)
 	first := c.ActiveController()
-	start, pid := time.Now(), c.Node(first).PID
-	end := slowDisk(t, pid, 4*localSession)
+	start := time.Now()
+	end := slowDisk(t, c.Node(first).PID, 4*localSession)
 	createNext(t, c, "meanwhile", 3)
 	t.Logf("the next topic was created %s after the disk hung", time.Since(start).Round(time.Millisecond))
 	if second := c.ActiveController(); second == first {
 		t.Errorf("%s is still active", first)
 	}
 	harness.Eventually(t, patience, first+" has ended", func() error {
-		if c.Node(first).PID == pid { // `skiff up` may have started the next process already
+		if n := c.Node(first); n.State == localcluster.Running {
 			return errors.New("it runs")
 		}
 		return nil
