@@ -20,11 +20,8 @@ const (
 	maxTries            = 1_000
 )
 
-// reservations keeps the sockets of [Reserve] open until the process exits.
-var reservations struct {
-	sync.Mutex
-	sockets []net.PacketConn
-}
+// reservations maps each reserved port to its socket, which stays open until the process exits.
+var reservations sync.Map
 
 // Pick reserves an unused port. The port is below the ephemeral range. An outgoing connection could take an ephemeral
 // port while the server is down, and the server could then not restart.
@@ -48,16 +45,15 @@ func Address() (string, error) {
 func address(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 // Reserve keeps [Pick] from returning the port, in any process, until this process exits. It returns false if the port
-// is reserved already. The UDP port with the same number serves as the lock.
+// is reserved already. The UDP port with the same number serves as the lock. If a sandbox forbids UDP, the reservation
+// holds only within this process.
 func Reserve(port int) bool {
 	socket, err := net.ListenPacket("udp", address(port))
-	if err != nil {
-		return !errors.Is(err, syscall.EADDRINUSE) // a sandbox may forbid UDP
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return false
 	}
-	reservations.Lock()
-	defer reservations.Unlock()
-	reservations.sockets = append(reservations.sockets, socket)
-	return true
+	_, reserved := reservations.LoadOrStore(port, socket)
+	return !reserved
 }
 
 // Check returns the error that listening on the port would give, for example [syscall.EADDRINUSE].

@@ -16,6 +16,18 @@ func TestPickedPortIsReservedAndNotEphemeral(t *testing.T) {
 		if Reserve(port) {
 			t.Errorf("%d can be picked again", port)
 		}
+		if socket, err := net.ListenPacket("udp", address(port)); err == nil {
+			socket.Close()
+			t.Errorf("another process can pick %d", port)
+		}
+	}
+}
+
+func TestReservationHoldsWithoutASocket(t *testing.T) {
+	const port = 70_000 // no socket can have it
+	defer reservations.Delete(port)
+	if first, second := Reserve(port), Reserve(port); !first || second {
+		t.Errorf("got %t and %t, want true and false", first, second)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/freeport"
 )
 
 func TestPortsFollowFromTheBase(t *testing.T) {
@@ -35,7 +36,7 @@ func TestNoTwoNodesShareAPort(t *testing.T) {
 	}
 }
 
-func TestFreePortsAreDistinct(t *testing.T) {
+func TestFreePortsAreDistinctAndReserved(t *testing.T) {
 	list := specs(3, 3, 0, nil)
 	if err := freePorts(list); err != nil {
 		t.Fatal(err)
@@ -43,7 +44,7 @@ func TestFreePortsAreDistinct(t *testing.T) {
 	seen := make(map[int]bool)
 	for _, s := range list {
 		for _, port := range []int{s.Port, s.AdminPort} {
-			if seen[port] || port == 0 {
+			if seen[port] || freeport.Reserve(port) { // freeport tests the range of the ports that it reserves
 				t.Errorf("port %d of %s", port, s.Name)
 			}
 			seen[port] = true
