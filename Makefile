@@ -47,13 +47,18 @@ OPERATIONS_TESTS := ./cmd/test/operations
 SECURITY_TESTS := ./cmd/test/security
 # The race detector's runtime waits for a second at the end of every process, and some tests start many.
 export GORACE := atexit_sleep_ms=100
+# The race detector can crash when two threads fire timers of one synctest bubble (Go 1.26; see golang/go#78156). So it
+# checks these packages with one processor, and `make test-parallel` runs them again with all processors.
+LIST_SYNCTEST = go list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' $(PKG) | awk '/testing\/synctest/ {print $$1}'
 define go_test
 @packages=$$(go list $(PKG) $(if $(3),| grep -vxF "$$(go list $(3))")); status=0; simulator=; \
 run() { go test -tags '$(TAGS)' -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' "$$@"; }; \
 simulated=$$(grep -E '$(SIMULATOR)' <<<"$$packages" || true); \
 processes=$$(grep -E '$(PROCESS_TESTS)' <<<"$$packages" || true); \
-plain=$$(grep -vE '$(PROCESS_TESTS)|$(SIMULATOR)' <<<"$$packages" || true); \
+bubbles=$$($(LIST_SYNCTEST)); \
+plain=$$(grep -vE '$(PROCESS_TESTS)|$(SIMULATOR)' <<<"$$packages" | grep -vxF "$$bubbles" || true); \
 if [ -n "$$simulated" ]; then run $(2) $$simulated & simulator=$$!; fi; \
+if [ -n "$$bubbles" ]; then run $(if $(1),$(1) -cpu 1) $$bubbles || status=1; fi; \
 if [ -n "$$plain" ]; then run $(1) $$plain || status=1; fi; \
 if [ -n "$$simulator" ]; then wait $$simulator || status=1; fi; \
 if [ -n "$$processes" ]; then run $(1) -p 1 $$processes || status=1; fi; \
@@ -149,6 +154,10 @@ testssl: ## scan every port of the production setup with testssl.sh; a few minut
 race: ## run every test under the race detector, or fail when there is no C compiler
 	@[ -n "$(RACE)" ] || { echo 'race: no C compiler found' >&2; exit 1; }
 	$(call go_test,-race,-race,)
+
+.PHONY: test-parallel
+test-parallel: ## run the packages that use synctest on all processors, without the race detector
+	@go test -tags '$(TAGS)' -shuffle=on -timeout $(TIMEOUT) -run '$(RUN)' $$($(LIST_SYNCTEST))
 
 .PHONY: stress
 stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
