@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skiffmq/skiff/quorum"
@@ -72,6 +73,7 @@ func TestFollowerWhoseDiskHangsIsNotReady(t *testing.T) {
 		mustRegister(t, c, 1)
 		c.Await("the reason", func() bool { return strings.HasPrefix(slow.Status().NotReady, "disk: a write of") })
 		mustRegister(t, c, 2)
+		synctest.Wait() // the response can arrive before Raft updates its applied index
 		if s := leader.Status(); !s.Ready || c.Active() != leader {
 			t.Errorf("the leader is disturbed: %s", s.NotReady)
 		}
