@@ -172,7 +172,7 @@ SECONDS ?= 900
 OUT ?=
 # SECURE=1 turns on TLS, SASL and ACLs, renews all certificates every 10 s and replaces the CA once.
 SECURE ?= 0
-TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) * 7 / 6 + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
 verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42 SECURE=1)
@@ -201,20 +201,22 @@ moves: ## restart every node and reassign 100 partitions under load, and check t
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run '$(RUN)' ./cmd/test/moves -args -full -out '$(abspath $(OUT))'
 
 .PHONY: record-kafka
-record-kafka: ## record the responses of Apache Kafka for cmd/test/conformance again; needs java and mvn
+record-kafka: clients ## record the responses of Apache Kafka for the tests again (needs pip, java 17 and mvn)
 	cmd/test/conformance/record.sh
 	cmd/test/conformance/record-access.sh
+	cmd/test/operations/record.sh '$(CLIENTS)/java'
 
 .PHONY: membership
 membership: ## explore the model of membership changes with three requests, and change real voters under 50 fault seeds
 	go test -tags '$(TAGS)' -count=1 -v -timeout 60m -run TestEveryReachableState ./quorum/membership -args -requests 3
 	go test -tags '$(TAGS)' -count=1 -timeout 60m -run TestMembersChangeUnderFaults ./quorum -args -membership-seeds 50
 
+# 20 runs cover every interleaving of quorum nodes and brokers. 60 combine each with every position of the active controller.
 UPGRADES ?= 20
 
 .PHONY: upgrades
-upgrades: ## upgrade a cluster of the last published build node by node, in UPGRADES=20 random orders (SEED=42 is the first)
-	go test -tags '$(TAGS)' -count=1 -v -parallel 1 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
+upgrades: ## upgrade a cluster of the last published build node by node, in all 20 interleavings (UPGRADES=60; SEED=42 is the first)
+	go test -tags '$(TAGS)' -count=1 -v -parallel 4 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
 
 .PHONY: streams
 streams: build ## run a Kafka Streams word count and check that its repartition topic is purged (needs a JDK and mvn)
@@ -225,8 +227,8 @@ autojoin: ## wipe a quorum disk in 50 random runs, and check that the node votes
 	go test -tags '$(TAGS)' -count=1 -v -run TestWipedNodeVotesAgainByItself ./quorum -args -join-seeds 50
 
 .PHONY: quorum-tool
-quorum-tool: clients ## add, describe and remove a quorum node with kafka-metadata-quorum.sh (needs pip, java 17 and mvn)
-	go test -tags '$(TAGS)' $(RACE) -count=1 -run TestOperationsPage/kafka $(OPERATIONS_TESTS) -args -kafka-tools '$(CLIENTS)/java'
+quorum-tool: clients ## compare the output of kafka-metadata-quorum.sh with a recording of Kafka (needs pip, java 17 and mvn)
+	go test -tags '$(TAGS)' $(RACE) -count=1 -run 'TestOperationsPage/kafka|TestQuorumTool' $(OPERATIONS_TESTS) -args -kafka-tools '$(CLIENTS)/java'
 
 .PHONY: fuzz
 fuzz: ## run each fuzz target in turn for FUZZTIME (PKG, RUN narrow it)
@@ -244,6 +246,10 @@ bench: ## run the benchmarks into bin/bench.new (BENCH, PKG narrow them)
 .PHONY: bench-replace
 bench-replace: ## measure `skiff quorum replace` with a million partitions
 	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestReplacingANodeOfALargeQuorum ./cmd/test/e2e
+
+.PHONY: bench-recover
+bench-recover: ## measure `skiff quorum recover` with a million partitions
+	SKIFF_TEST_SCALE=1 go test -count=1 -v -run TestLargeQuorumIsRecovered ./cmd/test/e2e
 
 .PHONY: bench-diff
 bench-diff: ## compare bin/bench.old with bin/bench.new

@@ -89,6 +89,17 @@ func readMeta(dir string) (*meta, error) {
 	return m, m.parse(payload)
 }
 
+// StoredClusterID returns the cluster id in a broker's log directories, or "" if the broker has never reached a quorum.
+// It skips directories that cannot be read, which Open reports.
+func StoredClusterID(dirs []string) string {
+	for _, dir := range dirs {
+		if m, err := readMeta(dir); err == nil && m.ClusterID != "" {
+			return m.ClusterID
+		}
+	}
+	return ""
+}
+
 func refuseMeta(path string, err error) error {
 	return &RefusedError{Cause: fmt.Sprintf("%s: %v", path, err), Fix: "restore the file from a backup, or start with an empty directory and let the replicas be copied again", Err: err}
 }

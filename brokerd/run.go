@@ -104,6 +104,7 @@ func (b *Broker) followQuorum(ctx context.Context, f *metadata.Follower) error {
 	return b.client.Follow(ctx, client.FollowConfig{
 		Name:     fmt.Sprintf("broker %d", b.cfg.NodeID),
 		Position: f.Position,
+		Image:    f.Image,
 		Snapshot: func(img *fsm.Image) error { return b.reportProgress(f.Snapshot(img)) },
 		Entry:    func(e *controllerv1.EntryApplied) error { return b.reportProgress(f.Entry(e)) },
 		Beat: func(beat *controllerv1.Beat) {

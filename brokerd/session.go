@@ -296,6 +296,9 @@ type heartbeatStream struct {
 	waitingSince       time.Time
 	// controllerEpoch is the epoch of the responding controller, or 0 before its first response.
 	controllerEpoch int64
+	// sent is the time of the last heartbeat, and clockAheadMs the value for the next one.
+	sent         time.Time
+	clockAheadMs int64
 }
 
 func (d *heartbeatStream) run(ctx context.Context, answers <-chan *controllerv1.SessionResponse, broken <-chan error) error {
@@ -359,12 +362,13 @@ func (d *heartbeatStream) send() error {
 		d.waitingSince = now
 	}
 	d.sequence++
+	d.sent = now
 	says := l.NextHeartbeat()
 	offline, cordoned := d.s.outages()
 	err := d.stream.Send(&controllerv1.SessionRequest{
 		BrokerId: d.s.nodeID, BrokerEpoch: l.Epoch, MetadataOffset: d.s.applied(),
 		WantFence: says.WantFence, WantShutDown: says.WantShutDown, Sequence: d.sequence,
-		OfflineDirectories: offline, CordonedDirectories: cordoned,
+		OfflineDirectories: offline, CordonedDirectories: cordoned, ClockAheadMs: d.clockAheadMs,
 	})
 	if err != nil {
 		return fmt.Errorf("send a heartbeat: %w", err)
@@ -382,6 +386,9 @@ func (s *session) responseTimeout() time.Duration {
 func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (over bool, err error) {
 	d.answered = max(d.answered, resp.GetSequence())
 	d.waitingSince = time.Now()
+	if resp.GetSequence() == d.sequence && resp.GetTimeMs() != 0 {
+		d.clockAheadMs = clockAheadMs(d.sent, time.Now(), resp.GetTimeMs())
+	}
 	d.controllerEpoch = max(d.controllerEpoch, resp.GetControllerEpoch())
 	d.s.heard(d.controllerEpoch)
 	switch e := resp.GetError(); e.GetCode() {
@@ -395,6 +402,12 @@ func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (ov
 	}
 	d.s.update(func(l lifecycle.Life) lifecycle.Life { return l.Answered(resp.GetIsFenced(), resp.GetShouldShutDown()) })
 	return false, nil
+}
+
+// clockAheadMs returns how far the local clock is at least ahead of a server's, or behind if it is negative. The server
+// read its clock at some moment between sent and received, so a slow response never looks like a difference.
+func clockAheadMs(sent, received time.Time, serverMs int64) int64 {
+	return min(max(serverMs, sent.UnixMilli()), received.UnixMilli()) - serverMs
 }
 
 // goodbye sends a final heartbeat that ends the session, so that the next process need not wait for it to expire. A

@@ -320,3 +320,11 @@ func TestALongRegistrationTimeoutIsKept(t *testing.T) {
 		t.Errorf("registration timeout %s, want 1m", got)
 	}
 }
+
+func TestSlowResponseIsNoClockDifference(t *testing.T) {
+	for serverMs, want := range map[int64]int64{7_000: 3_000, 10_000: 0, 14_000: 0, 15_000: 0, 17_000: -2_000} {
+		if got := clockAheadMs(time.UnixMilli(10_000), time.UnixMilli(15_000), serverMs); got != want {
+			t.Errorf("server at %d ms: got %d, want %d", serverMs, got, want)
+		}
+	}
+}

@@ -48,15 +48,19 @@ func (w *witness) observe(beat *controllerv1.Beat, img *fsm.Image) {
 	}
 }
 
-// position returns the report for img, or nil if none is due.
+// untilDue returns the time until the reports start, unless an active controller sends a beat first.
+func (w *witness) untilDue() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return time.Until(w.served.Add(witnessInterval))
+}
+
+// position returns the report for img.
 func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if img == nil || time.Since(w.served) < witnessInterval {
-		return nil
-	}
 	p := &quorumv1.BrokerPosition{
-		ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
+		ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), LastBatchTimeMs: img.LastBatchTimeMs(),
 		Applied: &quorumv1.Position{ControllerEpoch: img.ControllerEpoch(), NextMetadataOffset: img.NextOffset()},
 	}
 	if w.lineage == img.Lineage().ID {
@@ -65,18 +69,17 @@ func (w *witness) position(img *fsm.Image) *quorumv1.BrokerPosition {
 	return p
 }
 
-// reportPositions sends the broker's position to all quorum nodes while it has no active controller.
+// reportPositions sends the broker's position to all quorum nodes while it has no active controller. The first report
+// goes out at startup, because a restarted quorum waits for it (ADR 0075).
 func (b *Broker) reportPositions(ctx context.Context) {
-	ticker := time.NewTicker(witnessInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
+	for next := time.Now(); pause(ctx, time.Until(next)); {
+		if wait := b.witness.untilDue(); wait > 0 {
+			next = time.Now().Add(wait)
+			continue
 		}
-		img := b.metadata.Image()
-		if p := b.witness.position(img); p != nil {
+		next = time.Now().Add(witnessInterval)
+		if img := b.metadata.Image(); img != nil {
+			p := b.witness.position(img)
 			p.BrokerId, p.Faulty = b.cfg.NodeID, b.metadata.Alarm() != nil
 			b.client.ReportPosition(ctx, p, img)
 		}

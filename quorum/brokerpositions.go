@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -67,7 +68,7 @@ func (b *brokerPositions) newerThan(maxAge time.Duration) []*quorumv1.BrokerPosi
 }
 
 // ReportPosition records a broker's position.
-func (s *recoveryService) ReportPosition(_ context.Context, req *quorumv1.ReportPositionRequest) (*quorumv1.ReportPositionResponse, error) {
+func (s *recoveryService) ReportPosition(ctx context.Context, req *quorumv1.ReportPositionRequest) (*quorumv1.ReportPositionResponse, error) {
 	p := req.GetPosition()
 	if size := proto.Size(p); size > positionBytesMax {
 		return nil, status.Errorf(codes.InvalidArgument, "the position has %d bytes; the limit is %d", size, positionBytesMax)
@@ -76,8 +77,13 @@ func (s *recoveryService) ReportPosition(_ context.Context, req *quorumv1.Report
 		return nil, status.Errorf(codes.InvalidArgument, "invalid position: %v", err)
 	}
 	s.node.positions.record(p)
-	if m := s.node.member.Load(); m != nil && lacksPosition(m.machine.image.Load(), p) {
-		m.brokerAhead.set()
+	resp := &quorumv1.ReportPositionResponse{Upload: s.node.relays.isWaiting(p.GetBrokerId())}
+	if m := s.node.member.Load(); m != nil {
+		m.brokerReported.set()
+		if m.raft.State() == raft.Leader && m.lacksPosition(ctx, p) {
+			m.brokerAhead.set()
+		}
+		resp.RolledBack = m.rollbackReason()
 	}
-	return &quorumv1.ReportPositionResponse{Upload: s.node.relays.isWaiting(p.GetBrokerId())}, nil
+	return resp, nil
 }

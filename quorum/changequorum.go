@@ -79,7 +79,7 @@ func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 	case req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD, change.Replace:
 		node, err := m.findNewNode(ctx, req)
 		if err != nil {
-			return change, err
+			return change, cmp.Or(m.refuseDuplicate(change), err)
 		}
 		change.Target.DirectoryID, change.Target.Address = node.peer().Directory, node.address
 	default:
@@ -87,6 +87,17 @@ func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequ
 	}
 	change.Observed, _ = m.reconciler.observe(healthy)
 	return change, nil
+}
+
+// refuseDuplicate returns DUPLICATE_VOTER if an AddRaftVoter request has the id of a voter. Kafka checks that before it
+// contacts the new node, so this error takes precedence over those of findNewNode.
+func (m *member) refuseDuplicate(change controller.VoterChange) error {
+	current, ok := m.reconciler.state().Target(change.Target.ID)
+	if change.Replace || change.OnlyDirectory.IsZero() || !ok || current.Role != membership.Voter {
+		return nil
+	}
+	return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER,
+		fmt.Sprintf("node %[1]d already votes with directory %[2]s; choose another node.id, or run `skiff quorum replace %[1]d`", current.NodeID, current.Directory), "")
 }
 
 // findNewNode returns the status of the node that a request names, if that node is a member or may become one.

@@ -51,6 +51,9 @@ func SmallFeed(cfg *Config, entries int) { cfg.feed.MaxEntries = entries }
 // NeverFills disables history backfill.
 func NeverFills(cfg *Config) { cfg.backfillInterval = never }
 
+// FillsLate makes the copy of the history take much longer than a learner needs to vote.
+func FillsLate(cfg *Config) { cfg.backfillInterval = 20 * time.Second }
+
 // TransferUnchecked starts a leadership transfer as if the target had failed right after it was checked.
 func (n *Node) TransferUnchecked(nodeID int32) error {
 	m := n.member.Load()

@@ -92,3 +92,22 @@ func (e *diskEngine) Set(k, v []byte) error {
 func (e *diskEngine) SetUint64(k []byte, v uint64) error {
 	return e.disk.write(func() error { return e.Engine.SetUint64(k, v) })
 }
+
+// BeforeConfiguration makes Raft's main goroutine call f before it stores a configuration entry.
+func BeforeConfiguration(cfg *Config, f func(*raft.Log)) {
+	cfg.disk = func(e raftstore.Engine) raftstore.Engine { return configurationHook{Engine: e, before: f} }
+}
+
+type configurationHook struct {
+	raftstore.Engine
+	before func(*raft.Log)
+}
+
+func (h configurationHook) StoreLogs(entries []*raft.Log) error {
+	for _, e := range entries {
+		if e.Type == raft.LogConfiguration {
+			h.before(e)
+		}
+	}
+	return h.Engine.StoreLogs(entries)
+}

@@ -47,6 +47,7 @@ func newGauges(n *Node) *gauges {
 	})
 	g.addArchive()
 	g.addHistory()
+	g.addMembership()
 	g.count("skiff_entries_dropped_total", "Committed entries ignored as stale, for example those of a deposed controller.", func(n *Node, _ Status) float64 {
 		return memberValue(n, func(m *member) float64 { return float64(m.machine.dropped.Load()) })
 	})

@@ -113,6 +113,7 @@ func (h *nodeHistory) start() {
 	if h.recorder == nil {
 		return
 	}
+	h.recorder.MarkStart()
 	h.m.wg.Go(h.record)
 	h.m.wg.Go(func() { h.backfill.Run(h.m.ctx) })
 	if h.m.plan.Join != nil {

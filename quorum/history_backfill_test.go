@@ -369,7 +369,10 @@ func asOfOffset(offset int64) *quorumv1.AsOf {
 
 func TestTheHistorySurvivesTheReplacementOfEveryNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := quorumtest.New(t, 1, func(cfg *quorum.Config) { cfg.TrailingBytes = 1 })
+		c := quorumtest.New(t, 1, func(cfg *quorum.Config) {
+			cfg.TrailingBytes = 1
+			quorum.FillsLate(cfg)
+		})
 		n := c.Nodes[0]
 		early := n.Image()
 		for broker := range int32(2) {
@@ -386,6 +389,20 @@ func TestTheHistorySurvivesTheReplacementOfEveryNode(t *testing.T) {
 		got, err := n.HistoryLog().At(t.Context(), early.NextOffset())
 		if err != nil || got.Digest() != early.Digest() || len(n.HistoryLog().Holes()) > 0 {
 			t.Fatalf("the last node lacks the first one's history: %v, spans %+v", err, n.HistoryLog().Spans())
+		}
+	})
+}
+
+func TestTheHistoryDoesNotDelayTheRepairOfAFailedVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, quorum.NeverFills)
+		n := c.Others(c.Active())[0]
+		c.Wipe(n)
+		c.Change(replaceVoter, n)
+		tool := c.Client()
+		defer tool.Close()
+		if status, err := tool.QuorumStatus(t.Context(), n.Addr); !status.GetCopyingHistory() {
+			t.Errorf("the new voter does not report its unfinished copy: %v", err)
 		}
 	})
 }

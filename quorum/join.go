@@ -3,7 +3,6 @@ package quorum
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -15,13 +14,18 @@ import (
 	"github.com/skiffmq/skiff/quorum/transport"
 )
 
-// joinSilence is how long the old directory must have been silent before an empty one may replace it.
-const joinSilence = 10 * time.Second
+const (
+	// joinSilence is how long the old directory must have been gone before an empty one may replace it.
+	joinSilence = 10 * time.Second
+	// joinSilenceMin is how much of that the current leader must have observed. It is enough for the old directory to
+	// register another address.
+	joinSilenceMin = 5 * time.Second
+)
 
 // Join replaces a voter without an operator. That needs proof that its disk was replaced (ADR 0062):
 //
 //   - The quorum has the node id. So a removed or mistyped id stays out.
-//   - No other directory of that id is running, and none has responded to this leader for joinSilence.
+//   - No other directory of that id is running, and all have been gone for joinSilence.
 //   - The sender responds at the address of such a directory. So it is not a second node with the same id.
 //
 // Kafka's auto-join (KIP-853) requires none of these, and lets a removed voter return (KAFKA-19850).
@@ -63,7 +67,7 @@ func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (r
 	if refusal != "" {
 		return refusal, nil
 	}
-	if slices.ContainsFunc(old, func(p transport.PeerID) bool { return m.reconciler.silence(p) < joinSilence }) {
+	if !m.goneLongEnough(ctx, old, address) {
 		return fmt.Sprintf("the old directory of node %d must be silent for %s first", id, joinSilence), nil
 	}
 	if now, _ := m.reconciler.state().Target(id); now.ID != target.ID {
@@ -77,6 +81,33 @@ func (m *member) join(ctx context.Context, who transport.PeerID, dryRun bool) (r
 		return status.Convert(err).Message(), nil
 	}
 	return "", err
+}
+
+// goneLongEnough reports whether the old directories have been gone for joinSilence. A leader knows only its own term.
+// After a failover, it also counts how long the empty node has been running at their address. Otherwise each failover
+// would restart the wait.
+func (m *member) goneLongEnough(ctx context.Context, old []transport.PeerID, address string) bool {
+	silence := never
+	for _, p := range old {
+		silence = min(silence, m.reconciler.silence(p))
+	}
+	return silence >= joinSilence || silence >= joinSilenceMin && m.node.uptimeAt(ctx, address) >= joinSilence
+}
+
+// uptimeAt returns how long the node at address has been running, or 0 if it does not respond.
+func (n *Node) uptimeAt(ctx context.Context, address string) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	conn, err := n.dialQuorum(address)
+	if err != nil {
+		return 0
+	}
+	defer conn.Close()
+	found, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(ctx, &quorumv1.InspectRequest{})
+	if err != nil {
+		return 0
+	}
+	return time.Duration(found.GetUptimeMs()) * time.Millisecond
 }
 
 // checkStopped returns a refusal if one of the directories responds at any of its addresses.

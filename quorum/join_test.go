@@ -65,6 +65,14 @@ func mustStayOut(t *testing.T, n *quorumtest.Node, reason string) {
 	}
 }
 
+// wantNoChange checks that no log has a configuration entry, not even one that was undone later.
+func wantNoChange(t *testing.T, auditor *quorumtest.Auditor) {
+	t.Helper()
+	if changes := auditor.Audit(); changes != 0 {
+		t.Errorf("the configuration has changed %d times", changes)
+	}
+}
+
 // addOn starts another node on an existing directory.
 func addOn(c *quorumtest.Cluster, id int32, dir string) *quorumtest.Node {
 	n := c.Add(id)
@@ -88,31 +96,30 @@ func wipeAndJoin(t *testing.T, seed int) {
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
 	c := quorumtest.New(t, 3, autoJoin)
 	voters, n := slices.Clone(c.Nodes), c.Nodes[random.IntN(3)]
-	failoverAt, secondWipeAt := random.Int32N(15), 8+random.Int32N(6)
+	failoverAt, secondWipeAt, snapshotAt := random.Int32N(15), 8+random.Int32N(6), random.Int32N(8)
 	old := c.Wipe(n)
-	wiped, disturbed := time.Now(), time.Now()
+	wiped := time.Now()
 	var written []int32
 	for second := int32(0); checkVoterSet(voters) != nil; second++ {
-		if time.Since(disturbed) > joinLimit {
+		if time.Since(wiped) > joinLimit {
 			t.Fatalf("%v\n%s", checkVoterSet(voters), c.Describe())
 		}
 		c.Await("a controller", func() bool { return c.Active() != nil })
 		leader := c.Active()
-		if writeAndSnapshot(t, leader, second, random.IntN(5) == 0) {
+		if writeAndSnapshot(t, leader, second, random.IntN(5) == 0 || second == snapshotAt) {
 			written = append(written, second)
 		}
 		if second == failoverAt {
 			c.Crash(leader)
 			c.Start(leader)
-			disturbed = time.Now()
 		}
 		if second == secondWipeAt && seed%3 == 2 {
 			c.Wipe(n)
-			wiped, disturbed = time.Now(), time.Now()
+			wiped = time.Now()
 		}
 		time.Sleep(time.Second)
 	}
-	t.Logf("votes %s after the wipe", time.Since(wiped).Round(time.Second))
+	t.Logf("votes %s after the wipe", time.Since(wiped).Round(time.Second/10))
 	c.AwaitSame()
 	if len(written) == 0 || slices.ContainsFunc(written, func(id int32) bool { return !hasBroker(n, id) }) {
 		t.Errorf("%s lacks one of the acknowledged writes %v", n.Name, written)
@@ -149,12 +156,14 @@ func TestWipedNodeWaitsWithoutAutoJoin(t *testing.T) {
 func TestSecondNodeWithAVotersIDStaysOut(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, autoJoin)
-		voters, second := slices.Clone(c.Nodes), c.Add(103)
+		voters, auditor := slices.Clone(c.Nodes), c.NewAuditor()
+		second := c.Add(103)
 		mustStayOut(t, second, "already running at c3:9093")
 		c.Crash(voters[2]) // silence alone proves nothing
 		mustStayOut(t, second, "expects node 103 at c3:9093")
 		c.Start(voters[2])
 		awaitVoterSet(c, voters)
+		wantNoChange(t, auditor)
 	})
 }
 
@@ -182,7 +191,7 @@ func TestCopyOfARunningNodesDirectoryExits(t *testing.T) {
 				cfg.Advertised.Host = host
 			}
 		})
-		voters, copies := slices.Clone(c.Nodes), map[int32]string{}
+		voters, copies, auditor := slices.Clone(c.Nodes), map[int32]string{}, c.NewAuditor()
 		c.Stop()
 		for _, n := range voters {
 			copies[n.ID] = t.TempDir()
@@ -199,6 +208,7 @@ func TestCopyOfARunningNodesDirectoryExits(t *testing.T) {
 		}
 		awaitVoterSet(c, voters)
 		awaitRegistered(c)
+		wantNoChange(t, auditor)
 	})
 }
 
@@ -220,6 +230,9 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		startAll(c)
 		mustExit(t, c.Ended(removed), exit.CodeRefused, "no longer a member")
 		c.Wipe(removed)
+		mustStayOut(t, removed, "skiff quorum add 103@")
+		c.Stop()
+		startAll(c)
 		mustStayOut(t, removed, "skiff quorum add 103@")
 		awaitVoterSet(c, rest)
 		if _, registered := c.Active().Image().Controller(removed.ID); registered {

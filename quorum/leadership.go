@@ -52,7 +52,10 @@ func (m *member) hintLeadership() {
 		m.resign(f)
 		return
 	}
-	if m.checkRollback() {
+	if leading && m.isColdStart() {
+		m.awaitBrokerPositions(term)
+	}
+	if m.checkRollback() || !m.leadsIn(term) {
 		leading = false
 	}
 	if leading {

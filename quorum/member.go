@@ -82,6 +82,11 @@ type member struct {
 	second        secondQuorum
 	// brokerAhead wakes followLeadership when a broker reports metadata that the image lacks.
 	brokerAhead signal
+	// brokerReported wakes awaitBrokerPositions.
+	brokerReported signal
+	// entryLookups is the semaphore of hasOtherEntry, and lookupLog rate-limits its errors.
+	entryLookups chan struct{}
+	lookupLog    loglimit.Limiter
 	// rolledBack holds the result of rollbackReason, or nil.
 	rolledBack atomic.Pointer[string]
 	// successorLog rate-limits the log lines about a successor.
@@ -106,6 +111,7 @@ func openMember(n *Node) (*member, error) {
 		metrics: n.metrics, acked: transport.NewAcknowledged(),
 		feed: feed.New(n.cfg.feed), proposer: newProposer(), frozen: make(signal, 1),
 		successorHint: make(signal, 1), brokerAhead: make(signal, 1), featuresChanged: make(signal, 1),
+		brokerReported: make(signal, 1), entryLookups: make(chan struct{}, entryLookupsMax),
 	}
 	second, err := identity.ReadSecondQuorum(n.cfg.DataDir)
 	if err != nil {
@@ -283,6 +289,7 @@ func (m *member) run() {
 	m.snaps.offset = m.machine.image.Load().NextOffset()
 	m.server = m.newServer()
 	listener := m.node.mux.GRPC()
+	m.history.start() // before the controller, which a single voter becomes at once
 	m.wg.Go(func() { m.serve(listener) })
 	m.wg.Go(m.runController)
 	m.wg.Go(m.followLeadership)
@@ -298,7 +305,6 @@ func (m *member) run() {
 	if m.archive != nil {
 		m.wg.Go(func() { m.archive.Run(m.ctx) })
 	}
-	m.history.start()
 	m.serving.Store(true)
 	m.node.mux.HandleRaft(m.layer.Admit)
 	m.logger.Info("quorum member started", "raft_id", m.self.String(), "cluster_id", m.plan.ClusterID,

@@ -15,6 +15,9 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
+// moveLimit is the promised time from the last new address that resolves to an active controller.
+const moveLimit = 5 * time.Second
+
 // awaitRegistered waits until every node's image has the current addresses of all nodes.
 func awaitRegistered(c *quorumtest.Cluster) {
 	c.Await("every node's address in every image", func() bool {
@@ -42,9 +45,10 @@ func TestMovedNodeReturnsByItself(t *testing.T) {
 		start := time.Now()
 		c.Start(n)
 		c.Await("being ready", func() bool { return n.Status().Ready })
-		if took := time.Since(start); took > 15*time.Second {
+		if took := time.Since(start); took > moveLimit {
 			t.Errorf("it took %s", took)
 		}
+		t.Logf("ready after %s", time.Since(start))
 		awaitRegistered(c)
 		c.AwaitSame()
 	})
@@ -63,7 +67,7 @@ func TestMovedNodeReturnsWhenTheLeaderIsGone(t *testing.T) {
 		c.Crash(leader)
 		c.Move(moved)
 		c.Start(moved)
-		c.Await("a controller", func() bool { return c.Active() != nil })
+		mustLeadInTime(t, c)
 		mustRegister(t, c, 2)
 		awaitRegistered(c)
 		c.Start(leader)
@@ -85,7 +89,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		for _, n := range c.Nodes {
 			c.Start(n)
 		}
-		c.Await("a controller", func() bool { return c.Active() != nil })
+		mustLeadInTime(t, c)
 		awaitRegistered(c)
 		c.AwaitSame()
 	})
@@ -215,60 +219,97 @@ func startAll(c *quorumtest.Cluster) {
 	}
 }
 
-// mustLeadWithin fails unless a controller is active within d of virtual time.
-func mustLeadWithin(t *testing.T, c *quorumtest.Cluster, d time.Duration) {
+// mustLeadInTime fails unless a controller is active within moveLimit of virtual time.
+func mustLeadInTime(t *testing.T, c *quorumtest.Cluster) {
 	t.Helper()
 	start := time.Now()
 	c.Await("a controller", func() bool { return c.Active() != nil })
-	if took := time.Since(start); took > d {
-		t.Errorf("the election took %s, want at most %s", took, d)
+	took := time.Since(start)
+	t.Logf("a controller after %s", took)
+	if took > moveLimit {
+		t.Errorf("the election took %s, want at most %s", took, moveLimit)
 	}
 }
 
-// Each node is configured with a silent host, followed by the new address of only one other node.
-func TestAllNodesMoveAndEachKnowsOneOther(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		next := map[int32][]string{}
-		c := quorumtest.New(t, 5, func(cfg *quorum.Config) { cfg.Bootstrap = next[cfg.NodeID] })
-		awaitRegistered(c)
-		moveAll(c)
-		for i, n := range c.Nodes {
-			next[n.ID] = []string{"off:9093", c.Nodes[(i+1)%len(c.Nodes)].Addr}
-			c.Net.Partition(n.Name, "off")
+// relocation moves nodes to new ports. Each node's bootstrap servers then begin with a host that is switched off.
+type relocation struct {
+	// nodes is the size of the quorum, and moved is how many of them move.
+	nodes, moved int
+	// known is how many other nodes each node has in its bootstrap servers.
+	known int
+	// oldSilent makes the old addresses time out. Otherwise they refuse connections.
+	oldSilent bool
+	// unresolved is how long the new addresses do not resolve.
+	unresolved time.Duration
+}
+
+// start returns the restarted cluster, and the time from which the new addresses resolve.
+func (r relocation) start(t *testing.T) (*quorumtest.Cluster, time.Time) {
+	configure := func(*quorum.Config) {}
+	c := quorumtest.New(t, r.nodes, func(cfg *quorum.Config) { configure(cfg) })
+	awaitRegistered(c)
+	c.Stop()
+	var before, after []string
+	for _, n := range c.Nodes[:r.moved] {
+		before = append(before, n.Addr)
+		c.Move(n)
+		after = append(after, n.Addr)
+	}
+	resolves := time.Now().Add(r.unresolved)
+	for i, n := range c.Nodes {
+		configure = func(cfg *quorum.Config) {
+			cfg.Bootstrap = []string{"off:9093"}
+			for k := range r.known {
+				cfg.Bootstrap = append(cfg.Bootstrap, c.Nodes[(i+1+k)%r.nodes].Addr)
+			}
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				if slices.Contains(after, address) && time.Now().Before(resolves) {
+					return nil, &net.DNSError{Err: "no such host", Name: address, IsNotFound: true}
+				}
+				if r.oldSilent && slices.Contains(before, address) {
+					address = "off:9093"
+				}
+				return dial(ctx, address)
+			}
 		}
-		startAll(c)
-		mustLeadWithin(t, c, 10*time.Second)
+		c.Net.Partition(n.Name, "off")
+		c.Start(n)
+	}
+	return c, resolves
+}
+
+func (r relocation) run(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, resolves := r.start(t)
+		time.Sleep(time.Until(resolves) - time.Millisecond)
+		if r.unresolved > time.Minute {
+			s := c.Nodes[0].Status()
+			if !strings.Contains(s.NotReady, "peer 102 unreachable") || !strings.Contains(s.NotRegistered, "c2:9094: no such host") {
+				t.Errorf("the status has %q and %q, want the peer and the DNS error", s.NotReady, s.NotRegistered)
+			}
+		}
+		mustLeadInTime(t, c)
+		awaitVoterSet(c, c.Nodes)
+		t.Logf("all ready after %s", time.Since(resolves))
 		awaitRegistered(c)
 	})
 }
 
-// All nodes move, and their new names do not resolve for a minute.
+func TestOneNodeMovesFromAHostThatIsOff(t *testing.T) {
+	relocation{nodes: 3, moved: 1, oldSilent: true}.run(t)
+}
+
+func TestAllNodesMoveAndEachKnowsOneOther(t *testing.T) {
+	t.Run("old addresses refuse", relocation{nodes: 5, moved: 5, known: 1}.run)
+	t.Run("old addresses are silent", relocation{nodes: 5, moved: 5, known: 1, oldSilent: true}.run)
+}
+
+// The names appear at the worst time, just after the nodes have tried them.
 func TestQuorumFormsWhenItsNamesAppear(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		var missing atomic.Bool
-		c := quorumtest.New(t, 3, func(cfg *quorum.Config) {
-			cfg.Bootstrap = []string{"c1:9094", "c2:9094", "c3:9094"}
-			dial := cfg.Dial
-			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if missing.Load() {
-					return nil, &net.DNSError{Err: "no such host", Name: address, IsNotFound: true}
-				}
-				return dial(ctx, address)
-			}
-		})
-		moveAll(c)
-		missing.Store(true)
-		startAll(c)
-		time.Sleep(time.Minute)
-		if reason := c.Nodes[0].Status().NotReady; !strings.Contains(reason, "peer 102") || !strings.Contains(reason, "no such host") {
-			t.Errorf("not ready because %q, want the peer and the DNS error", reason)
-		}
-		missing.Store(false)
-		mustLeadWithin(t, c, 5*time.Second)
-		c.Await("all nodes to be ready", func() bool {
-			return !slices.ContainsFunc(c.Nodes, func(n *quorumtest.Node) bool { return !n.Status().Ready })
-		})
-	})
+	const unresolved = 3*time.Second + 10*time.Millisecond
+	t.Run("each knows all", relocation{nodes: 3, moved: 3, known: 2, unresolved: time.Minute + unresolved}.run)
+	t.Run("each knows one other", relocation{nodes: 5, moved: 5, known: 1, oldSilent: true, unresolved: unresolved}.run)
 }
 
 // The nodes move one by one, and two of them restart. Their addresses are only in entries that need a leader to be
@@ -287,7 +328,7 @@ func TestAddressesAreReadFromTheUnappliedLog(t *testing.T) {
 		c.Move(c.Nodes[1]) // only this node can find the other, and its own registration is the newer one
 		c.Start(c.Nodes[0])
 		c.Start(c.Nodes[1])
-		mustLeadWithin(t, c, 10*time.Second)
+		mustLeadInTime(t, c)
 	})
 }
 

@@ -265,9 +265,8 @@ func (n *Node) refuseRaft(conn net.Conn) error {
 
 // reportWiped records and logs that the disk was wiped. The node does not exit, because a restart would not help.
 func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
-	known := n.wipedDirectory()
-	n.wiped.Store(&wipedDisk{directory: p.To.Directory.String(), reported: time.Now()})
-	if known != "" || n.cfg.AutoJoin || n.joining.Load() != nil {
+	previous := n.wiped.Swap(&wipedDisk{directory: p.To.Directory.String(), reported: time.Now()})
+	if previous.recent() || n.cfg.AutoJoin || n.joining.Load() != nil {
 		return
 	}
 	n.logger.Error("disk was wiped or replaced; this node does not vote", "cluster_id", p.ClusterID,
@@ -275,9 +274,12 @@ func (n *Node) reportWiped(p transport.Preamble, self transport.PeerID) {
 		"peer", p.From.String(), "fix", transport.LostDisk(self.NodeID))
 }
 
+// recent reports whether the report is still valid. w may be nil.
+func (w *wipedDisk) recent() bool { return w != nil && time.Since(w.reported) < wipedReportTTL }
+
 // wipedDirectory returns the directory id that peers expect this empty node to have, or "".
 func (n *Node) wipedDirectory() string {
-	if w := n.wiped.Load(); w != nil && time.Since(w.reported) < wipedReportTTL {
+	if w := n.wiped.Load(); w.recent() {
 		return w.directory
 	}
 	return ""

@@ -83,6 +83,7 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 		answers, errs := m.node.fetchStatuses(m.ctx, round)
 		failures = append(failures, errs...)
 		for _, a := range answers {
+			m.maybeHintSuccessor(a)
 			peer := a.peer()
 			if !m.inSameQuorum(a) || slices.ContainsFunc(found, func(f peerStatus) bool { return f.peer() == peer }) {
 				continue
@@ -93,7 +94,9 @@ func (m *member) discoverPeers() (found []peerStatus, failures []error) {
 			}
 			next = append(next, a.status.GetActiveController())
 			for _, v := range a.status.GetVoters() {
-				next = append(next, v.GetAddress())
+				if !bytes.Equal(v.GetDirectoryId(), m.self.Directory.Bytes()) { // this node's old address may be silent
+					next = append(next, v.GetAddress())
+				}
 			}
 		}
 	}

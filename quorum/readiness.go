@@ -27,6 +27,10 @@ const (
 	reachTimeout = 2 * time.Second
 )
 
+// errCopyingHistory is the result of a learner that has passed all other checks. Its vote would allow the removal of old
+// voters, which may have the only copies of the history.
+var errCopyingHistory = errors.New("copying the history")
+
 // checkRound holds the results of one round of readiness checks. It is immutable.
 type checkRound struct {
 	started time.Time
@@ -60,7 +64,7 @@ func (m *member) checkMembers(s membership.State, previous *checkRound) *checkRo
 	errs := inParallel(s.Members, func(who membership.Member) error { return m.checkMemberReady(ctx, s, who, previous.nextOffset) })
 	for i, who := range s.Members {
 		result := checkResult{role: who.Role, err: errs[i], since: round.started}
-		if last, ok := previous.results[who.ID]; ok && last.err == nil && last.role == who.Role {
+		if last, ok := previous.results[who.ID]; ok && (last.err == nil || errors.Is(last.err, errCopyingHistory)) && last.role == who.Role {
 			result.since = last.since
 		}
 		round.results[who.ID] = result
@@ -89,11 +93,24 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 	case st.GetDiskLow():
 		return errors.New("its disk is nearly full")
 	case !who.Healthy || st.GetNextMetadataOffset() < nextOffset:
-		return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), m.raft.CommitIndex())
+		return m.catchingUp(peer, st)
 	case who.Role == membership.Learner:
-		return m.checkConnections(ctx, s, found)
+		if err := m.checkConnections(ctx, s, found); err != nil {
+			return err
+		}
+		if st.GetCopyingHistory() && s.HealthyVoters() == s.Voters() { // after a failure the vote is more urgent
+			return errCopyingHistory
+		}
 	}
 	return nil
+}
+
+// catchingUp describes the progress of a member that is behind.
+func (m *member) catchingUp(peer transport.PeerID, st *quorumv1.StatusResponse) error {
+	if sent, size := m.network.SnapshotProgress(peer.ServerID()); size > 0 {
+		return fmt.Errorf("catching up: %d%% of a snapshot of %.1f MB sent", 100*sent/size, float64(size)/1e6)
+	}
+	return fmt.Errorf("catching up: applied index %d of %d", st.GetAppliedIndex(), m.raft.CommitIndex())
 }
 
 // checkConnections checks that the learner and every healthy voter can dial each other. Replication uses only the

@@ -202,6 +202,8 @@ func TestUnsafeChangesAreRefused(t *testing.T) {
 		const invalid, notFound = controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND
 		otherDirectory := idOf(9, 9).Bytes()
 		refused(changeOf(addVoter, twin), controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER, "already votes")
+		refused(&quorumv1.ChangeQuorumRequest{Change: addVoter, NodeId: 101, Address: "nowhere:9093", DirectoryId: otherDirectory},
+			controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER, "already votes")
 		refused(changeOf(replaceVoter, extra), notFound, "skiff quorum add")
 		refused(changeOf(addVoter, foreign), invalid, "belongs to cluster")
 		refused(&quorumv1.ChangeQuorumRequest{}, invalid, "unknown change")

@@ -40,6 +40,11 @@ func (s *recoveryService) Inspect(ctx context.Context, req *quorumv1.InspectRequ
 		}
 	}
 	out.Brokers = n.positions.newerThan(positionTTL)
+	if m := n.member.Load(); m != nil && out.GetStatus().GetRolledBack() != "" {
+		for _, p := range out.GetBrokers() {
+			p.Lost = m.lacksPosition(ctx, p)
+		}
+	}
 	return out, nil
 }
 

@@ -151,6 +151,7 @@ func (r *registrar) run() {
 		if leaderless && r.m.hints.Load() == nil {
 			r.m.readHints()
 		}
+		started := time.Now()
 		var excluded *exit.Error
 		switch err := r.attempt(); {
 		case err == nil:
@@ -163,9 +164,10 @@ func (r *registrar) run() {
 			if !registered {
 				r.failed(err)
 			}
-			pause = min(2*pause, registerRetryMax)
-			if leaderless {
-				pause = registerInterval // an election may depend on this node's address
+			pause = min(2*max(pause, registerInterval), registerRetryMax)
+			if _, known := r.m.leader(); leaderless || !known {
+				// An election may depend on this node's address. A silent host may have used up the interval already.
+				pause = registerInterval - time.Since(started)
 			}
 		}
 	}

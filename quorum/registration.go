@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -33,9 +34,6 @@ func (s *service) RegisterController(ctx context.Context, req *quorumv1.Register
 		return nil, err
 	}
 	if err := m.checkMember(ctx, who); err != nil {
-		return nil, err
-	}
-	if err := m.checkOnlyProcess(ctx, who, registration.GetIncarnationId()); err != nil {
 		return nil, err
 	}
 	if err := m.checkReachable(ctx, who, registration); err != nil {
@@ -72,12 +70,12 @@ func (s *service) Announce(ctx context.Context, req *quorumv1.AnnounceRequest) (
 	if other := (peerStatus{status: found}).peer(); other != who {
 		return nil, m.unreachable(who, req.GetAddress(), fmt.Errorf("node %s responds there", other))
 	}
-	if err := m.checkOnlyProcess(ctx, who, found.GetIncarnationId()); err != nil {
+	if err := m.checkOldAddress(ctx, who, found.GetIncarnationId(), req.GetAddress()); err != nil {
 		return nil, err
 	}
 	resp := &quorumv1.AnnounceResponse{PreviousAddress: m.node.book.Public(who)}
 	if req.GetDryRun() {
-		return resp, m.checkMove(ctx, who, req.GetAddress())
+		return resp, nil
 	}
 	return resp, m.acceptAddress(ctx, who, req.GetAddress())
 }
@@ -102,14 +100,24 @@ func (m *member) checkReachable(ctx context.Context, who transport.PeerID, r *me
 		return rpc.Refusal(codes.InvalidArgument, controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 			fmt.Sprintf("the registration of node %d has no valid address: %v", who.NodeID, err), "")
 	}
-	return m.acceptAddress(ctx, who, listeners[0].Address())
+	address := listeners[0].Address()
+	if err := m.checkOldAddress(ctx, who, r.GetIncarnationId(), address); err != nil {
+		return err
+	}
+	return m.acceptAddress(ctx, who, address)
+}
+
+// checkOldAddress returns an error if a process at the member's old address contradicts the new one. The two checks run
+// concurrently, because each takes statusTimeout if the old host is switched off.
+func (m *member) checkOldAddress(ctx context.Context, who transport.PeerID, incarnation []byte, address string) error {
+	move := make(chan error, 1)
+	go func() { move <- m.checkMove(ctx, who, address) }()
+	duplicate := m.checkOnlyProcess(ctx, who, incarnation)
+	return cmp.Or(duplicate, <-move)
 }
 
 // acceptAddress adds an address to the address book if the member completes a handshake there.
 func (m *member) acceptAddress(ctx context.Context, who transport.PeerID, address string) error {
-	if err := m.checkMove(ctx, who, address); err != nil {
-		return err
-	}
 	if err := m.layer.Verify(ctx, who, address); err != nil {
 		return m.unreachable(who, address, err)
 	}

@@ -2,16 +2,14 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // Raft cannot notice that all its disks were rolled back together, for example to last night's machine images. Only the
@@ -20,15 +18,9 @@ import (
 const (
 	// rollbackTTL is how long a report counts. Brokers repeat theirs every second, so only a false one expires.
 	rollbackTTL = 10 * time.Second
-	// rollbackBarrierTimeout limits the wait for Raft. After a timeout, the next report repeats the check.
+	// rollbackBarrierTimeout limits one attempt of raftBarrier.
 	rollbackBarrierTimeout = 2 * time.Second
 )
-
-// lacksPosition reports whether a broker has applied records of img's lineage that img does not contain.
-func lacksPosition(img *fsm.Image, p *quorumv1.BrokerPosition) bool {
-	return proto.Equal(p.GetLineage(), img.Lineage().ID.Proto()) &&
-		recovery.PositionOf(img).Lacks(recovery.PositionFromProto(p.GetApplied()), img.ClaimOffset())
-}
 
 // rollbackReason describes the evidence for a rollback, or returns "".
 func (m *member) rollbackReason() string {
@@ -60,7 +52,7 @@ func (m *member) findLostPosition() *quorumv1.BrokerPosition {
 		return nil
 	}
 	reports := m.node.positions.newerThan(rollbackTTL)
-	lacks := func(p *quorumv1.BrokerPosition) bool { return lacksPosition(m.machine.image.Load(), p) }
+	lacks := func(p *quorumv1.BrokerPosition) bool { return m.lacksPosition(m.ctx, p) }
 	if !slices.ContainsFunc(reports, lacks) {
 		return nil
 	}
@@ -75,11 +67,18 @@ func (m *member) findLostPosition() *quorumv1.BrokerPosition {
 	return nil
 }
 
-// raftBarrier commits and applies an entry that uses no metadata offset.
+// raftBarrier commits and applies an entry that uses no metadata offset. It retries after a timeout while this node
+// leads, because a slow disk or a long log must not disable the check.
 func (m *member) raftBarrier() error {
-	ctx, cancel := context.WithTimeout(m.ctx, rollbackBarrierTimeout)
-	defer cancel()
-	return awaitFuture(ctx, m.raft.Barrier(rollbackBarrierTimeout))
+	for term := m.raft.CurrentTerm(); ; {
+		ctx, cancel := context.WithTimeout(m.ctx, rollbackBarrierTimeout)
+		err := awaitFuture(ctx, m.raft.Barrier(rollbackBarrierTimeout))
+		cancel()
+		timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, raft.ErrEnqueueTimeout)
+		if err == nil || !timedOut || !m.leadsIn(term) {
+			return err
+		}
+	}
 }
 
 // rollbackExpiry returns a channel that fires when the evidence must be checked again, or nil if there is none.

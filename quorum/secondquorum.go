@@ -49,7 +49,7 @@ func (m *member) outlives(by transport.Successor) bool {
 			return false
 		}
 		theirs, err := m.node.fetchStatus(m.ctx, by.Address)
-		if theirs.GetPlan().GetSnapshot().GetEndsRunning() {
+		if theirs.GetPlan().GetSnapshot().GetEndsRunning() && m.node.book.IsGiven(by.Address) {
 			return false
 		}
 		if err != nil || !m.hasWorkingLeader() || !m.second.deciding.CompareAndSwap(false, true) {

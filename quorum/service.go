@@ -108,6 +108,23 @@ func (s *service) TransferLeadership(ctx context.Context, req *quorumv1.Transfer
 	return &quorumv1.TransferLeadershipResponse{LeaderId: m.awaitLeader(ctx)}, nil
 }
 
+// CheckTransfer is the dry run of TransferLeadership.
+func (s *service) CheckTransfer(ctx context.Context, req *quorumv1.CheckTransferRequest) (*quorumv1.CheckTransferResponse, error) {
+	m, err := s.leading()
+	if err != nil {
+		return nil, err
+	}
+	target, err := m.transferTarget(ctx, req.GetNodeId())
+	if err != nil {
+		return nil, err
+	}
+	to, err := m.checkTransfer(target)
+	if err != nil {
+		return nil, status.Errorf(codes.Unavailable, "leadership cannot be transferred: %v", err)
+	}
+	return &quorumv1.CheckTransferResponse{NodeId: to.NodeID}, nil
+}
+
 // awaitLeader waits briefly for another node to become the leader. It returns that node's id, or -1 on a timeout.
 func (m *member) awaitLeader(ctx context.Context) int32 {
 	const step, patience = 10 * time.Millisecond, 2 * time.Second

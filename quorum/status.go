@@ -164,7 +164,7 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.Voters, out.DiskLow = m.votersProto(), m.space.low.Load()
 		out.SecondQuorum, out.RolledBack = m.secondQuorumText(), m.rollbackReason()
 		out.DiskStalled, out.PeerProblems = m.stallReason(), m.peerProblemsProto()
-		out.Learners = m.serversProto(raft.Nonvoter)
+		out.Learners, out.CopyingHistory = m.serversProto(raft.Nonvoter), m.history.backfill.CopyingPrefix()
 		if s.Active {
 			out.Membership = m.membershipProto(m.reconciler.state(), fsm.QuorumVoter{})
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -34,13 +35,30 @@ func (m *member) membershipProto(s membership.State, requested fsm.QuorumVoter) 
 		if who.Directory == requested.DirectoryID {
 			address = requested.Address
 		}
-		out.Members = append(out.Members, &quorumv1.Member{
+		described := &quorumv1.Member{
 			NodeId: who.NodeID, DirectoryId: who.Directory.Bytes(), Address: address,
 			Role: memberRoles[who.Role], Leaving: who.Leaving, Healthy: who.Healthy, Waiting: checks.waiting(s, who),
-		})
+		}
+		described.BehindEntries, described.LastHeardMs = m.lagOf(transport.PeerID(who.ID))
+		out.Members = append(out.Members, described)
 	}
 	slices.SortStableFunc(out.Members, func(a, b *quorumv1.Member) int { return cmp.Compare(a.GetNodeId(), b.GetNodeId()) })
 	return out
+}
+
+// lagOf returns the fields behind_entries and last_heard_ms of a member. Each is nil if it is unknown.
+func (m *member) lagOf(peer transport.PeerID) (behindEntries *uint64, lastHeardMs *int64) {
+	if peer == m.self {
+		return new(uint64(0)), nil
+	}
+	term, commit := m.raft.CurrentTerm(), m.raft.CommitIndex()
+	if match, _ := m.network.Progress(peer, term); match > 0 {
+		behindEntries = new(commit - min(match, commit))
+	}
+	if at := m.network.LastAccepted(peer.ServerID(), term); !at.IsZero() {
+		lastHeardMs = new(time.Since(at).Milliseconds())
+	}
+	return behindEntries, lastHeardMs
 }
 
 // waiting returns why a member has not joined or left yet. It is "" for a voter that stays.

@@ -109,6 +109,34 @@ func TestAFalseAddressCannotEndAQuorum(t *testing.T) {
 	})
 }
 
+// The attacker first poses as the stopped node, so its address reaches the metadata. Then it poses as a restored quorum.
+func TestARegisteredFalseAddressCannotEndAWorkingQuorum(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		awaitRegistered(c)
+		down := c.Others(c.Active())[0]
+		who := peerOf(down)
+		c.Crash(down)
+		s := stranger{c.Net.Host("stranger")}
+		var registered atomic.Bool
+		s.impersonate(t, func(p transport.Preamble) transport.Response {
+			honest := transport.Response{Handshake: p.Handshake, Self: p.To}
+			if !registered.Load() {
+				return honest
+			}
+			return transport.Response{Handshake: descendant(honest), Result: transport.LineageBehind, Self: p.To}
+		})
+		if err := s.register(t, c, c.Active(), who); err != nil {
+			t.Fatal(err)
+		}
+		registered.Store(true)
+		time.Sleep(30 * time.Second)
+		c.Start(down)
+		c.AwaitSame()
+		checkUnharmed(t, c, 1)
+	})
+}
+
 // The attacker registers its own address for a running node and impersonates that node there.
 func TestStrangersCannotMoveALivingNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -2,9 +2,14 @@ package quorum
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -24,9 +29,12 @@ func (m *member) storedOffset(img *fsm.Image) int64 {
 // supersede stops the node and marks its directory, so that it never starts again.
 //
 // Because that is permanent, the report must come from an address that an operator gave. Any client of the quorum port
-// can register a false address in the metadata.
+// can register a false address in the metadata. But a recovery may run on a learner, or on a voter that has moved, and
+// this node must not help to elect a second controller. So a report from a member's registered address stops the
+// process, and leaves the directory unmarked (ADR 0076).
 func (m *member) supersede(by transport.Successor) {
-	if !m.node.book.IsGiven(by.Address) {
+	given := m.node.book.IsGiven(by.Address)
+	if !given && !m.isMemberAddress(by.Address) {
 		if suppressed, due := m.successorLog.Allow("successor"); due {
 			m.logger.Warn("an unverified peer reports that the quorum was restored; ignoring it",
 				"address", by.Address, "lineage", by.Lineage.String(), "suppressed", suppressed,
@@ -38,6 +46,13 @@ func (m *member) supersede(by transport.Successor) {
 		return
 	}
 	img := m.machine.image.Load()
+	if !given {
+		m.node.fail(exit.Refused(
+			fmt.Sprintf("if the quorum was restored or recovered, keep the directory until that is confirmed, and then run `skiff quorum rejoin --data-dir %s`; "+
+				"otherwise stop the process at %s and start this node again", m.cfg.DataDir, by.Address),
+			"node %d at %s reports that lineage %s has superseded this node's lineage %s", by.Peer.NodeID, by.Address, by.Lineage, img.Lineage().ID))
+		return
+	}
 	stop, err := identity.MarkSuperseded(m.cfg.DataDir, identity.Supersession{
 		Self: m.self, ClusterID: m.plan.ClusterID, Lineage: img.Lineage().ID, NextOffset: m.storedOffset(img), By: by,
 	})
@@ -47,11 +62,44 @@ func (m *member) supersede(by transport.Successor) {
 	m.node.fail(stop)
 }
 
+// memberAddresses returns the addresses of the other members according to the metadata log.
+func (m *member) memberAddresses() (addresses []string) {
+	for _, peer := range m.otherServers() {
+		if address, ok := m.node.registeredAddress(peer); ok {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// isMemberAddress reports whether address is in memberAddresses. A node that has just started stops for a successor even
+// if it has a leader. So it ignores an address that was registered since its start, which could be false.
+func (m *member) isMemberAddress(address string) bool {
+	if !m.serving.Load() || !slices.Contains(m.memberAddresses(), address) {
+		return false
+	}
+	for index := m.raft.LastIndex(); index > m.lastIndex && time.Since(m.node.opened) < electionAllowance; index-- {
+		var log raft.Log
+		if m.entries.GetLog(index, &log) != nil || slices.Contains(slices.Collect(maps.Values(addressesIn(&log))), address) {
+			return false
+		}
+	}
+	return true
+}
+
+// maybeHintSuccessor wakes confirmSuccessor if a Status response comes from a newer lineage of this cluster. Raft's own
+// connections can miss it, because a candidate dials neither learners nor bootstrap servers.
+func (m *member) maybeHintSuccessor(a peerStatus) {
+	if s := a.status; s.GetReady() && s.GetPlan().GetClusterId() == m.plan.ClusterID && s.GetLineage().GetNumber() > m.plan.Lineage.Number {
+		m.successorHint.set()
+	}
+}
+
 // inquiryPause rate-limits confirmSuccessor, which any incoming connection can trigger.
 const inquiryPause = 10 * time.Second
 
 // confirmSuccessor handles incoming connections that report a restore. It verifies the report by dialing the addresses
-// that an operator gave.
+// that an operator gave, and those of the members.
 func (m *member) confirmSuccessor() {
 	for {
 		select {
@@ -59,7 +107,7 @@ func (m *member) confirmSuccessor() {
 		case <-m.ctx.Done():
 			return
 		}
-		m.layer.Inquire(m.ctx)
+		m.layer.Inquire(m.ctx, m.memberAddresses()...)
 		m.alertPeers()
 		if !m.sleep(inquiryPause) {
 			return

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -124,6 +125,54 @@ func TestADialerLearnsWhyItsCertificateWasRefused(t *testing.T) {
 			_, err := q.status(q.connect(store))
 			q.want(err, want)
 		}
+	})
+}
+
+func TestFailedConnectionsHaveTypedErrors(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		n, admin := q.Nodes[0], q.as(pki.Client("admin"))
+		call := func(store *tlsfiles.Store) error {
+			tool, err := client.New(client.Config{Controllers: []string{n.Addr}, TLS: store, Dial: q.Net.Host("tool").Dial})
+			q.want(err, "")
+			defer tool.Close()
+			_, err = tool.QuorumStatus(t.Context(), n.Addr)
+			return err
+		}
+		check := func(store *tlsfiles.Store, want string) {
+			t.Helper()
+			time.Sleep(3 * time.Second) // lets a short-lived certificate expire
+			if err := call(store); client.DialFailureOf(err).String() != "DIAL_FAILURE_"+want {
+				t.Errorf("got %s for %v, want %s", client.DialFailureOf(err), err, want)
+			}
+		}
+		restart := func(flaws ...func(*x509.Certificate)) {
+			q.Crash(n)
+			q.flaws = flaws
+			q.Start(n)
+		}
+		shortLived := func(c *x509.Certificate) { c.NotAfter = time.Now().Add(time.Second) }
+		if err := call(q.as(pki.Client("bob"))); client.CodeOf(err) != controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED {
+			t.Errorf("a user without rights got %v", err)
+		}
+		check(nil, "TLS_REQUIRED")
+		check(q.store(&pki.KeyPair{}, "required"), "CLIENT_CERTIFICATE")
+		check(q.as(pki.Client("admin"), shortLived), "CLIENT_EXPIRED")
+		check(q.store(pkitest.New(t).Issue(pki.Client("admin")), "required"), "CLIENT_UNKNOWN_CA")
+		restart(shortLived)
+		check(admin, "SERVER_EXPIRED")
+		restart(func(c *x509.Certificate) { c.DNSNames = []string{"other"} })
+		check(admin, "SERVER_HOST_NAME")
+		q.ca = pkitest.New(t)
+		restart()
+		check(admin, "SERVER_UNKNOWN_CA")
+		q.mode = "off"
+		restart()
+		check(admin, "TLS_UNSUPPORTED")
+		q.Crash(n)
+		check(admin, "REFUSED")
+		q.Net.Partition("tool", n.Name)
+		check(admin, "UNSPECIFIED")
 	})
 }
 

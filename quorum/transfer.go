@@ -28,14 +28,7 @@ var errNoPeer = errors.New("the quorum has no other voter")
 
 // transfer transfers leadership to target. If target is nil, it picks a voter that is alive and has caught up.
 func (m *member) transfer(target *transport.PeerID) error {
-	candidates := m.otherVoters()
-	if len(candidates) == 0 {
-		return errNoPeer
-	}
-	if target != nil {
-		candidates = []transport.PeerID{*target}
-	}
-	to, err := m.awaitCaughtUp(candidates)
+	to, err := m.checkTransfer(target)
 	if err == nil {
 		err = m.transferUnchecked(to)
 	}
@@ -43,6 +36,18 @@ func (m *member) transfer(target *transport.PeerID) error {
 		return nil // the caller only wanted this node to stop leading
 	}
 	return err
+}
+
+// checkTransfer returns the voter that transfer would make the leader.
+func (m *member) checkTransfer(target *transport.PeerID) (transport.PeerID, error) {
+	candidates := m.otherVoters()
+	if len(candidates) == 0 {
+		return transport.PeerID{}, errNoPeer
+	}
+	if target != nil {
+		candidates = []transport.PeerID{*target}
+	}
+	return m.awaitCaughtUp(candidates)
 }
 
 // otherVoters returns the voters except this node.

@@ -29,7 +29,8 @@ func mustWriteWithin(t *testing.T, c *quorumtest.Cluster, broker int32, limit ti
 	}
 }
 
-// mustRefuseTransfer checks that a transfer is refused within a second, and that no write waits for it.
+// mustRefuseTransfer checks that a transfer is refused within a second, and that no write waits for it. The dry run
+// must give the same reason.
 func mustRefuseTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.Node, to int32, want string) {
 	t.Helper()
 	result := make(chan error, 1)
@@ -43,6 +44,11 @@ func mustRefuseTransfer(t *testing.T, c *quorumtest.Cluster, leader *quorumtest.
 	}
 	if err := <-result; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("transfer: %v, want an error with %q", err, want)
+	}
+	tool := c.Client()
+	defer tool.Close()
+	if _, err := tool.CheckTransfer(t.Context(), leader.Addr, to); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("dry run: %v, want an error with %q", err, want)
 	}
 }
 

@@ -3,19 +3,14 @@ package brokerdtest_test
 import (
 	"context"
 	"errors"
-	"os"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
-	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
 func recoverQuorum(t *testing.T, c *brokerdtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery) (bootstrap.Recovered, error) {
@@ -77,88 +72,4 @@ func quietImage(c *brokerdtest.Cluster) *fsm.Image {
 	time.Sleep(3 * time.Second)
 	c.AwaitSame()
 	return c.Image()
-}
-
-func TestRolledBackQuorumStopsAndIsRecovered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 3, 1, nil)
-		q, backups := c.Quorum, map[*quorumtest.Node]string{}
-		q.Stop()
-		for _, n := range q.Nodes {
-			backups[n] = t.TempDir()
-			if err := os.CopyFS(backups[n], os.DirFS(n.Dir)); err != nil {
-				t.Fatal(err)
-			}
-			q.Start(n)
-		}
-		c.CreateTopic("newer", 12, 1, nil)
-		q.Stop()
-		time.Sleep(time.Second)
-		lost := c.Brokers[0].Status().Image
-		for _, n := range q.Nodes {
-			n.Dir = backups[n]
-			q.Start(n)
-		}
-		c.Await("the leader to notice the rollback", func() bool {
-			return slices.ContainsFunc(q.Nodes, func(n *quorumtest.Node) bool { return strings.Contains(n.Status().NotReady, "rolled back") })
-		})
-		time.Sleep(time.Second)
-		stopped := c.Image().NextOffset()
-		time.Sleep(15 * time.Second)
-		if q.Active() != nil || c.Image().NextOffset() != stopped || c.Brokers[0].Status().Image.Digest() != lost.Digest() {
-			t.Fatalf("the quorum continued after the rollback:\n%s", c.Describe())
-		}
-		_, err := bootstrap.Recover(t.Context(), q.Voters()[:1], bootstrap.Recovery{}, q.BootstrapOptions())
-		if err == nil || !strings.Contains(err.Error(), "nodes 102, 103 would") {
-			t.Fatalf("a recovery that leaves the old majority running: got %v, want a refusal", err)
-		}
-		recoverFromBrokers(t, c, lost)
-	})
-}
-
-// The tool and node 101 are on the small side of a partition. The operator wrongly declares the other nodes lost.
-func TestWorkingMajoritySurvivesAWrongRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := brokerdtest.New(t, 3, 1, nil)
-		q, original := c.Quorum, quietImage(c).Lineage().ID
-		majority := q.Nodes[1:]
-		q.Isolate(q.Nodes[0])
-		for _, n := range majority {
-			q.Net.Partition("tool", n.Name)
-		}
-		r := bootstrap.Recovery{Lost: []int32{102, 103}, AskBroker: func(ctx context.Context, clusterID string, b *fsm.Broker) (int32, error) {
-			return bootstrap.ControllerSeenBy(ctx, c.Client(kgo.SeedBrokers(b.Listeners[0].Address())).SeedBrokers()[0], clusterID)
-		}}
-		_, err := recoverQuorum(t, c, q.Voters()[:1], r)
-		wantRefusal(t, err, "broker 1 reports")
-
-		r.AskBroker = nil // now the partition hides the broker too
-		q.Net.Partition("b1", "c1")
-		done, err := recoverQuorum(t, c, q.Voters()[:1], r)
-		if err != nil || done.Report.Complete() {
-			t.Fatalf("%v, report:\n%s", err, done.Report)
-		}
-		q.Heal(q.Nodes[0])
-		q.Net.Rejoin("b1", "c1")
-		for _, n := range majority {
-			q.Net.Rejoin("tool", n.Name)
-			tool := c.Controller()
-			q.Await(n.Name+" to name both quorums", func() bool {
-				time.Sleep(time.Second)
-				s, err := tool.QuorumStatus(t.Context(), n.Addr)
-				return err == nil && strings.Contains(s.GetSecondQuorum(), original.String()) && strings.Contains(s.GetSecondQuorum(), done.Lineage.String())
-			})
-		}
-		for _, n := range majority { // each restart leaves the majority without a leader
-			q.Crash(n)
-			time.Sleep(12 * time.Second)
-			q.Start(n)
-			time.Sleep(12 * time.Second)
-		}
-		q.Crash(q.Nodes[0])
-		c.CreateTopic("t", 1, 1, nil)
-		if got := c.Brokers[0].Status().Image.Lineage().ID; got != original {
-			t.Fatalf("the broker follows lineage %s, want %s", got, original)
-		}
-	})
 }

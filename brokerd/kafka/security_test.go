@@ -202,37 +202,39 @@ func TestQuotasAreStrictFromKafkasVersionsOn(t *testing.T) {
 
 // The response is sent immediately, and the next request is delayed.
 func TestAThrottledConnectionIsMuted(t *testing.T) {
-	const throttle = 150 * time.Millisecond
-	ts := newTestServer(t, nil)
-	ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
-		return &controllerv1.CreateTopicsResponse{ThrottleMs: int32(throttle.Milliseconds())}, nil
-	}
-	c := ts.conn(t)
-	request := func(req kmsg.Request, version int16) {
-		t.Helper()
-		req.SetVersion(version)
-		if _, err := c.Request(t.Context(), req); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		const throttle = 150 * time.Millisecond
+		ts := newTestServer(t, nil)
+		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+			return &controllerv1.CreateTopicsResponse{ThrottleMs: int32(throttle.Milliseconds())}, nil
+		}
+		c := ts.conn(t)
+		request := func(req kmsg.Request, version int16) {
+			t.Helper()
+			req.SetVersion(version)
+			if _, err := c.Request(t.Context(), req); err != nil {
+				t.Fatal(err)
+			}
+		}
+		request(createRequest("t"), 7)
+		answered := time.Now()
+		request(kmsg.NewPtrApiVersionsRequest(), 0)
+		if waited := time.Since(answered); waited < throttle {
+			t.Errorf("the next request was answered after %v", waited)
+		}
+		ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
+			return &controllerv1.CreateTopicsResponse{ThrottleMs: 3_600_000}, nil
+		}
+		request(createRequest("t"), 7)
+		if err := c.Close(); err != nil {
 			t.Fatal(err)
 		}
-	}
-	request(createRequest("t"), 7)
-	answered := time.Now()
-	request(kmsg.NewPtrApiVersionsRequest(), 0)
-	if waited := time.Since(answered); waited < throttle-10*time.Millisecond {
-		t.Errorf("the next request was answered after %v", waited)
-	}
-	ts.controller.create = func(context.Context, *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error) {
-		return &controllerv1.CreateTopicsResponse{ThrottleMs: 3_600_000}, nil
-	}
-	request(createRequest("t"), 7)
-	if err := c.Close(); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	if err := ts.Shutdown(ctx); err != nil {
-		t.Errorf("a throttled connection delays shutdown: %v", err)
-	}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := ts.Shutdown(ctx); err != nil {
+			t.Errorf("a throttled connection delays shutdown: %v", err)
+		}
+	})
 }
 
 func TestAThrottledConnectionHoldsNoBudget(t *testing.T) {

@@ -25,11 +25,11 @@ func TestAFloodLeavesTheAdminPortToOthers(t *testing.T) {
 	}
 	s := Serve(listeners[0], Admin{Registry: registry})
 	defer s.http.Close()
-	says := []string{"", "GET /livez", "GET /livez HTTP/1.1\r\nHost: x\r\n"}
+	says := []string{"", "GET /livez", "GET /livez HTTP/1.1\r\nHost: localhost\r\n"}
 	for i := range 1000 {
 		text := says[i%len(says)]
 		if i%100 == 0 {
-			text = "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"
+			text = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n"
 		}
 		conn, err := net.Dial("tcp", s.Addr())
 		if err != nil {

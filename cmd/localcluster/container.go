@@ -74,11 +74,17 @@ func (c *Container) supervise(ctx context.Context) error {
 	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
 
+	returning := c.returningBroker()
 	if c.Config.Quorum != nil {
 		if err := c.start(Quorum, c.Config.Quorum.Node); err != nil {
 			return err
 		}
-		background.Go(func() { c.maybeInitialise(ctx) })
+		background.Go(func() { c.maybeInitialise(ctx, returning) })
+	}
+	if returning != nil { // its reports prevent an init on lost volumes, and a restarted quorum waits for them
+		if err := c.start(Broker, c.Config.Broker.Node); err != nil {
+			return err
+		}
 	}
 	quorumFound := make(chan error, 1)
 	background.Go(func() { quorumFound <- c.awaitQuorum(ctx) })
@@ -97,8 +103,8 @@ func (c *Container) supervise(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			// A broker stores the cluster id at its first contact, so it must not start before the id has been checked.
-			if err == nil && c.Config.Broker != nil {
+			// A new broker stores the cluster id at its first contact, so it must not start before the id has been checked.
+			if err == nil && c.Config.Broker != nil && returning == nil {
 				err = c.start(Broker, c.Config.Broker.Node)
 			}
 			if err == nil {

@@ -9,8 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/security/tlsfiles"
@@ -28,11 +30,23 @@ func QuorumTLS(c *config.Container) (*tlsfiles.Store, error) {
 	return daemon.OpenTLS(*settings, nil)
 }
 
+// returningBroker identifies this container's broker if it already belongs to the configured cluster. Otherwise it returns nil.
+func (c *Container) returningBroker() *quorumv1.BrokerPosition {
+	if c.Config.Broker == nil {
+		return nil
+	}
+	stored := brokerd.StoredClusterID(c.Config.Broker.LogDirs)
+	if stored == "" || c.Config.ClusterID != "" && c.Config.ClusterID != stored {
+		return nil
+	}
+	return &quorumv1.BrokerPosition{BrokerId: c.Config.Broker.NodeID, ClusterId: stored}
+}
+
 // maybeInitialise runs init if this node is the voter with the lowest id.
 //
 // It runs at every start, so that an interrupted init completes. This is safe: init needs a response from every voter and changes
 // nothing if one of them belongs to an existing quorum. A node that lost its volume therefore cannot start a second cluster.
-func (c *Container) maybeInitialise(ctx context.Context) {
+func (c *Container) maybeInitialise(ctx context.Context, returning *quorumv1.BrokerPosition) {
 	var voters []bootstrap.Voter
 	for _, id := range slices.Sorted(maps.Keys(c.Config.Voters)) {
 		voters = append(voters, bootstrap.Voter{NodeID: id, Address: c.Config.Voters[id]})
@@ -47,7 +61,13 @@ func (c *Container) maybeInitialise(ctx context.Context) {
 	if awaitHealth(ctx, c.Config.Quorum.Node, "/livez") != nil {
 		return // the container is stopping
 	}
-	for !c.tryInitialise(ctx, voters) {
+	// If all voters have lost their volumes, only brokers show that the cluster exists. A new single-node cluster does not wait
+	// for them, because test suites start one for each test.
+	options := bootstrap.Options{ClusterID: c.Config.ClusterID, TLS: c.quorumTLS, WatchForBrokers: len(voters) > 1 || c.Config.Broker == nil}
+	if returning != nil {
+		options.KnownBrokers = append(options.KnownBrokers, returning)
+	}
+	for !c.tryInitialise(ctx, voters, options) {
 		select {
 		case <-ctx.Done():
 			return
@@ -57,10 +77,10 @@ func (c *Container) maybeInitialise(ctx context.Context) {
 }
 
 // tryInitialise runs init once. It returns false if a retry can help.
-func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter) (done bool) {
+func (c *Container) tryInitialise(ctx context.Context, voters []bootstrap.Voter, options bootstrap.Options) (done bool) {
 	attempt, cancel := context.WithTimeout(ctx, waitLogInterval)
 	defer cancel()
-	result, err := bootstrap.Init(attempt, voters, bootstrap.Options{ClusterID: c.Config.ClusterID, TLS: c.quorumTLS})
+	result, err := bootstrap.Init(attempt, voters, options)
 	var refused *bootstrap.RefusedError
 	switch {
 	case ctx.Err() != nil || result.AlreadyInitialised:

@@ -26,7 +26,8 @@ func TestMain(m *testing.M) {
 }
 
 // fakeDaemon serves the admin port until SIGTERM. Files in its data directory change its behaviour: "exit" holds a code
-// to exit with immediately, "deaf" makes it ignore SIGTERM, and "shy" keeps it from becoming ready.
+// to exit with immediately, "deaf" makes it ignore SIGTERM, and "shy" keeps it from becoming ready. With
+// "wrong-pid" it reports process id 1.
 func fakeDaemon(program, file string) int {
 	in := config.Input{File: file, FileGiven: true, Env: os.Environ()}
 	status := daemon.Status{PID: os.Getpid(), Ready: true}
@@ -50,6 +51,9 @@ func fakeDaemon(program, file string) int {
 			return config.ExitFailed
 		}
 		return config.Report(os.Stderr, program, &config.ExitError{Code: code, Cause: "told to", Fix: "do not"})
+	}
+	if has(dir, "wrong-pid") {
+		status.PID = 1
 	}
 	if has(dir, "shy") {
 		status.Ready, status.NotReadyReason = false, "too shy"

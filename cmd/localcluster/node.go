@@ -140,7 +140,7 @@ func (n *node) execute(c command) error {
 	case Stop:
 		return n.stop()
 	case Pause:
-		return n.signal(syscall.SIGSTOP, Paused)
+		return n.pause()
 	case Resume:
 		return n.signal(syscall.SIGCONT, Running)
 	case Restart:
@@ -177,6 +177,25 @@ func (n *node) signal(s syscall.Signal, state string) error {
 	}
 	n.state = state
 	return nil
+}
+
+// pause sends SIGSTOP and waits until it takes effect. The kernel hands the signal to one thread. Until that thread gets
+// a CPU, the others can still respond to requests.
+func (n *node) pause() error {
+	if err := n.signal(syscall.SIGSTOP, Paused); err != nil {
+		return err
+	}
+	for start := time.Now(); time.Since(start) < stopGrace; {
+		if stopped, err := hasStopped(n.cmd.Process.Pid); stopped || err != nil {
+			return err
+		}
+		select {
+		case <-n.abort.Done():
+			return n.abort.Err()
+		case <-time.After(pollDelay(start)):
+		}
+	}
+	return config.Failed("skiff node kill "+n.spec.Name, "%s did not pause within %v", n.spec.Name, stopGrace)
 }
 
 // kill sends SIGKILL. It first checks that the node's admin port reports the same process id, so that a failover test

@@ -99,10 +99,10 @@ func TestUpContinuesWithItsRacks(t *testing.T) {
 	o.Brokers, o.Racks = 2, []string{"a", "b", "c"}
 	r := begin(t, o)
 	r.ready()
+	r.stop() // the table is printed after the ready file is written
 	if out := r.stdout.String(); !strings.Contains(out, "RACK") {
 		t.Errorf("the table has no racks:\n%s", out)
 	}
-	r.stop()
 	for _, other := range [][]string{{"a", "b"}, {"b", "a", "c"}} {
 		o.Racks = other
 		if err := begin(t, o).wait(); config.ExitCode(err) != config.ExitUsage || !strings.Contains(err.Error(), "has a,b,c") {
@@ -337,40 +337,16 @@ func TestKillVerifiesTheProcessID(t *testing.T) {
 	o := options(t.TempDir())
 	r := begin(t, o)
 	r.ready()
-	n := r.node("b1")
-	eventually(t, "killed from outside and reported", func() bool {
-		if v := r.node("b1"); v.PID == n.PID {
-			if err := syscall.Kill(n.PID, syscall.SIGKILL); err != nil {
-				t.Fatal(err)
-			}
-		}
-		return r.node("b1").State == Failed
-	})
-	impostor, err := net.Listen("tcp", n.Admin)
-	if err != nil {
+	if err := syscall.Kill(r.node("b1").PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	defer impostor.Close()
-	go func() {
-		for {
-			conn, err := impostor.Accept()
-			if err != nil {
-				return
-			}
-			body := `{"node_id":1,"pid":1}`
-			_, _ = conn.Write([]byte("HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(len(body)) + "\r\n\r\n" + body))
-			conn.Close()
-		}
-	}()
-	plant(t, o.Data, "b1", "exit", "70") // otherwise it would fail to bind its port and exit with another code
-	r.do("b1", Restart)
-	eventually(t, "a process to kill", func() bool {
-		if r.node("b1").PID == 0 {
-			return false
-		}
-		_, err := r.client.Do(context.Background(), "b1", Kill, false)
-		return err != nil && strings.Contains(err.Error(), "belongs to pid 1")
-	})
+	eventually(t, "killed from outside and reported", func() bool { return r.node("b1").State == Failed })
+	plant(t, o.Data, "b1", "wrong-pid", "")
+	n := r.do("b1", Restart)
+	eventually(t, "the admin port responds", func() bool { _, err := ReadStatus(t.Context(), n.Admin); return err == nil })
+	if _, err := r.client.Do(t.Context(), "b1", Kill, false); err == nil || !strings.Contains(err.Error(), "belongs to pid 1") || !alive(n.PID) {
+		t.Errorf("got %v, want a refusal and a running process", err)
+	}
 	r.stop()
 }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/leveltest"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -340,6 +341,10 @@ func (s *Sim) roundTrip(img *fsm.Image) *fsm.Image {
 	var b bytes.Buffer
 	if err := fsm.WriteSnapshot(img, &b); err != nil {
 		s.fail(5, "an image cannot be written: %v", err)
+		return nil
+	}
+	if err := leveltest.CheckSnapshot(b.Bytes(), img.Level()); err != nil {
+		s.fail(3, "the snapshot at metadata offset %d: %v", img.AppliedOffset(), err)
 		return nil
 	}
 	read, err := fsm.ReadSnapshot(&b)

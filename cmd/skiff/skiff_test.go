@@ -299,7 +299,7 @@ func quorum(k tool) {
 	k.fails("78", "is initialised with voters", "quorum", "init", "--voters", strings.Join(voters[:2], ","), "--timeout", "20s")
 	k.c.Kill("c3")
 	k.fails("10", "the quorum is not healthy", "quorum", "status")
-	k.c.Restart("c3")
+	restartQuorumNode(k, "c3")
 }
 
 // fromOtherAddresses checks the ways to find a cluster other than --data.

@@ -1,6 +1,8 @@
 package main_test
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // savedSnapshot is the JSON output of `skiff snapshot save`.
@@ -79,7 +82,31 @@ func disks(k tool, file func(string) string) {
 	if stored.MetadataOffset < live.MetadataOffset || stored.KnownCommitted > stored.MetadataOffset || stored.KnownCommitted < live.MetadataOffset-10 {
 		k.t.Errorf("the quorum node's disk has %+v, the quorum had %+v", stored, live)
 	}
-	k.c.Restart("c1")
+	restartQuorumNode(k, "c1")
+}
+
+// restartQuorumNode restarts a node and waits for its registration, which can change the metadata seconds after the
+// node is ready.
+func restartQuorumNode(k tool, name string) {
+	k.t.Helper()
+	k.c.Restart(name)
+	node := k.c.Node(name)
+	c, err := client.New(client.Config{Controllers: node.Addresses})
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	defer c.Close()
+	harness.Eventually(k.t, 30*time.Second, name+" registers", func() error {
+		status, statusErr := c.QuorumStatus(k.t.Context(), node.Addresses[0])
+		img, err := c.ImageAsOf(k.t.Context(), node.Addresses[0], nil)
+		if err := errors.Join(statusErr, err); err != nil {
+			return err
+		}
+		if known, ok := img.Controller(node.ID); !ok || !bytes.Equal(known.Record().GetIncarnationId(), status.GetIncarnationId()) {
+			return errors.New("the metadata does not have the new process")
+		}
+		return nil
+	})
 }
 
 // archived waits until the archive has the current metadata, and verifies all its files.
@@ -89,10 +116,13 @@ func archived(k tool, archive string) {
 		_, err := k.c.Skiff("snapshot", "diff", newestIn(archive), "--live")
 		return err
 	})
-	files, err := filepath.Glob(filepath.Join(archive, "*.snapshot"))
-	if err != nil || len(files) == 0 || len(files) > 5 {
-		k.t.Fatalf("%d files are archived, want 1 to 5: %v", len(files), err)
-	}
+	var files []string
+	harness.Eventually(k.t, 30*time.Second, "retention has run after the last write", func() (err error) {
+		if files, err = filepath.Glob(filepath.Join(archive, "*.snapshot")); err == nil && (len(files) == 0 || len(files) > 5) {
+			return fmt.Errorf("%d files are archived, want 1 to 5", len(files))
+		}
+		return err
+	})
 	if out, err := k.c.Skiff(append([]string{"snapshot", "verify"}, files...)...); err != nil {
 		k.t.Errorf("%v\n%s", err, out)
 	}

@@ -52,8 +52,8 @@ func TestVolumeKeepsDataAndClusterID(t *testing.T) {
 	client.expect(t, "kept")
 }
 
-// With a fixed CLUSTER_ID, a new quorum looks like the old one. The broker must not accept its empty metadata.
-func TestBrokerRefusesAReinitialisedQuorum(t *testing.T) {
+// With a fixed CLUSTER_ID, a new quorum would look like the old one.
+func TestLostQuorumIsNotReinitialised(t *testing.T) {
 	setUp(t)
 	volume := create(t, "volume") + ":/var/lib/skiff"
 	name := start(t, "-v", volume, "-e", "CLUSTER_ID="+clusterID, image)
@@ -61,7 +61,7 @@ func TestBrokerRefusesAReinitialisedQuorum(t *testing.T) {
 	run(t, "podman", "stop", name)
 	run(t, "podman", "run", "--rm", "-v", volume, image, "rm", "-r", "/var/lib/skiff/quorum")
 	run(t, "podman", "start", name)
-	expectExit(t, name, "78", "brokerd exited with code 78")
+	eventually(t, "sh", "-c", "podman logs "+name+" 2>&1 | grep 'brokers of the existing cluster "+clusterID+"'")
 }
 
 func TestContainerReapsOrphansAndExitsWithItsChild(t *testing.T) {

@@ -33,6 +33,10 @@ type Options struct {
 	NewCluster bool
 	// WatchForBrokers makes Init wait for such brokers until a voter has been running for BrokerWatch.
 	WatchForBrokers bool
+	// KnownBrokers lists such brokers that the caller has found itself, by broker id and cluster id.
+	KnownBrokers []*quorumv1.BrokerPosition
+	// DryRun makes Init run its checks and write nothing. A restore and a recovery have their own option.
+	DryRun bool
 	// Dial connects to host:port. The default is TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Progress, if set, receives progress messages.
@@ -79,7 +83,10 @@ func Init(ctx context.Context, voters []Voter, opts Options) (Result, error) {
 	}
 	f := newFlow(voters, opts)
 	defer f.close()
-	err := f.run(ctx, false)
+	err := f.run(ctx, opts.DryRun)
+	if err == nil && opts.DryRun {
+		err = f.refuseIfBrokersWait(ctx)
+	}
 	return f.result, err
 }
 

@@ -26,6 +26,9 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 	if f.restore != nil || f.opts.NewCluster || slices.ContainsFunc(f.voters, f.formatted) {
 		return nil
 	}
+	if err := refuseReports(f.voters[0], f.opts.KnownBrokers); err != nil {
+		return err
+	}
 	for {
 		var uptime time.Duration
 		for _, v := range f.voters {

@@ -57,8 +57,8 @@ func (n *nodes) conn(address string) (*grpc.ClientConn, error) {
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: n.opts.AttemptTimeout,
 		}),
-		grpc.WithContextDialer(n.opts.TLS.QuorumDialer(n.opts.Dial, tlsfiles.ProtocolGRPC)),
 	}
+	options = append(options, client.DialOptions(n.opts.TLS.QuorumDialer(n.opts.Dial, tlsfiles.ProtocolGRPC))...)
 	conn, err := grpc.NewClient("passthrough:///"+address, options...)
 	if err != nil {
 		return nil, err

@@ -63,6 +63,8 @@ type recoverFlow struct {
 	// rolledBack is set once the node rolledBackLeader has reported that the quorum's disks were rolled back.
 	rolledBack       bool
 	rolledBackLeader int32
+	// rolledBackBrokers holds the brokers that have only metadata of that leader's log.
+	rolledBackBrokers []int32
 	// choice, image and report describe the chosen copy.
 	choice *recovery.Choice
 	image  *fsm.Image

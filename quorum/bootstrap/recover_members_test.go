@@ -3,7 +3,6 @@ package bootstrap_test
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum"
@@ -11,28 +10,57 @@ import (
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
-// Neither the configuration nor the init plan of the old nodes has the survivor's address.
+// wantOldQuorumToStop recovers on the last node alone, and then starts the two others. Neither their configuration nor
+// their init plan has the survivor's address.
+func wantOldQuorumToStop(t *testing.T, c *quorumtest.Cluster) {
+	t.Helper()
+	c.AwaitSame()
+	c.Stop()
+	c.Heal(c.Nodes[2])
+	c.Start(c.Nodes[2])
+	done, err := recoverUntil(t, c, c.Voters()[2:], bootstrap.Recovery{Lost: []int32{101, 102}}, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantLineage(t, c, done.Lineage)
+	c.Start(c.Nodes[0])
+	c.Start(c.Nodes[1])
+	for _, old := range c.Nodes[:2] {
+		wantSuperseded(t, c.Ended(old), done.Lineage)
+	}
+	if err = c.TryStart(c.Nodes[0]); err == nil { // without a leader this time
+		err = c.Ended(c.Nodes[0])
+	}
+	wantSuperseded(t, err, done.Lineage)
+}
+
 func TestOldNodesStopAfterARecoveryOnAnAddedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 2, func(cfg *quorum.Config) { cfg.AutoJoin = true })
-		added := c.Add(103)
-		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_ADD, added)
-		c.AwaitSame()
-		c.Stop()
-		c.Start(added)
-		done, err := recoverUntil(t, c, c.Voters()[2:], bootstrap.Recovery{Lost: []int32{101, 102}}, "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		wantLineage(t, c, done.Lineage)
-		c.Start(c.Nodes[0])
-		c.Start(c.Nodes[1])
-		select {
-		case err = <-c.Nodes[0].Done():
-		case err = <-c.Nodes[1].Done():
-		case <-time.After(time.Minute):
-			t.Fatalf("the old quorum runs beside the recovered one:\n%s", c.Describe())
-		}
-		wantSuperseded(t, err, done.Lineage)
+		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_ADD, c.Add(103))
+		wantOldQuorumToStop(t, c)
+	})
+}
+
+func TestOldNodesStopAfterARecoveryOnAMovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		moved := c.Nodes[2]
+		c.Crash(moved)
+		c.Move(moved)
+		c.Start(moved)
+		c.Await("the new address", func() bool {
+			r, ok := moved.Image().Controller(moved.ID)
+			return ok && r.Listeners[0].Address() == moved.Addr
+		})
+		wantOldQuorumToStop(t, c)
+	})
+}
+
+func TestOldNodesStopAfterARecoveryOnALearner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 2, nil)
+		c.AddLearner(103)
+		wantOldQuorumToStop(t, c)
 	})
 }

@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
@@ -147,7 +146,7 @@ func (f *recoverFlow) inspectAll(ctx context.Context) ([]inspection, error) {
 			list[i].address = address
 			_, err := f.nodes.status(ctx, address) // fails sooner than Inspect, which needs time to read the disk
 			if err != nil && !slices.Contains(addressesOf(f.voters), address) {
-				list[i].refused = strings.Contains(err.Error(), syscall.ECONNREFUSED.Error()) // gRPC keeps only the text
+				list[i].refused = client.DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED
 				return
 			}
 			if err == nil {
@@ -172,7 +171,7 @@ func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
 	s := &survey{responses: map[string]recovery.Response{}}
 	for _, n := range nodes {
 		if st := n.GetStatus(); st.GetRolledBack() != "" && !f.isOtherCluster(st.GetPlan().GetClusterId()) {
-			f.rolledBack, f.rolledBackLeader = true, st.GetNodeId()
+			f.noteRollback(n)
 		}
 	}
 	for _, n := range nodes {
@@ -185,6 +184,17 @@ func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
 	}
 	s.copies = append(s.copies, f.Copies...)
 	return s, nil
+}
+
+// noteRollback records the findings of a leader that has detected a rollback. Later surveys need them, because the node
+// stops reporting them when the recovery is prepared.
+func (f *recoverFlow) noteRollback(leader inspection) {
+	f.rolledBack, f.rolledBackLeader, f.rolledBackBrokers = true, leader.GetStatus().GetNodeId(), nil
+	for _, b := range leader.GetBrokers() {
+		if !b.GetLost() {
+			f.rolledBackBrokers = append(f.rolledBackBrokers, b.GetBrokerId())
+		}
+	}
 }
 
 // addNode adds a quorum node to the survey.
@@ -248,6 +258,9 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 		}
 		if f.rolledBack { // the latest beats may come from the disks that were rolled back
 			w.Announced, w.VerifiedMs = recovery.Position{}, 0
+		}
+		if slices.Contains(f.rolledBackBrokers, id) { // its offset may be the highest, but it lacks the lost changes
+			w.Committed, w.Unusable = recovery.Position{}, "it has the metadata of the disks that were rolled back"
 		}
 		s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, _ int64) (*fsm.Image, error) {
 			return f.nodes.download(ctx, via[id], &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_BrokerId{BrokerId: id}})

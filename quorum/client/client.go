@@ -7,12 +7,14 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/loglimit"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
@@ -50,6 +52,9 @@ type Client struct {
 	// life is cancelled by Close.
 	life context.Context //nolint:containedctx // the client's searches outlive the calls that begin them
 	stop context.CancelFunc
+	// uploading is set while an upload of ReportPosition runs. rollbackLog rate-limits its log line about a rollback.
+	uploading   atomic.Bool
+	rollbackLog loglimit.Limiter
 
 	// mu guards the following.
 	mu        sync.Mutex
@@ -94,6 +99,14 @@ func (c *Client) ClusterID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.clusterID
+}
+
+// SetClusterID sets [Config.ClusterID], for a caller that has found it with [Client.AnyClusterStatus]. It must precede
+// all other calls.
+func (c *Client) SetClusterID(id string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.clusterID = id
 }
 
 // ActiveController returns the cached address of the active controller, or "".

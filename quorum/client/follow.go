@@ -31,6 +31,9 @@ type FollowConfig struct {
 	// Position returns the caller's lineage, or zero if it has none, and the next metadata offset that it needs. Each
 	// stream starts there.
 	Position func() (fsm.LineageID, int64)
+	// Image returns the caller's image at Position. With it, nodes refuse to continue a log that has diverged from
+	// theirs. It may be nil.
+	Image func() *fsm.Image
 	// Snapshot replaces the caller's image.
 	Snapshot func(*fsm.Image) error
 	// Entry applies one entry. Each entry directly follows the previous entry or snapshot.
@@ -182,6 +185,10 @@ func (f *followState) open(ctx context.Context, addr string) (grpc.ServerStreami
 	req := &controllerv1.FollowRequest{Follower: f.cfg.Name}
 	if lineage, next := f.cfg.Position(); !lineage.IsZero() {
 		req.Lineage, req.NextMetadataOffset = lineage.Proto(), next
+		if f.cfg.Image != nil {
+			img := f.cfg.Image()
+			req.ControllerEpoch, req.LastBatchTimeMs = img.ControllerEpoch(), img.LastBatchTimeMs()
+		}
 	}
 	stream, err := controllerv1.NewMetadataServiceClient(conn).Follow(ctx, req)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +33,7 @@ const (
 
 // pool keeps one connection for each address.
 type pool struct {
+	dial    func(context.Context, string) (net.Conn, error)
 	options []grpc.DialOption
 
 	// mu guards conns, which is nil after close.
@@ -41,10 +43,10 @@ type pool struct {
 
 func newPool(dial func(context.Context, string) (net.Conn, error), unary grpc.UnaryClientInterceptor, stream grpc.StreamClientInterceptor) *pool {
 	return &pool{
+		dial:  dial,
 		conns: map[string]*grpc.ClientConn{},
 		options: []grpc.DialOption{
 			grpc.WithTransportCredentials(insecure.NewCredentials()), // dial adds TLS
-			grpc.WithContextDialer(dial),
 			grpc.WithNoProxy(),
 			grpc.WithConnectParams(grpc.ConnectParams{
 				Backoff:           grpcbackoff.Config{BaseDelay: backoffMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax},
@@ -73,7 +75,7 @@ func (p *pool) get(addr string) (*grpc.ClientConn, error) {
 	if conn, ok := p.conns[addr]; ok {
 		return conn, nil
 	}
-	conn, err := grpc.NewClient("passthrough:///"+addr, p.options...)
+	conn, err := grpc.NewClient("passthrough:///"+addr, slices.Concat(p.options, DialOptions(p.dial))...)
 	if err != nil {
 		return nil, fmt.Errorf("client: connection to %s: %w", addr, err)
 	}

@@ -5,7 +5,10 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
@@ -15,8 +18,18 @@ func (c *Client) RegisterController(ctx context.Context, req *quorumv1.RegisterC
 }
 
 // ChangeQuorum starts to add, replace or remove a voter. It is idempotent, and returns before the change is done.
-func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error) {
-	return invoke(ctx, c, services.ChangeQuorum, req, idempotent)
+func (c *Client) ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (resp *quorumv1.ChangeQuorumResponse, err error) {
+	err = c.call(ctx, idempotent, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		resp, err = quorumv1.NewQuorumServiceClient(conn).ChangeQuorum(ctx, req)
+		if status.Code(err) == codes.Unimplemented { // call would treat it as an unknown outcome, and retry until the deadline
+			return &Error{
+				Code:    controllerv1.ErrorCode_ERROR_CODE_UNSUPPORTED_VERSION,
+				Message: "the active controller runs an older build that cannot change voters; upgrade every node, then run `skiff feature upgrade skiff.version=2`",
+			}
+		}
+		return err
+	})
+	return resp, err
 }
 
 // QuorumStatus asks the node at addr for its status.
@@ -32,6 +45,17 @@ func (c *Client) AnyClusterStatus(ctx context.Context, addr string) (*quorumv1.S
 // QuorumObservers is like QuorumStatus, but the active controller also reports the progress of the brokers.
 func (c *Client) QuorumObservers(ctx context.Context, addr string) (*quorumv1.StatusResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.StatusRequest{Observers: true}, quorumv1.QuorumServiceClient.Status)
+}
+
+// BrokerPositions returns the latest reports that the node at addr has from brokers without an active controller. The
+// node may be empty, or belong to any cluster.
+func (c *Client) BrokerPositions(ctx context.Context, addr string) ([]*quorumv1.BrokerPosition, error) {
+	conn, err := c.pool.get(addr)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(ctx, &quorumv1.InspectRequest{}, anyCluster{})
+	return resp.GetBrokers(), err
 }
 
 // Announce gives the node at addr the new address of another member.
@@ -52,6 +76,11 @@ func (c *Client) Commit(ctx context.Context, addr string, planID []byte) (*quoru
 // TransferLeadership asks the leader at addr to transfer leadership to nodeID. With -1 the leader chooses the target.
 func (c *Client) TransferLeadership(ctx context.Context, addr string, nodeID int32) (*quorumv1.TransferLeadershipResponse, error) {
 	return callNode(ctx, c, addr, &quorumv1.TransferLeadershipRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.TransferLeadership)
+}
+
+// CheckTransfer is the dry run of TransferLeadership. An older node responds with the gRPC code Unimplemented.
+func (c *Client) CheckTransfer(ctx context.Context, addr string, nodeID int32) (*quorumv1.CheckTransferResponse, error) {
+	return callNode(ctx, c, addr, &quorumv1.CheckTransferRequest{NodeId: nodeID}, quorumv1.QuorumServiceClient.CheckTransfer)
 }
 
 // callNode calls one node without retries. A rejection with an error code is returned as an *Error.

@@ -79,7 +79,7 @@ func Reason(err error) string {
 		text = cause // the address is known to the caller
 	}
 	switch {
-	case strings.Contains(text, "GoAwayFrame"):
+	case DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
 		return "the quorum port requires TLS; set controller.tls=required on a node, or pass --command-config to skiff"
 	case strings.Contains(text, "server preface"):
 		return "this is not a quorum node; is it the address of a broker?"

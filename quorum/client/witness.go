@@ -22,8 +22,8 @@ const (
 	uploadStall = 30 * time.Second
 )
 
-// ReportPosition sends a broker's position to every known quorum node, and uploads img to those that ask for it. It
-// only logs errors, because the caller repeats it while the quorum is down.
+// ReportPosition sends a broker's position to every known quorum node, and starts an upload of img if one asks for it.
+// It only logs errors, because the caller repeats it while the quorum is down.
 func (c *Client) ReportPosition(ctx context.Context, position *quorumv1.BrokerPosition, img *fsm.Image) {
 	ctx, cancel := c.withLifetime(ctx)
 	defer cancel()
@@ -43,23 +43,42 @@ func (c *Client) reportTo(ctx context.Context, addr string, position *quorumv1.B
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	watch := time.AfterFunc(probeTimeout, cancel)
-	defer watch.Stop()
 	node := quorumv1.NewRecoveryServiceClient(conn)
 	// Waiting for the connection delivers the report as soon as a node starts, which is usually before its election.
 	resp, err := node.ReportPosition(ctx, &quorumv1.ReportPositionRequest{Position: position}, grpc.WaitForReady(true))
-	if err != nil || !resp.GetUpload() {
+	if err != nil {
 		return err
 	}
-	c.cfg.Logger.Info("sending the metadata to a quorum recovery", "address", addr, "metadata_offset", img.AppliedOffset())
-	watch.Reset(uploadStall)
+	if reason := resp.GetRolledBack(); reason != "" {
+		if _, due := c.rollbackLog.Allow("rollback"); due {
+			c.cfg.Logger.Error("the quorum has lost committed metadata", "address", addr, "reason", reason, "fix", "keep this broker running, and run `skiff doctor`")
+		}
+	}
+	// The reports must continue during a long upload. Otherwise they expire, and a quorum that was rolled back resumes.
+	if resp.GetUpload() && c.uploading.CompareAndSwap(false, true) {
+		c.cfg.Logger.Info("sending the metadata to a quorum recovery", "address", addr, "metadata_offset", img.AppliedOffset())
+		go func() {
+			defer c.uploading.Store(false)
+			if err := uploadCopy(c.life, node, position.GetBrokerId(), img); err != nil && c.life.Err() == nil {
+				c.cfg.Logger.Warn("could not send the metadata to a quorum recovery", "address", addr, "error", err)
+			}
+		}()
+	}
+	return nil
+}
+
+func uploadCopy(ctx context.Context, node quorumv1.RecoveryServiceClient, brokerID int32, img *fsm.Image) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watch := time.AfterFunc(uploadStall, cancel)
+	defer watch.Stop()
 	stream, err := node.UploadCopy(ctx)
 	if err != nil {
 		return err
 	}
-	out := bufio.NewWriterSize(uploadWriter{stream, position.GetBrokerId(), watch}, uploadPartBytes)
+	out := bufio.NewWriterSize(uploadWriter{stream, brokerID, watch}, uploadPartBytes)
 	if err := errors.Join(fsm.WriteSnapshot(img, out), out.Flush()); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}

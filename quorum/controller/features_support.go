@@ -27,6 +27,15 @@ type Voter struct {
 	UnreachableSince time.Time
 }
 
+// OutdatedNodes names the registered processes that do not support a level. It returns "" if there are none, or if this
+// build does not support the level either. Tools use it when the active controller is too old to name them.
+func OutdatedNodes(img *fsm.Image, name string, level int32, without []int32) string {
+	if unsupportedByBuild(name, level) != "" {
+		return ""
+	}
+	return joinObstacles(new(Env).unsupported(img, name, level, without))
+}
+
 // obstacles explains why a feature cannot be set to a level, or returns "". It names every process that is in the way,
 // so that the operator does not find them one at a time. The voters in without need not support the level.
 func (e *Env) obstacles(img *fsm.Image, name string, level int32, without []int32) string {
@@ -34,6 +43,10 @@ func (e *Env) obstacles(img *fsm.Image, name string, level int32, without []int3
 	if level > img.FinalizedLevel(name) {
 		list = slices.Concat(list, e.unregistered(img, name, level, without), e.changingVoters(img), e.checkWithout(without))
 	}
+	return joinObstacles(list)
+}
+
+func joinObstacles(list []string) string {
 	if n := len(list) - maxObstacles; n > 0 {
 		list = append(list[:maxObstacles], fmt.Sprintf("and %d more", n))
 	}
@@ -47,7 +60,7 @@ func (e *Env) obstacles(img *fsm.Image, name string, level int32, without []int3
 func (e *Env) unsupported(img *fsm.Image, name string, level int32, without []int32) (list []string) {
 	for n := range img.Controllers() {
 		if (e.Voters == nil || len(e.votersWithID(n.ID)) > 0) && !slices.Contains(without, n.ID) && !supports(n.Features, name, level) {
-			list = append(list, fmt.Sprintf("quorum node %d does not support level %d of %s (upgrade it%s)", n.ID, level, name, e.orLeaveOut(n.ID)))
+			list = append(list, fmt.Sprintf("quorum node %d runs %s (upgrade it%s)", n.ID, describeBuild(n.Features, name, level), e.orLeaveOut(n.ID)))
 		}
 	}
 	for b := range img.Brokers() {
@@ -58,9 +71,17 @@ func (e *Env) unsupported(img *fsm.Image, name string, level int32, without []in
 		if b.Fenced {
 			fix = fmt.Sprintf("it is fenced: upgrade and start it, or run `skiff broker unregister %d`", b.ID)
 		}
-		list = append(list, fmt.Sprintf("broker %d does not support level %d of %s (%s)", b.ID, level, name, fix))
+		list = append(list, fmt.Sprintf("broker %d runs %s (%s)", b.ID, describeBuild(b.Features, name, level), fix))
 	}
 	return list
+}
+
+// describeBuild identifies a build by the levels that it supports, because registrations do not have its release.
+func describeBuild(features []fsm.Feature, name string, level int32) string {
+	if i := slices.IndexFunc(features, func(f fsm.Feature) bool { return f.Name == name }); i >= 0 {
+		return fmt.Sprintf("a build that supports %s from %d to %d, not %d", name, features[i].Min, features[i].Max, level)
+	}
+	return "a build that does not support " + name
 }
 
 // unregistered lists the voters whose supported levels are unknown.

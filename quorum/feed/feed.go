@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"errors"
+	"sort"
 	"sync"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -145,6 +146,18 @@ func (f *Feed) Changed() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.changed
+}
+
+// Containing returns the entry with the record at a metadata offset, or nil if the ring does not have it. The entry must
+// not be changed.
+func (f *Feed) Containing(offset int64) *controllerv1.EntryApplied {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i := sort.Search(len(f.entries), func(i int) bool { return f.entries[i].next > offset })
+	if i == len(f.entries) || f.entries[i].applied.GetFirstMetadataOffset() > offset {
+		return nil
+	}
+	return f.entries[i].applied
 }
 
 // Cursor reads consecutive entries. It is not safe for concurrent use.

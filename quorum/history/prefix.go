@@ -22,6 +22,7 @@ const prefixAttemptsMax = 10
 //
 // It returns when no peer has older entries, after prefixAttemptsMax failures, or when ctx is done.
 func (f *Backfiller) CopyPrefix(ctx context.Context) {
+	f.prefixDeadline.Store(new(time.Now().Add(fillTimeout)))
 	var err error
 	for failures := 0; failures < prefixAttemptsMax; {
 		select {
@@ -38,12 +39,20 @@ func (f *Backfiller) CopyPrefix(ctx context.Context) {
 				err = errors.Join(err, fmt.Errorf("node %d: %w", p.NodeID, failed))
 			}
 		}
+		f.prefixDeadline.Store(nil)
 		if err == nil {
 			return
 		}
 		failures++
 	}
 	f.cfg.Logger.Warn("could not copy older history from all peers; the next start will try again", "error", err)
+}
+
+// CopyingPrefix reports whether the first attempt of CopyPrefix is still running. A change of voters waits for that, so
+// the result is true for at most fillTimeout, and never while the history cannot be written.
+func (f *Backfiller) CopyingPrefix() bool {
+	deadline := f.prefixDeadline.Load()
+	return deadline != nil && time.Now().Before(*deadline) && f.cfg.Recorder.Fault() == nil
 }
 
 // copyPrefixFrom treats the range between the peer's oldest image and this node's as a hole. So the entries are

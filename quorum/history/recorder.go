@@ -37,6 +37,8 @@ type Recorder struct {
 	verified chan installation
 	// fault is the current disk error, or nil.
 	fault atomic.Pointer[error]
+	// first is the image that MarkStart has saved, or nil. Run owns it.
+	first *fsm.Image
 }
 
 type installation struct {
@@ -51,6 +53,10 @@ func NewRecorder(l *Log, f *feed.Feed, logger hclog.Logger) *Recorder {
 	}
 	return &Recorder{log: l, feed: f, logger: logger, syncRequests: make(chan chan<- error), verified: make(chan installation)}
 }
+
+// MarkStart makes a new history begin at the feed's current image, even if entries arrive before Run is scheduled. Call
+// it before Run.
+func (r *Recorder) MarkStart() { r.first = r.feed.Image() }
 
 // Log returns the log that r writes.
 func (r *Recorder) Log() *Log { return r.log }
@@ -227,6 +233,9 @@ func (r *Recorder) catchUp() (<-chan struct{}, error) {
 // ensureSegment starts a segment unless one of the current lineage is open. The log may be ahead of current, because a
 // restarted node replays entries that are already recorded.
 func (r *Recorder) ensureSegment(current *fsm.Image) error {
+	if r.first != nil {
+		current, r.first = r.first, nil
+	}
 	if own := r.log.Image(); own != nil && own.Lineage().ID == current.Lineage().ID {
 		return nil
 	}

@@ -14,6 +14,7 @@ var modelRequests = flag.Int("requests", 0, "number of add, replace and remove r
 // The properties that the model checks.
 var (
 	errTwoVoters     = errors.New("a step changes more than one voter")
+	errInFlight      = errors.New("a step starts before the previous one is committed")
 	errStall         = errors.New("a step leaves no healthy majority")
 	errNeedsMore     = errors.New("replacing a failed voter raises the majority")
 	errWrongRemoval  = errors.New("a step removes the leader or a target")
@@ -157,6 +158,8 @@ func (w world) requested() []world {
 // It tries every member in first place, because the order of the members breaks ties.
 func (mo *model) stepped(w world) ([]world, error) {
 	switch {
+	case w.hasLeader() && w.inFlight && mo.next(State{Members: w.committed.Members, Uncommitted: true}).Action != Wait:
+		return nil, errInFlight
 	case !w.hasLeader(), w.inFlight && !hasMajority(w.latest):
 		return nil, nil
 	case w.inFlight:
@@ -285,6 +288,7 @@ func TestTheModelFindsPlantedFaults(t *testing.T) {
 	}{
 		"promote before removing a failed voter": {model{next: func(s State) Step { return choose(s, swapped, State.keepsMajority) }}, 3, errNeedsMore},
 		"no check of the majority":               {model{next: func(s State) Step { return choose(s, rules, anyStep) }}, 3, errStall},
+		"no wait for the commit":                 {model{next: func(s State) Step { return Next(State{Members: s.Members}) }}, 3, errInFlight},
 		"one change at a time":                   {model{next: Next, exclusive: true}, 2, errUnrecoverable},
 	} {
 		if _, err := c.model.explore(c.voters, 1); !errors.Is(err, c.want) {

@@ -115,6 +115,12 @@ func (s State) DoneFor(nodeID int32) bool {
 // Voters returns the number of voters.
 func (s State) Voters() int { return s.Count(func(m Member) bool { return m.Role == Voter }) }
 
+// HealthyVoters returns the number of voters that are healthy.
+func (s State) HealthyVoters() int { return s.Count(Member.healthyVoter) }
+
+// Learners returns the number of learners.
+func (s State) Learners() int { return s.Count(func(m Member) bool { return m.Role == Learner }) }
+
 // Margin returns how many healthy voters can fail before the quorum stops. It is 1 for three healthy voters, and
 // negative without a healthy majority.
 func (s State) Margin() int { return s.Count(Member.healthyVoter) - s.majority() }

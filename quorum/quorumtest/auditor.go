@@ -32,8 +32,15 @@ func (c *Cluster) NewAuditor() *Auditor {
 // Audit reads the logs of the running nodes, and returns the number of changes so far. Call it before a disk is wiped,
 // and at the end. It must run in a synctest bubble.
 func (a *Auditor) Audit() int {
-	t := a.cluster.t
-	t.Helper()
+	a.cluster.t.Helper()
+	if err := a.Check(); err != nil {
+		a.cluster.t.Fatal(err)
+	}
+	return len(a.committed) - 1
+}
+
+// Check is like Audit, but returns a violation instead of failing the test.
+func (a *Auditor) Check() error {
 	synctest.Wait() // no node writes during the read
 	for _, n := range a.cluster.Running() {
 		commit := n.Status().CommitIndex
@@ -47,13 +54,10 @@ func (a *Auditor) Audit() int {
 			return a.add(e.Index, raft.DecodeConfiguration(e.Data).Servers)
 		})
 		if err != nil {
-			t.Fatalf("log of %s: %v", n.Name, err)
+			return fmt.Errorf("log of %s: %w", n.Name, err)
 		}
 	}
-	if err := a.checkOverlaps(); err != nil {
-		t.Fatal(err)
-	}
-	return len(a.committed) - 1
+	return a.checkOverlaps()
 }
 
 func (a *Auditor) add(index uint64, servers []raft.Server) error {

@@ -46,6 +46,22 @@ func (c *Cluster) Client() *client.Client {
 	return tool
 }
 
+// AddLearner adds a node and waits until it has the metadata. A follower cannot reach it, so it does not vote before Heal.
+func (c *Cluster) AddLearner(id int32) *Node {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
+	defer cancel()
+	tool, follower := c.Client(), c.Others(c.Active())[0]
+	defer tool.Close()
+	n := c.Add(id)
+	c.Net.Cut(follower.Name, n.Name)
+	if _, err := tool.ChangeQuorum(ctx, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: id, Address: n.Addr}); err != nil {
+		c.t.Fatalf("add %s: %v", n.Name, err)
+	}
+	c.AwaitSame()
+	return n
+}
+
 // Change adds n, replaces its node id by n, or removes its node id. It waits until that is done.
 func (c *Cluster) Change(change quorumv1.QuorumChange, n *Node) *quorumv1.Membership {
 	c.t.Helper()

@@ -18,6 +18,7 @@ type Network struct {
 	links     map[direction]*link  // guarded by mu
 	conns     map[*conn]struct{}   // guarded by mu
 	dead      map[string]bool      // hosts whose process was killed and has not listened since; guarded by mu
+	paused    map[string]bool      // guarded by mu
 	nextPort  int                  // guarded by mu
 }
 
@@ -27,7 +28,7 @@ type direction struct{ from, to string }
 func NewNetwork() *Network {
 	return &Network{
 		listeners: make(map[string]*listener), links: make(map[direction]*link),
-		conns: make(map[*conn]struct{}), dead: make(map[string]bool), nextPort: 1024,
+		conns: make(map[*conn]struct{}), dead: make(map[string]bool), paused: make(map[string]bool), nextPort: 1024,
 	}
 }
 
@@ -122,7 +123,7 @@ func (n *Network) link(from, to string) *link {
 	d := direction{from, to}
 	l := n.links[d]
 	if l == nil {
-		l = &link{changed: make(chan struct{})}
+		l = &link{held: n.paused[from] || n.paused[to], changed: make(chan struct{})}
 		n.links[d] = l
 	}
 	return l
@@ -149,6 +150,21 @@ func (n *Network) Partition(a, b string) {
 func (n *Network) Rejoin(a, b string) {
 	n.Heal(a, b)
 	n.Heal(b, a)
+}
+
+// Pause holds all traffic from and to a host, including that of clients. It is independent of Cut and Heal.
+func (n *Network) Pause(host string) { n.setPaused(host, true) }
+
+// Resume delivers the data that Pause has held.
+func (n *Network) Resume(host string) { n.setPaused(host, false) }
+
+func (n *Network) setPaused(host string, paused bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.paused[host] = paused
+	for d, l := range n.links {
+		l.set(func(l *link) { l.held = n.paused[d.from] || n.paused[d.to] })
+	}
 }
 
 // Kill simulates the death of the host's process. Its connections are reset, and dials are refused until it listens
@@ -196,6 +212,7 @@ func (n *Network) connsOf(host string) []*conn {
 type link struct {
 	mu      sync.Mutex
 	down    bool          // guarded by mu
+	held    bool          // one end is paused; guarded by mu
 	delay   time.Duration // guarded by mu
 	changed chan struct{} // closed and replaced by set; guarded by mu
 }
@@ -211,7 +228,7 @@ func (l *link) set(change func(*link)) {
 func (l *link) state() (down bool, delay time.Duration, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.down, l.delay, l.changed
+	return l.down || l.held, l.delay, l.changed
 }
 
 // pass waits until the link is up, and for its delay.

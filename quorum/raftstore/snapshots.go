@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // snapshotsKept is how many snapshots stay on disk: the newest, and one to fall back to.
@@ -25,6 +26,8 @@ type Snapshots struct {
 	Completed func(index, term uint64) error
 	// OnConfiguration, if set, receives the configuration of each completed snapshot.
 	OnConfiguration func(index uint64, configuration raft.Configuration)
+
+	dir string // has a subdirectory for each snapshot
 }
 
 // OpenSnapshots opens the snapshots in a data directory.
@@ -34,7 +37,7 @@ func OpenSnapshots(dataDir string, logger hclog.Logger) (*Snapshots, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots in %s: %w", dir, err)
 	}
-	return &Snapshots{SnapshotStore: files}, nil
+	return &Snapshots{SnapshotStore: files, dir: filepath.Join(dir, "snapshots")}, nil
 }
 
 // Create returns a sink that verifies the snapshot.
@@ -44,6 +47,11 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	inner, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
 		return nil, err
+	}
+	// hashicorp/raft has created both files now. It will sync them and the parent directory, but not the directory that
+	// holds their names. After a power cut, that could be empty although the log has been compacted.
+	if err := disk.SyncDir(filepath.Join(s.dir, inner.ID()+".tmp")); err != nil {
+		return nil, errors.Join(err, inner.Cancel())
 	}
 	sink := &verifyingSink{inner: inner, verifier: fsm.NewSnapshotVerifier()}
 	sink.completed = func() error {

@@ -61,6 +61,7 @@ var accessRules = map[string]accessRule{
 	quorumv1.QuorumService_Status_FullMethodName:             {roles: allNodes, acl: describeCluster},
 	quorumv1.QuorumService_ChangeQuorum_FullMethodName:       {roles: brokers, acl: alterCluster},
 	quorumv1.QuorumService_TransferLeadership_FullMethodName: {acl: alterCluster},
+	quorumv1.QuorumService_CheckTransfer_FullMethodName:      {acl: alterCluster},
 	quorumv1.QuorumService_Announce_FullMethodName:           {acl: alterCluster},
 	quorumv1.HistoryService_History_FullMethodName:           {roles: controllers, acl: describeCluster},
 

@@ -44,7 +44,7 @@ func (s *metadataService) Follow(req *controllerv1.FollowRequest, stream grpc.Se
 	if err != nil {
 		return s.refuse(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "%v", err)
 	}
-	f := &follower{metadataService: s, position: at, out: newSender(stream)}
+	f := &follower{metadataService: s, position: at, unchecked: req, out: newSender(stream)}
 	defer f.out.close()
 	name := req.GetFollower()
 	if len(name) > maxFollowerName {
@@ -113,6 +113,8 @@ type follower struct {
 	position
 	out      *sender
 	lastBeat time.Time
+	// unchecked is the follower's request until checkNotDiverged has accepted it.
+	unchecked *controllerv1.FollowRequest
 }
 
 // run serves the follower until its stream ends, or until this node may not serve any longer.
@@ -124,7 +126,9 @@ func (f *follower) run(ctx context.Context) error {
 		}
 		switch chooseMode(img, f.position) {
 		case modeStream:
-			err = f.stream(ctx)
+			if err = f.checkNotDiverged(ctx); err == nil {
+				err = f.stream(ctx)
+			}
 		case modeSnapshot:
 			err = f.sendSnapshot(ctx)
 		case modeWait:
@@ -144,6 +148,17 @@ func (f *follower) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// checkNotDiverged refuses a follower with entries that the quorum has lost in a rollback. Further entries would corrupt
+// its copy, and a snapshot would replace it. A recovery needs that copy.
+func (f *follower) checkNotDiverged(ctx context.Context) error {
+	if f.unchecked != nil && f.HasDiverged != nil && f.HasDiverged(ctx, f.unchecked) {
+		return f.refuse(controllerv1.ErrorCode_ERROR_CODE_FROZEN,
+			"the caller and this node have different entries at metadata offset %d, because the quorum's disks were rolled back; run `skiff doctor`", f.next-1)
+	}
+	f.unchecked = nil
+	return ctx.Err()
 }
 
 // catchUp serves a follower that has fallen behind the feed, from the history if possible and otherwise with a

@@ -20,11 +20,12 @@ type Observers struct {
 
 // observed is the latest progress of one broker incarnation.
 type observed struct {
-	brokerEpoch int64
-	next        int64 // next metadata offset of the broker
-	heard       time.Time
-	caughtUp    time.Time // zero if never
-	nextThen    int64     // next metadata offset of the controller at the latest heartbeat
+	brokerEpoch  int64
+	next         int64 // next metadata offset of the broker
+	heard        time.Time
+	caughtUp     time.Time // zero if never
+	nextThen     int64     // next metadata offset of the controller at the latest heartbeat
+	clockAheadMs int64
 }
 
 // NewObservers returns an empty tracker.
@@ -49,7 +50,7 @@ func (o *Observers) record(req *controllerv1.SessionRequest, img *fsm.Image, now
 	case s.nextThen > 0 && s.next >= s.nextThen:
 		s.caughtUp = s.heard
 	}
-	s.heard, s.nextThen = now, img.NextOffset()
+	s.heard, s.nextThen, s.clockAheadMs = now, img.NextOffset(), req.GetClockAheadMs()
 	o.seen[req.GetBrokerId()] = s
 }
 
@@ -76,7 +77,7 @@ func (o *Observers) List(img *fsm.Image) []*quorumv1.Observer {
 		}
 		if s, ok := o.seen[b.ID]; ok && s.brokerEpoch == b.Epoch {
 			seen[b.ID] = s
-			out.NextMetadataOffset, out.HeardMs = s.next, s.heard.UnixMilli()
+			out.NextMetadataOffset, out.HeardMs, out.ClockAheadMs = s.next, s.heard.UnixMilli(), s.clockAheadMs
 			if !s.caughtUp.IsZero() {
 				out.CaughtUpMs = s.caughtUp.UnixMilli()
 			}

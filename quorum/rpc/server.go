@@ -69,6 +69,9 @@ type Deps struct {
 	// LeaderVerified returns the latest time at which this node was certainly the active controller, or zero. It may be
 	// nil.
 	LeaderVerified func() time.Time
+	// HasDiverged reports whether a follower has applied other entries than this node. It is called when the node has
+	// reached the follower's offset. It may be nil.
+	HasDiverged func(context.Context, *controllerv1.FollowRequest) bool
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
 	// Logger may be nil.

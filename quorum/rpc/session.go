@@ -210,6 +210,7 @@ func (ss *session) decide(req *controllerv1.SessionRequest) {
 // collector, which costs more than the heartbeat itself. A broker that does not read either blocks the receiver until
 // its session expires, or overflows the queue and is disconnected.
 func (ss *session) respond(broker int32, resp *controllerv1.SessionResponse) error {
+	resp.TimeMs = time.Now().UnixMilli()
 	select {
 	case ss.responses <- resp:
 	default:

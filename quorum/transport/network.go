@@ -40,6 +40,8 @@ type Network struct {
 	logger      hclog.Logger
 	progress    progress
 	replicating atomic.Pointer[Replicating]
+	// snapshots maps a raft.ServerID to the *snapshotReader that is being sent to it.
+	snapshots sync.Map
 
 	inbound chan raft.RPC
 	closed  chan struct{}

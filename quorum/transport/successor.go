@@ -52,12 +52,13 @@ func (l *Layer) hint(theirs Handshake) {
 	}
 }
 
-// Inquire runs a handshake with each configured address and reports successors to the OnSuperseded callback.
+// Inquire runs a handshake with each configured address and with the others. It reports successors to the OnSuperseded
+// callback.
 //
 // A follower with a live leader rarely dials, and a single-node quorum never does. Without Inquire, such a node could
 // not confirm that it has been replaced.
-func (l *Layer) Inquire(ctx context.Context) {
-	for _, address := range l.book.Given() {
+func (l *Layer) Inquire(ctx context.Context, others ...string) {
+	for _, address := range unique(append(l.book.Given(), others...)) {
 		if ctx.Err() != nil {
 			return
 		}

@@ -249,12 +249,12 @@ func TestSwappedVolumesAreRefusedAndTheRestServes(t *testing.T) {
 func TestNodeOfAnotherClusterExits(t *testing.T) {
 	ours := startThree(t)
 	theirs := startThree(t)
-	lost := theirs[2]
+	lost, theirID := theirs[2], theirs[2].status().ClusterID
 	for _, p := range theirs {
 		p.kill()
 	}
 	stray := launch(t, 103, lost.dir, lost.addr, "--peer", fmt.Sprintf("101@%s,102@%s", ours[0].addr, ours[1].addr))
-	wantExit(t, stray, 78, filepath.Join(lost.dir, "meta"), lost.status().ClusterID, ours[0].status().ClusterID)
+	wantExit(t, stray, 78, filepath.Join(lost.dir, "meta"), theirID, ours[0].status().ClusterID)
 	for _, p := range ours {
 		if s := p.status(); !s.Ready {
 			t.Errorf("node %d is not ready: %s", p.id, s.NotReadyReason)

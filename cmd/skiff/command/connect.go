@@ -25,6 +25,7 @@ import (
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // finder holds the flags that most commands share, and uses them to locate the cluster. Order of precedence:
@@ -40,6 +41,10 @@ type finder struct {
 	format        output.Format
 	asOf          string // value of --as-of; empty means now
 	stderr        io.Writer
+	// clusterID is set by quorum, so that all clients of one command use the same cluster.
+	clusterID string
+	// dial replaces TCP in tests, except for the Kafka client.
+	dial tlsfiles.DialFunc
 }
 
 // errNoCluster is returned when no flag, variable or default directory identifies a cluster.
@@ -131,8 +136,24 @@ func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.Cance
 	return context.WithTimeout(cmd.Context(), f.timeout)
 }
 
-// quorum returns a quorum client and its bootstrap addresses.
-func (f *finder) quorum() (*client.Client, []string, error) {
+// quorum returns a quorum client and its bootstrap addresses. It fails if the addresses lead to different clusters.
+func (f *finder) quorum(ctx context.Context) (*client.Client, []string, error) {
+	c, controllers, err := f.anyQuorum()
+	if err != nil {
+		return nil, nil, err
+	}
+	if f.clusterID == "" && len(controllers) > 1 {
+		if f.clusterID, err = identifyCluster(ctx, c, controllers); err != nil {
+			c.Close()
+			return nil, nil, err
+		}
+	}
+	c.SetClusterID(f.clusterID)
+	return c, controllers, nil
+}
+
+// anyQuorum is like quorum, but does not compare the clusters. It is for commands that only report the health.
+func (f *finder) anyQuorum() (*client.Client, []string, error) {
 	found, err := f.find()
 	if err != nil {
 		return nil, nil, err
@@ -157,7 +178,7 @@ func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]str
 	if len(found.brokers) > 0 {
 		return found.brokers, nil
 	}
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +209,7 @@ func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]str
 func (f *finder) withQuorum(cmd *cobra.Command, verb string, do func(context.Context, *client.Client) error) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

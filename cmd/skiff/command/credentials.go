@@ -81,7 +81,7 @@ func (f *finder) dialQuorum(controllers []string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.New(client.Config{Controllers: controllers, TLS: store})
+	return client.New(client.Config{Controllers: controllers, TLS: store, Dial: f.dial})
 }
 
 // dialBrokers returns a Kafka client and its bootstrap servers.
@@ -123,7 +123,7 @@ func (f *finder) dialServers(credentials *config.Client, servers []string, overr
 
 // probeBroker opens and closes one connection to a broker, preferably to a listener with the protocol of the
 // credentials. With TLS it verifies the broker's certificate, and returns when that expires.
-func probeBroker(ctx context.Context, credentials *config.Client, b *fsm.Broker) (expires time.Time, err error) {
+func (f *finder) probeBroker(ctx context.Context, credentials *config.Client, b *fsm.Broker) (expires time.Time, err error) {
 	if len(b.Listeners) == 0 {
 		return expires, errors.New("it has no listener")
 	}
@@ -133,6 +133,8 @@ func probeBroker(ctx context.Context, credentials *config.Client, b *fsm.Broker)
 	i := slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == credentials.ProtocolID() })
 	if address := b.Listeners[max(i, 0)].Address(); i >= 0 && credentials.BrokerTLS != nil {
 		conn, err = credentials.BrokerTLS.Dial(ctx, address)
+	} else if f.dial != nil {
+		conn, err = f.dial(ctx, address)
 	} else {
 		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
 	}

@@ -98,7 +98,7 @@ Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 
 // examine returns an error only if the command line is wrong. An unreachable cluster is a problem in the report.
 func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.anyQuorum()
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 	status := inspectQuorum(ctx, c, controllers, f.timeout/3) // a node that hangs must not use up the time for the others
 	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
-		r.State = append(r.State, "the brokers were not checked, because only an active controller tracks them")
+		f.examineWithoutController(ctx, c, status, r)
 	} else if brokers, err := f.fetchBrokers(ctx, known); err != nil {
 		r.Problems = append(r.Problems, newProblem(problemNotReady, "repeat the command with a longer --timeout", "cannot check the brokers: %v", err))
 	} else {

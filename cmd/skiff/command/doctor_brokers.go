@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // brokerSurvey holds what doctor has found out about the brokers.
@@ -26,30 +27,41 @@ type probedBroker struct {
 	expires time.Time
 	// refusal says why the controller last refused to register a fenced broker. It may be empty.
 	refusal string
+	// clockAhead is how far its clock is at least ahead of the active controller's, or behind if it is negative.
+	clockAhead time.Duration
 }
 
-// fetchBrokers reads the metadata from the active controller, and connects to every registered broker.
-func (f *finder) fetchBrokers(ctx context.Context, controller *nodeStatus) (*brokerSurvey, error) {
+// fetchBrokers reads the metadata from a quorum node, and connects to every registered broker. Only the active
+// controller has their clocks and refusals.
+func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus) (*brokerSurvey, error) {
 	credentials, err := f.credentials()
 	if err != nil {
 		return nil, err
 	}
-	c, err := f.dialQuorum([]string{controller.Address})
+	c, err := f.dialQuorum([]string{node.Address})
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	img, err := followUntil(ctx, c, controller.MetadataOffset+1)
-	if img == nil || img.AppliedOffset() < controller.MetadataOffset {
+	img, err := followUntil(ctx, c, node.MetadataOffset+1)
+	if img == nil || img.AppliedOffset() < node.MetadataOffset {
 		return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
+	}
+	status, err := c.QuorumObservers(ctx, node.Address)
+	if err != nil {
+		return nil, err
+	}
+	clocks := map[int32]time.Duration{}
+	for _, o := range status.GetObservers() {
+		clocks[o.GetBrokerId()] = time.Duration(o.GetClockAheadMs()) * time.Millisecond
 	}
 	s := &brokerSurvey{image: img}
 	var probes sync.WaitGroup
 	for b := range img.Brokers() {
-		p := &probedBroker{Broker: b}
+		p := &probedBroker{Broker: b, clockAhead: clocks[b.ID]}
 		s.brokers = append(s.brokers, p)
-		probes.Go(func() { p.expires, p.dialError = probeBroker(ctx, credentials, b) })
-		if b.Fenced {
+		probes.Go(func() { p.expires, p.dialError = f.probeBroker(ctx, credentials, b) })
+		if b.Fenced && node.Active {
 			probes.Go(func() {
 				if resp, err := c.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil { // older builds lack the call
 					p.refusal = resp.GetRefusedRegistration()
@@ -77,7 +89,10 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 	if problems = byCause(problems); len(problems) == 0 {
 		problems = byCause([]*problem{s.leaderless()})
 	}
-	r.Problems = append(r.Problems, problems...)
+	for _, b := range s.brokers {
+		problems = append(problems, b.clockSkew())
+	}
+	r.Problems = append(r.Problems, byCause(problems)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader",
 		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions()))
 }
@@ -96,7 +111,7 @@ func (s *brokerSurvey) leaderless() *problem {
 func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
 
 func (b *probedBroker) problem(img *fsm.Image) *problem {
-	if p := certificateProblem("this command", b.name(), fmt.Sprint(b.dialError)); p != nil {
+	if p := b.certificateProblem(); p != nil {
 		return p
 	}
 	explain := fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
@@ -122,6 +137,23 @@ func (b *probedBroker) problem(img *fsm.Image) *problem {
 			"%s has %d replicas in a failed log directory", b.name(), offline)
 	}
 	return nil
+}
+
+func (b *probedBroker) certificateProblem() *problem {
+	return certificateProblem("this command", b.name(), client.DialFailureOf(b.dialError), fmt.Sprint(b.dialError))
+}
+
+// clockSkew returns a problem if a running broker has a wrong clock. Retention and the checks of timestamps depend on it.
+func (b *probedBroker) clockSkew() *problem {
+	if b.Fenced || b.clockAhead.Abs() <= clockSkewMax {
+		return nil
+	}
+	direction := "ahead of"
+	if b.clockAhead < 0 {
+		direction = "behind"
+	}
+	return newProblem(problemClock, "synchronise the clocks, for example with NTP",
+		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
 }
 
 // notes describes a broker without a problem. A failed connection is only a note, because administrators often cannot

@@ -3,13 +3,12 @@ package command
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/transport"
-	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
 // name returns "node 101", or the address if the id is unknown.
@@ -25,17 +24,20 @@ func (n nodeStatus) rejection() *problem {
 	if refusal := client.NodeRefusal(n.result.err); refusal != nil {
 		return newProblem(problemRefused, refusal.GetFix(), "%s refuses to run: %s", n.name(), refusal.GetCause())
 	}
-	switch fix := credentialsFix(n.Trouble); {
+	failure := client.DialFailureOf(n.result.err)
+	switch {
 	case n.reachable():
 		return nil
-	case fix != "":
-		return newProblem(problemCertificate, fix, "%s rejects this command: %s", n.name(), n.Trouble)
-	case strings.Contains(n.Trouble, "may be plaintext"):
+	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
+		return newProblem(problemCertificate, needsCertificateFix, "%s rejects this command: %s", n.name(), n.Trouble)
+	case client.CodeOf(n.result.err) == controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED:
+		return newProblem(problemCertificate, needsSuperUserFix, "%s rejects this command: %s", n.name(), n.Trouble)
+	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
 		return newProblem(problemCertificate,
 			fmt.Sprintf("restart %s with its certificate and controller.tls=required; if the quorum has no TLS, add controller.tls=off to the file of --command-config", n.name()),
 			"%s does not accept TLS: %s", n.name(), n.Trouble)
 	}
-	return certificateProblem("this command", n.name(), n.Trouble)
+	return certificateProblem("this command", n.name(), failure, n.Trouble)
 }
 
 // wrongID returns a problem if a node with another id responds at the address of the missing voter n.
@@ -49,28 +51,28 @@ func (s quorumStatus) wrongID(n nodeStatus) *problem {
 	return nil
 }
 
-// certificateProblem classifies the error of a connection from one process to another, or returns nil. It matches
-// text, because gRPC and Status pass on only the text of a dial error.
-func certificateProblem(from, to, failure string) *problem {
-	has := func(text string) bool { return strings.Contains(failure, text) }
+// certificateProblem explains a failed connection from one process to another. It returns nil unless one of them has
+// rejected the other's certificate.
+func certificateProblem(from, to string, failure quorumv1.DialFailure, detail string) *problem {
 	holder, verifier := to, from
-	if has(tlsfiles.ErrCertificateRefused.Error()) || has("remote error: tls") && has("certificate") {
+	if failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE || failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED ||
+		failure == quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA {
 		holder, verifier = from, to
-	} else if has("requires TLS") {
-		return newProblem(problemCertificate, "give "+from+" a certificate: see docs/security.md", "%s cannot connect to %s: %s", from, to, failure)
-	} else if !has("x509: ") {
-		return nil
 	}
 	fix := fmt.Sprintf("check the certificate of %s with `skiff pki show`", holder)
-	switch {
-	case has("expired"):
+	switch failure {
+	case quorumv1.DialFailure_DIAL_FAILURE_UNSPECIFIED, quorumv1.DialFailure_DIAL_FAILURE_REFUSED,
+		quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED, quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
+		return nil
+	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE:
+	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_EXPIRED, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_EXPIRED:
 		fix = fmt.Sprintf("check the clocks; then run `skiff pki renew` and install the new files for %s", holder)
-	case has("wanted to match") || has("certificate is valid for") || has("IP SANs"):
+	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_HOST_NAME:
 		fix = "connect by a host name that the certificate has, or issue a new one; `skiff pki show` lists the names"
-	case has("authority"):
+	case quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA, quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA:
 		fix = fmt.Sprintf("give %s a certificate of the cluster's CA, or add its CA to the truststore of %s; `skiff pki show` lists the certificates", holder, verifier)
 	}
-	return newProblem(problemCertificate, fix, "%s rejects the certificate of %s: %s", verifier, holder, failure)
+	return newProblem(problemCertificate, fix, "%s rejects the certificate of %s: %s", verifier, holder, detail)
 }
 
 // voterProblem returns the most basic problem of the node n that should be the voter v, or nil.
@@ -166,6 +168,8 @@ func (n nodeStatus) dialProblem(from nodeStatus, p *quorumv1.PeerProblem) *probl
 		}
 		return newProblem(problemLostDisk, "stop it, run `skiff quorum rejoin --data-dir DIR` on its machine, and start it",
 			"the disk of %s has lost entries that it had acknowledged; it may have been restored from a backup", n.name())
+	case uint32(transport.Unauthorized):
+		return newProblem(problemCertificate, "give "+from.name()+" a certificate with its node id: see docs/security.md", "%s cannot connect to %s: %s", from.name(), n.name(), p.GetError())
 	case uint32(transport.NotServing), uint32(transport.NotMember):
 		return nil
 	}
@@ -173,6 +177,6 @@ func (n nodeStatus) dialProblem(from nodeStatus, p *quorumv1.PeerProblem) *probl
 	if p.GetPeer().GetAddress() != n.Address {
 		fix = fmt.Sprintf("run `skiff quorum set-address %d@%s`", n.ID, n.Address)
 	}
-	return cmp.Or(certificateProblem(from.name(), n.name(), p.GetError()),
+	return cmp.Or(certificateProblem(from.name(), n.name(), p.GetFailure(), p.GetError()),
 		newProblem(problemAddress, fix, "%s runs at %s, but %s cannot reach it: %s", n.name(), n.Address, from.name(), p.GetError()))
 }

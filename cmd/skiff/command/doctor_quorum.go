@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
-// clockSkewMax is how far the clocks of two quorum nodes may differ. The quorum's own timeouts do not depend on them,
+// clockSkewMax is how far the clocks of two nodes may differ. The quorum's own timeouts do not depend on them,
 // but certificates, tokens and the times in the history do.
 const clockSkewMax = time.Second
 
@@ -36,12 +36,17 @@ func (s quorumStatus) problems() []*problem {
 	return byCause(append(list, s.clockSkew()))
 }
 
-// voterProblems checks each voter in known.Voters.
+// voterProblems checks each voter in known.Voters, and that no further address leads to another cluster.
 func (s quorumStatus) voterProblems(known *nodeStatus) []*problem {
 	var list []*problem
 	for _, v := range known.Voters {
 		if n := s.nodeOf(v); n.rejection() == nil {
 			list = append(list, s.voterProblem(known, v, n))
+		}
+	}
+	for _, n := range s.Nodes {
+		if n.inOtherCluster(known) && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return s.nodeOf(v).Address == n.Address }) {
+			list = append(list, n.notAVoter(known).as(problemWrongCluster))
 		}
 	}
 	if known.Active || len(s.survey(known).serving) > len(known.Voters)/2 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
@@ -27,6 +28,10 @@ func examinedQuorum(n int) quorumStatus {
 	return s
 }
 
+func dialError(failure quorumv1.DialFailure) error {
+	return &client.DialError{Failure: failure, Err: errors.New("dial failed")}
+}
+
 func checkCause(t *testing.T, list []*problem, kind problemKind, text string) {
 	t.Helper()
 	first := problem{}
@@ -39,13 +44,13 @@ func checkCause(t *testing.T, list []*problem, kind problemKind, text string) {
 }
 
 func TestDoctorNamesTheCauseFirst(t *testing.T) {
-	const expired = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid"
+	expired, unknownCA := dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_EXPIRED), dialError(quorumv1.DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA)
 	var s quorumStatus
 	third := func() *quorumv1.StatusResponse { return s.Nodes[2].result.status }
-	fail := func(trouble string, nodes ...int) {
+	fail := func(err error, nodes ...int) {
 		for _, i := range nodes {
 			s.silence(i)
-			s.Nodes[i].Trouble = trouble
+			s.Nodes[i].result.err = err
 		}
 	}
 	for name, c := range map[string]struct {
@@ -55,7 +60,7 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 	}{
 		"healthy":                {func() {}, "", ""},
 		"one down":               {func() { s.silence(2) }, problemNodeDown, "node 103 does not answer (c3:9093): connection refused"},
-		"all down":               {func() { fail("timed out", 0, 1, 2) }, problemNodeDown, "no quorum node answers"},
+		"all down":               {func() { fail(context.DeadlineExceeded, 0, 1, 2) }, problemNodeDown, "no quorum node answers"},
 		"lost disk":              {func() { s.wipe(2) }, problemLostDisk, "`skiff quorum replace 103`"},
 		"lost disk and one down": {func() { s.wipe(2); s.silence(1) }, problemNoMajority, "start node 102"},
 		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, problemNoMajority, "skiff quorum recover"},
@@ -71,7 +76,7 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 		"slow clock":          {func() { third().TimeMs -= 1100 }, problemClock, "node 103 differs most"},
 		"slow response":       {func() { third().TimeMs += 5000; s.Nodes[2].result.received = time.UnixMilli(third().GetTimeMs()) }, "", ""},
 		"expired majority":    {func() { fail(expired, 1, 2) }, problemCertificate, "`skiff pki renew` and install the new files for node 102"},
-		"our own certificate": {func() { fail("remote error: tls: unknown certificate authority", 0, 1, 2) }, problemCertificate, "give this command a certificate"},
+		"our own certificate": {func() { fail(unknownCA, 0, 1, 2) }, problemCertificate, "give this command a certificate"},
 		"second quorum":       {func() { third().SecondQuorum = "lineages 1/x and 2/y" }, problemTwoQuorums, "1/x and 2/y"},
 		"two controllers":     {func() { s.Nodes[2].Active, s.Nodes[2].Lineage = true, "2/y" }, problemTwoQuorums, "1/x, and node 103 at c3:9093 controls lineage 2/y"},
 		"rolled back":         {func() { third().RolledBack = "broker 1 is ahead" }, problemRolledBack, "recover --voters 101@c1:9093,102@c2:9093,103@c3:9093 --dry-run"},
@@ -158,17 +163,18 @@ func TestNoCommandAdvisesToStartARunningNode(t *testing.T) {
 			t.Errorf("status advises %q, want %q", fix, want)
 		}
 	}
-	for trouble, want := range map[string]string{
-		"the quorum port requires TLS":    "SKIFF_COMMAND_CONFIG",
-		"User:CN=bob may not call Status": "a super user",
-		"remote error: tls: protocol version not supported (the port may be plaintext)": "controller.tls=required",
-		"x509: certificate signed by unknown authority":                                 "the cluster's CA",
-		"x509: certificate is valid for c1, not localhost":                              "host name",
+	for err, want := range map[error]string{
+		dialError(quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED):      "SKIFF_COMMAND_CONFIG",
+		dialError(quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED):   "controller.tls=required",
+		dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA): "the cluster's CA",
+		dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_HOST_NAME):  "host name",
+
+		&client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED}: "a super user",
 	} {
 		s := examinedQuorum(3)
 		for i := range s.Nodes {
 			s.silence(i)
-			s.Nodes[i].Trouble = trouble
+			s.Nodes[i].result.err = err
 			check(s, problemCertificate, want)
 		}
 	}
@@ -212,7 +218,7 @@ func TestDoctorExplainsAFencedBroker(t *testing.T) {
 		problemNodeDown:    {Broker: fenced, dialError: errors.New("connection refused")},
 		problemNotReady:    {Broker: fenced},
 		problemRefused:     {Broker: fenced, dialError: errors.New("connection refused"), refusal: "its disk is empty"},
-		problemCertificate: {Broker: fenced, dialError: errors.New("x509: certificate signed by unknown authority")},
+		problemCertificate: {Broker: fenced, dialError: dialError(quorumv1.DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA)},
 	} {
 		checkCause(t, []*problem{b.problem(nil)}, kind, "broker 2")
 	}

@@ -87,7 +87,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 	}
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

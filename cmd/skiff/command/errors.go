@@ -117,14 +117,20 @@ func withFix(err error, fix string) error {
 	return &with
 }
 
+// The next steps if a quorum node has rejected the tool's credentials.
+const (
+	needsCertificateFix = "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
+	needsSuperUserFix   = "pass --command-config with the certificate of a super user, such as pki/admin/client.properties"
+)
+
 // credentialsFix returns the next step if a quorum node has rejected the tool's credentials, or "". It matches text,
 // because an error for several nodes keeps only their messages.
 func credentialsFix(failure string) string {
 	switch {
 	case strings.Contains(failure, "the quorum port requires TLS"):
-		return "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
+		return needsCertificateFix
 	case strings.Contains(failure, " may not call "):
-		return "pass --command-config with the certificate of a super user, such as pki/admin/client.properties"
+		return needsSuperUserFix
 	}
 	return ""
 }

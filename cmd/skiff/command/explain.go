@@ -214,7 +214,7 @@ func (f *finder) diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest
 	if f.asOf != "" {
 		return nil
 	}
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return nil
 	}

@@ -64,7 +64,7 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 func (f *finder) checkLocalHealth(ctx context.Context, admins []string) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	quorum, controllers, err := f.quorum()
+	quorum, controllers, err := f.anyQuorum()
 	if err != nil {
 		return err
 	}

@@ -332,7 +332,7 @@ func subjectOf(req *quorumv1.HistoryRequest) string {
 
 // tryNodes calls send for each reachable quorum node until it succeeds, starting with the active controller.
 func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.Client, address string) error) error {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func (f *finder) kafkaReads(cmd *cobra.Command, do func(context.Context, *kadm.C
 func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 	ctx, cancel := f.withCatchUpTimeout(ctx)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err == nil {
 		defer c.Close()
 	}
@@ -222,7 +222,7 @@ func (f *finder) imageIn(ctx context.Context) (*fsm.Image, error) {
 	if f.asOf != "" {
 		return f.imageAsOf(ctx, f.asOf)
 	}
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ func item(name string, err *controllerv1.Error) itemOutcome {
 func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
 func (f *finder) dryRun(cmd *cobra.Command, what mutation) (outcome, error) {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return outcome{}, err
 	}

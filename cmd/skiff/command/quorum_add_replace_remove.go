@@ -85,7 +85,7 @@ func parseVoterArg(arg string, req *quorumv1.ChangeQuorumRequest) bool {
 func (f *finder) changeVoter(cmd *cobra.Command, req *quorumv1.ChangeQuorumRequest) error {
 	ctx, cancel := f.withChangeTimeout(cmd)
 	defer cancel()
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

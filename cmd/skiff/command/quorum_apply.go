@@ -60,7 +60,7 @@ repeat, and must be repeated if it was interrupted.`,
 	}
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
 	cmd.Flags().StringVar(&a.clusterID, "cluster-id", "", "cluster `ID` to create or to expect (default: a random id for a new cluster)")
-	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "list the changes, and change nothing")
+	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "check and list the changes, and change nothing")
 	cmd.Flags().BoolVar(&a.acceptNoMargin, "accept-no-margin", false, acceptNoMarginHelp)
 	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false, "initialise empty nodes even if brokers of an earlier cluster are connecting to them")
 	return cmd
@@ -72,7 +72,7 @@ func (a *applying) run(cmd *cobra.Command) (err error) {
 	if a.f.controllers, err = a.addresses(); err != nil {
 		return err
 	}
-	if a.client, _, err = a.f.quorum(); err != nil {
+	if a.client, _, err = a.f.quorum(ctx); err != nil {
 		return err
 	}
 	defer a.client.Close()
@@ -156,11 +156,8 @@ func (a *applying) initialise(ctx context.Context) error {
 	for _, v := range a.voters {
 		a.actions = append(a.actions, applyAction{"init", v.NodeID, v.Address})
 	}
-	if a.dryRun {
-		return nil
-	}
 	result, err := a.f.initQuorum(ctx, a.voters, bootstrap.Options{
-		ClusterID: a.clusterID, NewCluster: a.newCluster, WatchForBrokers: true,
+		ClusterID: a.clusterID, NewCluster: a.newCluster, WatchForBrokers: true, DryRun: a.dryRun,
 		Progress: func(line string) { fmt.Fprintln(a.f.stderr, line) },
 	})
 	for _, w := range result.Warnings {
@@ -179,6 +176,10 @@ func (a *applying) change(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	planned := newApplyForecast(current)
+	if err := planned.add(changes); err != nil {
+		return err
+	}
 	if err := a.execute(ctx, changes...); err != nil {
 		return err
 	}
@@ -186,8 +187,8 @@ func (a *applying) change(ctx context.Context) error {
 		removal := &quorumChange{f: a.f, client: a.client, req: &quorumv1.ChangeQuorumRequest{
 			Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: m.GetNodeId(), Address: m.GetAddress(), AcceptNoMargin: a.acceptNoMargin, DryRun: true,
 		}}
-		if a.dryRun && len(a.actions) == 0 { // a later removal depends on changes that a dry run does not make
-			if err := removal.send(ctx); err != nil {
+		if a.dryRun {
+			if err := planned.remove(ctx, removal); err != nil {
 				return err
 			}
 		}

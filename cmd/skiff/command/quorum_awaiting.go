@@ -219,7 +219,7 @@ have lost.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum()
+			c, _, err := f.quorum(ctx)
 			if err != nil {
 				return err
 			}

@@ -88,6 +88,7 @@ func (q *quorumChange) await(ctx context.Context) (err error) {
 	for _, m := range q.resp.GetAfter().GetMembers() {
 		if bytes.Equal(m.GetDirectoryId(), q.resp.GetDirectoryId()) {
 			q.awaitReady(ctx, m.GetAddress())
+			q.awaitHistory(ctx, m.GetAddress())
 		}
 	}
 	return nil
@@ -100,6 +101,22 @@ func (q *quorumChange) awaitReady(ctx context.Context, address string) {
 	for {
 		if status, err := q.client.QuorumStatus(ctx, address); err != nil || status.GetReady() || !awaitNextPoll(ctx) {
 			return
+		}
+	}
+}
+
+// awaitHistory waits while a new voter copies the history, because the operator may stop the next old node after this
+// command. The change itself is done, so neither a failed request nor a timeout is an error.
+func (q *quorumChange) awaitHistory(ctx context.Context, address string) {
+	copying := func() bool {
+		ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+		defer cancel()
+		status, err := q.client.QuorumStatus(ctx, address)
+		return err == nil && status.GetCopyingHistory()
+	}
+	for first := true; copying() && awaitNextPoll(ctx); first = false {
+		if first {
+			fmt.Fprintf(q.f.stderr, "node %d: it votes, and is still copying the history\n", q.req.GetNodeId())
 		}
 	}
 }

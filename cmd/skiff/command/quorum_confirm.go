@@ -31,7 +31,7 @@ Partitions that are waiting for brokers continue to wait.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum()
+			c, _, err := f.quorum(ctx)
 			if err != nil {
 				return err
 			}

@@ -90,6 +90,7 @@ func (f *finder) initQuorum(ctx context.Context, voters []bootstrap.Voter, opts 
 	if opts.TLS, err = f.quorumTLS(); err != nil {
 		return result, err
 	}
+	opts.Dial = f.dial
 	result, err = bootstrap.Init(ctx, voters, opts)
 	if err == nil {
 		return result, nil

@@ -105,7 +105,7 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	}
 	ctx, cancel := r.f.withTimeout(cmd)
 	defer cancel()
-	c, controllers, err := r.f.quorum()
+	c, controllers, err := r.f.quorum(ctx)
 	if err != nil {
 		return err
 	}

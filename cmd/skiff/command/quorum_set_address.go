@@ -52,7 +52,7 @@ nodes have moved and their configuration still has the old addresses. It is safe
 func (f *finder) setAddress(cmd *cobra.Command, moved bootstrap.Voter, dryRun bool) error {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

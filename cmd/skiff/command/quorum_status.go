@@ -40,6 +40,11 @@ type nodeStatus struct {
 	Trouble        string `json:"trouble"`
 	// Role is voter, learner or joining. It is empty for a node outside the quorum.
 	Role string `json:"role"`
+	// Behind and LastHeardMs are the fields of [quorumv1.Member]. They are nil without an active controller.
+	Behind      *uint64 `json:"behind,omitempty"`
+	LastHeardMs *int64  `json:"last_heard_ms,omitempty"`
+	// Build is the node's release. Builds of level 1 do not report it.
+	Build string `json:"build"`
 	// Unconfirmed is set between a restore and `skiff quorum confirm`.
 	Unconfirmed bool `json:"unconfirmed"`
 	// DiskLow is set if the disk is nearly full.
@@ -73,7 +78,7 @@ func (f *finder) quorumStatus() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, controllers, err := f.quorum()
+			c, controllers, err := f.anyQuorum()
 			if err != nil {
 				return err
 			}
@@ -94,9 +99,10 @@ func (f *finder) quorumStatus() *cobra.Command {
 }
 
 func (s quorumStatus) table() output.Rows {
-	table := output.Rows{Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "trouble"}}
+	table := output.Rows{Head: []string{"id", "address", "role", "state", "term", "log", "commit", "applied", "metadata offset", "epoch", "digest", "active", "behind", "heard", "build", "trouble"}}
 	for _, n := range s.Nodes {
-		table.Add(n.idText(), n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active, s.shortTrouble(n))
+		table.Add(n.idText(), n.Address, n.Role, n.State, n.Term, n.LastLogIndex, n.CommitIndex, n.AppliedIndex, n.MetadataOffset, n.Epoch, shorten(n.Digest), n.Active,
+			n.behindText(), n.heardText(), n.Build, s.shortTrouble(n))
 	}
 	return table
 }
@@ -271,7 +277,7 @@ func fetchNodeStatuses(ctx context.Context, ask func(context.Context, string) (*
 func (s *quorumStatus) add(a statusResult) {
 	if a.status == nil {
 		n := nodeStatus{ID: -1, Address: a.address, State: unreachable, LeaderID: -1, Trouble: client.Reason(a.err), result: a}
-		if strings.Contains(n.Trouble, "connection refused") {
+		if client.DialFailureOf(a.err) == quorumv1.DialFailure_DIAL_FAILURE_REFUSED {
 			n.State = dead
 		}
 		s.Nodes = append(s.Nodes, n)
@@ -283,7 +289,7 @@ func (s *quorumStatus) add(a statusResult) {
 		LastLogIndex: st.GetLastLogIndex(), CommitIndex: st.GetCommitIndex(), AppliedIndex: st.GetAppliedIndex(),
 		SnapshotIndex: st.GetSnapshotIndex(), MetadataOffset: max(0, st.GetNextMetadataOffset()-1), Epoch: st.GetControllerEpoch(),
 		Digest: hex.EncodeToString(st.GetDigest()), Active: st.GetActive() && !s.isForeign(st), Ready: st.GetReady(), Trouble: st.GetNotReadyReason(),
-		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(),
+		Unconfirmed: st.GetUnconfirmed(), DiskLow: st.GetDiskLow(), Build: st.GetBuild(),
 		Cluster: st.GetPlan().GetClusterId(), Directory: directoryText(st.GetDirectoryId()), Voters: votersOf(st.GetVoters()),
 		learners: votersOf(st.GetLearners()), result: a,
 	}

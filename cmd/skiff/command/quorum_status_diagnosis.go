@@ -160,7 +160,8 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 		}
 	}
 	for _, n := range s.Nodes {
-		if !seen[n.Address] && !n.isJoining() && !slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID }) {
+		hasVoterID := slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID })
+		if !seen[n.Address] && !n.isJoining() && (!hasVoterID || n.inOtherCluster(known)) {
 			later = append(later, n.notAVoter(known))
 		}
 	}
@@ -209,14 +210,19 @@ func (n nodeStatus) wrongDisk(known *nodeStatus) diagnosis {
 		fmt.Sprintf("start node %d with its own directory", n.ID)}
 }
 
+func (n nodeStatus) inOtherCluster(known *nodeStatus) bool {
+	return n.Lineage != "" && n.Cluster != known.Cluster
+}
+
 // notAVoter diagnoses an address that does not belong to a voter.
 func (n nodeStatus) notAVoter(known *nodeStatus) diagnosis {
 	switch {
 	case n.silent():
 		return diagnosis{"nothing answers at " + n.Address + ", and no voter has registered that address",
 			"if a node has moved or was removed, correct the address in --controllers or SKIFF_CONTROLLERS"}
-	case n.Lineage != "" && n.Cluster != known.Cluster:
-		return n.wrongDisk(known)
+	case n.inOtherCluster(known):
+		return diagnosis{fmt.Sprintf("node %d at %s belongs to cluster %s, the others to cluster %s", n.ID, n.Address, n.Cluster, known.Cluster),
+			"correct the address in --controllers or SKIFF_CONTROLLERS"}
 	}
 	return diagnosis{fmt.Sprintf("node %d at %s is not a voter", n.ID, n.Address),
 		fmt.Sprintf("stop node %d, or start it empty and run `skiff quorum add %d@%s`", n.ID, n.ID, n.Address)}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
@@ -37,8 +38,8 @@ func (s *quorumStatus) setMembership(m *quorumv1.Membership) {
 	}
 }
 
-// assignRoles sets the role of each node. It uses one node's configuration, because a new or removed node may not know
-// its own role.
+// assignRoles sets the role and the lag of each node. It uses one node's configuration, because a new or removed node
+// may not know its own role.
 func (s *quorumStatus) assignRoles() {
 	known := s.reference()
 	if known == nil {
@@ -53,12 +54,31 @@ func (s *quorumStatus) assignRoles() {
 		case slices.ContainsFunc(known.learners, is):
 			n.Role = "learner"
 		}
+		for _, m := range known.result.status.GetMembership().GetMembers() {
+			if is(quorumVoter{Directory: directoryText(m.GetDirectoryId()), Address: m.GetAddress()}) {
+				n.Behind, n.LastHeardMs = m.BehindEntries, m.LastHeardMs
+			}
+		}
 		for _, c := range s.Changes {
 			if c.Directory == n.Directory && !c.Leaving {
 				n.Role, n.Trouble = c.Role, c.Waiting
 			}
 		}
 	}
+}
+
+func (n nodeStatus) behindText() string {
+	if n.Behind == nil {
+		return ""
+	}
+	return fmt.Sprint(*n.Behind)
+}
+
+func (n nodeStatus) heardText() string {
+	if n.LastHeardMs == nil {
+		return ""
+	}
+	return (time.Duration(*n.LastHeardMs) * time.Millisecond).Round(100 * time.Millisecond).String()
 }
 
 // isLeaving reports whether a voter is being removed or replaced.

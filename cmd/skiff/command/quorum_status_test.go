@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -13,7 +14,7 @@ import (
 func TestDeadNodeHasItsID(t *testing.T) {
 	s := quorumStatus{ActiveID: -1}
 	s.add(statusResult{address: "a:9093", status: &quorumv1.StatusResponse{NodeId: 101, Active: true, Ready: true, RaftState: "Leader"}})
-	s.add(statusResult{address: "b:9093", err: errors.New("dial tcp 10.0.0.2:9093: connect: connection refused")})
+	s.add(statusResult{address: "b:9093", err: syscall.ECONNREFUSED})
 	s.add(statusResult{address: "c:9093", err: errors.New("context deadline exceeded")})
 	s.add(statusResult{address: "d:9093", err: errors.New("no such host")})
 	s.identify(map[string]int32{"a:9093": 101, "b:9093": 102, "c:9093": 103})

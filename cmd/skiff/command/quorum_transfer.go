@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -60,7 +62,7 @@ func (f *finder) quorumTransfer() *cobra.Command {
 const transferFix = "`skiff quorum status` shows which nodes are up and caught up"
 
 func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) (transferResult, error) {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return transferResult{}, err
 	}
@@ -75,9 +77,9 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	case value.From == to:
 		fmt.Fprintf(f.stderr, "node %d is already the leader, nothing changed\n", to)
 		return value, nil
-	case dryRun: // decided here, because an older node would ignore such a flag and transfer
+	case dryRun:
 		fmt.Fprintln(f.stderr, "dry run: nothing was changed")
-		value.To, err = status.transferCandidate(to)
+		value.To, err = checkTransfer(ctx, c, status.Nodes[at], to)
 		return value, err
 	}
 	resp, err := c.TransferLeadership(ctx, status.Nodes[at].Address, to)
@@ -90,16 +92,14 @@ func (f *finder) transferLeadership(ctx context.Context, to int32, dryRun bool) 
 	return value, nil
 }
 
-// transferCandidate returns the id of a follower that could lead now. If to is negative, any follower will do.
-func (s quorumStatus) transferCandidate(to int32) (int32, error) {
-	for _, n := range s.Nodes {
-		healthy := s.Tolerance == nil || slices.Contains(s.Tolerance.Healthy, n.ID)
-		if (to < 0 || n.ID == to) && n.State == "Follower" && n.Role == "voter" && !n.Frozen && healthy {
-			return n.ID, nil
-		}
+// checkTransfer returns the id of the voter that would take over from the leader.
+func checkTransfer(ctx context.Context, c *client.Client, leader nodeStatus, to int32) (int32, error) {
+	resp, err := c.CheckTransfer(ctx, leader.Address, to)
+	switch {
+	case grpcstatus.Code(err) == codes.Unimplemented:
+		return -1, config.Failed("check the target with `skiff quorum status`, and leave out --dry-run", "transfer: node %d runs an older build that has no dry run", leader.ID)
+	case err != nil:
+		return -1, config.Failed(transferFix, "transfer: %s", client.Reason(err))
 	}
-	if to < 0 {
-		return -1, config.Failed(transferFix, "transfer: no other voter is healthy")
-	}
-	return -1, config.Failed(transferFix, "transfer: node %d is not a healthy voter", to)
+	return resp.GetNodeId(), nil
 }

@@ -185,7 +185,7 @@ func imageOf(path string, progress io.Writer) (*fsm.Image, diffSide, error) {
 }
 
 func (f *finder) liveImage(ctx context.Context) (*fsm.Image, diffSide, error) {
-	c, controllers, err := f.quorum()
+	c, controllers, err := f.quorum(ctx)
 	if err != nil {
 		return nil, diffSide{}, err
 	}

@@ -159,7 +159,7 @@ func (s *saving) source(ctx context.Context) (*client.Client, string, error) {
 		c, err := s.f.dialQuorum([]string{s.from})
 		return c, s.from, err
 	}
-	c, controllers, err := s.f.quorum()
+	c, controllers, err := s.f.quorum(ctx)
 	if err != nil {
 		return nil, "", err
 	}

@@ -67,7 +67,7 @@ Use --id if the name is unknown, or if several deleted topics had the same name.
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			c, _, err := f.quorum()
+			c, _, err := f.quorum(ctx)
 			if err != nil {
 				return err
 			}

@@ -15,7 +15,7 @@ import (
 )
 
 func upCommand() *cobra.Command {
-	o := localcluster.Options{}
+	o, level := localcluster.Options{}, int32(0)
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Run a local cluster for development and testing",
@@ -36,7 +36,10 @@ to shift all ports.`,
 			if err != nil {
 				return config.Failed("", "cannot find the path of this binary: %v", err)
 			}
-			o.Executable, o.Init = executable, localFinder(o.Data, o.Wait).initialise
+			o.Executable = executable
+			o.Init = func(ctx context.Context, nodes []localcluster.Spec) error {
+				return localFinder(o.Data, o.Wait).initialise(ctx, nodes, level)
+			}
 			o.Stdout, o.Stderr = cmd.OutOrStdout(), cmd.ErrOrStderr()
 			if o.Data == "" {
 				return config.Usage("write --data DIRECTORY", "--data is empty")
@@ -57,6 +60,7 @@ to shift all ports.`,
 		},
 	}
 	addUpFlags(cmd.Flags(), &o)
+	cmd.Flags().Int32Var(&level, "level", 0, "start a new cluster at this `LEVEL` of skiff.version (default: the highest)")
 	return cmd
 }
 
@@ -75,12 +79,12 @@ func addUpFlags(f *pflag.FlagSet, o *localcluster.Options) {
 }
 
 // initialise initialises the quorum of a local cluster. In a secure cluster it also sets the super user's password.
-func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) error {
+func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec, level int32) error {
 	voters := make([]bootstrap.Voter, 0, len(nodes))
 	for _, s := range nodes {
 		voters = append(voters, bootstrap.Voter{NodeID: s.ID, Address: s.Address()})
 	}
-	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true}); err != nil || f.localCredentials() == "" {
+	if _, err := f.initQuorum(ctx, voters, bootstrap.Options{NewCluster: true, Level: level}); err != nil || f.localCredentials() == "" {
 		return err
 	}
 	password, err := localcluster.Secrets(f.data).Password()
@@ -91,7 +95,7 @@ func (f *finder) initialise(ctx context.Context, nodes []localcluster.Spec) erro
 	if err != nil {
 		return err
 	}
-	c, _, err := f.quorum()
+	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return err
 	}

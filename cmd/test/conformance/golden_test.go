@@ -127,7 +127,10 @@ func compare(ours []conformance.Answer, kafkas map[string]conformance.Answer, re
 
 func TestAdminAnswersEqualKafkas(t *testing.T) {
 	kafkas, reasons := readGolden(t), divergences(t)
-	cluster := harness.Start(t, harness.Options{Set: []string{"num.partitions=1", "default.replication.factor=1", "min.insync.replicas=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3"}})
+	cluster := harness.Start(t, harness.Options{Set: []string{
+		"num.partitions=1", "default.replication.factor=1", "min.insync.replicas=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=3",
+		"auto.leader.rebalance.enable=false", // a step reorders replicas, and later steps compare the leader
+	}})
 	ours := ask(t, cluster.BootstrapServers())
 	faults := compare(ours, kafkas, reasons, func(tree any) string { return pretty(t, tree) })
 	for _, fault := range faults {

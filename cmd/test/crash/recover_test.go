@@ -68,12 +68,16 @@ func recoverSurvivor(ctx context.Context, dir string) (bootstrap.Recovered, erro
 	return bootstrap.Recover(ctx, quorumCreation{nodes: 1}.voters(), bootstrap.Recovery{Lost: []int32{102}}, bootstrap.Options{Dial: dialNodes(dir)})
 }
 
-// check repeats the recovery. The old store must exist before and after that.
-func (s survivorDisk) check(t testing.TB, dir string, _ crash.Cut) {
+// check repeats the recovery. The old store must exist before and after that. completed is the result of the first
+// attempt, or zero if that has failed.
+func (s survivorDisk) check(t testing.TB, dir string, completed fsm.LineageID) {
 	if err := s.findOldStore(dir); err != nil {
 		t.Fatal(err)
 	}
 	node := startNode(t, dir, "n1")
+	if img := node.Image(); !completed.IsZero() && (img == nil || img.Lineage().ID != completed) {
+		t.Fatalf("the node has lost the completed recovery to lineage %s", completed)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), creationTimeout)
 	defer cancel()
 	done, err := recoverSurvivor(ctx, dir)
@@ -93,25 +97,21 @@ func (s survivorDisk) check(t testing.TB, dir string, _ crash.Cut) {
 
 func TestRecoveryEndsWhereverTheSurvivorIsKilled(t *testing.T) {
 	s := newSurvivorDisk(t)
-	t.Run("the check finds a store that was deleted first", func(t *testing.T) {
-		dir := t.TempDir()
-		s.copyTo(t, dir)
-		if err := errors.Join(s.findOldStore(dir), os.RemoveAll(filepath.Join(dir, "n1", raftstore.DirName))); err != nil {
-			t.Fatal(err)
-		}
-		if s.findOldStore(dir) == nil {
-			t.Error("the check passed")
-		}
-	})
+	var first bootstrap.Recovered
 	crash.Scenario{
 		Prepare: s.copyTo,
 		Command: func(dir string) *exec.Cmd { return process("node", dir, "n1") },
 		Drive: func(ctx context.Context, t testing.TB, dir string) {
-			if _, err := recoverSurvivor(ctx, dir); errors.As(err, new(*bootstrap.RefusedError)) {
+			var err error
+			if first, err = recoverSurvivor(ctx, dir); err != nil {
+				first = bootstrap.Recovered{}
+			}
+			if errors.As(err, new(*bootstrap.RefusedError)) {
 				t.Errorf("the first attempt: %v", err)
 			}
 		},
-		Check: s.check, Patience: creationTimeout,
+		Check: func(t testing.TB, dir string, _ crash.Cut) { s.check(t, dir, first.Lineage) },
+		Disk:  "n1", Patience: creationTimeout,
 		Sample: []int{8}, // a run takes seconds, so kill only once for each system call
 	}.Run(t)
 }

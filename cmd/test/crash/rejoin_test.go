@@ -112,7 +112,10 @@ func TestRejoinKeepsTheOldFilesWhereverItIsKilled(t *testing.T) {
 	crash.Scenario{
 		Prepare: func(t testing.TB, dir string) { original = formatAndCopy(t, dir) },
 		Command: func(dir string) *exec.Cmd { return process("rejoin", dir) },
-		Check: func(t testing.TB, dir string, _ crash.Cut) {
+		Check: func(t testing.TB, dir string, at crash.Cut) {
+			if err := checkSetAside(dir, original); err != nil && at == (crash.Cut{}) {
+				t.Fatalf("after the command has succeeded: %v", err)
+			}
 			twin := t.TempDir()
 			if err := os.CopyFS(twin, os.DirFS(dir)); err != nil {
 				t.Fatal(err)
@@ -120,6 +123,7 @@ func TestRejoinKeepsTheOldFilesWhereverItIsKilled(t *testing.T) {
 			finish(t, dir, true)
 			finish(t, twin, false)
 		},
+		Disk: "*",
 	}.Run(t)
 }
 

@@ -2,10 +2,14 @@
 //
 // A [Scenario] defines the initial directory, the process, and the check. [Scenario.Run] repeats it for each system
 // call and each n, until the process finishes before its n-th call. By default it tries a sample of n;
-// SKIFF_TEST_POWERCUT=all tries all.
+// SKIFF_TEST_POWERCUT=all tries all, and a value such as rename-3 tries only that one.
 //
 // The process is killed before the call takes effect. Calls of all threads are counted together. The page cache
-// survives, so these tests show recovery from a crash of the process, not from a power failure.
+// survives a kill.
+//
+// With [Scenario.Disk], the power is also cut before each sync, and after the work. The tracer records what each sync
+// has made durable, and replaces the files by that. The cut "power" loses everything else. The cut "contents" keeps all
+// names, as a file system does that has just committed its journal. Torn writes are not simulated.
 package crash
 
 import (
@@ -15,17 +19,20 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// Everything names an environment variable. Set it to "all" to try every n.
+// Everything names an environment variable. Set it to "all" to try every n, or to the name of one Cut.
 const Everything = "SKIFF_TEST_POWERCUT"
 
 // Cut is where a process was killed.
 type Cut struct {
-	// Call is write, sync, rename or unlink.
+	// Call is write, sync, rename or unlink for a kill, and power or contents for a power cut at a sync.
 	Call string
 	// N counts from 1.
 	N int
@@ -33,6 +40,17 @@ type Cut struct {
 
 // String names the cut.
 func (c Cut) String() string { return fmt.Sprintf("%s-%d", c.Call, c.N) }
+
+// loss is what a cut does to the changes that were not synced.
+type loss int
+
+const (
+	loseNothing loss = iota
+	// loseUnsynced undoes writes, and the creation, renaming and removal of files.
+	loseUnsynced
+	// loseContents undoes only writes.
+	loseContents
+)
 
 // Scenario describes a process that must recover from a kill at any point.
 type Scenario struct {
@@ -46,6 +64,8 @@ type Scenario struct {
 	// Check validates the files after a kill, repeats the work, and validates the result. After a run without a kill it
 	// is called with the zero Cut.
 	Check func(t testing.TB, dir string, at Cut)
+	// Disk, if set, adds power cuts. It is a pattern for the names in dir that belong to the process, such as "*".
+	Disk string
 	// Sample lists the values of n for a default run. Nil means 1 to 4, and then growing steps.
 	Sample []int
 	// Most is the largest n, for a process that never stops making calls. 0 means no limit.
@@ -61,8 +81,11 @@ func (s Scenario) Run(t *testing.T) {
 		t.Skip(err)
 	}
 	for _, c := range calls {
+		if c.lost != loseNothing && s.Disk == "" {
+			continue
+		}
 		cuts := 0
-		for n := range s.numbers() {
+		for n := range s.numbers(c) {
 			killed := s.cut(t, c, n)
 			if t.Failed() || !killed {
 				break
@@ -73,18 +96,24 @@ func (s Scenario) Run(t *testing.T) {
 	}
 }
 
+// afterTheWork is more calls than a scenario makes. A power cut at that point finds most missing syncs in one run.
+const afterTheWork = 9999
+
 // numbers yields the values of n to try.
-func (s Scenario) numbers() iter.Seq[int] {
-	all := os.Getenv(Everything) == "all"
+func (s Scenario) numbers(c call) iter.Seq[int] {
+	setting, number, _ := strings.Cut(os.Getenv(Everything), "-")
+	all := setting == "all"
+	switch n, err := strconv.Atoi(number); {
+	case err == nil && setting == c.name:
+		return slices.Values([]int{n})
+	case err == nil:
+		return slices.Values([]int{})
+	case !all && s.Sample != nil && c.lost == loseUnsynced:
+		return slices.Values([]int{afterTheWork})
+	case !all && s.Sample != nil:
+		return slices.Values(s.Sample)
+	}
 	return func(yield func(int) bool) {
-		if !all && s.Sample != nil {
-			for _, n := range s.Sample {
-				if !yield(n) {
-					return
-				}
-			}
-			return
-		}
 		for n := 1; s.Most == 0 || n <= s.Most; n++ {
 			if !yield(n) {
 				return
@@ -131,14 +160,14 @@ func (s Scenario) process(t *testing.T, dir string, c call, n int) (killed bool)
 	defer said.Close()
 	cmd := s.Command(dir)
 	cmd.Stdout, cmd.Stderr = said, said
-	run := &tracer{call: c, nth: n, below: dir}
+	run := &tracer{call: c, nth: n, below: dir, pattern: s.Disk}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	tracing, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan end, 1)
 	go func() {
-		status, err := run.trace(tracing, cmd)
+		status, err := run.run(tracing, cmd)
 		cancel() // the process is gone
 		ended <- end{status, err}
 	}()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/test/crash"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -24,7 +25,10 @@ func TestJoinContinuesWhereverTheNewNodeIsKilled(t *testing.T) {
 			t.Log("before the restart:", j.awaitMetadata(ctx))
 		},
 		Check: func(t testing.TB, dir string, at crash.Cut) {
-			startNode(t, dir, "n1")
+			directory := startNode(t, dir, "n1").Status().DirectoryID
+			if target, ok := j.leader.Image().QuorumVoter(101); ok && target.DirectoryID != directory {
+				t.Fatalf("the node has lost its directory id %s", target.DirectoryID)
+			}
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
 			err := j.awaitMetadata(ctx)
@@ -35,20 +39,21 @@ func TestJoinContinuesWhereverTheNewNodeIsKilled(t *testing.T) {
 				t.Error(err)
 			}
 		},
-		Sample: []int{5}, Patience: patience,
+		Disk: "n1", Sample: []int{5}, Patience: patience,
 	}.Run(t)
 }
 
 // joining is the operator's side of a join.
 type joining struct {
-	tool *client.Client
+	leader *quorum.Node
+	tool   *client.Client
 	// accepted is nil until the controller has accepted the request, which is never repeated after that.
 	accepted *quorumv1.ChangeQuorumResponse
 }
 
 func newJoining(t testing.TB, dir string) *joining {
 	t.Helper()
-	startNode(t, dir, "n2")
+	leader := startNode(t, dir, "n2")
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if _, err := bootstrap.Init(ctx, []bootstrap.Voter{{NodeID: 102, Address: "n2:9093"}}, bootstrap.Options{Dial: dialNodes(dir)}); err != nil {
@@ -59,7 +64,7 @@ func newJoining(t testing.TB, dir string) *joining {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { tool.Close() })
-	return &joining{tool: tool}
+	return &joining{leader: leader, tool: tool}
 }
 
 // awaitMetadata waits until the new node has the controller's image.

@@ -25,15 +25,20 @@ type call struct {
 	// onFile is set if the first argument is a file descriptor. The call then counts only for files in the scenario's
 	// directory, and not for sockets, pipes or the log.
 	onFile bool
+	lost   loss
 }
 
 // calls are the kinds.
 var calls = []call{
-	{"write", []uint64{unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_PWRITEV2, unix.SYS_WRITEV, unix.SYS_FTRUNCATE}, true},
-	{"sync", []uint64{unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SYNCFS}, true},
-	{"rename", []uint64{unix.SYS_RENAME, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2}, false},
-	{"unlink", []uint64{unix.SYS_UNLINK, unix.SYS_UNLINKAT}, false},
+	{"write", []uint64{unix.SYS_WRITE, unix.SYS_PWRITE64, unix.SYS_PWRITEV2, unix.SYS_WRITEV, unix.SYS_FTRUNCATE}, true, loseNothing},
+	{"sync", syncCalls, true, loseNothing},
+	{"rename", []uint64{unix.SYS_RENAME, unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2}, false, loseNothing},
+	{"unlink", []uint64{unix.SYS_UNLINK, unix.SYS_UNLINKAT}, false, loseNothing},
+	{"power", syncCalls, true, loseUnsynced},
+	{"contents", syncCalls, true, loseContents},
 }
+
+var syncCalls = []uint64{unix.SYS_FSYNC, unix.SYS_FDATASYNC, unix.SYS_SYNCFS}
 
 // Layout of the result of PTRACE_GET_SYSCALL_INFO (ptrace(2)): op at byte 0, the call number at 24, the arguments from
 // 32.
@@ -50,11 +55,31 @@ type tracer struct {
 	call  call
 	nth   int
 	below string // only files below it count
+	// pattern is Scenario.Disk.
+	pattern string
+
+	disk    *disk // nil unless the call is a power cut
+	diskErr error
 
 	pid    int
 	seen   int
 	killed bool
 	known  map[int]bool // threads that have stopped before
+}
+
+// run traces cmd. For a power cut, it then drops what the process has not synced.
+func (t *tracer) run(ctx context.Context, cmd *exec.Cmd) (status syscall.WaitStatus, err error) {
+	if t.call.lost == loseNothing {
+		return t.trace(ctx, cmd)
+	}
+	if t.disk, err = openDisk(t.below, t.pattern); err != nil {
+		return 0, err
+	}
+	defer t.disk.close()
+	if status, err = t.trace(ctx, cmd); err != nil {
+		return status, err
+	}
+	return status, errors.Join(t.diskErr, t.disk.cut(t.call.lost))
 }
 
 // trace runs cmd until it exits or ctx is done, and reports whether it was killed at its nth call. It locks the
@@ -109,11 +134,8 @@ func (t *tracer) stopped(tid int, status syscall.WaitStatus) syscall.Signal {
 	t.known[tid] = true
 	switch signal := status.StopSignal(); {
 	case signal == syscallStop:
-		if !t.killed && t.counts(tid) {
-			if t.seen++; t.seen == t.nth {
-				t.killed = true
-				_ = syscall.Kill(t.pid, syscall.SIGKILL) // it is stopped and cannot have ended
-			}
+		if file, ok := t.counts(tid); ok && !t.killed {
+			t.enter(file)
 		}
 		return 0
 	case signal == syscall.SIGTRAP || fresh && signal == syscall.SIGSTOP || !status.Stopped():
@@ -123,18 +145,32 @@ func (t *tracer) stopped(tid int, status syscall.WaitStatus) syscall.Signal {
 	}
 }
 
-// counts reports whether the thread enters a call of the kind.
-func (t *tracer) counts(tid int) bool {
+// enter kills the process at the nth call, and records the syncs before that.
+func (t *tracer) enter(file string) {
+	if t.seen++; t.seen == t.nth {
+		t.killed = true
+		_ = syscall.Kill(t.pid, syscall.SIGKILL) // it is stopped and cannot have ended
+	} else if t.disk != nil && t.diskErr == nil {
+		t.diskErr = t.disk.sync(file)
+		if _, err := os.Readlink(file); err != nil {
+			t.diskErr = nil // the process has ended, so the sync never ran
+		}
+	}
+}
+
+// counts reports whether the thread enters a call of the kind. If the call is on a file, it returns its link in /proc.
+func (t *tracer) counts(tid int) (file string, ok bool) {
 	var info [syscallInfoBytes]byte
 	_, _, errno := syscall.RawSyscall6(syscall.SYS_PTRACE, ptraceGetSyscallInfo, uintptr(tid), uintptr(len(info)), uintptr(unsafe.Pointer(&info[0])), 0, 0)
 	if errno != 0 || info[0] != syscallInfoEntry || !slices.Contains(t.call.syscalls, binary.NativeEndian.Uint64(info[24:])) {
-		return false
+		return "", false
 	}
 	if !t.call.onFile {
-		return true
+		return "", true
 	}
-	path, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%d", t.pid, int32(binary.NativeEndian.Uint64(info[32:]))))
-	return err == nil && strings.HasPrefix(path, t.below)
+	file = fmt.Sprintf("/proc/%d/fd/%d", t.pid, int32(binary.NativeEndian.Uint64(info[32:])))
+	path, err := os.Readlink(file)
+	return file, err == nil && strings.HasPrefix(path, t.below)
 }
 
 // wait waits for the given process. With -1 it waits for any tracee of this thread, and ignores other children.

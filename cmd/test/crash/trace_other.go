@@ -9,20 +9,24 @@ import (
 	"syscall"
 )
 
-type call struct{ name string }
+type call struct {
+	name string
+	lost loss
+}
 
 var calls []call
 
 type tracer struct {
-	call   call
-	nth    int
-	below  string
-	killed bool
+	call    call
+	nth     int
+	below   string
+	pattern string
+	killed  bool
 }
 
 var errNoTrace = errors.New("tracing requires Linux on amd64")
 
-func (*tracer) trace(context.Context, *exec.Cmd) (syscall.WaitStatus, error) { return 0, errNoTrace }
+func (*tracer) run(context.Context, *exec.Cmd) (syscall.WaitStatus, error) { return 0, errNoTrace }
 
 // Available returns an error if this system cannot trace processes.
 func Available() error { return errNoTrace }

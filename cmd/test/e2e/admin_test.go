@@ -21,7 +21,7 @@ import (
 
 // Admin requests from kadm, sarama, kcat and skiff take effect on running brokers.
 func TestAdministratorsToolsDoTheirWork(t *testing.T) {
-	a := &administration{Cluster: harness.Start(t, harness.Options{Brokers: 4, Set: []string{tokenKey}})}
+	a := &administration{Cluster: harness.Start(t, harness.Options{Brokers: 4, Set: []string{tokenKey, "auto.leader.rebalance.enable=false"}})}
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *administration)
@@ -104,6 +104,7 @@ func configsTakeEffect(t *testing.T, a *administration) {
 		t.Fatalf("%+v, %v", answers, err)
 	}
 	a.eventually(t, "the record fits again", func() error { return a.produce(ctx, t, "configured", 2_000) })
+	a.AwaitAgreement(patience) // clients may ask any broker
 	described, err := admin.DescribeTopicConfigs(ctx, "configured")
 	if err != nil {
 		t.Fatal(err)
@@ -225,6 +226,7 @@ func replicasMove(t *testing.T, a *administration) {
 		return nil
 	})
 	awaitFullISR(t, a.Cluster, "moved")
+	a.AwaitAgreement(patience) // the new leader may be the last to apply the move
 	ends, err := admin.ListEndOffsets(ctx, "moved")
 	if err != nil {
 		t.Fatal(err)
@@ -251,7 +253,6 @@ func replicasMove(t *testing.T, a *administration) {
 		t.Fatalf("%+v, %v", answers, err)
 	}
 	a.Restart(stopped)
-	a.AwaitReady(stopped)
 }
 
 // missingBroker returns the one broker out of four that has no replica.

@@ -35,19 +35,6 @@ const diskID int32 = 3
 // quickly is the minimum metadata age of clients. Their default of 5 s would dominate the test's duration.
 const quickly = 50 * time.Millisecond
 
-// needMounts skips the test if mount namespaces are unavailable. For root with SKIFF_CI=1 it fails the test instead.
-func needMounts(t *testing.T) {
-	t.Helper()
-	out, err := exec.Command("unshare", "--mount", "true").CombinedOutput()
-	if err == nil {
-		return
-	}
-	if os.Getenv("SKIFF_CI") == "1" && os.Geteuid() == 0 {
-		t.Fatalf("mount namespaces are not permitted here: %v: %s", err, out)
-	}
-	t.Skipf("a private mount requires root and unshare: %v: %s", err, out)
-}
-
 // diskBroker is a broker whose second log directory is a small disk in a private mount namespace.
 type diskBroker struct {
 	cmd *exec.Cmd
@@ -161,7 +148,7 @@ func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept,
 // One disk of a real broker process fills up while a producer writes with acks=all.
 func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	t.Parallel()
-	needMounts(t)
+	harness.NeedMounts(t)
 	const topic, partitions = "disks", 6
 	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
 	b := startDiskBroker(t, cluster)

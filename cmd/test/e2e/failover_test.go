@@ -11,7 +11,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// failoverSpan is how long the producer runs while nodes are killed.
+// failoverSpan is the shortest time that the producer runs.
 const failoverSpan = 60 * time.Second
 
 // TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled kills the active controller and a partition leader,
@@ -29,7 +29,8 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 	}
 	defer producer.Close()
 	produced := make(chan error, 1)
-	span, endSpan := context.WithTimeout(t.Context(), failoverSpan)
+	spanOver := time.After(failoverSpan)
+	span, endSpan := context.WithCancel(t.Context())
 	defer endSpan()
 	drain, endDrain := context.WithTimeout(t.Context(), failoverSpan+2*patience)
 	defer endDrain()
@@ -41,7 +42,8 @@ func TestNoAcknowledgedRecordIsLostWhenControllersAndLeadersAreKilled(t *testing
 		killAndRestart(t, cluster, leaderNode(t, cluster, topic, 0))
 		awaitProgress(t, producer)
 	}
-	<-span.Done() // the rest of the span is quiet
+	<-spanOver // the rest of the span is quiet
+	endSpan()
 	if err := <-produced; err != nil {
 		t.Errorf("the producer received errors: %v", err)
 	}

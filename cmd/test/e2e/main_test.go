@@ -67,7 +67,7 @@ func viewOf(t *testing.T, address string) *bench.View {
 	return view
 }
 
-// awaitVisible waits until every broker's metadata has the topic.
+// awaitVisible waits until every broker lists the topic and has opened its replicas.
 func awaitVisible(t *testing.T, c *harness.Cluster, topic string) {
 	t.Helper()
 	for _, seed := range c.BootstrapServers() {
@@ -79,6 +79,7 @@ func awaitVisible(t *testing.T, c *harness.Cluster, topic string) {
 			return err
 		})
 	}
+	c.AwaitAgreement(patience) // a broker lists a topic before it opens the replicas
 }
 
 // topicDetail returns the metadata of one topic.

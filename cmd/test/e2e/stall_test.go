@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -135,12 +136,18 @@ func slowDisk(t *testing.T, pid int, delay time.Duration) (end func()) {
 	}
 	t.Cleanup(end)
 	harness.Eventually(t, patience, "the process is traced", func() error {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		if err != nil {
-			return err
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
+		if len(threads) == 0 {
+			return errors.Join(errors.New("found no threads"), err)
 		}
-		if strings.Contains(string(status), "TracerPid:\t0\n") {
-			return errors.New("strace has not attached")
+		for _, thread := range threads { // strace attaches to one at a time
+			status, err := os.ReadFile(thread)
+			if err != nil {
+				return err
+			}
+			if strings.Contains(string(status), "TracerPid:\t0\n") {
+				return errors.New("strace has not attached")
+			}
 		}
 		return nil
 	})
@@ -193,15 +200,15 @@ func TestControllerWhoseDiskHangsIsReplaced(t *testing.T) {
 	awaitFullISR(t, c, topic)
 	before := leaderEpochs(t, c, topic)
 	first := c.ActiveController()
-	start := time.Now()
-	end := slowDisk(t, c.Node(first).PID, 4*localSession)
+	start, pid := time.Now(), c.Node(first).PID
+	end := slowDisk(t, pid, 4*localSession)
 	createNext(t, c, "meanwhile", 3)
 	t.Logf("the next topic was created %s after the disk hung", time.Since(start).Round(time.Millisecond))
 	if second := c.ActiveController(); second == first {
 		t.Errorf("%s is still active", first)
 	}
 	harness.Eventually(t, patience, first+" has ended", func() error {
-		if n := c.Node(first); n.State == localcluster.Running {
+		if c.Node(first).PID == pid { // `skiff up` may have started the next process already
 			return errors.New("it runs")
 		}
 		return nil

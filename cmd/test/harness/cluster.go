@@ -41,6 +41,8 @@ type Options struct {
 	Namespaces bool
 	// Secure turns on TLS, SASL and the authorizer, as `skiff up --secure` does.
 	Secure bool
+	// Level is the initial level of skiff.version; 0 means the newest.
+	Level int32
 	// Dir of the cluster's data; empty for a new one.
 	Dir string
 	// Binary overrides the skiff binary, for example with one built with a tag.
@@ -110,6 +112,9 @@ func NewDir(t testing.TB) string {
 func (c *Cluster) Start() {
 	c.t.Helper()
 	file := filepath.Join(c.dir, "ready.json")
+	if err := os.RemoveAll(file); err != nil { // a killed `skiff up` leaves its file behind
+		c.t.Fatal(err)
+	}
 	c.output.Reset()
 	c.cmd = exec.Command(c.binary, c.arguments(file)...)
 	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
@@ -134,6 +139,9 @@ func (c *Cluster) arguments(readyFile string) []string {
 	}
 	if c.options.Secure {
 		args = append(args, "--secure")
+	}
+	if c.options.Level > 0 {
+		args = append(args, "--level", fmt.Sprint(c.options.Level))
 	}
 	if c.options.Namespaces {
 		args = append(args, "--network-namespaces")

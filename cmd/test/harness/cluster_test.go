@@ -62,6 +62,8 @@ func TestActiveControllerIsReplaced(t *testing.T) {
 		t.Fatalf("%s is active though it is paused", second)
 	}
 	c.Resume(second)
+	c.AwaitAgreement(30 * time.Second) // at first the resumed node still reports that it is a ready leader
+	c.AwaitReady(first)
 	c.AwaitReady(second)
 	if out, err := c.Skiff("quorum", "status"); err != nil {
 		t.Errorf("%v\n%s", err, out)
@@ -69,5 +71,4 @@ func TestActiveControllerIsReplaced(t *testing.T) {
 	if n := c.Node(first); n.PID == 0 {
 		t.Errorf("%+v", n)
 	}
-	c.AwaitAgreement(30 * time.Second)
 }

@@ -161,14 +161,16 @@ func (m *moves) checkHistory(t *testing.T, topic string) {
 	t.Helper()
 	m.awaitQuorum(t)
 	known := Known{States: map[string]string{}, End: time.Now(), Failover: failover}
-	partitions, err := partitionsOf(m.seen.image.Load(), topic)
+	img := m.seen.image.Load()
+	partitions, err := partitionsOf(img, topic)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, p := range partitions {
 		known.States[nameOf(topic, i)] = p.String()
 	}
-	lines, err := ReadLines(m.skiff(t, "history", topic, "--newest", "10000", "--timeout", "50s", "-o", "json"))
+	until := fmt.Sprint(img.AppliedOffset()) // the controller may still be moving leaders to their preferred replicas
+	lines, err := ReadLines(m.skiff(t, "history", topic, "--until", until, "--newest", "10000", "--timeout", "50s", "-o", "json"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func (m *moves) place() [][]int32 {
 	}
 	placed := make([][]int32, m.size.moved)
 	for i := range placed {
-		turn := i % len(on)
+		turn := (i + 1) % len(on) // the moves of odd partitions complete, so a leaving broker must lead them
 		placed[i] = slices.Concat(on[turn:], on[:turn])
 	}
 	return placed

@@ -4,7 +4,13 @@ package main
 var joining = Suite{
 	Name: "join", Package: "./quorum",
 	Edits: []Edit{
-		{File: "quorum/join.go", Old: "silence(p) < joinSilence", New: `silence(p) < joinSilence && !mutated("silence")`},
+		unless("quorum/join.go", "%s", "!m.goneLongEnough(ctx, old, address)", "silence"),
+		either("quorum/join.go", "%s", "m.node.uptimeAt(ctx, address) >= joinSilence", "uptime"),
+		before("quorum/join.go", `return fmt.Sprintf("node %d was removed`, "any id",
+			`m.changeQuorum(ctx, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: id, Address: "c3:9093"})`),
+		before("quorum/superseded.go", "for index := m.raft.LastIndex();", "new address", "return true"),
+		before("quorum/peers.go", "answers, errs := m.node.fetchStatuses(", "in turn", "for _, address := range round {\nm.node.fetchStatus(m.ctx, address)\n}"),
+		before("quorum/service.go", "slices.Reverse(voters)", "learner", "voters = m.otherServers()"),
 		{
 			File: "quorum/join.go",
 			Old:  "\t\taddress = m.publicAddress(p)\n",
@@ -16,8 +22,8 @@ var joining = Suite{
 		{File: "quorum/addresshints.go", Old: "h.index > m.machine.index.Load()", New: `h.index > m.machine.index.Load() && !mutated("hints")`},
 		{
 			File: "quorum/transfer.go",
-			Old:  "\tto, err := m.awaitCaughtUp(candidates)\n",
-			New:  "\tif mutated(\"target\") {\n\t\treturn m.transferUnchecked(candidates[0])\n\t}\n\tto, err := m.awaitCaughtUp(candidates)\n",
+			Old:  "\treturn m.awaitCaughtUp(candidates)\n",
+			New:  "\tif mutated(\"target\") {\n\t\treturn candidates[0], nil\n\t}\n\treturn m.awaitCaughtUp(candidates)\n",
 		},
 	},
 	Mutants: []Mutant{
@@ -28,5 +34,11 @@ var joining = Suite{
 		{Name: "a rejoin without a majority", Switches: []string{"majority"}, Test: "TestDamagedNodeRejoinsOnceADayAndOnlyWithAMajority"},
 		{Name: "no addresses from the log", Switches: []string{"hints"}, Test: "TestAddressesAreReadFromTheUnappliedLog"},
 		{Name: "a transfer to an unchecked target", Switches: []string{"target"}, Test: "TestTransferToANodeThatIsBehindDelaysNoWrite"},
+		{Name: "a transfer to an unreachable target", Switches: []string{"target"}, Test: "TestTransferToAnUnreachableNodeDelaysNoWrite"},
+		{Name: "a transfer to a learner", Switches: []string{"learner"}, Test: "TestTransferToALearnerIsRefused"},
+		{Name: "a short wait for any empty node", Switches: []string{"uptime"}, Test: "TestBrieflyEmptyNodeKeepsItsDirectory"},
+		{Name: "a removed id joins", Switches: []string{"any id"}, Test: "TestRemovedNodeStaysOut", Fails: "formatted true"},
+		{Name: "a successor at a new registration", Switches: []string{"new address"}, Test: "TestARegisteredFalseAddressCannotEndAWorkingQuorum"},
+		{Name: "addresses are tried in turn", Switches: []string{"in turn"}, Test: "TestAllNodesMoveAndEachKnowsOneOther", Fails: "the election took"},
 	},
 }

@@ -60,15 +60,18 @@ func (s *Suite) run(ctx context.Context, root string, out io.Writer) error {
 // try runs the mutant's test twice: on the unchanged code, and with the mutant enabled.
 func (b *binary) try(ctx context.Context, m *Mutant) error {
 	b.broke = ""
-	if err := b.prove(ctx, m.Test); err != nil {
+	if err := b.prove(ctx, m.Test, m.Env); err != nil {
 		return err
 	}
-	passed, said, err := b.test(ctx, m.Test, m.Switches)
+	passed, said, err := b.test(ctx, m.Test, m.Env, m.Switches)
 	if err != nil {
 		return err
 	}
 	if passed {
 		return fmt.Errorf("%s passes despite the mutant:\n%s", m.Test, said)
+	}
+	if !strings.Contains(said, m.Fails) {
+		return fmt.Errorf("%s fails, but not with %q:\n%s", m.Test, m.Fails, said)
 	}
 	b.broke = brokenSeed(said)
 	return nil
@@ -88,27 +91,28 @@ func brokenSeed(said string) string {
 }
 
 // prove runs a test without a mutant, once.
-func (b *binary) prove(ctx context.Context, name string) error {
-	if b.sound[name] {
+func (b *binary) prove(ctx context.Context, name string, env []string) error {
+	key := fmt.Sprint(name, env)
+	if b.sound[key] {
 		return nil
 	}
-	passed, said, err := b.test(ctx, name, nil)
+	passed, said, err := b.test(ctx, name, env, nil)
 	if err != nil {
 		return err
 	}
 	if !passed {
 		return fmt.Errorf("%s does not pass without the mutant either:\n%s", name, said)
 	}
-	b.sound[name] = true
+	b.sound[key] = true
 	return nil
 }
 
 // test runs one test with the switches set and reports whether it passed. It returns an error if the test did not run.
-func (b *binary) test(ctx context.Context, name string, switches []string) (passed bool, said string, err error) {
+func (b *binary) test(ctx context.Context, name string, env, switches []string) (passed bool, said string, err error) {
 	args := append([]string{"-test.run", "^" + name + "$", "-test.v", "-test.timeout", b.timeout.String()}, b.args...)
 	cmd := exec.CommandContext(ctx, b.path, args...)
 	cmd.Dir = b.dir
-	cmd.Env = append(os.Environ(), switchVariable+"="+strings.Join(switches, ","))
+	cmd.Env = append(append(os.Environ(), env...), switchVariable+"="+strings.Join(switches, ","))
 	out, err := cmd.CombinedOutput()
 	said = string(bytes.TrimSpace(out))
 	var exit *exec.ExitError

@@ -53,6 +53,16 @@ func either(file, frame, condition, name string) Edit {
 	return Edit{File: file, Old: fmt.Sprintf(frame, condition), New: fmt.Sprintf(frame, fmt.Sprintf("((%s) || mutated(%q))", condition, name))}
 }
 
+// before returns an edit that inserts code before a statement in the mutant.
+func before(file, statement, name, code string) Edit {
+	return Edit{File: file, Old: statement, New: fmt.Sprintf("if mutated(%q) {\n%s\n}\n%s", name, code, statement)}
+}
+
+// withoutCall returns an edit that replaces a call by a nil error in the mutant.
+func withoutCall(file, call, name string) Edit {
+	return Edit{File: file, Old: call, New: fmt.Sprintf("func() error {\nif mutated(%q) {\nreturn nil\n}\nreturn %s\n}()", name, call)}
+}
+
 // Mutant is the product with one safety check disabled.
 type Mutant struct {
 	// Name describes the disabled check.
@@ -61,6 +71,10 @@ type Mutant struct {
 	Switches []string
 	// Test names the top-level test in the suite's package that must fail with this mutant.
 	Test string
+	// Env holds extra environment variables of the test.
+	Env []string
+	// Fails, if set, must be in the output of the failed test.
+	Fails string
 }
 
 // only returns the suite with just the mutants whose names contain the text.

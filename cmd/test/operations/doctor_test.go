@@ -20,8 +20,13 @@ import (
 	"github.com/skiffmq/skiff/security/pki/pkitest"
 )
 
+// toolRunner runs the skiff tool on a cluster, and returns its standard output.
+type toolRunner interface {
+	Skiff(args ...string) (string, error)
+}
+
 // awaitCause waits until doctor puts the given problem first, and checks its exit code. An empty kind means healthy.
-func awaitCause(t *testing.T, c *harness.Cluster, kind, text string) {
+func awaitCause(t *testing.T, c toolRunner, kind, text string) {
 	t.Helper()
 	harness.Eventually(t, patience, fmt.Sprintf("doctor reports %q with %q", kind, text), func() error {
 		var report struct {

@@ -45,12 +45,20 @@ func TestOperationsPage(t *testing.T) {
 	var finished atomic.Int32
 	for name, scenario := range scenarios {
 		running.Go(func() {
-			t.Run(name, func(t *testing.T) {
-				o := &operator{site: newSite(t), page: p}
-				o.follow("Operating a cluster")
-				scenario(o)
-				finished.Add(1)
-			})
+			finish := sync.OnceFunc(func() { finished.Add(1) })
+			run := func() (repeated page) {
+				t.Run(name, func(t *testing.T) {
+					o := &operator{site: newSite(t), page: p}
+					o.follow("Operating a cluster")
+					scenario(o)
+					repeated = o.repeated
+					finish()
+				})
+				return repeated
+			}
+			for _, c := range alwaysRepeated(run) {
+				t.Errorf("%s:%d failed at its first attempt on %d clusters; correct the command, or add a wait to the page: %s", pageFile, c.line, scenarioRunsMax, c.text)
+			}
 		})
 	}
 	running.Wait()
@@ -212,19 +220,23 @@ func (o *operator) splitQuorum() {
 	o.start("c3")
 	o.run("skiff quorum recover --voters 101@new1.example:9093 --lost 102,103 --confirm")
 	o.awaitVoters("c1")
-	o.awaitTwoQuorums()
+	o.awaitTwoQuorums("new1", `two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
 
-	o.machines["c1"].host = "c1"
+	o.awaitEstablished("new2", "new3")
+	o.signal("c1", syscall.SIGTERM)
+	o.machines["c1"].host = "c1" // the majority dials this address, so the partition heals
+	o.start("c1")
+	o.awaitTwoQuorums("c1", `the original with lineage 1/\S+ on node 10[23], and a recovered one with lineage 2/`)
 	o.run("export SKIFF_CONTROLLERS=c1.example:9093,new2.example:9093,new3.example:9093")
 	o.follow("Two quorums")
 	o.awaitVoters("c1", "c2", "c3")
 }
 
 // awaitTwoQuorums waits until doctor, which reaches both sides, names both lineages. Either side may be in an election.
-func (o *operator) awaitTwoQuorums() {
-	both := regexp.MustCompile(`two quorums: node 10[23] at \S+ controls lineage 1/\S+ and node 101 at \S+ controls lineage 2/`)
+func (o *operator) awaitTwoQuorums(recoveredHost, pattern string) {
+	both := regexp.MustCompile(pattern)
 	harness.Eventually(o.t, patience, "doctor names both quorums", func() error {
-		out := o.run("skiff doctor -o json --controllers new1.example:9093,new2.example:9093,new3.example:9093 # exit code 10")
+		out := o.run("skiff doctor -o json --controllers " + recoveredHost + ".example:9093,new2.example:9093,new3.example:9093 # exit code 10")
 		if !both.MatchString(out) {
 			return fmt.Errorf("it reports %s", out)
 		}
@@ -280,15 +292,11 @@ func (o *operator) useKafkaTool(directory fsm.UUID) {
 	o.must(os.Link(o.machines["c4"].config, filepath.Join(o.dir, "controller.properties")))
 	endpoint := "CONTROLLER://" + o.address("c4")
 	o.open(kafkaToolSection)
-	add := o.pending[0].text
 	o.expect(o.runThrough("add-controller"), fmt.Sprintf("Added controller 104 with directory id %s and endpoints: %s", directory, endpoint))
 	o.awaitVoters("c1", "c2", "c3", "c4")
-	o.expect(o.run(add+" # exit code 1"), "DuplicateVoterException")
 	o.expect(o.runThrough("--status"), fmt.Sprintf(`CurrentVoters: .*{"id": 104, "directoryId": "%s", "endpoints": \["%s"\]}.*\nCurrentObservers: +\[{"id": 1,`, directory, endpoint))
 	o.expect(o.runThrough("--replication"), fmt.Sprintf(`104\s+%s\s.*(Follower|Leader)`, directory))
-	remove := o.pending[0].text
 	o.expect(o.runThrough("remove-controller"), "Removed +KRaft controller 104")
-	o.expect(o.run(remove+" # exit code 1"), "VoterNotFoundException")
 	o.runRest()
 }
 

@@ -79,6 +79,34 @@ func TestPageReportsACommandThatDidNotRun(t *testing.T) {
 	}
 }
 
+// scenarioRunsMax is how often a command must fail at its first attempt to fail the test.
+const scenarioRunsMax = 3
+
+// alwaysRepeated returns the commands of the page that an operator would have to repeat. scenario runs on a new cluster,
+// and returns the commands that failed at their first attempt. An election on a busy machine can cause that once, so
+// only a command that fails in every run counts. A scenario without such a command runs only once.
+func alwaysRepeated(scenario func() page) page {
+	always := scenario()
+	for runs := 1; runs < scenarioRunsMax && len(always) > 0; runs++ {
+		again := scenario()
+		always = slices.DeleteFunc(always, func(c *pageCommand) bool { return !slices.Contains(again, c) })
+	}
+	return always
+}
+
+func TestPageReportsACommandThatMustBeRepeated(t *testing.T) {
+	t.Parallel()
+	p := parsePage(fmt.Sprintf("## A\n```sh\ntrue\n! mkdir %s/once\n! mkdir in-every-run\n```\n", t.TempDir()))
+	got := alwaysRepeated(func() page {
+		o := &operator{site: newSite(t), page: p}
+		o.follow("A")
+		return o.repeated
+	})
+	if !slices.Equal(got, p[2:]) {
+		t.Errorf("got %d commands, want only the last one", len(got))
+	}
+}
+
 // operator types the commands of a page into the shells of a site.
 type operator struct {
 	*site
@@ -88,6 +116,9 @@ type operator struct {
 	// machine is where a block runs that names none.
 	machine string
 	env     []string
+	// failures counts the attempts that shell has repeated. repeated holds the commands of the page that had one.
+	failures int
+	repeated page
 }
 
 // open selects a section.
@@ -122,8 +153,11 @@ func (o *operator) runThrough(text string) string {
 		if c.machine != "" {
 			o.machine = c.machine
 		}
-		start := time.Now()
+		start, failures := time.Now(), o.failures
 		out := o.run(c.text)
+		if o.failures > failures {
+			o.repeated = append(o.repeated, c)
+		}
 		o.t.Logf("line %d, %s: %s\n%.1500s", c.line, time.Since(start).Round(time.Millisecond), c.text, out)
 		c.ran.Store(true)
 		if strings.Contains(c.text, text) {
@@ -156,7 +190,7 @@ func (o *operator) run(line string) string {
 }
 
 // shell runs a line until it exits with 0, or with the code that its comment names. It repeats the line as an operator
-// would, because an election can fail any command.
+// would, because an election can fail any command. See alwaysRepeated for commands that fail without one.
 func (o *operator) shell(line string) (output string) {
 	o.t.Helper()
 	want := "0"
@@ -178,7 +212,10 @@ func (o *operator) shell(line string) (output string) {
 		if output == "" {
 			o.t.Logf("repeating after exit code %d: %s\n%s", code, line, out)
 		}
-		if code == config.ExitUsage || ctx.Err() != nil {
+		o.failures++
+		// If a command that must be refused has succeeded, a later refusal would only show that the change was made.
+		notRefused := code == config.ExitOK && want != strconv.Itoa(config.ExitUnhealthy)
+		if code == config.ExitUsage || notRefused || ctx.Err() != nil {
 			o.t.Fatalf("%s: %v, want exit code %s\n%s%s", line, err, want, output, out)
 		}
 		output = string(out) + "\n"

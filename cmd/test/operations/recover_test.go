@@ -59,6 +59,8 @@ type disaster struct {
 // decides how far the survivor and each broker lag behind.
 func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 	t.Parallel()
+	var seen recoveryCases
+	t.Cleanup(func() { seen.check(t) })
 	for seed := 1; seed <= *recoveries; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -86,6 +88,7 @@ func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 			if err := d.truth.check(report); err != nil {
 				t.Errorf("the report is wrong: %v", err)
 			}
+			seen.add(t, &d.truth, *report)
 			d.writeSome()
 			d.AwaitAgreement(patience)
 			t.Log(load.End(t, d.BootstrapServers()))

@@ -13,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -30,6 +33,8 @@ type site struct {
 	// bootstrap and quorumSettings go into the configuration of the machines that start next.
 	bootstrap      []string
 	quorumSettings []string
+	// commands replaces the skiff binary on some machines.
+	commands map[string][]string
 }
 
 // siteMachine runs one node. Ids above 100 are quorum nodes.
@@ -103,7 +108,11 @@ func (s *site) start(name string) {
 	log, err := os.OpenFile(filepath.Join(s.dir, "logs", name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	s.must(err)
 	defer log.Close()
-	cmd, exited := exec.Command(harness.Binary(s.t), program, "--config", m.config), make(chan struct{})
+	command := s.commands[name]
+	if command == nil {
+		command = []string{harness.Binary(s.t)}
+	}
+	cmd, exited := exec.Command(command[0], slices.Concat(command[1:], []string{program, "--config", m.config})...), make(chan struct{})
 	cmd.Stderr = log
 	s.must(s.starter.Start(cmd))
 	m.cmd, m.exited = cmd, exited
@@ -193,4 +202,22 @@ func (s *site) awaitVoters(names ...string) {
 		}
 		return nil
 	})
+}
+
+// awaitEstablished waits until the quorum nodes on the hosts have run for ten seconds. A younger node stops when it meets
+// a recovered quorum (ADR 0064).
+func (s *site) awaitEstablished(hosts ...string) {
+	s.t.Helper()
+	for _, host := range hosts {
+		conn, err := grpc.NewClient("passthrough:///"+s.address(host), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		s.must(err)
+		harness.Eventually(s.t, patience, host+" is established", func() error {
+			node, err := quorumv1.NewRecoveryServiceClient(conn).Inspect(s.t.Context(), &quorumv1.InspectRequest{})
+			if node.GetUptimeMs() <= 10_000 {
+				return errors.Join(fmt.Errorf("it has run for %d ms", node.GetUptimeMs()), err)
+			}
+			return nil
+		})
+		s.must(conn.Close())
+	}
 }

@@ -7,11 +7,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,11 +21,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 var (
-	upgrades       = flag.Uint64("upgrades", 1, "number of random orders in which TestRollingUpgrade upgrades a cluster")
-	upgradeSeed    = flag.Uint64("upgrade-seed", 1, "seed of the first order; 0 chooses one")
+	upgrades       = flag.Uint64("upgrades", 1, "number of consecutive seeds that TestRollingUpgrade runs; see orderOf")
+	upgradeSeed    = flag.Uint64("upgrade-seed", 34, "seed of the first order; 0 chooses one")
 	upgradeRestore = flag.Bool("upgrade-restore", false, "TestRollingUpgrade also restores a snapshot while both builds run")
 )
 
@@ -34,24 +36,25 @@ const (
 	upgradeGroup      = "readers"
 )
 
-// TestRollingUpgrade takes a cluster under load from the last published build to this one. It upgrades the nodes in a
-// random order, rolls two back, raises the level and replaces a voter.
+// TestRollingUpgrade takes a cluster under load from the last published build to this one. It upgrades the nodes in the
+// order of the seed, rolls two back, raises the level, and then replaces and adds a voter.
 func TestRollingUpgrade(t *testing.T) {
 	harness.PreviousBinary(t)
 	t.Parallel()
 	first := cmp.Or(*upgradeSeed, rand.Uint64N(1_000_000)+1)
 	for seed := first; seed < first+*upgrades; seed++ {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			u := startUpgrade(t, seed)
-			nodes := u.Nodes()
-			for _, i := range u.rand.Perm(len(nodes)) {
-				u.switchTo(nodes[i].Name, u.current)
+		t.Run(fmt.Sprintf("seed %d %s", seed, orderOf(seed)), func(t *testing.T) {
+			if *upgrades > 1 {
+				t.Parallel()
 			}
+			u := startUpgrade(t, seed)
+			u.upgradeAll(orderOf(seed))
 			u.rollBackAndForward(u.pick("c"), u.pick("b"))
 			u.retry("feature", "upgrade", "skiff.version=2")
 			u.checkNoWayBack(u.pick("c"))
 			u.checkNoWayBack(u.pick("b"))
 			u.replaceVoter(u.pick("c"))
+			u.addSpare()
 			t.Log(u.load.End(t, u.BootstrapServers()))
 		})
 	}
@@ -60,9 +63,14 @@ func TestRollingUpgrade(t *testing.T) {
 // rollingUpgrade is one run of TestRollingUpgrade.
 type rollingUpgrade struct {
 	*mixedCluster
-	rand  *rand.Rand
-	admin *kadm.Client
-	load  *harness.Load
+	rand   *rand.Rand
+	admin  *kadm.Client
+	quorum *client.Client
+	load   *harness.Load
+	// spare is an empty node of the current build. It can join only after the level is raised.
+	spare *harness.Quorumd
+	// builds maps the name of each node to its binary.
+	builds map[string]string
 	// steps counts the calls of check. Each creates one topic, and commits its own number as an offset.
 	steps int64
 }
@@ -70,12 +78,20 @@ type rollingUpgrade struct {
 func startUpgrade(t *testing.T, seed uint64) *rollingUpgrade {
 	// Frequent snapshots and short segments make each build read such files of the other.
 	c := startPreviousBuild(t, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(client.Close)
-	u := &rollingUpgrade{mixedCluster: c, rand: rand.New(rand.NewPCG(seed, 0)), admin: kadm.NewClient(client)}
+	t.Cleanup(cl.Close)
+	u := &rollingUpgrade{mixedCluster: c, rand: rand.New(rand.NewPCG(seed, 0)), admin: kadm.NewClient(cl), builds: map[string]string{}}
+	if u.quorum, err = client.New(client.Config{Controllers: c.Controllers()}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { u.quorum.Close() })
+	for _, n := range c.Nodes() {
+		u.builds[n.Name] = c.previous
+	}
+	u.spare = harness.StartQuorumd(t, 104)
 	u.createTopic(upgradeTopic, upgradePartitions)
 	u.load = harness.StartLoad(t, c.BootstrapServers(), upgradeTopic, upgradePartitions, 100)
 	u.check()
@@ -85,6 +101,23 @@ func startUpgrade(t *testing.T, seed uint64) *rollingUpgrade {
 // pick returns a random quorum node for "c", and a random broker for "b".
 func (u *rollingUpgrade) pick(prefix string) string { return fmt.Sprint(prefix, 1+u.rand.IntN(3)) }
 
+// upgradeAll upgrades every node. With -upgrade-restore, it restores the quorum between two of them.
+func (u *rollingUpgrade) upgradeAll(order upgradeOrder) {
+	names, active := slices.Sorted(maps.Keys(u.builds)), u.ActiveController()
+	u.rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	restoreAfter := u.rand.IntN(len(names) - 1)
+	for i, name := range order.arrange(names, active) {
+		if u.builds[active] == u.previous {
+			u.activate(active) // a restore or an election may have chosen another node
+		}
+		u.switchTo(name, u.current)
+		if *upgradeRestore && i == restoreAfter {
+			u.restore()
+		}
+		u.checkRefusals()
+	}
+}
+
 // switchTo stops or kills a node, and starts it with the given binary.
 func (u *rollingUpgrade) switchTo(name, binary string) {
 	began, kill := time.Now(), u.rand.IntN(2) == 0
@@ -93,6 +126,7 @@ func (u *rollingUpgrade) switchTo(name, binary string) {
 	} else {
 		u.StopNode(name)
 	}
+	u.builds[name] = binary
 	u.startWith(name, binary)
 	u.AwaitReady(name)
 	u.check()
@@ -107,55 +141,39 @@ func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
 		u.t.Errorf("the previous build cannot read a snapshot of level 1: %v: %s", err, out)
 	}
 	u.switchTo(voter, u.previous)
+	u.activate(voter)
+	u.switchTo(broker, u.previous)
+	u.checkRefusals()
+	u.switchTo(voter, u.current)
+	u.checkRefusals()
+	u.switchTo(broker, u.current)
+}
+
+// activate makes a voter the active controller.
+func (u *rollingUpgrade) activate(voter string) {
 	harness.Eventually(u.t, patience, voter+" becomes the active controller", func() (err error) {
 		if u.ActiveController() != voter {
 			_, err = u.Skiff("quorum", "transfer", "--to", fmt.Sprint(u.Node(voter).ID))
 		}
 		return err
 	})
-	u.switchTo(broker, u.previous)
-	if *upgradeRestore {
-		u.restore(voter)
-	}
-	u.switchTo(voter, u.current)
-	u.mustRefuse(fmt.Sprintf("broker %d does not support level 2", u.Node(broker).ID), "feature", "upgrade", "skiff.version=2")
-	u.switchTo(broker, u.current)
-	u.mustRefuse("skiff feature upgrade skiff.version=2", "quorum", "remove", "103", "--accept-no-margin")
 }
 
-// restore wipes all quorum disks and restores a new snapshot. The node oldVoter runs the previous build.
-func (u *rollingUpgrade) restore(oldVoter string) {
+// restore wipes all quorum disks and restores a new snapshot. Each node keeps its build.
+func (u *rollingUpgrade) restore() {
 	snapshot, names := filepath.Join(u.t.TempDir(), "mixed.snapshot"), []string{"c1", "c2", "c3"}
 	u.retry("snapshot", "save", snapshot)
 	for _, name := range names {
 		u.wipe(name)
 	}
 	for _, name := range names {
-		if name == oldVoter {
-			u.startWith(name, u.previous)
-		} else {
-			u.startWith(name, u.current)
-		}
+		u.startWith(name, u.builds[name])
 	}
 	u.retry("snapshot", "restore", snapshot, "--replace", "--voters", voterList(u.Cluster, names))
 	u.retry("quorum", "awaiting", "--wait")
 	u.retry("quorum", "confirm")
 	u.check()
-	u.t.Logf("restored with the previous build on %s; %s is the active controller", oldVoter, u.ActiveController())
-}
-
-// mustRefuse checks that a command fails with the given text. It retries after other errors, such as a timeout.
-func (u *rollingUpgrade) mustRefuse(want string, args ...string) {
-	harness.Eventually(u.t, patience, "a refusal with "+want, func() error {
-		out, err := u.Skiff(args...)
-		if err == nil {
-			u.t.Fatalf("%v was not refused: %s", args, out)
-		}
-		if strings.Contains(out+err.Error(), want) {
-			return nil
-		}
-		return err
-	})
+	u.t.Logf("restored; %s is the active controller", u.ActiveController())
 }
 
 // checkNoWayBack checks that the previous build leaves a directory of level 2 untouched.
@@ -183,6 +201,15 @@ func (u *rollingUpgrade) replaceVoter(name string) {
 	u.StartNode(name)
 	u.retry("quorum", "replace", fmt.Sprint(u.Node(name).ID))
 	u.AwaitReady(name)
+	u.check()
+}
+
+// addSpare repeats the request that checkRefusals has made at level 1.
+func (u *rollingUpgrade) addSpare() {
+	u.retry("quorum", "add", u.spare.String())
+	if u.membershipChange() == "" {
+		u.t.Error("membershipChange does not report the new voter")
+	}
 	u.check()
 }
 

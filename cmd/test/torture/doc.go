@@ -8,6 +8,9 @@
 // A step affects at most one quorum node and one broker; only Strand briefly pauses more. So the cluster must make
 // progress, and a stall is a violation too.
 //
+// A run can start at the previous level of skiff.version, and raise it under load. Its log entries and snapshots must
+// then decode with the schema of the level at which they were written.
+//
 // A seed repeats the schedule and the workload. It does not repeat the timing of the processes.
 //
 // [RunMistakes] is a second kind of run. Its faults are the mistakes of an operator, such as a wrong id, address or clock.

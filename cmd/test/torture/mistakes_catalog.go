@@ -59,7 +59,7 @@ func (c *operatedCluster) catalog() []mistake {
 	// The skew is below the topic's retention time, so that no record may be deleted.
 	for _, skew := range []time.Duration{-25 * time.Hour, 25 * time.Hour} {
 		binary := filepath.Join(c.dir, "skiff"+skew.String())
-		if err := copyWithWrongClock(c.binary, binary, skew); err != nil {
+		if err := harness.CopyWithWrongClock(c.binary, binary, skew); err != nil {
 			c.t.Logf("clocks cannot be set wrong: %v", err)
 			break
 		}

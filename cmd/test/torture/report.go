@@ -49,6 +49,8 @@ type Report struct {
 	MetadataOffset  int64  `json:"metadata_offset"`
 	ControllerEpoch int64  `json:"controller_epoch"`
 	Digest          string `json:"digest"`
+	// Levels counts what was decoded with the schema of each level of skiff.version.
+	Levels map[int32]*LevelCounts `json:"levels,omitempty"`
 	// Violations counts the violations by kind.
 	Violations map[records.Kind]int `json:"violations"`
 

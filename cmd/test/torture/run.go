@@ -36,11 +36,14 @@ type Options struct {
 	Seed uint64
 	// For is how long faults are injected.
 	For time.Duration
+	// PreviousLevelFor, if not 0, adds that much time of faults at the previous level of skiff.version, before For starts.
+	// The run then also decodes the Raft log and the snapshots with the schema of their level.
+	PreviousLevelFor time.Duration
 	// AckedLeast is how many records must have been acknowledged before the run ends.
 	AckedLeast int
 	// Kinds lists the faults to inject. Empty means all that this machine supports.
 	Kinds []Kind
-	// StepsMax limits the number of steps; 0 means no limit.
+	// StepsMax limits the number of steps at each level; 0 means no limit.
 	StepsMax int
 	// Secure turns on TLS, SASL and ACLs, renews all certificates every 10 s, and replaces the CA once.
 	Secure bool
@@ -90,7 +93,11 @@ func (r *run) prepare() {
 	if r.options.Secure {
 		set = slices.Concat(secureSettings, set)
 	}
-	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure})
+	var level int32
+	if r.options.PreviousLevelFor > 0 {
+		level, set = previousLevel, append([]string{tokenSetting}, set...)
+	}
+	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure, Level: level})
 	must(createTopic(r.t.Context(), cluster.BootstrapServers(), cluster.KafkaOptions()...))
 	var err error
 	r.system, err = newSystem(r.t.Context(), cluster, topicName)
@@ -135,7 +142,7 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 	}
 	if slices.Contains(kinds, FillDisk) {
 		var err error
-		size := diskLeast + int64(r.options.For.Seconds())*perSecond*recordBytesMost
+		size := diskLeast + int64((r.options.For+r.options.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
 		if disks, err = mountDisks(r.t, dir, []string{"c1", "c2", "c3", "b1", "b2", "b3"}, size); err != nil {
 			kinds = r.without(kinds, FillDisk, err)
 		}
@@ -175,8 +182,11 @@ func (r *run) torture() {
 	go func() { rotated <- r.rotateCertificates(ctx, asking.Done()) }()
 
 	err := r.work.awaitProgress(ctx)
-	if err == nil {
-		r.report.Steps, err = r.nemesis.run(ctx, NewSchedule(r.options.Seed, partitions, r.report.Kinds...), time.Now().Add(r.options.For), r.options.StepsMax)
+	schedule := NewSchedule(r.options.Seed, partitions, r.report.Kinds...)
+	if err == nil && r.options.PreviousLevelFor > 0 {
+		err = r.injectFaultsAtBothLevels(ctx, schedule)
+	} else if err == nil {
+		err = r.injectFaults(ctx, schedule, r.options.For)
 	}
 	if err == nil {
 		err = r.work.awaitAcked(ctx, r.options.AckedLeast)
@@ -196,6 +206,13 @@ func (r *run) torture() {
 	}
 	r.stalled(<-rotated)
 	r.check(ctx)
+}
+
+// injectFaults continues the schedule for the time d.
+func (r *run) injectFaults(ctx context.Context, schedule *Schedule, d time.Duration) error {
+	steps, err := r.nemesis.run(ctx, schedule, time.Now().Add(d), r.options.StepsMax)
+	r.report.Steps += steps
+	return err
 }
 
 // check reads all records back and checks them. It reads as much as it can, so that a stalled run still shows data

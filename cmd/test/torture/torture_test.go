@@ -55,7 +55,7 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
 	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t", *seed, duration(), *seed, duration().Seconds(), *secure)
-	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), AckedLeast: 20_000, Kinds: asked(), Secure: *secure})
+	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
 		if err := report.WriteMarkdown(*out); err != nil {

@@ -648,8 +648,11 @@ type SessionRequest struct {
 	OfflineDirectories [][]byte `protobuf:"bytes,8,rep,name=offline_directories,json=offlineDirectories,proto3" json:"offline_directories,omitempty"`
 	// cordoned_directories is the complete list of directories that accept no new replicas.
 	CordonedDirectories [][]byte `protobuf:"bytes,9,rep,name=cordoned_directories,json=cordonedDirectories,proto3" json:"cordoned_directories,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// clock_ahead_ms is how far the broker's wall clock is at least ahead of this controller's, or behind if it is
+	// negative. It is 0 if the difference is unknown or within the round trip time. No decision depends on it.
+	ClockAheadMs  int64 `protobuf:"zigzag64,10,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionRequest) Reset() {
@@ -745,6 +748,13 @@ func (x *SessionRequest) GetCordonedDirectories() [][]byte {
 	return nil
 }
 
+func (x *SessionRequest) GetClockAheadMs() int64 {
+	if x != nil {
+		return x.ClockAheadMs
+	}
+	return 0
+}
+
 // SessionResponse is the state that the controller wants the broker to have.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -762,8 +772,10 @@ type SessionResponse struct {
 	ControllerEpoch int64 `protobuf:"varint,6,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
 	// metadata_offset that the controller has applied.
 	MetadataOffset int64 `protobuf:"varint,7,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// time_ms is the controller's wall clock in Unix milliseconds. Older builds leave it at 0.
+	TimeMs        int64 `protobuf:"varint,8,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
@@ -841,6 +853,13 @@ func (x *SessionResponse) GetControllerEpoch() int64 {
 func (x *SessionResponse) GetMetadataOffset() int64 {
 	if x != nil {
 		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *SessionResponse) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
 	}
 	return 0
 }
@@ -1644,7 +1663,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
-	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xd8\x02\n" +
+	"\x12session_timeout_ms\x18\x04 \x01(\x03R\x10sessionTimeoutMs\"\xfe\x02\n" +
 	"\x0eSessionRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12'\n" +
@@ -1655,7 +1674,9 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\agoodbye\x18\x06 \x01(\bR\agoodbye\x12\x1a\n" +
 	"\bsequence\x18\a \x01(\x03R\bsequence\x12/\n" +
 	"\x13offline_directories\x18\b \x03(\fR\x12offlineDirectories\x121\n" +
-	"\x14cordoned_directories\x18\t \x03(\fR\x13cordonedDirectories\"\x96\x02\n" +
+	"\x14cordoned_directories\x18\t \x03(\fR\x13cordonedDirectories\x12$\n" +
+	"\x0eclock_ahead_ms\x18\n" +
+	" \x01(\x12R\fclockAheadMs\"\xaf\x02\n" +
 	"\x0fSessionResponse\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x03R\bsequence\x12*\n" +
 	"\x05error\x18\x02 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12 \n" +
@@ -1664,7 +1685,8 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"\tis_fenced\x18\x04 \x01(\bR\bisFenced\x12(\n" +
 	"\x10should_shut_down\x18\x05 \x01(\bR\x0eshouldShutDown\x12)\n" +
 	"\x10controller_epoch\x18\x06 \x01(\x03R\x0fcontrollerEpoch\x12'\n" +
-	"\x0fmetadata_offset\x18\a \x01(\x03R\x0emetadataOffset\"\x97\x01\n" +
+	"\x0fmetadata_offset\x18\a \x01(\x03R\x0emetadataOffset\x12\x17\n" +
+	"\atime_ms\x18\b \x01(\x03R\x06timeMs\"\x97\x01\n" +
 	"\x16AlterPartitionsRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fbroker_epoch\x18\x02 \x01(\x03R\vbrokerEpoch\x12=\n" +

@@ -30,9 +30,14 @@ type FollowRequest struct {
 	// next_metadata_offset that the follower needs.
 	NextMetadataOffset int64 `protobuf:"varint,2,opt,name=next_metadata_offset,json=nextMetadataOffset,proto3" json:"next_metadata_offset,omitempty"`
 	// follower names the caller in logs, for example "broker 2".
-	Follower      string `protobuf:"bytes,3,opt,name=follower,proto3" json:"follower,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Follower string `protobuf:"bytes,3,opt,name=follower,proto3" json:"follower,omitempty"`
+	// controller_epoch of the follower's image. It is set together with last_batch_time_ms.
+	ControllerEpoch int64 `protobuf:"varint,4,opt,name=controller_epoch,json=controllerEpoch,proto3" json:"controller_epoch,omitempty"`
+	// last_batch_time_ms of the follower's image. The node refuses the stream if its own log has a different entry before
+	// next_metadata_offset. 0 skips that check.
+	LastBatchTimeMs int64 `protobuf:"varint,5,opt,name=last_batch_time_ms,json=lastBatchTimeMs,proto3" json:"last_batch_time_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FollowRequest) Reset() {
@@ -84,6 +89,20 @@ func (x *FollowRequest) GetFollower() string {
 		return x.Follower
 	}
 	return ""
+}
+
+func (x *FollowRequest) GetControllerEpoch() int64 {
+	if x != nil {
+		return x.ControllerEpoch
+	}
+	return 0
+}
+
+func (x *FollowRequest) GetLastBatchTimeMs() int64 {
+	if x != nil {
+		return x.LastBatchTimeMs
+	}
+	return 0
 }
 
 // FollowResponse is one message of the stream.
@@ -538,11 +557,13 @@ var File_controller_v1_follow_proto protoreflect.FileDescriptor
 
 const file_controller_v1_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1acontroller/v1/follow.proto\x12\rcontroller.v1\x1a\x18metadata/v1/record.proto\"\x8f\x01\n" +
+	"\x1acontroller/v1/follow.proto\x12\rcontroller.v1\x1a\x18metadata/v1/record.proto\"\xe7\x01\n" +
 	"\rFollowRequest\x120\n" +
 	"\alineage\x18\x01 \x01(\v2\x16.metadata.v1.LineageIDR\alineage\x120\n" +
 	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\x12\x1a\n" +
-	"\bfollower\x18\x03 \x01(\tR\bfollower\"\xc7\x02\n" +
+	"\bfollower\x18\x03 \x01(\tR\bfollower\x12)\n" +
+	"\x10controller_epoch\x18\x04 \x01(\x03R\x0fcontrollerEpoch\x12+\n" +
+	"\x12last_batch_time_ms\x18\x05 \x01(\x03R\x0flastBatchTimeMs\"\xc7\x02\n" +
 	"\x0eFollowResponse\x12E\n" +
 	"\x0esnapshot_begin\x18\x01 \x01(\v2\x1c.controller.v1.SnapshotBeginH\x00R\rsnapshotBegin\x12E\n" +
 	"\x0esnapshot_bytes\x18\x02 \x01(\v2\x1c.controller.v1.SnapshotBytesH\x00R\rsnapshotBytes\x12?\n" +

@@ -409,7 +409,13 @@ type Member struct {
 	// healthy is true if the member responds to the leader and keeps up with its log.
 	Healthy bool `protobuf:"varint,6,opt,name=healthy,proto3" json:"healthy,omitempty"`
 	// waiting says why the member has not joined or left yet. It is empty only for a voter that stays.
-	Waiting       string `protobuf:"bytes,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting string `protobuf:"bytes,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// behind_entries counts the committed Raft entries that the member has not stored. It is absent if the last append
+	// to the member failed.
+	BehindEntries *uint64 `protobuf:"varint,8,opt,name=behind_entries,json=behindEntries,proto3,oneof" json:"behind_entries,omitempty"`
+	// last_heard_ms is the age of the newest request that the member has accepted. It is absent for the leader, and if
+	// the member has accepted none from this leader.
+	LastHeardMs   *int64 `protobuf:"varint,9,opt,name=last_heard_ms,json=lastHeardMs,proto3,oneof" json:"last_heard_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -491,6 +497,20 @@ func (x *Member) GetWaiting() string {
 		return x.Waiting
 	}
 	return ""
+}
+
+func (x *Member) GetBehindEntries() uint64 {
+	if x != nil && x.BehindEntries != nil {
+		return *x.BehindEntries
+	}
+	return 0
+}
+
+func (x *Member) GetLastHeardMs() int64 {
+	if x != nil && x.LastHeardMs != nil {
+		return *x.LastHeardMs
+	}
+	return 0
 }
 
 // ReachRequest asks a node to connect to other members.
@@ -674,7 +694,7 @@ const file_quorum_v1_membership_proto_rawDesc = "" +
 	"\n" +
 	"Membership\x12+\n" +
 	"\amembers\x18\x01 \x03(\v2\x11.quorum.v1.MemberR\amembers\x12\x16\n" +
-	"\x06margin\x18\x02 \x01(\x05R\x06margin\"\xd7\x01\n" +
+	"\x06margin\x18\x02 \x01(\x05R\x06margin\"\xd1\x02\n" +
 	"\x06Member\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12\x18\n" +
@@ -682,7 +702,11 @@ const file_quorum_v1_membership_proto_rawDesc = "" +
 	"\x04role\x18\x04 \x01(\x0e2\x15.quorum.v1.MemberRoleR\x04role\x12\x18\n" +
 	"\aleaving\x18\x05 \x01(\bR\aleaving\x12\x18\n" +
 	"\ahealthy\x18\x06 \x01(\bR\ahealthy\x12\x18\n" +
-	"\awaiting\x18\a \x01(\tR\awaiting\"$\n" +
+	"\awaiting\x18\a \x01(\tR\awaiting\x12*\n" +
+	"\x0ebehind_entries\x18\b \x01(\x04H\x00R\rbehindEntries\x88\x01\x01\x12'\n" +
+	"\rlast_heard_ms\x18\t \x01(\x03H\x01R\vlastHeardMs\x88\x01\x01B\x11\n" +
+	"\x0f_behind_entriesB\x10\n" +
+	"\x0e_last_heard_ms\"$\n" +
 	"\fReachRequest\x12\x14\n" +
 	"\x05peers\x18\x01 \x03(\tR\x05peers\"+\n" +
 	"\rReachResponse\x12\x1a\n" +
@@ -748,6 +772,7 @@ func file_quorum_v1_membership_proto_init() {
 	if File_quorum_v1_membership_proto != nil {
 		return
 	}
+	file_quorum_v1_membership_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -77,6 +77,80 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{0}
 }
 
+// DialFailure is the reason why a client could not connect to a server.
+type DialFailure int32
+
+const (
+	DialFailure_DIAL_FAILURE_UNSPECIFIED        DialFailure = 0 // any other reason, such as a timeout
+	DialFailure_DIAL_FAILURE_REFUSED            DialFailure = 1 // the host is up, but the port is closed
+	DialFailure_DIAL_FAILURE_TLS_REQUIRED       DialFailure = 2
+	DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED    DialFailure = 3 // the server is plaintext, or has other TLS settings
+	DialFailure_DIAL_FAILURE_SERVER_CERTIFICATE DialFailure = 4 // the client rejects it, for a reason other than the next three
+	DialFailure_DIAL_FAILURE_SERVER_EXPIRED     DialFailure = 5
+	DialFailure_DIAL_FAILURE_SERVER_UNKNOWN_CA  DialFailure = 6
+	DialFailure_DIAL_FAILURE_SERVER_HOST_NAME   DialFailure = 7
+	DialFailure_DIAL_FAILURE_CLIENT_CERTIFICATE DialFailure = 8 // the server rejects it, for a reason other than the next two
+	DialFailure_DIAL_FAILURE_CLIENT_EXPIRED     DialFailure = 9
+	DialFailure_DIAL_FAILURE_CLIENT_UNKNOWN_CA  DialFailure = 10
+)
+
+// Enum value maps for DialFailure.
+var (
+	DialFailure_name = map[int32]string{
+		0:  "DIAL_FAILURE_UNSPECIFIED",
+		1:  "DIAL_FAILURE_REFUSED",
+		2:  "DIAL_FAILURE_TLS_REQUIRED",
+		3:  "DIAL_FAILURE_TLS_UNSUPPORTED",
+		4:  "DIAL_FAILURE_SERVER_CERTIFICATE",
+		5:  "DIAL_FAILURE_SERVER_EXPIRED",
+		6:  "DIAL_FAILURE_SERVER_UNKNOWN_CA",
+		7:  "DIAL_FAILURE_SERVER_HOST_NAME",
+		8:  "DIAL_FAILURE_CLIENT_CERTIFICATE",
+		9:  "DIAL_FAILURE_CLIENT_EXPIRED",
+		10: "DIAL_FAILURE_CLIENT_UNKNOWN_CA",
+	}
+	DialFailure_value = map[string]int32{
+		"DIAL_FAILURE_UNSPECIFIED":        0,
+		"DIAL_FAILURE_REFUSED":            1,
+		"DIAL_FAILURE_TLS_REQUIRED":       2,
+		"DIAL_FAILURE_TLS_UNSUPPORTED":    3,
+		"DIAL_FAILURE_SERVER_CERTIFICATE": 4,
+		"DIAL_FAILURE_SERVER_EXPIRED":     5,
+		"DIAL_FAILURE_SERVER_UNKNOWN_CA":  6,
+		"DIAL_FAILURE_SERVER_HOST_NAME":   7,
+		"DIAL_FAILURE_CLIENT_CERTIFICATE": 8,
+		"DIAL_FAILURE_CLIENT_EXPIRED":     9,
+		"DIAL_FAILURE_CLIENT_UNKNOWN_CA":  10,
+	}
+)
+
+func (x DialFailure) Enum() *DialFailure {
+	p := new(DialFailure)
+	*p = x
+	return p
+}
+
+func (x DialFailure) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DialFailure) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorum_v1_quorum_proto_enumTypes[1].Descriptor()
+}
+
+func (DialFailure) Type() protoreflect.EnumType {
+	return &file_quorum_v1_quorum_proto_enumTypes[1]
+}
+
+func (x DialFailure) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DialFailure.Descriptor instead.
+func (DialFailure) EnumDescriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{1}
+}
+
 // Voter names a voter of the quorum.
 type Voter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -475,6 +549,8 @@ type StatusResponse struct {
 	PeerProblems []*PeerProblem `protobuf:"bytes,56,rep,name=peer_problems,json=peerProblems,proto3" json:"peer_problems,omitempty"`
 	// certificate_expires_ms is the end of the validity of the node's certificate in Unix milliseconds, or 0 without TLS.
 	CertificateExpiresMs int64 `protobuf:"varint,57,opt,name=certificate_expires_ms,json=certificateExpiresMs,proto3" json:"certificate_expires_ms,omitempty"`
+	// copying_history is true while a new node makes its first attempt to copy the older history from its peers.
+	CopyingHistory bool `protobuf:"varint,70,opt,name=copying_history,json=copyingHistory,proto3" json:"copying_history,omitempty"`
 	// tls is unset if controller.tls is off.
 	Tls *TLSStatus `protobuf:"bytes,90,opt,name=tls,proto3" json:"tls,omitempty"`
 	// not_registered explains why the node cannot register its address, or is empty.
@@ -754,6 +830,13 @@ func (x *StatusResponse) GetCertificateExpiresMs() int64 {
 	return 0
 }
 
+func (x *StatusResponse) GetCopyingHistory() bool {
+	if x != nil {
+		return x.CopyingHistory
+	}
+	return false
+}
+
 func (x *StatusResponse) GetTls() *TLSStatus {
 	if x != nil {
 		return x.Tls
@@ -816,7 +899,9 @@ type Observer struct {
 	HeardMs int64 `protobuf:"varint,4,opt,name=heard_ms,json=heardMs,proto3" json:"heard_ms,omitempty"`
 	// caught_up_ms is the time of the last heartbeat at which the broker was up to date, in Unix milliseconds, or
 	// -1.
-	CaughtUpMs    int64 `protobuf:"varint,5,opt,name=caught_up_ms,json=caughtUpMs,proto3" json:"caught_up_ms,omitempty"`
+	CaughtUpMs int64 `protobuf:"varint,5,opt,name=caught_up_ms,json=caughtUpMs,proto3" json:"caught_up_ms,omitempty"`
+	// clock_ahead_ms is SessionRequest.clock_ahead_ms of the last heartbeat.
+	ClockAheadMs  int64 `protobuf:"zigzag64,6,opt,name=clock_ahead_ms,json=clockAheadMs,proto3" json:"clock_ahead_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -882,6 +967,13 @@ func (x *Observer) GetHeardMs() int64 {
 func (x *Observer) GetCaughtUpMs() int64 {
 	if x != nil {
 		return x.CaughtUpMs
+	}
+	return 0
+}
+
+func (x *Observer) GetClockAheadMs() int64 {
+	if x != nil {
+		return x.ClockAheadMs
 	}
 	return 0
 }
@@ -953,8 +1045,10 @@ type PeerProblem struct {
 	AgeMs int64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// handshake_result is the number in docs/formats/raft-transport.md, or 0 if there was no handshake.
 	HandshakeResult uint32 `protobuf:"varint,4,opt,name=handshake_result,json=handshakeResult,proto3" json:"handshake_result,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// failure classifies error.
+	Failure       DialFailure `protobuf:"varint,5,opt,name=failure,proto3,enum=quorum.v1.DialFailure" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerProblem) Reset() {
@@ -1013,6 +1107,13 @@ func (x *PeerProblem) GetHandshakeResult() uint32 {
 		return x.HandshakeResult
 	}
 	return 0
+}
+
+func (x *PeerProblem) GetFailure() DialFailure {
+	if x != nil {
+		return x.Failure
+	}
+	return DialFailure_DIAL_FAILURE_UNSPECIFIED
 }
 
 // PrepareRequest carries the plan.
@@ -1309,6 +1410,98 @@ func (x *TransferLeadershipResponse) GetLeaderId() int32 {
 	return 0
 }
 
+// CheckTransferRequest names the target.
+type CheckTransferRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// node_id of the target, -1 for any voter that has caught up.
+	NodeId        int32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTransferRequest) Reset() {
+	*x = CheckTransferRequest{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTransferRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTransferRequest) ProtoMessage() {}
+
+func (x *CheckTransferRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTransferRequest.ProtoReflect.Descriptor instead.
+func (*CheckTransferRequest) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *CheckTransferRequest) GetNodeId() int32 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+// CheckTransferResponse is the result of CheckTransfer.
+type CheckTransferResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// node_id of the voter that would take over.
+	NodeId        int32 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTransferResponse) Reset() {
+	*x = CheckTransferResponse{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTransferResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTransferResponse) ProtoMessage() {}
+
+func (x *CheckTransferResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTransferResponse.ProtoReflect.Descriptor instead.
+func (*CheckTransferResponse) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *CheckTransferResponse) GetNodeId() int32 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
 // RegisterControllerRequest is sent by a quorum node whose registration is missing or outdated.
 type RegisterControllerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1320,7 +1513,7 @@ type RegisterControllerRequest struct {
 
 func (x *RegisterControllerRequest) Reset() {
 	*x = RegisterControllerRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1525,7 @@ func (x *RegisterControllerRequest) String() string {
 func (*RegisterControllerRequest) ProtoMessage() {}
 
 func (x *RegisterControllerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[14]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1538,7 @@ func (x *RegisterControllerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterControllerRequest.ProtoReflect.Descriptor instead.
 func (*RegisterControllerRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{14}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RegisterControllerRequest) GetRegistration() *v1.ControllerRegistered {
@@ -1366,7 +1559,7 @@ type RegisterControllerResponse struct {
 
 func (x *RegisterControllerResponse) Reset() {
 	*x = RegisterControllerResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1571,7 @@ func (x *RegisterControllerResponse) String() string {
 func (*RegisterControllerResponse) ProtoMessage() {}
 
 func (x *RegisterControllerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[15]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1584,7 @@ func (x *RegisterControllerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterControllerResponse.ProtoReflect.Descriptor instead.
 func (*RegisterControllerResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{15}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RegisterControllerResponse) GetMetadataOffset() int64 {
@@ -1412,7 +1605,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1617,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[16]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1630,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{16}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SaveSnapshotRequest) GetAsOf() *AsOf {
@@ -1464,7 +1657,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1669,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[17]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1682,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{17}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SaveSnapshotResponse) GetKind() isSaveSnapshotResponse_Kind {
@@ -1570,7 +1763,7 @@ type SaveSnapshotBegin struct {
 
 func (x *SaveSnapshotBegin) Reset() {
 	*x = SaveSnapshotBegin{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1775,7 @@ func (x *SaveSnapshotBegin) String() string {
 func (*SaveSnapshotBegin) ProtoMessage() {}
 
 func (x *SaveSnapshotBegin) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[18]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1788,7 @@ func (x *SaveSnapshotBegin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotBegin.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotBegin) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{18}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SaveSnapshotBegin) GetNodeId() int32 {
@@ -1644,7 +1837,7 @@ type SaveSnapshotEnd struct {
 
 func (x *SaveSnapshotEnd) Reset() {
 	*x = SaveSnapshotEnd{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1656,7 +1849,7 @@ func (x *SaveSnapshotEnd) String() string {
 func (*SaveSnapshotEnd) ProtoMessage() {}
 
 func (x *SaveSnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[19]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1669,7 +1862,7 @@ func (x *SaveSnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{19}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SaveSnapshotEnd) GetSizeBytes() int64 {
@@ -1696,7 +1889,7 @@ type StageSnapshotRequest struct {
 
 func (x *StageSnapshotRequest) Reset() {
 	*x = StageSnapshotRequest{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1901,7 @@ func (x *StageSnapshotRequest) String() string {
 func (*StageSnapshotRequest) ProtoMessage() {}
 
 func (x *StageSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[20]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1914,7 @@ func (x *StageSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*StageSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{20}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StageSnapshotRequest) GetPlanId() []byte {
@@ -1765,7 +1958,7 @@ type StageSnapshotResponse struct {
 
 func (x *StageSnapshotResponse) Reset() {
 	*x = StageSnapshotResponse{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +1970,7 @@ func (x *StageSnapshotResponse) String() string {
 func (*StageSnapshotResponse) ProtoMessage() {}
 
 func (x *StageSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[21]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +1983,7 @@ func (x *StageSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*StageSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{21}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StageSnapshotResponse) GetStatus() *StatusResponse {
@@ -1828,7 +2021,7 @@ type TLSStatus struct {
 
 func (x *TLSStatus) Reset() {
 	*x = TLSStatus{}
-	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2033,7 @@ func (x *TLSStatus) String() string {
 func (*TLSStatus) ProtoMessage() {}
 
 func (x *TLSStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorum_v1_quorum_proto_msgTypes[22]
+	mi := &file_quorum_v1_quorum_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2046,7 @@ func (x *TLSStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSStatus.ProtoReflect.Descriptor instead.
 func (*TLSStatus) Descriptor() ([]byte, []int) {
-	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{22}
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TLSStatus) GetRequired() bool {
@@ -1931,7 +2124,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xe6\v\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x8f\f\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -1969,7 +2162,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\atime_ms\x185 \x01(\x03R\x06timeMs\x12!\n" +
 	"\fdisk_stalled\x186 \x01(\tR\vdiskStalled\x12;\n" +
 	"\rpeer_problems\x188 \x03(\v2\x16.quorum.v1.PeerProblemR\fpeerProblems\x124\n" +
-	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12&\n" +
+	"\x16certificate_expires_ms\x189 \x01(\x03R\x14certificateExpiresMs\x12'\n" +
+	"\x0fcopying_history\x18F \x01(\bR\x0ecopyingHistory\x12&\n" +
 	"\x03tls\x18Z \x01(\v2\x14.quorum.v1.TLSStatusR\x03tls\x12%\n" +
 	"\x0enot_registered\x18: \x01(\tR\rnotRegistered\x121\n" +
 	"\tobservers\x18\x19 \x03(\v2\x13.quorum.v1.ObserverR\tobservers\x122\n" +
@@ -1977,22 +2171,24 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x0eincarnation_id\x18/ \x01(\fR\rincarnationId\x12#\n" +
 	"\rsecond_quorum\x18; \x01(\tR\fsecondQuorum\x12\x1f\n" +
 	"\vrolled_back\x18< \x01(\tR\n" +
-	"rolledBack\"\xb9\x01\n" +
+	"rolledBack\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +
 	"\x14next_metadata_offset\x18\x03 \x01(\x03R\x12nextMetadataOffset\x12\x19\n" +
 	"\bheard_ms\x18\x04 \x01(\x03R\aheardMs\x12 \n" +
 	"\fcaught_up_ms\x18\x05 \x01(\x03R\n" +
-	"caughtUpMs\"5\n" +
+	"caughtUpMs\x12$\n" +
+	"\x0eclock_ahead_ms\x18\x06 \x01(\x12R\fclockAheadMs\"5\n" +
 	"\vNodeRefusal\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x10\n" +
-	"\x03fix\x18\x02 \x01(\tR\x03fix\"\x8b\x01\n" +
+	"\x03fix\x18\x02 \x01(\tR\x03fix\"\xbd\x01\n" +
 	"\vPeerProblem\x12$\n" +
 	"\x04peer\x18\x01 \x01(\v2\x10.quorum.v1.VoterR\x04peer\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x15\n" +
 	"\x06age_ms\x18\x03 \x01(\x03R\x05ageMs\x12)\n" +
-	"\x10handshake_result\x18\x04 \x01(\rR\x0fhandshakeResult\"5\n" +
+	"\x10handshake_result\x18\x04 \x01(\rR\x0fhandshakeResult\x120\n" +
+	"\afailure\x18\x05 \x01(\x0e2\x16.quorum.v1.DialFailureR\afailure\"5\n" +
 	"\x0ePrepareRequest\x12#\n" +
 	"\x04plan\x18\x01 \x01(\v2\x0f.quorum.v1.PlanR\x04plan\"^\n" +
 	"\x0fPrepareResponse\x121\n" +
@@ -2006,7 +2202,11 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x19TransferLeadershipRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\"9\n" +
 	"\x1aTransferLeadershipResponse\x12\x1b\n" +
-	"\tleader_id\x18\x01 \x01(\x05R\bleaderId\"b\n" +
+	"\tleader_id\x18\x01 \x01(\x05R\bleaderId\"/\n" +
+	"\x14CheckTransferRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\"0\n" +
+	"\x15CheckTransferResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\"b\n" +
 	"\x19RegisterControllerRequest\x12E\n" +
 	"\fregistration\x18\x01 \x01(\v2!.metadata.v1.ControllerRegisteredR\fregistration\"E\n" +
 	"\x1aRegisterControllerResponse\x12'\n" +
@@ -2052,12 +2252,26 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NODE_STATE_UNFORMATTED\x10\x01\x12\x17\n" +
 	"\x13NODE_STATE_PREPARED\x10\x02\x12\x18\n" +
-	"\x14NODE_STATE_FORMATTED\x10\x032\xc9\x06\n" +
+	"\x14NODE_STATE_FORMATTED\x10\x03*\xfd\x02\n" +
+	"\vDialFailure\x12\x1c\n" +
+	"\x18DIAL_FAILURE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14DIAL_FAILURE_REFUSED\x10\x01\x12\x1d\n" +
+	"\x19DIAL_FAILURE_TLS_REQUIRED\x10\x02\x12 \n" +
+	"\x1cDIAL_FAILURE_TLS_UNSUPPORTED\x10\x03\x12#\n" +
+	"\x1fDIAL_FAILURE_SERVER_CERTIFICATE\x10\x04\x12\x1f\n" +
+	"\x1bDIAL_FAILURE_SERVER_EXPIRED\x10\x05\x12\"\n" +
+	"\x1eDIAL_FAILURE_SERVER_UNKNOWN_CA\x10\x06\x12!\n" +
+	"\x1dDIAL_FAILURE_SERVER_HOST_NAME\x10\a\x12#\n" +
+	"\x1fDIAL_FAILURE_CLIENT_CERTIFICATE\x10\b\x12\x1f\n" +
+	"\x1bDIAL_FAILURE_CLIENT_EXPIRED\x10\t\x12\"\n" +
+	"\x1eDIAL_FAILURE_CLIENT_UNKNOWN_CA\x10\n" +
+	"2\x9d\a\n" +
 	"\rQuorumService\x12=\n" +
 	"\x06Status\x12\x18.quorum.v1.StatusRequest\x1a\x19.quorum.v1.StatusResponse\x12@\n" +
 	"\aPrepare\x12\x19.quorum.v1.PrepareRequest\x1a\x1a.quorum.v1.PrepareResponse\x12=\n" +
 	"\x06Commit\x12\x18.quorum.v1.CommitRequest\x1a\x19.quorum.v1.CommitResponse\x12a\n" +
-	"\x12TransferLeadership\x12$.quorum.v1.TransferLeadershipRequest\x1a%.quorum.v1.TransferLeadershipResponse\x12O\n" +
+	"\x12TransferLeadership\x12$.quorum.v1.TransferLeadershipRequest\x1a%.quorum.v1.TransferLeadershipResponse\x12R\n" +
+	"\rCheckTransfer\x12\x1f.quorum.v1.CheckTransferRequest\x1a .quorum.v1.CheckTransferResponse\x12O\n" +
 	"\fChangeQuorum\x12\x1e.quorum.v1.ChangeQuorumRequest\x1a\x1f.quorum.v1.ChangeQuorumResponse\x12:\n" +
 	"\x05Reach\x12\x17.quorum.v1.ReachRequest\x1a\x18.quorum.v1.ReachResponse\x12a\n" +
 	"\x12RegisterController\x12$.quorum.v1.RegisterControllerRequest\x1a%.quorum.v1.RegisterControllerResponse\x12C\n" +
@@ -2078,101 +2292,107 @@ func file_quorum_v1_quorum_proto_rawDescGZIP() []byte {
 	return file_quorum_v1_quorum_proto_rawDescData
 }
 
-var file_quorum_v1_quorum_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_quorum_v1_quorum_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_quorum_v1_quorum_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: quorum.v1.NodeState
-	(*Voter)(nil),                      // 1: quorum.v1.Voter
-	(*Plan)(nil),                       // 2: quorum.v1.Plan
-	(*PlanSnapshot)(nil),               // 3: quorum.v1.PlanSnapshot
-	(*StatusRequest)(nil),              // 4: quorum.v1.StatusRequest
-	(*StatusResponse)(nil),             // 5: quorum.v1.StatusResponse
-	(*Observer)(nil),                   // 6: quorum.v1.Observer
-	(*NodeRefusal)(nil),                // 7: quorum.v1.NodeRefusal
-	(*PeerProblem)(nil),                // 8: quorum.v1.PeerProblem
-	(*PrepareRequest)(nil),             // 9: quorum.v1.PrepareRequest
-	(*PrepareResponse)(nil),            // 10: quorum.v1.PrepareResponse
-	(*CommitRequest)(nil),              // 11: quorum.v1.CommitRequest
-	(*CommitResponse)(nil),             // 12: quorum.v1.CommitResponse
-	(*TransferLeadershipRequest)(nil),  // 13: quorum.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 14: quorum.v1.TransferLeadershipResponse
-	(*RegisterControllerRequest)(nil),  // 15: quorum.v1.RegisterControllerRequest
-	(*RegisterControllerResponse)(nil), // 16: quorum.v1.RegisterControllerResponse
-	(*SaveSnapshotRequest)(nil),        // 17: quorum.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),       // 18: quorum.v1.SaveSnapshotResponse
-	(*SaveSnapshotBegin)(nil),          // 19: quorum.v1.SaveSnapshotBegin
-	(*SaveSnapshotEnd)(nil),            // 20: quorum.v1.SaveSnapshotEnd
-	(*StageSnapshotRequest)(nil),       // 21: quorum.v1.StageSnapshotRequest
-	(*StageSnapshotResponse)(nil),      // 22: quorum.v1.StageSnapshotResponse
-	(*TLSStatus)(nil),                  // 23: quorum.v1.TLSStatus
-	(*v1.LineageID)(nil),               // 24: metadata.v1.LineageID
-	(*PlanJoin)(nil),                   // 25: quorum.v1.PlanJoin
-	(*v1.LineageAncestor)(nil),         // 26: metadata.v1.LineageAncestor
-	(*Membership)(nil),                 // 27: quorum.v1.Membership
-	(*v1.ControllerRegistered)(nil),    // 28: metadata.v1.ControllerRegistered
-	(*AsOf)(nil),                       // 29: quorum.v1.AsOf
-	(*ChangeQuorumRequest)(nil),        // 30: quorum.v1.ChangeQuorumRequest
-	(*ReachRequest)(nil),               // 31: quorum.v1.ReachRequest
-	(*AnnounceRequest)(nil),            // 32: quorum.v1.AnnounceRequest
-	(*JoinRequest)(nil),                // 33: quorum.v1.JoinRequest
-	(*ChangeQuorumResponse)(nil),       // 34: quorum.v1.ChangeQuorumResponse
-	(*ReachResponse)(nil),              // 35: quorum.v1.ReachResponse
-	(*AnnounceResponse)(nil),           // 36: quorum.v1.AnnounceResponse
-	(*JoinResponse)(nil),               // 37: quorum.v1.JoinResponse
+	(DialFailure)(0),                   // 1: quorum.v1.DialFailure
+	(*Voter)(nil),                      // 2: quorum.v1.Voter
+	(*Plan)(nil),                       // 3: quorum.v1.Plan
+	(*PlanSnapshot)(nil),               // 4: quorum.v1.PlanSnapshot
+	(*StatusRequest)(nil),              // 5: quorum.v1.StatusRequest
+	(*StatusResponse)(nil),             // 6: quorum.v1.StatusResponse
+	(*Observer)(nil),                   // 7: quorum.v1.Observer
+	(*NodeRefusal)(nil),                // 8: quorum.v1.NodeRefusal
+	(*PeerProblem)(nil),                // 9: quorum.v1.PeerProblem
+	(*PrepareRequest)(nil),             // 10: quorum.v1.PrepareRequest
+	(*PrepareResponse)(nil),            // 11: quorum.v1.PrepareResponse
+	(*CommitRequest)(nil),              // 12: quorum.v1.CommitRequest
+	(*CommitResponse)(nil),             // 13: quorum.v1.CommitResponse
+	(*TransferLeadershipRequest)(nil),  // 14: quorum.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 15: quorum.v1.TransferLeadershipResponse
+	(*CheckTransferRequest)(nil),       // 16: quorum.v1.CheckTransferRequest
+	(*CheckTransferResponse)(nil),      // 17: quorum.v1.CheckTransferResponse
+	(*RegisterControllerRequest)(nil),  // 18: quorum.v1.RegisterControllerRequest
+	(*RegisterControllerResponse)(nil), // 19: quorum.v1.RegisterControllerResponse
+	(*SaveSnapshotRequest)(nil),        // 20: quorum.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),       // 21: quorum.v1.SaveSnapshotResponse
+	(*SaveSnapshotBegin)(nil),          // 22: quorum.v1.SaveSnapshotBegin
+	(*SaveSnapshotEnd)(nil),            // 23: quorum.v1.SaveSnapshotEnd
+	(*StageSnapshotRequest)(nil),       // 24: quorum.v1.StageSnapshotRequest
+	(*StageSnapshotResponse)(nil),      // 25: quorum.v1.StageSnapshotResponse
+	(*TLSStatus)(nil),                  // 26: quorum.v1.TLSStatus
+	(*v1.LineageID)(nil),               // 27: metadata.v1.LineageID
+	(*PlanJoin)(nil),                   // 28: quorum.v1.PlanJoin
+	(*v1.LineageAncestor)(nil),         // 29: metadata.v1.LineageAncestor
+	(*Membership)(nil),                 // 30: quorum.v1.Membership
+	(*v1.ControllerRegistered)(nil),    // 31: metadata.v1.ControllerRegistered
+	(*AsOf)(nil),                       // 32: quorum.v1.AsOf
+	(*ChangeQuorumRequest)(nil),        // 33: quorum.v1.ChangeQuorumRequest
+	(*ReachRequest)(nil),               // 34: quorum.v1.ReachRequest
+	(*AnnounceRequest)(nil),            // 35: quorum.v1.AnnounceRequest
+	(*JoinRequest)(nil),                // 36: quorum.v1.JoinRequest
+	(*ChangeQuorumResponse)(nil),       // 37: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 38: quorum.v1.ReachResponse
+	(*AnnounceResponse)(nil),           // 39: quorum.v1.AnnounceResponse
+	(*JoinResponse)(nil),               // 40: quorum.v1.JoinResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
-	24, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
-	1,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
-	3,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
-	25, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
-	26, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
+	27, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
+	2,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
+	4,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
+	28, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
+	29, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
 	0,  // 5: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
-	2,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
-	24, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
-	1,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
-	1,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
-	27, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
-	8,  // 11: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
-	23, // 12: quorum.v1.StatusResponse.tls:type_name -> quorum.v1.TLSStatus
-	6,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
-	1,  // 14: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
-	2,  // 15: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
-	5,  // 16: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
-	5,  // 17: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	28, // 18: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	29, // 19: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
-	19, // 20: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
-	20, // 21: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	24, // 22: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
-	3,  // 23: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
-	5,  // 24: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
-	4,  // 25: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
-	9,  // 26: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
-	11, // 27: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
-	13, // 28: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
-	30, // 29: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
-	31, // 30: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
-	15, // 31: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	32, // 32: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
-	33, // 33: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
-	17, // 34: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	21, // 35: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	5,  // 36: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	10, // 37: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	12, // 38: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	14, // 39: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	34, // 40: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	35, // 41: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	16, // 42: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	36, // 43: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
-	37, // 44: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
-	18, // 45: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	22, // 46: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	36, // [36:47] is the sub-list for method output_type
-	25, // [25:36] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	3,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
+	27, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
+	2,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
+	2,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
+	30, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
+	9,  // 11: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
+	26, // 12: quorum.v1.StatusResponse.tls:type_name -> quorum.v1.TLSStatus
+	7,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
+	2,  // 14: quorum.v1.PeerProblem.peer:type_name -> quorum.v1.Voter
+	1,  // 15: quorum.v1.PeerProblem.failure:type_name -> quorum.v1.DialFailure
+	3,  // 16: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
+	6,  // 17: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
+	6,  // 18: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
+	31, // 19: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	32, // 20: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	22, // 21: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
+	23, // 22: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
+	27, // 23: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	4,  // 24: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
+	6,  // 25: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
+	5,  // 26: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
+	10, // 27: quorum.v1.QuorumService.Prepare:input_type -> quorum.v1.PrepareRequest
+	12, // 28: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
+	14, // 29: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
+	16, // 30: quorum.v1.QuorumService.CheckTransfer:input_type -> quorum.v1.CheckTransferRequest
+	33, // 31: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	34, // 32: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	18, // 33: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
+	35, // 34: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
+	36, // 35: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
+	20, // 36: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	24, // 37: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	6,  // 38: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	11, // 39: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	13, // 40: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	15, // 41: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	17, // 42: quorum.v1.QuorumService.CheckTransfer:output_type -> quorum.v1.CheckTransferResponse
+	37, // 43: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	38, // 44: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	19, // 45: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	39, // 46: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
+	40, // 47: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
+	21, // 48: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	25, // 49: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	38, // [38:50] is the sub-list for method output_type
+	26, // [26:38] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_quorum_proto_init() }
@@ -2184,20 +2404,20 @@ func file_quorum_v1_quorum_proto_init() {
 	file_quorum_v1_join_proto_init()
 	file_quorum_v1_membership_proto_init()
 	file_quorum_v1_quorum_proto_msgTypes[1].OneofWrappers = []any{}
-	file_quorum_v1_quorum_proto_msgTypes[16].OneofWrappers = []any{}
-	file_quorum_v1_quorum_proto_msgTypes[17].OneofWrappers = []any{
+	file_quorum_v1_quorum_proto_msgTypes[18].OneofWrappers = []any{}
+	file_quorum_v1_quorum_proto_msgTypes[19].OneofWrappers = []any{
 		(*SaveSnapshotResponse_Begin)(nil),
 		(*SaveSnapshotResponse_Data)(nil),
 		(*SaveSnapshotResponse_End)(nil),
 	}
-	file_quorum_v1_quorum_proto_msgTypes[20].OneofWrappers = []any{}
+	file_quorum_v1_quorum_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_quorum_proto_rawDesc), len(file_quorum_v1_quorum_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   23,
+			NumEnums:      2,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

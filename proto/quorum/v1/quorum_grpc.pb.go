@@ -25,6 +25,7 @@ const (
 	QuorumService_Prepare_FullMethodName            = "/quorum.v1.QuorumService/Prepare"
 	QuorumService_Commit_FullMethodName             = "/quorum.v1.QuorumService/Commit"
 	QuorumService_TransferLeadership_FullMethodName = "/quorum.v1.QuorumService/TransferLeadership"
+	QuorumService_CheckTransfer_FullMethodName      = "/quorum.v1.QuorumService/CheckTransfer"
 	QuorumService_ChangeQuorum_FullMethodName       = "/quorum.v1.QuorumService/ChangeQuorum"
 	QuorumService_Reach_FullMethodName              = "/quorum.v1.QuorumService/Reach"
 	QuorumService_RegisterController_FullMethodName = "/quorum.v1.QuorumService/RegisterController"
@@ -48,6 +49,9 @@ type QuorumServiceClient interface {
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// TransferLeadership hands the active controller's role to another voter.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// CheckTransfer runs the checks of TransferLeadership and changes nothing. It is a separate method, because an older
+	// node would ignore a flag and transfer.
+	CheckTransfer(ctx context.Context, in *CheckTransferRequest, opts ...grpc.CallOption) (*CheckTransferResponse, error)
 	// ChangeQuorum starts to add, replace or remove a voter. It is idempotent. Nodes other than the active controller
 	// return NOT_CONTROLLER.
 	ChangeQuorum(ctx context.Context, in *ChangeQuorumRequest, opts ...grpc.CallOption) (*ChangeQuorumResponse, error)
@@ -109,6 +113,16 @@ func (c *quorumServiceClient) TransferLeadership(ctx context.Context, in *Transf
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TransferLeadershipResponse)
 	err := c.cc.Invoke(ctx, QuorumService_TransferLeadership_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *quorumServiceClient) CheckTransfer(ctx context.Context, in *CheckTransferRequest, opts ...grpc.CallOption) (*CheckTransferResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckTransferResponse)
+	err := c.cc.Invoke(ctx, QuorumService_CheckTransfer_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -211,6 +225,9 @@ type QuorumServiceServer interface {
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// TransferLeadership hands the active controller's role to another voter.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// CheckTransfer runs the checks of TransferLeadership and changes nothing. It is a separate method, because an older
+	// node would ignore a flag and transfer.
+	CheckTransfer(context.Context, *CheckTransferRequest) (*CheckTransferResponse, error)
 	// ChangeQuorum starts to add, replace or remove a voter. It is idempotent. Nodes other than the active controller
 	// return NOT_CONTROLLER.
 	ChangeQuorum(context.Context, *ChangeQuorumRequest) (*ChangeQuorumResponse, error)
@@ -249,6 +266,9 @@ func (UnimplementedQuorumServiceServer) Commit(context.Context, *CommitRequest) 
 }
 func (UnimplementedQuorumServiceServer) TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method TransferLeadership not implemented")
+}
+func (UnimplementedQuorumServiceServer) CheckTransfer(context.Context, *CheckTransferRequest) (*CheckTransferResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method CheckTransfer not implemented")
 }
 func (UnimplementedQuorumServiceServer) ChangeQuorum(context.Context, *ChangeQuorumRequest) (*ChangeQuorumResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ChangeQuorum not implemented")
@@ -360,6 +380,24 @@ func _QuorumService_TransferLeadership_Handler(srv interface{}, ctx context.Cont
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QuorumServiceServer).TransferLeadership(ctx, req.(*TransferLeadershipRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _QuorumService_CheckTransfer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckTransferRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).CheckTransfer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_CheckTransfer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).CheckTransfer(ctx, req.(*CheckTransferRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -494,6 +532,10 @@ var QuorumService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferLeadership",
 			Handler:    _QuorumService_TransferLeadership_Handler,
+		},
+		{
+			MethodName: "CheckTransfer",
+			Handler:    _QuorumService_CheckTransfer_Handler,
 		},
 		{
 			MethodName: "ChangeQuorum",

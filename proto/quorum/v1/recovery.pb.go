@@ -95,7 +95,12 @@ type BrokerPosition struct {
 	// faulty is true if the image's digest did not match the controller's.
 	Faulty bool `protobuf:"varint,7,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	// age_ms is the time since the node received this message. It is set only in InspectResponse.
-	AgeMs         int64 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	AgeMs int64 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// last_batch_time_ms of its image, or 0. After a rollback, it distinguishes two entries with the same position.
+	LastBatchTimeMs int64 `protobuf:"varint,9,opt,name=last_batch_time_ms,json=lastBatchTimeMs,proto3" json:"last_batch_time_ms,omitempty"`
+	// lost is true if the quorum lacks this position. It is set only in the InspectResponse of a node that has detected
+	// a rollback.
+	Lost          bool `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -186,6 +191,20 @@ func (x *BrokerPosition) GetAgeMs() int64 {
 	return 0
 }
 
+func (x *BrokerPosition) GetLastBatchTimeMs() int64 {
+	if x != nil {
+		return x.LastBatchTimeMs
+	}
+	return 0
+}
+
+func (x *BrokerPosition) GetLost() bool {
+	if x != nil {
+		return x.Lost
+	}
+	return false
+}
+
 // ReportPositionRequest is sent once a second to every known quorum node.
 type ReportPositionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -236,7 +255,9 @@ func (x *ReportPositionRequest) GetPosition() *BrokerPosition {
 type ReportPositionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// upload asks the broker to call UploadCopy.
-	Upload        bool `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
+	Upload bool `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
+	// rolled_back has the same meaning as in StatusResponse.
+	RolledBack    string `protobuf:"bytes,2,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +297,13 @@ func (x *ReportPositionResponse) GetUpload() bool {
 		return x.Upload
 	}
 	return false
+}
+
+func (x *ReportPositionResponse) GetRolledBack() string {
+	if x != nil {
+		return x.RolledBack
+	}
+	return ""
 }
 
 // UploadCopyRequest is a part of a snapshot.
@@ -1178,7 +1206,7 @@ const file_quorum_v1_recovery_proto_rawDesc = "" +
 	"\x18quorum/v1/recovery.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x16quorum/v1/quorum.proto\"g\n" +
 	"\bPosition\x12)\n" +
 	"\x10controller_epoch\x18\x01 \x01(\x03R\x0fcontrollerEpoch\x120\n" +
-	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\"\xbd\x02\n" +
+	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\"\xfe\x02\n" +
 	"\x0eBrokerPosition\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x1d\n" +
 	"\n" +
@@ -1188,11 +1216,16 @@ const file_quorum_v1_recovery_proto_rawDesc = "" +
 	"\tannounced\x18\x05 \x01(\v2\x13.quorum.v1.PositionR\tannounced\x12,\n" +
 	"\x12leader_verified_ms\x18\x06 \x01(\x03R\x10leaderVerifiedMs\x12\x16\n" +
 	"\x06faulty\x18\a \x01(\bR\x06faulty\x12\x15\n" +
-	"\x06age_ms\x18\b \x01(\x03R\x05ageMs\"N\n" +
+	"\x06age_ms\x18\b \x01(\x03R\x05ageMs\x12+\n" +
+	"\x12last_batch_time_ms\x18\t \x01(\x03R\x0flastBatchTimeMs\x12\x12\n" +
+	"\x04lost\x18\n" +
+	" \x01(\bR\x04lost\"N\n" +
 	"\x15ReportPositionRequest\x125\n" +
-	"\bposition\x18\x01 \x01(\v2\x19.quorum.v1.BrokerPositionR\bposition\"0\n" +
+	"\bposition\x18\x01 \x01(\v2\x19.quorum.v1.BrokerPositionR\bposition\"Q\n" +
 	"\x16ReportPositionResponse\x12\x16\n" +
-	"\x06upload\x18\x01 \x01(\bR\x06upload\"D\n" +
+	"\x06upload\x18\x01 \x01(\bR\x06upload\x12\x1f\n" +
+	"\vrolled_back\x18\x02 \x01(\tR\n" +
+	"rolledBack\"D\n" +
 	"\x11UploadCopyRequest\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"\x14\n" +

@@ -1,4 +1,4 @@
-package torture
+package harness
 
 import (
 	"bytes"
@@ -7,19 +7,20 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 )
 
 // wallEpochSeconds is the time from 1885 to 1970. time.Now adds it to the system time, because a time.Time counts from 1885.
 const wallEpochSeconds = 2_682_288_000
 
-// copyWithWrongClock copies a Go program and shifts the wall clock of the copy by skew. Its monotonic clock is unchanged,
+// CopyWithWrongClock copies a Go program and shifts the wall clock of the copy by skew. Its monotonic clock is unchanged,
 // as on a machine whose date is set wrong.
 //
 // The usual tools do not work here. Linux time namespaces do not cover the wall clock, and libfaketime hooks the C
 // library, which Go does not use. So this function changes the constant wallEpochSeconds in the machine code of
 // time.Now. That needs linux/amd64; elsewhere it returns an error.
-func copyWithWrongClock(from, to string, skew time.Duration) error {
+func CopyWithWrongClock(from, to string, skew time.Duration) error {
 	program, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -43,5 +44,8 @@ func copyWithWrongClock(from, to string, skew time.Duration) error {
 		return errors.New("time.Now does not contain the expected constant")
 	}
 	binary.LittleEndian.PutUint32(code[bytes.Index(code, constant):], uint32(wallEpochSeconds+skew/time.Second))
+	// A child that another test forks now would inherit the open file, and running the copy would fail with ETXTBSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	return os.WriteFile(to, program, 0o700)
 }

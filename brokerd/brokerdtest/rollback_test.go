@@ -1,0 +1,274 @@
+package brokerdtest_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/fsm"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+	"github.com/skiffmq/skiff/quorum/raftstore"
+)
+
+// backUpQuorum copies the disks of a stopped quorum. The function that it returns puts the copies in their place.
+func backUpQuorum(t *testing.T, q *quorumtest.Cluster) (rollBack func()) {
+	t.Helper()
+	backups := map[*quorumtest.Node]string{}
+	for _, n := range q.Nodes {
+		backups[n] = t.TempDir()
+		if err := os.CopyFS(backups[n], os.DirFS(n.Dir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return func() {
+		for n, dir := range backups {
+			n.Dir = dir
+		}
+	}
+}
+
+func startQuorum(q *quorumtest.Cluster) {
+	for _, n := range q.Nodes {
+		q.Start(n)
+	}
+}
+
+func awaitRollbackDetected(c *brokerdtest.Cluster) {
+	c.Await("the leader to detect the rollback", func() bool {
+		return c.Quorum.Active() == nil &&
+			slices.ContainsFunc(c.Quorum.Nodes, func(n *quorumtest.Node) bool { return strings.Contains(n.Status().NotReady, "rolled back") })
+	})
+}
+
+// keepWriting changes a config of topic "t" every 50 ms, until stop is called. Each change is one record.
+func keepWriting(t *testing.T, c *brokerdtest.Cluster) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	tool := c.Controller()
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for ctx.Err() == nil {
+			// The callers check the logs, so the result does not matter.
+			_, _ = tool.AlterConfigs(ctx, &controllerv1.AlterConfigsRequest{Resources: []*controllerv1.AlterConfigsResource{{
+				Type: int32(fsm.TopicResource("t").Type), Name: "t", Changes: []*controllerv1.ConfigChange{{
+					Key: "retention.ms", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: new(fmt.Sprint(time.Now().UnixMilli())),
+				}},
+			}}})
+			time.Sleep(50 * time.Millisecond)
+		}
+	})
+	stop = func() { cancel(); writer.Wait() }
+	t.Cleanup(stop)
+	return stop
+}
+
+// writeUntil writes until the quorum has passed a metadata offset.
+func writeUntil(t *testing.T, c *brokerdtest.Cluster, offset int64) {
+	t.Helper()
+	defer keepWriting(t, c)()
+	c.Await("the writes", func() bool { return c.Image().AppliedOffset() > offset })
+}
+
+// offsetLedger maps each metadata offset to the digest of the image after the entry that contains it.
+type offsetLedger map[int64]fsm.Digest
+
+// add replays the committed Raft log of every node. It fails if an offset gets a second digest.
+func (l offsetLedger) add(t *testing.T, q *quorumtest.Cluster) {
+	t.Helper()
+	for _, n := range q.Nodes {
+		if err := l.addLog(n.Dir, n.Status().CommitIndex); err != nil {
+			t.Fatalf("%s: %v", n.Name, err)
+		}
+	}
+}
+
+func (l offsetLedger) addLog(dir string, commitIndex uint64) error {
+	disk, err := raftstore.ReadOwnDisk(dir)
+	if err != nil {
+		return err
+	}
+	img, err := raftstore.ReadImageAt(dir, disk.SnapshotOffset+1)
+	if err != nil {
+		return err
+	}
+	return raftstore.ReadLog(dir, disk.SnapshotIndex+1, func(e raftstore.LogEntry) error {
+		if e.Kind != "LogCommand" || e.Index > commitIndex {
+			return nil
+		}
+		envelope, err := fsm.DecodeEnvelope(e.Data)
+		if err != nil {
+			return err
+		}
+		result := fsm.Apply(img, fsm.Entry{Envelope: envelope, ControllerEpoch: img.EpochBase() + int64(e.Term)})
+		for offset := img.NextOffset(); offset < result.Image.NextOffset(); offset++ {
+			if before, used := l[offset]; used && before != result.Image.Digest() {
+				return fmt.Errorf("metadata offset %d is used twice, with the digests %s and %s", offset, before, result.Image.Digest())
+			}
+			l[offset] = result.Image.Digest()
+		}
+		img = result.Image
+		return result.Err
+	})
+}
+
+func TestRolledBackQuorumReusesNoOffset(t *testing.T) {
+	for name, tc := range map[string]struct {
+		nodes       int
+		store       raftstore.Kind
+		stopBrokers bool
+	}{
+		"three nodes":                 {nodes: 3},
+		"one node with raft-wal":      {nodes: 1, store: raftstore.WAL},
+		"backup of a stopped cluster": {nodes: 1, stopBrokers: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				testRollback(t, brokerdtest.NewWith(t, tc.nodes, 1, nil, func(cfg *quorum.Config) { cfg.LogStore = tc.store }), tc.stopBrokers)
+			})
+		})
+	}
+}
+
+func testRollback(t *testing.T, c *brokerdtest.Cluster, stopBrokers bool) {
+	t.Helper()
+	q, b, ledger := c.Quorum, c.Brokers[0], offsetLedger{}
+	c.CreateTopic("t", 1, 1, nil)
+	if stopBrokers {
+		if err := c.Terminate(b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	q.Stop()
+	rollBack := backUpQuorum(t, q)
+	if startQuorum(q); stopBrokers {
+		c.Start(b)
+		c.AwaitReady()
+	}
+	c.CreateTopic("newer", 2, 1, nil)
+	lost := quietImage(c)
+	ledger.add(t, q)
+
+	q.Stop()
+	c.Isolate(b) // until after the election, so that the broker's report comes later than the writes
+	rollBack()
+	stopWriting := keepWriting(t, c)
+	startQuorum(q)
+	c.Await("a leader", func() bool { return q.Nodes[0].Status().LeaderID >= 0 })
+	time.Sleep(500 * time.Millisecond)
+	c.Heal(b)
+	time.Sleep(15 * time.Second) // longer than a session, and than a report counts
+	ledger.add(t, q)
+	awaitRollbackDetected(c)
+	if len(q.Nodes) > 1 {
+		_, err := recoverQuorum(t, c, q.Voters()[:1], bootstrap.Recovery{})
+		wantRefusal(t, err, "nodes 102, 103 would")
+	}
+	stopWriting()
+	recoverFromBrokers(t, c, lost)
+	writeUntil(t, c, c.Image().NextOffset())
+	ledger.add(t, q)
+}
+
+// A single node has the same term after each start from the same disk. So the quorum passes the position of broker 1 in
+// the same controller epoch, and at an entry boundary. Broker 2 was down since the backup, and follows the quorum.
+func TestLateBrokerDetectsARollback(t *testing.T) {
+	for name, restart := range map[string]bool{"entry in the feed": false, "entry in the history": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testLateBroker(t, restart) })
+		})
+	}
+}
+
+func testLateBroker(t *testing.T, restart bool) {
+	t.Helper()
+	c := brokerdtest.NewWith(t, 1, 2, nil, func(cfg *quorum.Config) { cfg.SnapshotInterval = time.Second })
+	q, late, other := c.Quorum, c.Brokers[0], c.Brokers[1]
+	if err := c.Terminate(other); err != nil {
+		t.Fatal(err)
+	}
+	c.CreateTopic("t", 1, 1, nil)
+	q.Stop()
+	rollBack := backUpQuorum(t, q)
+	startQuorum(q)
+	c.CreateTopic("newer", 1, 1, nil)
+	want := produce(t, c.Client(), "newer", 0, 5)
+	lost := quietImage(c)
+	q.Stop()
+	c.Crash(late)
+
+	rollBack()
+	startQuorum(q)
+	writeUntil(t, c, lost.NextOffset())
+	if got := c.Image().ControllerEpoch(); got != lost.ControllerEpoch() {
+		t.Fatalf("the controller epoch is %d, but the test needs %d", got, lost.ControllerEpoch())
+	}
+	c.Start(other)
+	c.AwaitReady()
+	if restart { // the feed then begins at the snapshot
+		index := q.Nodes[0].Status().AppliedIndex
+		c.Await("a snapshot", func() bool { return q.Nodes[0].Status().SnapshotIndex >= index })
+		q.Stop()
+		startQuorum(q)
+		q.AwaitSame()
+	}
+	c.Start(late)
+	time.Sleep(5 * time.Second)
+	if s := late.Status(); s.Ready || s.Image.Digest() != lost.Digest() {
+		t.Fatalf("the late broker has followed the quorum:\n%s", c.Describe())
+	}
+	awaitRollbackDetected(c)
+	done, err := recoverQuorum(t, c, q.Voters(), bootstrap.Recovery{})
+	if r := done.Report; err != nil || r.Source != "broker 1" || r.Kept.Next != lost.NextOffset() || r.Complete() {
+		t.Fatalf("%v, report:\n%s", err, r)
+	}
+	c.AwaitElected()
+	c.AwaitReady()
+	same(t, want, consume(t, c, "newer", len(want)))
+}
+
+// The durations are in virtual time.
+func TestOnlyAColdStartWaitsForBrokers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 2, nil)
+		q, b := c.Quorum, c.Brokers[0]
+		wantDelay := func(what string, least, most time.Duration) {
+			t.Helper()
+			c.Await("a leader", func() bool {
+				return slices.ContainsFunc(q.Running(), func(n *quorumtest.Node) bool { return n.Status().RaftState == "Leader" })
+			})
+			elected := time.Now()
+			c.Await("an active controller", func() bool { return q.Active() != nil })
+			if took := time.Since(elected); took < least || took > most {
+				t.Errorf("%s: the leader became active after %s, want %s to %s", what, took, least, most)
+			}
+		}
+		if err := c.Terminate(c.Brokers[1]); err != nil { // a fenced broker must not delay any of the following
+			t.Fatal(err)
+		}
+		q.Stop()
+		c.Crash(b)
+		startQuorum(q)
+		c.Start(b)
+		wantDelay("restart of the cluster", 0, 100*time.Millisecond)
+		c.AwaitReady()
+
+		q.Stop()
+		c.Crash(b)
+		startQuorum(q)
+		wantDelay("restart without the broker", 2900*time.Millisecond, 3100*time.Millisecond)
+
+		time.Sleep(6 * time.Second) // the nodes register
+		q.Crash(q.Active())
+		wantDelay("failover without the broker", 0, 100*time.Millisecond)
+	})
+}

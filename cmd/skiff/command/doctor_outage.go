@@ -1,0 +1,78 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// reportAgeMax is how long a position report shows that its broker is running. Brokers send one every second.
+const reportAgeMax = 10 * time.Second
+
+// examineWithoutController adds the brokers to the report of a quorum without an active controller. They matter then,
+// because a recovery needs their copies of the metadata.
+func (f *finder) examineWithoutController(ctx context.Context, c *client.Client, status quorumStatus, r *doctorReport) {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout/3) // a frozen node never sends its metadata
+	defer cancel()
+	waiting, err := status.waitingBrokers(ctx, c)
+	switch {
+	case len(waiting) > 0:
+		r.State = append(r.State, "these brokers have a copy of the metadata and are waiting for a controller: "+ids(waiting))
+	case err != nil:
+		r.State = append(r.State, "cannot read which brokers are waiting for a controller: "+client.Reason(err))
+	}
+	known := status.reference()
+	if known == nil {
+		allEmpty := !slices.ContainsFunc(status.Nodes, func(n nodeStatus) bool { return n.silent() || n.State == preparedState })
+		if allEmpty && len(waiting) > 0 {
+			r.Problems = byCause(append(r.Problems, newProblem(problemNoMajority,
+				"if the volumes are only unmounted, mount them; otherwise keep the brokers running and follow "+recoveryPage,
+				"the quorum nodes have lost their disks: they are empty, but brokers of an existing cluster connect to them")))
+		}
+		r.State = append(r.State, "the brokers' ports were not checked, because no node has returned their addresses")
+		return
+	}
+	brokers, err := f.fetchBrokers(ctx, known)
+	if err != nil {
+		r.State = append(r.State, fmt.Sprintf("the brokers' ports were not checked: %v", err))
+		return
+	}
+	open := 0
+	for _, b := range brokers.brokers {
+		switch p := b.certificateProblem(); {
+		case b.dialError == nil:
+			open++
+		case p != nil:
+			r.Problems = append(r.Problems, p)
+		case !slices.Contains(waiting, b.ID): // without a controller it is never fenced
+			r.Problems = append(r.Problems, newProblem(problemNodeDown, "start it, and read its log if it exits", "%s does not answer: %v", b.name(), b.dialError))
+		}
+	}
+	r.State = append(r.State, fmt.Sprintf("%d of %d brokers accept connections; the list is from node %d and may be outdated", open, len(brokers.brokers), known.ID))
+}
+
+// waitingBrokers returns the sorted ids of the brokers that have recently reported their position to a reachable node.
+// If a node fails, it returns that error and the brokers of the other nodes.
+func (s quorumStatus) waitingBrokers(ctx context.Context, c *client.Client) (brokers []int32, failed error) {
+	counts := func(p *quorumv1.BrokerPosition) bool {
+		return p.GetAgeMs() <= reportAgeMax.Milliseconds() && (s.ClusterID == "" || s.ClusterID == p.GetClusterId())
+	}
+	for _, n := range s.Nodes {
+		if n.silent() {
+			continue
+		}
+		positions, err := c.BrokerPositions(ctx, n.Address)
+		failed = firstError(failed, err)
+		for _, p := range positions {
+			if counts(p) {
+				brokers = append(brokers, p.GetBrokerId())
+			}
+		}
+	}
+	slices.Sort(brokers)
+	return slices.Compact(brokers), failed
+}

@@ -1,0 +1,65 @@
+package command
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+)
+
+func votersFlag(nodes ...*quorumtest.Node) string {
+	var list []string
+	for _, n := range nodes {
+		list = append(list, fmt.Sprintf("%d@%s", n.ID, n.Addr))
+	}
+	return "--voters " + strings.Join(list, ",")
+}
+
+func TestApplyDryRunEndsLikeTheRealRun(t *testing.T) {
+	for name, test := range map[string]struct {
+		args func(*quorumtest.Cluster) string
+		code int
+		text string
+	}{
+		"an addition allows the removal": {func(c *quorumtest.Cluster) string {
+			return votersFlag(c.Add(104), c.Nodes[0], c.Nodes[1])
+		}, config.ExitOK, "remove  103"},
+		"the second removal uses up the margin": {func(c *quorumtest.Cluster) string {
+			return votersFlag(c.Add(104), c.Nodes[0])
+		}, config.ExitRefused, "remove node 103: without node 103, 2 of 2 voters would be healthy"},
+		"the margin is given up": {func(c *quorumtest.Cluster) string {
+			return votersFlag(c.Nodes[0]) + " --accept-no-margin"
+		}, config.ExitOK, "remove  103"},
+		"a dead voter stays": {func(c *quorumtest.Cluster) string {
+			c.Crash(c.Nodes[0])
+			return votersFlag(c.Add(104), c.Nodes[0]) + " --accept-no-margin"
+		}, config.ExitRefused, "remove node 103: without node 103, 1 of 2 voters would be healthy"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := quorumtest.New(t, 3, nil)
+				args := test.args(c)
+				time.Sleep(15 * time.Second)
+				before := c.Active().Status().LastIndex
+				expectExit(t, finderOf(c).quorumApply(), args+" --dry-run", test.code, test.text)
+				if after := c.Active().Status().LastIndex; after != before {
+					t.Errorf("the dry run has written %d entries", after-before)
+				}
+				expectExit(t, finderOf(c).quorumApply(), args, test.code, test.text)
+			})
+		})
+	}
+}
+
+func TestApplyDryRunChecksAnInit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.Start(t, 1, nil)
+		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", config.ExitRefused, "101")
+		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 101@c1:9093", config.ExitOK, "init")
+		expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "the quorum is not initialised")
+	})
+}

@@ -1,0 +1,20 @@
+package main
+
+// rollback tests the checks against quorum disks that were all rolled back.
+var rollback = Suite{
+	Name: "rollback", Package: "./brokerd/brokerdtest",
+	Edits: []Edit{
+		unless("quorum/leadership.go", "if leading && %s {", "m.isColdStart()", "wait"),
+		unless("quorum/coldstart.go", "|| %s)", "len(reports) == 0", "fenced"),
+		unless("quorum/divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
+		either("quorum/divergence.go", "|| %s {", "m.history.log() == nil", "history"),
+		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
+	},
+	Mutants: []Mutant{
+		{Name: "a cold start without the brokers' positions", Switches: []string{"wait"}, Test: "TestRolledBackQuorumReusesNoOffset"},
+		{Name: "a cold start that ignores fenced brokers", Switches: []string{"fenced"}, Test: "TestRolledBackQuorumReusesNoOffset"},
+		{Name: "entries compared only by position", Switches: []string{"time"}, Test: "TestLateBrokerDetectsARollback"},
+		{Name: "entries compared only in the feed", Switches: []string{"history"}, Test: "TestLateBrokerDetectsARollback"},
+		{Name: "a stream to a diverged broker", Switches: []string{"stream"}, Test: "TestLateBrokerDetectsARollback"},
+	},
+}

@@ -1,0 +1,60 @@
+package quorum
+
+import (
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// coldStartWait limits how long the first leader after a restart of the quorum waits for the brokers. A running broker
+// reconnects and reports about once a second.
+const coldStartWait = 3 * time.Second
+
+// isColdStart reports whether the quorum may have had no active controller since this process started. Only an active
+// controller can register the process, so an ordinary failover is not a cold start.
+func (m *member) isColdStart() bool {
+	img := m.machine.image.Load()
+	if self, ok := img.Controller(m.self.NodeID); ok && self.IncarnationID == m.node.incarnation {
+		return false
+	}
+	return img.ClaimOffset() >= 0 || m.logHasClaim() // brokers receive nothing before the first claim of a lineage
+}
+
+// awaitBrokerPositions delays the leader of term until the brokers have reported their positions. The disks may have
+// been rolled back while the quorum was down, and even the claim would then reuse a metadata offset (ADR 0075).
+func (m *member) awaitBrokerPositions(term uint64) {
+	if m.raftBarrier() != nil { // until the log is applied, the image lacks the latest brokers
+		return
+	}
+	timeout := time.After(coldStartWait)
+	for m.leadsIn(term) && m.isColdStart() {
+		missing := awaitedBrokers(m.machine.image.Load(), m.node.positions.newerThan(rollbackTTL))
+		if len(missing) == 0 {
+			return
+		}
+		select {
+		case <-m.brokerReported:
+		case <-timeout:
+			m.logger.Warn("brokers did not report after the restart of the quorum; continuing without them", "brokers", missing, "duration", coldStartWait)
+			return
+		case <-m.ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitedBrokers returns the brokers that a cold start still waits for. Fenced brokers may be gone for good, so they
+// count only until any broker has reported. They must count until then, because all brokers are fenced in the backup of
+// a stopped cluster.
+func awaitedBrokers(img *fsm.Image, reports []*quorumv1.BrokerPosition) []int32 {
+	var ids []int32
+	for b := range img.Brokers() {
+		reported := slices.ContainsFunc(reports, func(p *quorumv1.BrokerPosition) bool { return p.GetBrokerId() == b.ID })
+		if !reported && (!b.Fenced || len(reports) == 0) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
