@@ -31,7 +31,7 @@ func MakeWritableHint() string {
 func Correct(logger hclog.Logger, dir string, patterns ...string) {
 	changed, err := Restrict(dir, patterns...)
 	if changed > 0 {
-		logger.Info("files were readable by other users; removed their permissions", "dir", dir, "changed", changed)
+		logger.Info("files were readable by other users; made them private", "dir", dir, "changed", changed)
 	}
 	if err != nil {
 		logger.Warn("cannot make files private", "dir", dir, "error", err, "fix", "change the owner of the directory, or run chmod -R go-rwx as its owner")

@@ -232,7 +232,8 @@ func (n *Node) exclusively(ctx context.Context, do func() error) error {
 	return err
 }
 
-// publish updates view from the identity.
+// publish copies the node's identity into n.view for concurrent readers, and the voters' addresses into the address
+// book.
 func (n *Node) publish() {
 	id := n.identity
 	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted(), recovering: id.Replacing() != nil})

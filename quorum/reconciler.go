@@ -108,7 +108,7 @@ func (r *reconciler) state() membership.State {
 	return r.withTargets(observed)
 }
 
-// observe returns the committed configuration, without targets, and its index.
+// observe returns Raft's committed configuration and its log index. The caller adds the targets from the metadata.
 func (r *reconciler) observe(healthy func(transport.PeerID) bool) (membership.State, uint64) {
 	index, servers := r.m.committed.load()
 	s := membership.State{Uncommitted: !slices.Equal(servers, r.m.servers())}

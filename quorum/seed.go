@@ -71,7 +71,7 @@ func (m *member) checkJoinable(node peerStatus) error {
 	case plan != nil && plan.GetClusterId() != m.plan.ClusterID:
 		return fmt.Errorf("%s belongs to cluster %s; correct the address, or start the node with an empty directory", name, plan.GetClusterId())
 	case plan != nil && !m.isOwnPlan(plan):
-		return fmt.Errorf("%s has metadata of another restore; start it with an empty directory", name)
+		return fmt.Errorf("%s has metadata from before a restore, or from another restore; start it with an empty directory", name)
 	case st.GetState() == quorumv1.NodeState_NODE_STATE_FORMATTED:
 		return fmt.Errorf("%s has a directory that has left the quorum; start it with an empty directory", name)
 	case max(st.GetNewestLevel(), 1) < img.Level() || st.GetNewestDigestVersion() < int32(img.DigestVersion()):

@@ -54,7 +54,7 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 	v, end := l.view.Load(), l.end.Load()
 	n, err := l.expired(v, policy, now)
 	if err != nil {
-		return 0, fmt.Errorf("retain %s: %w", l.dir, err)
+		return 0, fmt.Errorf("apply retention to %s: %w", l.dir, err)
 	}
 	if n == len(v.segments) {
 		if n, err = l.rollExpired(v, end); err != nil {
@@ -153,7 +153,7 @@ func (l *Log) deleteOldest(n int) (int, error) {
 		err = errors.Join(err, s.remove())
 	}
 	if err != nil {
-		return n, fmt.Errorf("retain %s: %w", l.dir, err)
+		return n, fmt.Errorf("apply retention to %s: %w", l.dir, err)
 	}
 	return n, nil
 }

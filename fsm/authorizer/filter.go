@@ -15,13 +15,14 @@ const (
 	patternMatch = 2
 )
 
-// Filter selects ACLs to list or delete, like Kafka's AclBindingFilter. The number 1 and a nil string match any value.
+// Filter selects ACLs to list or delete, like Kafka's AclBindingFilter. A field matches any value if it is nil or 1
+// (Kafka's ANY).
 type Filter struct {
 	ResourceType, PatternType, Operation, Permission int32
 	ResourceName, Principal, Host                    *string
 }
 
-// Check returns an error if the filter has a number that this build does not know.
+// Check returns an error if the filter has an enum value that this build does not know.
 func (f Filter) Check() error {
 	for _, n := range []struct {
 		what    string

@@ -27,7 +27,8 @@ type pattern struct {
 	prefixed bool
 }
 
-// patternOf returns false if this build does not know the ACL's resource type or pattern type.
+// patternOf returns the resource pattern of an ACL. It returns false if this build does not know the ACL's resource
+// type or pattern type.
 func patternOf(a fsm.ACL) (pattern, bool) {
 	p := pattern{Resource{ResourceType(a.ResourceType), a.ResourceName}, a.PatternType == patternPrefixed}
 	return p, p.Type.known() && (p.prefixed || a.PatternType == patternLiteral)

@@ -40,7 +40,7 @@ func (x *Index) lookup(c Client, target pattern) (p Permissions) {
 }
 
 // AnyTopic returns permissions that allow Write if the client may write to at least one topic name. An idempotent
-// producer needs that to get a producer id (KIP-679). They are Covered if all topic names are.
+// producer needs that to get a producer id (KIP-679). The result is Covered only if one ACL applies to all topics.
 //
 // An Allow counts unless one Deny covers its whole pattern. The search visits only the client's own ACLs, and usually
 // ends at the first.

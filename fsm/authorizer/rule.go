@@ -37,7 +37,7 @@ type clientKey struct {
 	Client
 }
 
-// keyOf also removes the differences between spellings of an address, such as ::ffff:10.0.0.1 and 10.0.0.1.
+// keyOf returns the key of a client. It normalises the address, so that ::ffff:10.0.0.1 equals 10.0.0.1.
 func keyOf(c Client) clientKey {
 	return clientKey{xxh3.HashString(c.Principal), Client{c.Principal, c.Address.Unmap().WithZone("")}}
 }
@@ -64,7 +64,7 @@ func ruleOf(a fsm.ACL) rule {
 	r := rule{client: keyOf(Client{a.Principal, address}), id: a.ID}
 	switch {
 	case err != nil && a.Host != wildcard:
-		// Kafka stores host names, but compares only addresses. Such an ACL matches no client.
+		// Kafka accepts a host name in an ACL, but compares only IP addresses. Such an ACL matches no client.
 	case a.Permission == permissionAllow:
 		r.allowed = Operation(a.Operation).named()
 	default:

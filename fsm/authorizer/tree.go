@@ -7,7 +7,7 @@ import (
 )
 
 // node is a persistent radix tree of resource names. The labels on the path to a node spell its name. The zero value is
-// an empty tree. Invariant: every other node has rules, or at least two children.
+// an empty tree. Invariant: every node except the root has rules, or at least two children.
 //
 // A lookup in a large tree mostly waits for memory. Children are therefore stored by value and found through a bitmap,
 // which costs one cache miss for each level. hashicorp/go-immutable-radix needs three.

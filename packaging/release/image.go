@@ -21,7 +21,8 @@ import (
 const (
 	// imageName starts with localhost, so that an engine never pulls an unrelated "skiff" from a public registry.
 	imageName = "localhost/skiff:latest"
-	// imageUID is Bitnami's. Data directories are also writable for group 0, which platforms with random user ids use.
+	// imageUID is the user id of the image, the same as in Bitnami's images. Data directories are also writable for
+	// group 0, which platforms with random user ids use.
 	imageUID = 1001
 )
 

@@ -16,7 +16,7 @@ const (
 	// BrokerWatch is how long a node must have been running before Init concludes that no broker is looking for it.
 	// Brokers reconnect and report about once a second.
 	BrokerWatch = 3 * time.Second
-	// brokerRecent is how long a broker's report prevents Init.
+	// brokerRecent is how long Init refuses after a broker last looked for its quorum on a voter.
 	brokerRecent = time.Minute
 )
 

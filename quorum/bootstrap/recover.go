@@ -108,7 +108,8 @@ func (f *recoverFlow) run(ctx context.Context) error {
 	return f.commitRecovery(ctx)
 }
 
-// unreachableWait is how long a member must stay unreachable. It outlasts a reboot of a switch or a long pause.
+// unreachableWait is how long a member must stay unreachable before it can count as lost. It outlasts a reboot of a
+// switch or a long pause.
 const unreachableWait = 30 * time.Second
 
 // decide chooses the copy, and checks that the old quorum cannot work.

@@ -25,8 +25,8 @@ func (f *flow) votersHolding(plan *quorumv1.Plan, state quorumv1.NodeState) []Vo
 	return slices.DeleteFunc(slices.Clone(f.voters), func(v Voter) bool { return !holds(f.status[v.NodeID], plan, state) })
 }
 
-// resume completes a recovery that a voter has committed. It returns false if there is none, or if the recovered
-// quorum has changed since, because it may have lost its majority again.
+// resume completes a recovery that a voter has committed. It returns false if there is none. It also returns false if
+// the recovered quorum has changed since, because that quorum may need a new recovery.
 func (f *recoverFlow) resume(ctx context.Context) (bool, error) {
 	for _, v := range f.voters {
 		plan := f.status[v.NodeID].GetPlan()
@@ -64,7 +64,7 @@ func (f *recoverFlow) isWholeQuorum(plan *quorumv1.Plan) bool {
 }
 
 // prepareRecovery stores the plan and the report on every voter. A leader that has detected a rollback comes last,
-// because its followers accept the plan only while it reports that.
+// because its followers accept the plan only while it still reports the rollback.
 func (f *recoverFlow) prepareRecovery(ctx context.Context, report []byte) error {
 	voters := slices.Clone(f.voters)
 	if i := slices.IndexFunc(voters, func(v Voter) bool { return v.NodeID == f.rolledBackLeader }); f.rolledBack && i >= 0 {

@@ -68,7 +68,7 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 	return unreachable, nil
 }
 
-// isNewVoter reports whether the recovery takes a survivor out of the old quorum.
+// isNewVoter reports whether a survivor is a voter of the new quorum, and so leaves the old one.
 func (f *recoverFlow) isNewVoter(s recovery.Survivor) bool {
 	return bytes.Equal(f.status[s.NodeID].GetDirectoryId(), s.Directory.Bytes())
 }

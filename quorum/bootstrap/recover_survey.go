@@ -238,7 +238,7 @@ func (f *recoverFlow) isOtherCluster(id string) bool {
 }
 
 // addBrokers adds the latest report of each broker. A broker's copy is available only if it has reported since the
-// command started, which was elapsed ago.
+// command started. elapsed is the time since that start.
 func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Duration) error {
 	latest, via := map[int32]*quorumv1.BrokerPosition{}, map[int32]string{}
 	for _, n := range nodes {

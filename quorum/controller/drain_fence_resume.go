@@ -87,8 +87,9 @@ func (h *holding) fence() []*metadatav1.Record {
 	return append(h.env.leaveISRs(h.img, []int32{h.broker.ID}), h.holdRecord(proto.Bool(true))...)
 }
 
-// resume returns the records that end a hold. The broker takes over the partitions that drained brokers still lead.
-// [BalanceLeaders] later returns its preferred partitions. A fenced broker is unfenced by its next heartbeat.
+// resume returns the records that return a drained or fenced broker to service. The broker takes over the partitions
+// that drained brokers still lead. [BalanceLeaders] later returns its preferred partitions. A fenced broker is unfenced
+// by its next heartbeat.
 func (h *holding) resume() []*metadatav1.Record {
 	records := h.holdRecord(nil)
 	for b := range h.img.Brokers() {

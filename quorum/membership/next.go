@@ -39,8 +39,9 @@ type rule struct {
 
 // rules are in order of priority.
 //
-// A failed voter is removed before its replacement votes: 3, 2, 3 voters. The other order would pass through 4 voters
-// and need 3 of them, so the new node's failure would stop the quorum. A healthy voter is removed afterwards: 3, 4, 3.
+// A failed voter is removed before its replacement is promoted, so a quorum of 3 briefly has 2 voters. In the other
+// order it would have 4 and need 3 of them, so the new node's failure would stop it. A healthy voter is removed after
+// the promotion, so the quorum briefly has 4 voters.
 var rules = []rule{
 	{Remove, func(_ State, m Member) bool { return m.Leaving && m.Role == Learner }},
 	{Remove, func(s State, m Member) bool { return !m.Healthy && s.mayLeave(m) }},

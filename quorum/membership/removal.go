@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// CheckRemoval returns an error if the quorum would stop without a node id. Unless acceptNoMargin is set, it also
-// rejects a removal that uses up the margin. Removals that were accepted earlier count as done.
+// CheckRemoval returns an error if removing nodeID would leave no healthy majority. Unless acceptNoMargin is set, it
+// also rejects a removal that reduces [State.Margin] to zero. Removals that were accepted earlier count as done.
 func (s State) CheckRemoval(nodeID int32, acceptNoMargin bool) error {
 	before := s.withoutRemoved()
 	after := before.WithTarget(ID{NodeID: nodeID}).withoutRemoved()

@@ -29,12 +29,12 @@ type ID struct {
 type Member struct {
 	ID
 	Role Role
-	// Leaving is true if the target of the node id is another directory, or none.
+	// Leaving is true if the member is being replaced or removed.
 	Leaving bool
 	// Leader is true for the Raft leader.
 	Leader bool
-	// Healthy is true if the member responds to the leader and keeps up with its log. A node with a frozen image is
-	// healthy, because it still stores entries and votes.
+	// Healthy is true if the member responds to the leader and keeps up with its log. A node that has stopped applying
+	// entries counts as healthy, because it still stores entries and votes.
 	Healthy bool
 	// Ready is true if a joining node can become a learner, a learner can become a voter, or a voter can lead.
 	Ready bool
@@ -49,7 +49,7 @@ type State struct {
 	Uncommitted bool
 }
 
-// WithTargets applies all targets of an image.
+// WithTargets calls [State.WithTarget] for each target in the metadata.
 func (s State) WithTargets(img *fsm.Image) State {
 	for v := range img.QuorumVoters() {
 		s = s.WithTarget(ID{NodeID: v.ID, Directory: v.DirectoryID})
@@ -57,7 +57,8 @@ func (s State) WithTargets(img *fsm.Image) State {
 	return s
 }
 
-// WithTarget makes target the only directory of its node id that stays. A zero directory removes the node id.
+// WithTarget returns a state in which target is a member, and all other members with its node id are leaving. A zero
+// directory removes the node id.
 func (s State) WithTarget(target ID) State {
 	members := make([]Member, 0, len(s.Members)+1)
 	missing := !target.Directory.IsZero()

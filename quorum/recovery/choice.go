@@ -10,10 +10,11 @@ import (
 // ErrNoCopy is returned when no witness has a usable copy of the metadata.
 var ErrNoCopy = errors.New("no usable copy of the metadata was found")
 
-// Choice is the copy that a recovery starts from. It has one of two shapes:
+// Choice is the copy that a recovery starts from. If the copy has every record that is known to be committed, its
+// uncertain tail is kept. Otherwise the tail is dropped:
 //
-//	the copy has all that is known to be committed     -------- Proved = Known - - - - End
-//	it does not, and is cut                            -------- Proved = End           Known
+//	tail kept      -------- Proved = Known - - - - End
+//	tail dropped   -------- Proved = End           Known
 type Choice struct {
 	// Source has the chosen copy.
 	Source Witness
@@ -29,7 +30,7 @@ type Choice struct {
 
 // Choose selects the copy with the most committed records. Among equals it prefers the quorum disk that would win an
 // election, because its tail may have been acknowledged. It fails if the witnesses belong to different clusters or
-// restores, or with ErrNoCopy.
+// restores. It returns ErrNoCopy if no copy is usable.
 func Choose(all []Witness) (*Choice, error) {
 	witnesses, err := newestLineage(all)
 	if err != nil {

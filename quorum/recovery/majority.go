@@ -76,7 +76,7 @@ func Electable(survivors []Survivor) []int32 {
 	return nil
 }
 
-// Finding is the result of looking for a member. Of the findings at a member's addresses, the highest counts.
+// Finding is the result of looking for a member. If its addresses give different findings, the highest value wins.
 type Finding int
 
 const (

@@ -35,7 +35,7 @@ type Report struct {
 	Uncertain Uncertain `json:"uncertain"`
 	// Lost was committed, and the new quorum does not have it.
 	Lost Proof `json:"lost"`
-	// Unknown may or may not have existed.
+	// Unknown covers all later offsets. No witness shows whether they were ever written.
 	Unknown Unknown `json:"unknown"`
 	// Warnings describes copies that were unusable or damaged.
 	Warnings []string `json:"warnings"`
@@ -59,7 +59,7 @@ type Unknown struct {
 	// AcknowledgedAfter is a time on the old controller's clock, or zero. No change of this class was acknowledged
 	// before it.
 	AcknowledgedAfter time.Time `json:"acknowledged_after,omitzero"`
-	// AbsentBrokers lists the registered brokers whose copy was not available. They may have more.
+	// AbsentBrokers lists the registered brokers whose copy was not available. They may have newer metadata.
 	AbsentBrokers []int32 `json:"absent_brokers"`
 }
 

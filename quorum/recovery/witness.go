@@ -22,7 +22,8 @@ type Witness struct {
 	// Committed is the part of the copy that the witness alone proves to be committed. For a broker that is all of it,
 	// because brokers receive only committed entries.
 	Committed Position
-	// Announced is a committed position that a broker has seen in a beat. Its copy may end earlier.
+	// Announced is a committed position that a broker has learned from the metadata stream. The broker's own copy may
+	// end earlier.
 	Announced Position
 	// VerifiedMs is a time in Unix milliseconds, or 0. Announced includes every change acknowledged before that time.
 	VerifiedMs int64

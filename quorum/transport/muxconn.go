@@ -40,7 +40,7 @@ func (c *muxConn) restricted() bool { return !c.counted.Load() && c.mux.requires
 
 func (c *muxConn) reportUnverified(problem error) {
 	c.unverified.Store(true)
-	c.mux.limited.Warn("controller.tls=required would reject a peer", "address", c.RemoteAddr().String(), "error", problem)
+	c.mux.limited.Warn("controller.tls=required would reject an incoming connection", "address", c.RemoteAddr().String(), "error", problem)
 }
 
 // sniff reads the first bytes within handshakeTimeout. The next owner of the connection must clear the deadline.

@@ -129,7 +129,7 @@ func (w *eventCounts) add(e Event) bool {
 		w.dropped++
 		return false
 	}
-	// A shortened name would keep the whole original in memory.
+	// Copy the names, because a substring would keep the whole original in memory.
 	e.Client.Principal, e.Resource.Name = strings.Clone(e.Client.Principal), strings.Clone(e.Resource.Name)
 	w.repeated[e] = new(int)
 	w.byPrincipal[e.Client.Principal]++
@@ -138,7 +138,8 @@ func (w *eventCounts) add(e Event) bool {
 
 func shorten(name string) string { return name[:min(len(name), auditNameBytesMax)] }
 
-// fields quotes the names that a client chooses, so that they cannot add lines to the log.
+// fields returns the event's log fields. It quotes the names that a client chooses, so that they cannot add lines to
+// the log.
 func (e Event) fields() []any {
 	fields := []any{"principal", hclog.Quote(e.Client.Principal), "host", e.Client.Address.String(), "request", e.Request}
 	if e.Operation != 0 {

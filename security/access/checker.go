@@ -53,7 +53,7 @@ func (c *Checker) Denials(t authorizer.ResourceType) uint64 { return c.denials[t
 // Apply updates the ACLs that [Checker.Rights] uses. It must receive every delta, in order.
 func (c *Checker) Apply(delta *fsm.Delta, img *fsm.Image) { c.indexOf(img, delta) }
 
-// indexOf brings the index up to date with an image. Without the delta of a fold, it compares all ACLs.
+// indexOf brings the index up to date with an image. Without an incremental delta, it compares all ACLs.
 func (c *Checker) indexOf(img *fsm.Image, delta *fsm.Delta) *authorizer.Index {
 	if img == nil || !c.settings.Enabled {
 		return nil

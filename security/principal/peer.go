@@ -47,9 +47,9 @@ func (p NodePolicy) IsSuperUser(user Principal) bool {
 
 // Check returns nil if the peer may act as the node with this role and id.
 //
-// A certificate with node names acts as those nodes only, even if it belongs to a super user. Without a name, a super
-// user may act as any node, as in Kafka. clusterAction says that an ACL allows ClusterAction, which suffices for a
-// broker. It does not for a controller, because ACLs are stored in the quorum that the controllers have yet to form.
+// A certificate with node names acts as those nodes only, even if it belongs to a super user. Without node names, a
+// super user may act as any node, as in Kafka. clusterAction is true if an ACL allows the peer ClusterAction. That is
+// enough for a broker, but not for a controller: controllers must form the quorum before they can read its ACLs.
 func (p NodePolicy) Check(peer Peer, role Role, id int32, clusterAction bool) error {
 	if err := p.CheckServer(peer, role, id); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (p NodePolicy) Check(peer Peer, role Role, id int32, clusterAction bool) er
 }
 
 // CheckServer is Check for a peer that this process has dialed. It accepts a certificate without node names, because
-// the handshake has compared that with the host name.
+// the handshake has already checked the host name.
 func (p NodePolicy) CheckServer(peer Peer, role Role, id int32) error {
 	matches := func(n Node) bool {
 		return n.Role == role && (id == AnyID || n.ID == id) && (p.Cluster == "" || n.Cluster == p.Cluster)

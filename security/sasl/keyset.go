@@ -106,7 +106,8 @@ func (s *keySet) find(ctx context.Context, id string) ([]jose.JSONWebKey, error)
 	}
 	fetching := s.requestFetch()
 	if fetching == nil {
-		// The key may be new, and any client can use up the fetch. A rejection would be fatal for a valid client.
+		// The key may be new, and another client may have triggered the rate limit. Return a retriable error, because
+		// clients treat a rejection as fatal.
 		return nil, fmt.Errorf("%w: the token is signed with an unknown key, and it is too early to fetch the keys again", ErrUnavailable)
 	}
 	select {

@@ -37,7 +37,8 @@ type Config struct {
 	// ReloadInterval is how often [Store.Watch] reads the files. The default is 30 s.
 	ReloadInterval time.Duration
 
-	// BetweenNodes says that the peers have the same CAs. The store then rejects its own certificate if they would.
+	// BetweenNodes says that the peers have the same CAs. The store then rejects its own certificate if the peers would
+	// reject it.
 	BetweenNodes bool
 	// RequireNodeName and SuperUsers go into [Store.NodePolicy].
 	RequireNodeName bool
@@ -62,7 +63,8 @@ var (
 	trustForms = [][]string{{"tls.ca.file"}, {"ssl.truststore.location"}, {"ssl.truststore.certificates"}}
 )
 
-// Alternatives returns the keys that exclude key. For tls.ca.file, one of them is ssl.truststore.location.
+// Alternatives returns the config keys that cannot be set together with key. For tls.ca.file, one of them is
+// ssl.truststore.location.
 func Alternatives(key string) []string {
 	for _, forms := range [][][]string{keyForms, trustForms} {
 		for i, form := range forms {

@@ -35,8 +35,8 @@ func (s *Store) QuorumDialer(dial DialFunc, protocol string) DialFunc {
 	})
 }
 
-// PeerDialer is QuorumDialer for the gRPC calls of one quorum node to another. A response can stop the caller, so a
-// matching host name is not enough: the certificate must be one that Raft accepts.
+// PeerDialer is QuorumDialer for the gRPC calls of one quorum node to another. A response can make the calling node
+// shut down, so a matching host name is not enough: the server must be allowed to act as a controller.
 func (s *Store) PeerDialer(dial DialFunc) DialFunc {
 	return s.dialer(dial, ProtocolGRPC, func(server principal.Peer) error {
 		return s.NodePolicy().Check(server, principal.Controller, principal.AnyID, false)
@@ -84,8 +84,8 @@ func (s *Store) checkQuorumNode(conn *Conn, address, protocol string, check func
 	return s.RecordServer(address, protocol, cmp.Or(conn.Unverified, check(conn.Peer)))
 }
 
-// RecordServer returns problem, the result of checking the certificate of a dialed server. With [Config.Optional] it
-// returns nil instead, and reports the problem in the log and in [Store.UnverifiedServers].
+// RecordServer takes the result of checking a server's certificate, and normally returns it unchanged. With
+// [Config.Optional] it returns nil, logs any problem and counts it in [Store.UnverifiedServers].
 func (s *Store) RecordServer(address, protocol string, problem error) error {
 	if !s.config.Optional {
 		return problem
@@ -98,7 +98,7 @@ func (s *Store) RecordServer(address, protocol string, problem error) error {
 	}
 	s.mu.Unlock()
 	if problem != nil {
-		s.limited.Warn("controller.tls=required would reject a dialed peer", "address", address, "error", problem)
+		s.limited.Warn("controller.tls=required would reject an outgoing connection", "address", address, "error", problem)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"software.sslmate.com/src/go-pkcs12"
 )
 
-// fileBytesMax bounds a store. A bundle of all public CAs has about 200 KB.
+// fileBytesMax bounds the size of a key or certificate file. A bundle of all public CAs has about 200 KB.
 const fileBytesMax = 4 << 20
 
 // Source is a file in the format PEM, PKCS12 or JKS, or PEM text from a config value. The format is detected from the

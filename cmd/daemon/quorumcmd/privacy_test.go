@@ -59,7 +59,7 @@ func TestOtherUsersCannotReadMetadata(t *testing.T) {
 	again := run(t, 101, p.dir, p.addr, "--set", soon)
 	again.awaitReady()
 	checkPrivate(t, p.dir)
-	if again.find("removed their permissions") == "" {
+	if again.find("made them private") == "" {
 		t.Errorf("the log does not say what was changed:\n%s", again.log())
 	}
 }

@@ -14,7 +14,7 @@ func (f *finder) aclRemove() *cobra.Command {
 	dryRun := false
 	cmd := &cobra.Command{
 		Use: "remove", Aliases: []string{"delete"}, Short: "Remove the ACLs that match the flags", Args: noArgs,
-		Long: `Remove the ACLs that match the flags. The flags that added ACLs remove exactly those.
+		Long: `Remove the ACLs that match the flags. To undo "skiff acl add", pass the same flags.
 
 As in Kafka, --allow-principal without --operation matches only the operation "all". To remove every
 ACL of a user, pass --principal.`,

@@ -62,7 +62,7 @@ func (f *finder) holdCommand(hold metadatav1.BrokerHold, cmd *cobra.Command) *co
 	return dryRunFlag(cmd, &dryRun)
 }
 
-// noteHold prints a note if the hold changed nothing, or if the broker still leads partitions.
+// noteHold prints a note if draining, fencing or resuming changed nothing, or if the broker still leads partitions.
 func noteHold(cmd *cobra.Command, id int32, resp *controllerv1.HoldBrokerResponse) {
 	if resp.GetAlready() {
 		fmt.Fprintf(cmd.ErrOrStderr(), "broker %d is already in that state; nothing was changed\n", id)

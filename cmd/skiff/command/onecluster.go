@@ -18,8 +18,8 @@ import (
 const slowNodeGrace = 200 * time.Millisecond
 
 // identifyCluster returns the id of the cluster at the addresses, or "" if no initialised node responds. It fails if
-// they lead to two clusters or to two quorums of one cluster. A client alone would use the one that responds first, so a
-// mistyped port could delete another cluster's topic (ADR 0078).
+// the addresses lead to two clusters or to two quorums of one cluster. Without this check, a command would use
+// whichever responds first, so a mistyped port could delete another cluster's topic (ADR 0078).
 func identifyCluster(ctx context.Context, c *client.Client, addresses []string) (clusterID string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()

@@ -25,7 +25,7 @@ func (f *finder) quorumAdd() *cobra.Command {
 	return f.voterCommand(&quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD}, &cobra.Command{
 		Use: "add ID@HOST:PORT", Short: "Add a running, empty node to the quorum",
 		Long: `Add a node to the quorum. Start it with an empty data directory first. It copies the metadata as a
-learner, and votes when it keeps up and every healthy voter can reach it.`,
+learner. It becomes a voter once it has caught up and every healthy voter can reach it.`,
 		Example: "  skiff quorum add 104@c4.example:9093",
 	})
 }

@@ -42,8 +42,8 @@ func (f *finder) quorumApply() *cobra.Command {
 		Long: `Make the listed nodes the voters of the quorum. Run it after every deployment.
 
 If all nodes are empty, it creates a cluster, as init does. Otherwise it adds the new nodes and replaces
-those with an empty disk. When they vote, it removes the voters that are not listed. If no current voter
-is listed, pass the current ones with --controllers.
+those with an empty disk. Once these are voters, it removes the voters that are not listed. If no
+current voter is listed, pass the current ones with --controllers.
 
 The command waits for nodes that are still starting, by default for up to 10 minutes. It is safe to
 repeat, and must be repeated if it was interrupted.`,

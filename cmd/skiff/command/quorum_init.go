@@ -34,7 +34,8 @@ from any machine that can reach all of them.
 
 The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
 quorum. It refuses if brokers of an existing cluster are looking for their quorum on these nodes; see
-"skiff quorum recover". To notice them, it waits until a node has been running for 3 seconds.`,
+"skiff quorum recover". To give such brokers time to connect, it waits until a node has been running
+for 3 seconds.`,
 		Example: "  skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -41,7 +41,7 @@ The report puts every metadata offset into one class:
   kept       committed, and in the new quorum
   uncertain  in the new quorum, but possibly never acknowledged
   lost       committed, but in no available copy (a dry run then exits with 10)
-  unknown    no evidence; only lost nodes or stopped brokers can have had it
+  unknown    no evidence; if it was written, only lost nodes or stopped brokers received it
 
 The command refuses (exit code 78) while the old quorum has a leader or can elect one. It is safe to
 interrupt and repeat. Its default --timeout is 5m. See "Lose the majority" in docs/operations.md.`

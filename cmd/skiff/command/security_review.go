@@ -32,9 +32,10 @@ func (f *finder) securityReview() *cobra.Command {
 		Long: `List every ACL, SCRAM credential and delegation token with the time, principal and address of the
 request that created it.
 
-Run it when you secure a cluster that was open: any program could create them until then, and they
-now grant access. Principals from that time were not authenticated. Also run it after a restore,
-which brings back what was removed after the snapshot.`,
+Run it when you secure a cluster that was open. Until then, anyone could create ACLs, credentials
+and tokens, and these now grant access. The principals shown for that time were not authenticated.
+
+Also run it after a restore, which brings back entries that were removed after the snapshot.`,
 		Example: "  skiff security review\n  skiff security review --before 2026-01-31T15:04:05Z --reset",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if reset && before == "" {
