@@ -161,7 +161,7 @@ test-parallel: ## run the packages that use synctest on all processors, without 
 
 .PHONY: stress
 stress: ## run one test many times: make stress RUN=TestX PKG=./fsm COUNT=200
-	go test -tags '$(TAGS)' $(RACE) -shuffle=on -failfast -timeout $(TIMEOUT) -count $(COUNT) -run '$(RUN)' $(PKG)
+	go test -tags '$(TAGS)' $(RACE) $(if $(RACE),$$([ -z "$$($(LIST_SYNCTEST))" ] || echo -cpu 1)) -shuffle=on -failfast -timeout $(TIMEOUT) -count $(COUNT) -run '$(RUN)' $(PKG)
 
 .PHONY: sim
 sim: ## simulate whole clusters in virtual time: fresh seeds (SEEDS=1000) or one (SEED=42 STEPS=20000)
