@@ -126,6 +126,8 @@ func (m *move) expectedCode(c *checker, item *controllerv1.Reassignment) control
 		return controllerv1.ErrorCode_ERROR_CODE_NO_REASSIGNMENT_IN_PROGRESS
 	case item.Replicas == nil && len(minus(t.replicas, t.adding)) == 0:
 		return bad
+	case item.Replicas == nil && len(t.isr) == 0 && len(t.adding) > 0:
+		return bad
 	case item.Replicas == nil:
 		if len(t.isr) > 0 && len(minus(t.isr, t.adding)) == 0 && !c.settings.now.unclean(item.GetTopic()) {
 			return bad

@@ -138,6 +138,10 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 // cancel drops the replicas that are being added, like Kafka's PartitionReassignmentRevert. If no original replica is
 // in the ISR, the first one becomes the ISR. That can lose records, so it requires unclean.leader.election.enable.
 //
+// While the ISR is empty, any replica may turn out to have the best log, so none is dropped. Even an ELR member can
+// return from a power failure without its newest records. A reassignment to the original replicas is safe then,
+// because it removes nothing until they are in sync.
+//
 // The original order is not stored. Cancelling [1 2 3] -> [2 3 4] leaves [2 3 1], so the preferred leader is now 2.
 func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.was.Adding) == 0 && len(c.was.Removing) == 0 {
@@ -148,6 +152,10 @@ func (m *moving) cancel(c *change) *controllerv1.Error {
 	c.adding, c.removing = nil, nil
 	if len(c.replicas) == 0 {
 		return badAssignment("cannot cancel the reassignment: no original replica is left")
+	}
+	if len(c.was.ISR) == 0 && len(c.was.Adding) > 0 {
+		return badAssignment("cannot cancel the reassignment: the ISR is empty, and the new replicas %v may have records that the others lack; "+
+			"wait until the partition has a leader, or reassign it to %v", c.was.Adding, c.replicas)
 	}
 	if len(c.isr) == 0 && len(c.was.ISR) > 0 {
 		if c.election != electUnclean {
