@@ -30,8 +30,12 @@ func freePorts(list []Spec) (err error) {
 	return nil
 }
 
-// checkPorts finds port conflicts before any node starts.
-func checkPorts(list []Spec) error {
+// checkPorts finds port conflicts before any node starts. An existing cluster refuses another --port, so its advice differs.
+func checkPorts(list []Spec, exists bool) error {
+	otherPorts := "choose other ports with --port (0 picks free ones)"
+	if exists {
+		otherPorts = "create another cluster with `skiff up --data NEW_DIRECTORY --port 0`; an existing cluster cannot change its ports"
+	}
 	var taken []string
 	for _, s := range list {
 		if s.Host != "" {
@@ -44,12 +48,12 @@ func checkPorts(list []Spec) error {
 			case errors.Is(err, syscall.EADDRINUSE):
 				taken = append(taken, name)
 			case err != nil:
-				return config.Failed("choose other ports with --port", "%s: %v", name, err)
+				return config.Failed(otherPorts, "%s: %v", name, err)
 			}
 		}
 	}
 	if taken == nil {
 		return nil
 	}
-	return config.Failed("stop the process that uses them, or choose other ports with --port (0 picks free ones)", "ports in use: %s; nothing was started", strings.Join(taken, ", "))
+	return config.Failed("stop the process that uses them, or "+otherPorts, "ports in use: %s; nothing was started", strings.Join(taken, ", "))
 }

@@ -2,9 +2,14 @@ package localcluster
 
 import (
 	"context"
+	"errors"
+	"net"
 	"os/exec"
+	"strings"
 	"sync"
 	"testing"
+
+	"github.com/skiffmq/skiff/cmd/config"
 )
 
 // A child process holds a copy of every open socket between fork and exec. Parallel tests start processes all the time.
@@ -28,8 +33,23 @@ func TestPickedPortsAreFreeWhileProcessesStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 500 {
-		if err := checkPorts(nodes); err != nil {
+		if err := checkPorts(nodes, false); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestPortConflictOfAnExistingClusterNeedsAnotherDirectory(t *testing.T) {
+	listener, err := net.Listen("tcp", loopback+":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	port := listener.Addr().(*net.TCPAddr).Port
+	for _, exists := range []bool{false, true} {
+		exit, ok := errors.AsType[*config.ExitError](checkPorts([]Spec{{Port: port, AdminPort: port}}, exists))
+		if !ok || strings.Contains(exit.Fix, "--data") != exists {
+			t.Errorf("exists=%t: %#v", exists, exit)
 		}
 	}
 }

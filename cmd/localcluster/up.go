@@ -142,15 +142,15 @@ func (o Options) prepare(where layout) (state State, wires *network, err error) 
 	if state, wires, err = o.createNetwork(state, exists); err != nil {
 		return State{}, nil, err
 	}
-	if err = o.configure(where, state); err != nil {
+	if err = o.configure(where, state, exists); err != nil {
 		err = errors.Join(err, wires.remove())
 	}
 	return state, wires, err
 }
 
 // configure writes the configuration of every node and the state.
-func (o Options) configure(where layout, state State) error {
-	if err := checkPorts(state.Nodes); err != nil {
+func (o Options) configure(where layout, state State, exists bool) error {
+	if err := checkPorts(state.Nodes, exists); err != nil {
 		return err
 	}
 	if state.Secure {
@@ -323,7 +323,8 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 		}
 		select {
 		case <-ctx.Done():
-			return config.Failed("read "+c.where.log(waiting[0].spec.Name), "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
+			fix := "read " + c.where.log(waiting[0].spec.Name) + "; to keep the nodes running for a repair, add --wait 1h, and run `skiff doctor` in another shell"
+			return config.Failed(fix, "%d of %d nodes are not ready after %v, %s among them: %s", len(waiting), len(c.nodes), c.options.Wait, waiting[0].spec.Name, reason)
 		case <-time.After(pollDelay(start)):
 		}
 	}
