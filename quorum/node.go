@@ -134,6 +134,7 @@ func (n *Node) begin() (err error) {
 		"directory_id", n.identity.Self().Directory.String(), "address", n.mux.Addr().String())
 	n.awaitPlan()
 	if rejoin := n.identity.Rejoin(); n.cfg.AutoJoin || rejoin != nil {
+		n.joining.Store(new("looking for the active controller"))
 		n.wg.Go(newJoiner(n, rejoin).run)
 	}
 	return nil

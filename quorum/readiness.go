@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/membership"
 	"github.com/skiffmq/skiff/quorum/transport"
 )
@@ -83,7 +84,7 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 	}
 	found, err := m.find(ctx, peer)
 	if err != nil {
-		return fmt.Errorf("node %d cannot reach it: %s", m.self.NodeID, oneLine(err))
+		return fmt.Errorf("node %d cannot reach it: %s", m.self.NodeID, dialReasons(err))
 	}
 	switch st := found.status; {
 	case who.Role == membership.Joining:
@@ -196,3 +197,12 @@ func inParallel[T any](items []T, do func(T) error) []error {
 
 // oneLine formats a gRPC error or a joined error for a status message.
 func oneLine(err error) string { return strings.ReplaceAll(status.Convert(err).Message(), "\n", "; ") }
+
+// dialReasons describes a failed search for a member without gRPC's prefixes. The error has one line for each address.
+func dialReasons(err error) string {
+	lines := strings.Split(err.Error(), "\n")
+	for i, line := range lines {
+		lines[i] = client.Reason(errors.New(line))
+	}
+	return strings.Join(lines, "; ")
+}

@@ -151,6 +151,12 @@ func (n *Node) statusProto() *quorumv1.StatusResponse {
 		out.NewestDigestVersion, out.NewestLevel = int32(fsm.NewestDigest), fsm.NewestLevel
 	}
 	n.describeTLS(out)
+	if v.state() == quorumv1.NodeState_NODE_STATE_UNFORMATTED {
+		out.Wiped = n.wipedDirectory() != ""
+		if reason := n.joining.Load(); reason != nil {
+			out.Joining = strings.ToValidUTF8(*reason, "?")
+		}
+	}
 	if s.LeaderContactAge >= 0 {
 		out.LeaderContactAgeMs = s.LeaderContactAge.Milliseconds()
 	}

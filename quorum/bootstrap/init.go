@@ -29,7 +29,7 @@ type Options struct {
 	Level int32
 	// TLS has the CAs and the caller's certificate. It is nil for a plaintext quorum.
 	TLS *tlsfiles.Store
-	// NewCluster lets Init proceed although brokers of an existing cluster are looking for their quorum on the voters.
+	// NewCluster lets Init proceed although brokers or quorum nodes of an existing cluster are connecting to the voters.
 	NewCluster bool
 	// WatchForBrokers makes Init wait for such brokers until a voter has been running for BrokerWatch.
 	WatchForBrokers bool

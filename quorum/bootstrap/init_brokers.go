@@ -22,6 +22,7 @@ const (
 
 // refuseIfBrokersWait refuses to create a cluster on nodes that brokers expect to hold an existing one. That happens
 // when all quorum disks are lost and a deployment job runs init again. New brokers have no metadata and do not report.
+// While the other voters still work, brokers do not look for a quorum, but those voters connect to the empty node.
 func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 	if f.restore != nil || f.opts.NewCluster || slices.ContainsFunc(f.voters, f.formatted) {
 		return nil
@@ -31,6 +32,7 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 	}
 	for {
 		var uptime time.Duration
+		var wiped error
 		for _, v := range f.voters {
 			node, err := f.nodes.inspect(ctx, v.Address, false)
 			switch {
@@ -42,10 +44,14 @@ func (f *flow) refuseIfBrokersWait(ctx context.Context) error {
 			if err := refuseReports(v, node.GetBrokers()); err != nil {
 				return err
 			}
+			if node.GetStatus().GetWiped() {
+				wiped = refuse("nothing was changed. Run `skiff doctor` with the addresses of all quorum nodes; to give that cluster up, run `skiff quorum init --new-cluster`",
+					"node %d at %s has lost its disk: members of an existing quorum are connecting to it", v.NodeID, v.Address)
+			}
 			uptime = max(uptime, time.Duration(node.GetUptimeMs())*time.Millisecond)
 		}
 		if !f.opts.WatchForBrokers || uptime >= BrokerWatch {
-			return nil
+			return wiped
 		}
 		if err := pause(ctx, BrokerWatch-uptime); err != nil {
 			return err

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -81,6 +82,8 @@ func Reason(err error) string {
 	switch {
 	case DialFailureOf(err) == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
 		return "the quorum port requires TLS; set controller.tls=required on a node, or pass --command-config to skiff"
+	case strings.Contains(text, "server preface") && strings.Contains(text, net.ErrClosed.Error()): // gRPC's connect timeout
+		return "the port is open, but the process does not respond; is it paused or overloaded?"
 	case strings.Contains(text, "server preface"):
 		return "this is not a quorum node; is it the address of a broker?"
 	case strings.Contains(text, "context deadline exceeded"):

@@ -62,7 +62,7 @@ repeat, and must be repeated if it was interrupted.`,
 	cmd.Flags().StringVar(&a.clusterID, "cluster-id", "", "cluster `ID` to create or to expect (default: a random id for a new cluster)")
 	cmd.Flags().BoolVar(&a.dryRun, "dry-run", false, "check and list the changes, and change nothing")
 	cmd.Flags().BoolVar(&a.acceptNoMargin, "accept-no-margin", false, acceptNoMarginHelp)
-	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false, "initialise empty nodes even if brokers of an earlier cluster are connecting to them")
+	cmd.Flags().BoolVar(&a.newCluster, "new-cluster", false, "initialise empty nodes even if nodes of an earlier cluster are connecting to them")
 	return cmd
 }
 

@@ -33,8 +33,8 @@ func (f *finder) quorumInit() *cobra.Command {
 from any machine that can reach all of them.
 
 The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
-quorum. It refuses if brokers of an existing cluster are looking for their quorum on these nodes; see
-"skiff quorum recover". To give such brokers time to connect, it waits until a node has been running
+quorum. It refuses if brokers or quorum nodes of an existing cluster are connecting to these nodes;
+"skiff doctor" has the next step. To give them time to connect, it waits until a node has been running
 for 3 seconds.`,
 		Example: "  skiff quorum init --voters 101@c1.example:9093,102@c2.example:9093,103@c3.example:9093",
 		Args:    noArgs,
@@ -65,7 +65,7 @@ for 3 seconds.`,
 	cmd.Flags().StringVar(&voters, "voters", "", "all quorum nodes, as `ID@HOST:PORT,...` (required)")
 	cmd.Flags().StringVar(&opts.ClusterID, "cluster-id", "", "cluster `ID` (default: a random id)")
 	cmd.Flags().Int32Var(&opts.Level, "level", 0, "start at this `LEVEL` of skiff.version, so that older brokers can join (default: the highest that all voters support)")
-	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "initialise the nodes even if brokers of an earlier cluster are connecting to them")
+	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "initialise the nodes even if nodes of an earlier cluster are connecting to them")
 	return cmd
 }
 

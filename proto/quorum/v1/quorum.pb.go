@@ -564,7 +564,11 @@ type StatusResponse struct {
 	// second_quorum describes a quorum that was recovered or restored from this one while this one was working.
 	SecondQuorum string `protobuf:"bytes,59,opt,name=second_quorum,json=secondQuorum,proto3" json:"second_quorum,omitempty"`
 	// rolled_back is set while a broker has committed metadata that this quorum has lost. It describes the evidence.
-	RolledBack    string `protobuf:"bytes,60,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	RolledBack string `protobuf:"bytes,60,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	// joining is set on an empty node that asks to join, after a rejoin or with auto-join. It says what the node waits for.
+	Joining string `protobuf:"bytes,71,opt,name=joining,proto3" json:"joining,omitempty"`
+	// wiped is true on an empty node if a member of a quorum has recently expected it to have another directory.
+	Wiped         bool `protobuf:"varint,72,opt,name=wiped,proto3" json:"wiped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -884,6 +888,20 @@ func (x *StatusResponse) GetRolledBack() string {
 		return x.RolledBack
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetJoining() string {
+	if x != nil {
+		return x.Joining
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetWiped() bool {
+	if x != nil {
+		return x.Wiped
+	}
+	return false
 }
 
 // Observer describes a broker's progress in the metadata log, based on its heartbeats.
@@ -2124,7 +2142,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\breplaced\x18\b \x03(\v2\x1c.metadata.v1.LineageAncestorR\breplaced\x12!\n" +
 	"\fends_running\x18\t \x01(\bR\vendsRunning\"-\n" +
 	"\rStatusRequest\x12\x1c\n" +
-	"\tobservers\x18\x01 \x01(\bR\tobservers\"\x8f\f\n" +
+	"\tobservers\x18\x01 \x01(\bR\tobservers\"\xbf\f\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x05R\x06nodeId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12*\n" +
@@ -2171,7 +2189,9 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x0eincarnation_id\x18/ \x01(\fR\rincarnationId\x12#\n" +
 	"\rsecond_quorum\x18; \x01(\tR\fsecondQuorum\x12\x1f\n" +
 	"\vrolled_back\x18< \x01(\tR\n" +
-	"rolledBack\"\xdf\x01\n" +
+	"rolledBack\x12\x18\n" +
+	"\ajoining\x18G \x01(\tR\ajoining\x12\x14\n" +
+	"\x05wiped\x18H \x01(\bR\x05wiped\"\xdf\x01\n" +
 	"\bObserver\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x120\n" +
