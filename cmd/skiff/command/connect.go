@@ -70,6 +70,7 @@ func addFinder(cmd *cobra.Command) *finder {
 type addresses struct {
 	brokers, controllers []string
 	tlsBrokers           []string // the SSL listeners of a secure local cluster
+	local                bool     // the addresses are from the directory of `skiff up`
 }
 
 // localFinder returns a finder for the local cluster in a directory.
@@ -90,7 +91,7 @@ func (f *finder) find() (addresses, error) {
 	}
 	state, err := localcluster.ReadState(f.data)
 	if err == nil {
-		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses()}, nil
+		return addresses{brokers: state.Addresses(localcluster.Broker), controllers: state.Addresses(localcluster.Quorum), tlsBrokers: state.TLSAddresses(), local: true}, nil
 	}
 	if errors.Is(err, os.ErrNotExist) && !f.dataFlag() && os.Getenv("SKIFF_DATA") == "" {
 		if inContainerImage() {

@@ -104,10 +104,11 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 	}
 	defer c.Close()
 	status := inspectQuorum(ctx, c, controllers, f.timeout/3) // a node that hangs must not use up the time for the others
+	status.local = f.fetchLocalFixes(ctx)
 	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
 		f.examineWithoutController(ctx, c, status, r)
-	} else if brokers, err := f.fetchBrokers(ctx, known); err != nil {
+	} else if brokers, err := f.fetchBrokers(ctx, known, status.local); err != nil {
 		r.Problems = append(r.Problems, newProblem(problemNotReady, "repeat the command with a longer --timeout", "cannot check the brokers: %v", err))
 	} else {
 		brokers.addTo(r)

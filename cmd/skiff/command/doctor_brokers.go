@@ -3,14 +3,20 @@ package command
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
+
+// heartbeatWait is how long doctor waits for a broker's next heartbeat. It exceeds the longest interval that the default
+// session timeout allows.
+const heartbeatWait = 5 * time.Second
 
 // brokerSurvey holds what doctor has found out about the brokers.
 type brokerSurvey struct {
@@ -29,11 +35,17 @@ type probedBroker struct {
 	refusal string
 	// clockAhead is how far its clock is at least ahead of the active controller's, or behind if it is negative.
 	clockAhead time.Duration
+	// heardMs is the time of its last heartbeat before the connection attempt, or -1 if this controller has had none.
+	heardMs int64
+	// silent is true if doctor has waited for its next heartbeat in vain.
+	silent bool
+	// localFix is its entry in localFixes.nodes.
+	localFix string
 }
 
 // fetchBrokers reads the metadata from a quorum node, and connects to every registered broker. Only the active
 // controller has their clocks and refusals.
-func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus) (*brokerSurvey, error) {
+func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus, local localFixes) (*brokerSurvey, error) {
 	credentials, err := f.credentials()
 	if err != nil {
 		return nil, err
@@ -51,14 +63,16 @@ func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus) (*brokerSur
 	if err != nil {
 		return nil, err
 	}
-	clocks := map[int32]time.Duration{}
+	deadline := time.Now().Add(heartbeatWait)
+	observers := map[int32]*quorumv1.Observer{}
 	for _, o := range status.GetObservers() {
-		clocks[o.GetBrokerId()] = time.Duration(o.GetClockAheadMs()) * time.Millisecond
+		observers[o.GetBrokerId()] = o
 	}
 	s := &brokerSurvey{image: img}
 	var probes sync.WaitGroup
 	for b := range img.Brokers() {
-		p := &probedBroker{Broker: b, clockAhead: clocks[b.ID]}
+		o := observers[b.ID]
+		p := &probedBroker{Broker: b, clockAhead: time.Duration(o.GetClockAheadMs()) * time.Millisecond, heardMs: o.GetHeardMs(), localFix: local.nodes[b.ID]}
 		s.brokers = append(s.brokers, p)
 		probes.Go(func() { p.expires, p.dialError = f.probeBroker(ctx, credentials, b) })
 		if b.Fenced && node.Active {
@@ -70,7 +84,43 @@ func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus) (*brokerSur
 		}
 	}
 	probes.Wait()
-	return s, nil
+	if !node.Active {
+		return s, nil
+	}
+	return s, s.findSilent(ctx, c, node.Address, deadline)
+}
+
+// findSilent finds the brokers that have failed, but are not fenced yet. A failed connection does not prove that,
+// because administrators often cannot reach the clients' network. So it waits until deadline for their next heartbeat.
+func (s *brokerSurvey) findSilent(ctx context.Context, c *client.Client, controller string, deadline time.Time) error {
+	suspects := map[int32]*probedBroker{}
+	for _, b := range s.brokers {
+		if !b.Fenced && b.localFix == "" && (b.dialError != nil || b.heardMs < 0) {
+			suspects[b.ID] = b
+		}
+	}
+	for expired := false; len(suspects) > 0 && !expired; {
+		if !awaitNextPoll(ctx) {
+			return fmt.Errorf("wait for their heartbeats: %w", ctx.Err())
+		}
+		expired = time.Now().After(deadline)
+		status, err := c.QuorumObservers(ctx, controller)
+		if err != nil {
+			return err
+		}
+		if !status.GetActive() {
+			return errors.New("the active controller has changed")
+		}
+		for _, o := range status.GetObservers() {
+			if b, ok := suspects[o.GetBrokerId()]; ok && o.GetHeardMs() != b.heardMs {
+				delete(suspects, b.ID)
+			}
+		}
+	}
+	for _, b := range suspects {
+		b.silent = true
+	}
+	return nil
 }
 
 // addTo appends the state of the brokers and partitions to a report.
@@ -82,7 +132,7 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 		if problems = append(problems, p); p == nil {
 			r.Notes = append(r.Notes, b.notes()...)
 		}
-		if b.Active() {
+		if b.Active() && !b.silent && b.localFix == "" {
 			active++
 		}
 	}
@@ -110,10 +160,15 @@ func (s *brokerSurvey) leaderless() *problem {
 
 func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
 
+func (b *probedBroker) startFix() string {
+	return cmp.Or(b.localFix, "start it, and read its log if it exits")
+}
+
 func (b *probedBroker) problem(img *fsm.Image) *problem {
 	if p := b.certificateProblem(); p != nil {
 		return p
 	}
+	const reachFix = "read its log, and check that it can reach the quorum; if all quorum nodes have moved, restart it with their new addresses"
 	explain := fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
 	switch {
 	case b.HeldFenced():
@@ -121,9 +176,15 @@ func (b *probedBroker) problem(img *fsm.Image) *problem {
 	case b.Fenced && b.refusal != "":
 		return newProblem(problemRefused, "correct that and start it again; "+explain, "the controller refuses to register %s: %s", b.name(), b.refusal)
 	case b.Fenced && b.dialError != nil:
-		return newProblem(problemNodeDown, "start it, and read its log if it exits; "+explain, "%s is fenced and does not answer: %v", b.name(), b.dialError)
+		return newProblem(problemNodeDown, b.startFix()+"; "+explain, "%s is fenced and does not answer: %v", b.name(), b.dialError)
+	case b.localFix != "":
+		return newProblem(problemNodeDown, b.localFix, "%s does not answer", b.name())
+	case b.silent && b.dialError != nil:
+		return newProblem(problemNodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
+	case b.silent:
+		return newProblem(problemNotReady, reachFix, "%s has sent no heartbeat to the active controller, although its port is open", b.name())
 	case b.Fenced:
-		return newProblem(problemNotReady, "read its log, and check that it can reach the quorum; "+explain,
+		return newProblem(problemNotReady, reachFix+"; "+explain,
 			"%s is fenced although its port is open: it is starting, hung or cut off from the quorum", b.name())
 	}
 	offline := 0
@@ -156,8 +217,7 @@ func (b *probedBroker) clockSkew() *problem {
 		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
 }
 
-// notes describes a broker without a problem. A failed connection is only a note, because administrators often cannot
-// reach the clients' network.
+// notes describes a broker without a problem. A failed connection is only a note while the broker sends heartbeats.
 func (b *probedBroker) notes() []string {
 	switch {
 	case b.HeldFenced() || b.Drained():

@@ -81,6 +81,8 @@ func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatu
 	switch {
 	case member.GetLeaving():
 		return nil // diagnose reports the progress of the change
+	case n.silent() && s.local.nodes[v.ID] != "":
+		return s.missingVoter(n).as(problemNodeDown)
 	case n.State == unreachable && member.GetHealthy():
 		return newProblem(problemAddress, "check the network from this machine, and advertised.listeners of that node",
 			"%s follows the active controller, but does not answer this command at %s", n.name(), n.Address)
@@ -88,12 +90,16 @@ func (s quorumStatus) voterProblem(known *nodeStatus, v quorumVoter, n nodeStatu
 		return s.wrongID(n)
 	case n.silent():
 		return newProblem(problemNodeDown,
-			fmt.Sprintf("start it, and read its log if it exits; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v.ID)),
+			fmt.Sprintf("start or restart it, and read its log if it exits; if it has moved, run `skiff quorum set-address %d@HOST:PORT`; if its disk is lost, start it empty and %s", v.ID, s.replaceAdvice(known, v, n)),
 			"%s does not answer (%s): %s", n.name(), orUnknownAddress(n.Address), cmp.Or(n.Trouble, "no node with this id was found"))
 	case n.Lineage == "" && n.Directory == v.Directory:
 		return nil // diagnose reports the interrupted init
+	case n.isJoining():
+		return nil // diagnose reports the replacement that waits for a controller
+	case s.asksToJoin(n):
+		return s.emptyVoter(n).as(problemNotReady)
 	case n.Lineage == "":
-		return newProblem(problemLostDisk, "if its volume is only unmounted, mount it and restart the node; otherwise "+s.replaceAdvice(known, v.ID),
+		return newProblem(problemLostDisk, "if its volume is only unmounted, mount it and restart the node; otherwise "+s.replaceAdvice(known, v, n),
 			"%s has lost its disk: its data directory is empty", n.name())
 	case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
 		return n.wrongDisk(known).as(problemWrongCluster)
@@ -111,10 +117,14 @@ func (n nodeStatus) member(v quorumVoter) *quorumv1.Member {
 	return nil
 }
 
-func (s quorumStatus) replaceAdvice(known *nodeStatus, id int32) string {
-	advice := fmt.Sprintf("run `skiff quorum replace %d`", id)
+// replaceAdvice returns the commands that replace the voter v by the node n.
+func (s quorumStatus) replaceAdvice(known *nodeStatus, v quorumVoter, n nodeStatus) string {
+	advice := fmt.Sprintf("run `skiff quorum replace %d`", v.ID)
+	if n.Address != v.Address {
+		advice = fmt.Sprintf("run `skiff quorum replace %d@%s`", v.ID, n.Address)
+	}
 	if s.level(known) < fsm.Level2 {
-		advice += fmt.Sprintf(", after `skiff feature upgrade %s=%d --without %d`", fsm.FeatureVersion, fsm.Level2, id)
+		advice += fmt.Sprintf(", after `skiff feature upgrade %s=%d --without %d`", fsm.FeatureVersion, fsm.Level2, v.ID)
 	}
 	return advice
 }

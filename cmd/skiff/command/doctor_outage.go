@@ -29,14 +29,15 @@ func (f *finder) examineWithoutController(ctx context.Context, c *client.Client,
 	if known == nil {
 		allEmpty := !slices.ContainsFunc(status.Nodes, func(n nodeStatus) bool { return n.silent() || n.State == preparedState })
 		if allEmpty && len(waiting) > 0 {
+			r.Problems = slices.DeleteFunc(r.Problems, func(p *problem) bool { return p.Kind == problemNotReady }) // it advises an init
 			r.Problems = byCause(append(r.Problems, newProblem(problemNoMajority,
-				"if the volumes are only unmounted, mount them; otherwise keep the brokers running and follow "+recoveryPage,
+				mountFix+"; otherwise keep the brokers running and follow "+recoveryPage,
 				"the quorum nodes have lost their disks: they are empty, but brokers of an existing cluster connect to them")))
 		}
 		r.State = append(r.State, "the brokers' ports were not checked, because no node has returned their addresses")
 		return
 	}
-	brokers, err := f.fetchBrokers(ctx, known)
+	brokers, err := f.fetchBrokers(ctx, known, status.local)
 	if err != nil {
 		r.State = append(r.State, fmt.Sprintf("the brokers' ports were not checked: %v", err))
 		return
@@ -49,7 +50,7 @@ func (f *finder) examineWithoutController(ctx context.Context, c *client.Client,
 		case p != nil:
 			r.Problems = append(r.Problems, p)
 		case !slices.Contains(waiting, b.ID): // without a controller it is never fenced
-			r.Problems = append(r.Problems, newProblem(problemNodeDown, "start it, and read its log if it exits", "%s does not answer: %v", b.name(), b.dialError))
+			r.Problems = append(r.Problems, newProblem(problemNodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError))
 		}
 	}
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers accept connections; the list is from node %d and may be outdated", open, len(brokers.brokers), known.ID))

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -66,6 +67,7 @@ func TestDoctorNamesTheCauseFirst(t *testing.T) {
 		"two lost disks":         {func() { s.wipe(2); s.wipe(1); s.Nodes[0].DiskLow = true }, problemNoMajority, "skiff quorum recover"},
 		"lost disk at level 1": {func() { s.wipe(2); s.Nodes[0].result.status.Level, s.Nodes[1].result.status.Level = 1, 1 },
 			problemLostDisk, "skiff.version=2 --without 103"},
+		"empty elsewhere":     {func() { s.wipe(2); s.Nodes[2].Address = "new:1" }, problemLostDisk, "`skiff quorum replace 103@new:1`"},
 		"wrong cluster":       {func() { s.Nodes[2].Cluster = "Y" }, problemWrongCluster, "mount the volume of cluster X on node 103"},
 		"full disk":           {func() { s.Nodes[2].DiskLow = true }, problemDisk, "the disk of node 103 is nearly full"},
 		"stalled disk":        {func() { third().DiskStalled, s.Nodes[2].Ready = "disk: append", false }, problemDisk, "node 103 is waiting for its disk"},
@@ -140,6 +142,7 @@ func TestDoctorFindsAChangedAddress(t *testing.T) {
 			c.Start(n)
 		}
 		checkCause(t, examineNodes(t, c), problemAddress, "`skiff quorum set-address 101@c1:9094`")
+		expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "`skiff quorum set-address 101@c1:9094`")
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
 	"github.com/skiffmq/skiff/quorum/raftstore"
@@ -113,7 +114,7 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	status, err := c.ActiveStatus(ctx)
 	if err != nil {
 		return &config.ExitError{
-			Code: config.ExitRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %v", strings.Join(controllers, ", "), err),
+			Code: config.ExitRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s", strings.Join(controllers, ", "), client.Reason(err)),
 			Fix: "start the other nodes, or pass their addresses with --controllers; if their disks are lost, keep this one and run `skiff doctor`", Err: err,
 		}
 	}

@@ -69,6 +69,8 @@ type quorumStatus struct {
 	// Tolerance and Changes come from the active controller.
 	Tolerance *voterSet      `json:"tolerance,omitempty"`
 	Changes   []memberChange `json:"changes,omitempty"`
+	// local is used only for the diagnosis.
+	local localFixes
 }
 
 func (f *finder) quorumStatus() *cobra.Command {
@@ -83,7 +85,9 @@ func (f *finder) quorumStatus() *cobra.Command {
 				return err
 			}
 			defer c.Close()
+			local := f.fetchLocalFixes(ctx) // first, because a node that hangs can use up the time
 			status := inspectQuorum(ctx, c, controllers, f.timeout)
+			status.local = local
 			if err := output.Print(cmd.OutOrStdout(), f.format, status, status.table()); err != nil {
 				return err
 			}
@@ -118,6 +122,11 @@ func (s quorumStatus) exitError() error {
 		return nil
 	case !slices.ContainsFunc(s.Nodes, nodeStatus.reachable):
 		return config.Failed(d.fix, "%s", d.cause)
+	case strings.HasPrefix(d.fix, waitFix):
+		// Waiting does not help if doctor has a cause, such as a changed address.
+		if p := s.problems()[0]; p.Kind != problemNotReady && p.Kind != problemNodeDown {
+			d = diagnosis{d.cause + "; " + p.Cause, p.Fix}
+		}
 	}
 	return &config.ExitError{Code: config.ExitUnhealthy, Cause: "the quorum is not healthy: " + d.cause, Fix: d.fix}
 }

@@ -26,6 +26,12 @@ const recoveryPage = `"Lose the majority" in docs/operations.md`
 // resumeFix is the next step for a node that has a plan which is not committed.
 const resumeFix = "repeat the same `skiff quorum init`, `skiff quorum recover` or `skiff snapshot restore`: it resumes where it stopped"
 
+// mountFix precedes the advice to recover. A recovery cannot be undone, and drops what only the missing disks have.
+const mountFix = "if the volumes are only unmounted, mount them and restart the nodes"
+
+// waitFix begins the next step for a state that usually ends by itself.
+const waitFix = "repeat the command in a few seconds"
+
 // diagnose combines the status of all nodes into one diagnosis. It does not repeat the per-node errors of the table.
 func (s quorumStatus) diagnose() diagnosis {
 	if !slices.ContainsFunc(s.Nodes, nodeStatus.reachable) {
@@ -49,7 +55,8 @@ func (s quorumStatus) noStatus() diagnosis {
 			reasons = append(reasons, n.Trouble)
 		}
 	}
-	return diagnosis{fmt.Sprintf("no quorum node answers at %s: %s", addressesOf(s.Nodes), strings.Join(reasons, "; ")), "start the nodes, or correct the addresses; if they use TLS, check --command-config"}
+	return diagnosis{fmt.Sprintf("no quorum node answers at %s: %s", addressesOf(s.Nodes), strings.Join(reasons, "; ")),
+		cmp.Or(s.local.cluster, "start the nodes, or correct the addresses; if they use TLS, check --command-config")}
 }
 
 func (n nodeStatus) reachable() bool { return !n.silent() }
@@ -100,6 +107,7 @@ func compareBool(a, b bool) int {
 // beforeInit diagnoses a quorum in which all responding nodes are empty.
 func (s quorumStatus) beforeInit() diagnosis {
 	var silent, voters []string
+	var wiped []int32
 	prepared := false
 	for _, n := range s.Nodes {
 		if n.silent() {
@@ -108,6 +116,9 @@ func (s quorumStatus) beforeInit() diagnosis {
 		}
 		voters = append(voters, fmt.Sprintf("%d@%s", n.ID, n.Address))
 		prepared = prepared || n.State == preparedState
+		if n.result.status.GetWiped() {
+			wiped = append(wiped, n.ID)
+		}
 	}
 	switch {
 	case prepared:
@@ -116,6 +127,11 @@ func (s quorumStatus) beforeInit() diagnosis {
 		return diagnosis{
 			fmt.Sprintf("the reachable nodes are not initialised; %s may have the metadata", strings.Join(silent, ", ")),
 			fmt.Sprintf("start the node at %s first; if all disks of the quorum are lost, follow %s", strings.Join(silent, " and at "), recoveryPage),
+		}
+	case len(wiped) > 0:
+		return diagnosis{
+			"members of an existing quorum have connected to these nodes, which have lost their disks: " + ids(wiped),
+			"run `skiff doctor` with the addresses of all quorum nodes; if all disks are lost, follow " + recoveryPage,
 		}
 	}
 	return diagnosis{
@@ -151,8 +167,9 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 			out.remarks = append(out.remarks, diagnosis{fmt.Sprintf("node %d has not completed the init, recovery or restore", v.ID), resumeFix})
 		case n.Lineage == "":
 			out.lost = append(out.lost, v.ID)
-			later = append(later, diagnosis{fmt.Sprintf("node %d has lost its disk", v.ID),
-				fmt.Sprintf("mount its volume, or run `skiff quorum replace %d@%s`", v.ID, n.Address)})
+			later = append(later, s.emptyVoter(n))
+		case n.isJoining(): // only an active controller reports that v is leaving
+			later = append(later, diagnosis{fmt.Sprintf("the replacement of node %d does not vote yet", v.ID), "the replacement continues when a controller is active"})
 		case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
 			out.remarks = append(out.remarks, n.wrongDisk(known))
 		default:
@@ -169,12 +186,31 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	return out
 }
 
+// asksToJoin reports whether an empty node is asking an active controller to admit it, after a rejoin or with auto-join.
+func (s quorumStatus) asksToJoin(n nodeStatus) bool {
+	return s.ActiveID >= 0 && n.result.status.GetJoining() != ""
+}
+
+// emptyVoter diagnoses a node that has a voter's id and an empty directory.
+func (s quorumStatus) emptyVoter(n nodeStatus) diagnosis {
+	if s.asksToJoin(n) {
+		return diagnosis{fmt.Sprintf("node %d is waiting to join with an empty directory: %s", n.ID, n.result.status.GetJoining()),
+			fmt.Sprintf("node %d joins by itself, usually within 30 s; if it does not, correct what it is waiting for", n.ID)}
+	}
+	fix := fmt.Sprintf("mount the volume of node %d and restart it, or run `skiff quorum replace %[1]d@%s`", n.ID, n.Address)
+	if s.ActiveID < 0 {
+		fix += " once a controller is active"
+	}
+	return diagnosis{fmt.Sprintf("node %d has lost its disk", n.ID), fix}
+}
+
 // missingVoter diagnoses a voter that has not returned its status.
 func (s quorumStatus) missingVoter(n nodeStatus) diagnosis {
 	if p := cmp.Or(n.rejection(), s.wrongID(n)); p != nil {
 		return diagnosis{p.Cause, p.Fix}
 	}
-	return diagnosis{fmt.Sprintf("node %d does not answer", n.ID), fmt.Sprintf("start node %d (%s); if it exits again, check its log", n.ID, orUnknownAddress(n.Address))}
+	return diagnosis{fmt.Sprintf("node %d does not answer", n.ID),
+		cmp.Or(s.local.nodes[n.ID], fmt.Sprintf("start node %d (%s); if it exits again, check its log", n.ID, orUnknownAddress(n.Address)))}
 }
 
 // nodeOf returns the status of the node with the voter's id, or a placeholder if there is no such node.
@@ -235,7 +271,7 @@ func (v survey) diagnose() diagnosis {
 	case v.voters-len(v.lost) < need:
 		return diagnosis{
 			fmt.Sprintf("%d of %d voters have lost their disks (%s): a majority of %d is needed, so the quorum cannot recover by itself", len(v.lost), v.voters, ids(v.lost), need),
-			fmt.Sprintf("recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left", recoveryPage),
+			fmt.Sprintf("%s; otherwise recover the metadata with `skiff quorum recover`: follow %s, and keep the disks that are left", mountFix, recoveryPage),
 		}
 	case len(v.serving) < need:
 		d := joined(v.remarks)
@@ -243,7 +279,7 @@ func (v survey) diagnose() diagnosis {
 		d.fix += "; if a majority of the disks is lost, follow " + recoveryPage
 		return d
 	case !v.active:
-		return joined(append([]diagnosis{{"no controller is active", "repeat the command in a few seconds; if there is still no controller, see the TROUBLE column of `skiff quorum status`"}}, v.remarks...))
+		return joined(append([]diagnosis{{"no controller is active", waitFix + "; if there is still no controller, see the TROUBLE column of `skiff quorum status`"}}, v.remarks...))
 	}
 	d := joined(append(v.remarks, v.degraded()...))
 	if len(v.serving) == need && len(v.serving) < v.voters {
@@ -261,7 +297,7 @@ func (v survey) degraded() []diagnosis {
 			list = append(list, diagnosis{fmt.Sprintf("node %d cannot apply the metadata", n.ID),
 				fmt.Sprintf("start the newest version on node %d; `skiff log dump DIRECTORY` shows the entry", n.ID)})
 		case !n.Ready:
-			list = append(list, diagnosis{fmt.Sprintf("node %d is not ready yet", n.ID), "repeat the command in a few seconds; the TROUBLE column of `skiff quorum status` shows what the node is waiting for"})
+			list = append(list, diagnosis{fmt.Sprintf("node %d is not ready yet", n.ID), waitFix + "; the TROUBLE column of `skiff quorum status` shows what the node is waiting for"})
 		case n.DiskLow:
 			list = append(list, diagnosis{fmt.Sprintf("the disk of node %d is nearly full", n.ID), fmt.Sprintf("free space on the disk of node %d, or delete topics", n.ID)})
 		}
@@ -282,12 +318,12 @@ func joined(list []diagnosis) diagnosis {
 }
 
 // unconfirmed reports whether a restore awaits confirmation. It prefers the active controller's view, because followers
-// may lag.
+// may lag. After a restart without a leader, a node has applied only its snapshot, which may precede the confirmation.
 func (s quorumStatus) unconfirmed() bool {
 	if i := slices.IndexFunc(s.Nodes, func(n nodeStatus) bool { return n.Active }); i >= 0 {
 		return s.Nodes[i].Unconfirmed
 	}
-	return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Unconfirmed })
+	return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Unconfirmed && n.CommitIndex >= n.AppliedIndex })
 }
 
 // shortTrouble returns the TROUBLE cell of a node. It omits "peer unreachable" if that peer's own row shows the cause.
@@ -295,6 +331,9 @@ func (s quorumStatus) shortTrouble(n nodeStatus) string {
 	if n.reachable() && n.Lineage == "" && !n.isJoining() {
 		if n.State == preparedState { // the survivor of a recovery may have the only copy of the metadata
 			return "an init, a recovery or a restore is unfinished; keep this disk"
+		}
+		if s.asksToJoin(n) {
+			return "empty: waiting to join"
 		}
 		if known := s.reference(); known != nil && slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID && v.Directory != n.Directory }) {
 			return "empty: its disk was lost or replaced"

@@ -94,6 +94,8 @@ func checkAdvice(t *testing.T, name string, s quorumStatus, healthy, silent, emp
 	}
 	for want, text := range map[string]bool{
 		"recover the metadata":     healthy > 0 && n-empty < need,
+		"only unmounted":           healthy > 0 && n-empty < need,
+		"once a controller is":     healthy > 0 && healthy < need && n-empty >= need && empty > 0,
 		"skiff quorum replace":     healthy > 0 && n-empty >= need && empty > 0,
 		"the quorum still works":   healthy == need && healthy < n,
 		"so no change is possible": healthy > 0 && healthy < need && n-empty >= need,
@@ -179,6 +181,10 @@ func TestUnconfirmedIsWhatTheActiveControllerSays(t *testing.T) {
 	s.ActiveID, s.Nodes[0].Active, s.Nodes[0].Unconfirmed = -1, false, false
 	if !s.unconfirmed() {
 		t.Error("followers were ignored although no controller is active")
+	}
+	s.Nodes[1].AppliedIndex = 1
+	if s.unconfirmed() {
+		t.Error("a restarted node that has applied only its snapshot was believed")
 	}
 }
 

@@ -97,9 +97,33 @@ func (s quorumStatus) changeRemarks() []diagnosis {
 		if c.Leaving {
 			cause = fmt.Sprintf("directory %s of node %d is leaving: %s", c.Directory, c.ID, c.Waiting)
 		}
-		list = append(list, diagnosis{cause, "the change continues by itself; if it makes no progress, correct what it is waiting for"})
+		list = append(list, diagnosis{cause, s.changeFix(c.ID)})
 	}
 	return list
+}
+
+// changeFix returns the next step for the change of a node id. A change never ends while its learner is missing.
+func (s quorumStatus) changeFix(id int32) string {
+	responds := func(c memberChange) bool {
+		return slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Directory == c.Directory })
+	}
+	missing, repeat, cancel := "", "skiff quorum add", fmt.Sprintf("; to cancel the change, run `skiff quorum remove %d`", id)
+	for _, c := range s.Changes {
+		switch {
+		case c.ID != id:
+		case c.Leaving && c.Role == "voter":
+			repeat, cancel = "skiff quorum replace", ""
+			if responds(c) {
+				cancel = fmt.Sprintf("; to keep the old node, run `skiff quorum replace %d@%s`", id, c.Address)
+			}
+		case !c.Leaving && c.Role == "learner" && !responds(c):
+			missing = c.Address
+		}
+	}
+	if missing == "" {
+		return "the change continues by itself; if it makes no progress, correct what it is waiting for"
+	}
+	return fmt.Sprintf("start node %d at %s; if its directory is empty again, run `%s %d@%s`%s", id, missing, repeat, id, missing, cancel)
 }
 
 // String returns a line such as "3 of 3 voters are healthy; 1 may fail".

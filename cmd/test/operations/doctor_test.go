@@ -139,7 +139,7 @@ func TestDoctorOnASecureCluster(t *testing.T) {
 	awaitCause(t, c, "lost_disk", "`skiff quorum replace 103`")
 
 	c.Kill("c2")
-	awaitCause(t, c, "no_majority", "start node 102")
+	awaitCause(t, c, "no_majority", "start node 102 with `skiff node restart c2")
 	c.Restart("c2")
 	harness.Eventually(t, patience, "the advice works", func() error { _, err := c.Skiff("quorum", "replace", "103"); return err })
 	awaitCause(t, c, "", "")

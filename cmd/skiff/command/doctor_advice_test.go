@@ -1,0 +1,106 @@
+package command
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/localcluster"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+)
+
+// checkDoctorNow checks the first problem without giving the cluster time to notice a fault.
+func checkDoctorNow(t *testing.T, c *quorumtest.Cluster, kind problemKind, text string) {
+	t.Helper()
+	report, err := finderOf(c).examine(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkCause(t, report.Problems, kind, text)
+}
+
+func TestARejoiningNodeIsNotALostDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		time.Sleep(5 * time.Second)
+		n := c.Others(c.Active())[0]
+		c.Crash(n)
+		expectExit(t, finderOf(c).quorumRejoin(), "--data-dir "+n.Dir, config.ExitOK, "start the node")
+		c.Start(n)
+		checkDoctorNow(t, c, problemNotReady, "joins by itself")
+		if out := expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "waiting to join"); strings.Contains(out, "replace") {
+			t.Error(out)
+		}
+	})
+}
+
+// An operator on the machine with the new disk often passes only that node's address.
+func TestInitRefusesTheEmptyNodeOfARunningQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		n := c.Others(c.Active())[0]
+		c.Wipe(n)
+		f := finderOf(c)
+		f.controllers = []string{n.Addr}
+		expectExit(t, f.quorumInit(), votersFlag(n), config.ExitRefused, "has lost its disk")
+		expectExit(t, f.quorumApply(), votersFlag(n), config.ExitRefused, "has lost its disk")
+		if out := expectExit(t, f.quorumStatus(), "", config.ExitUnhealthy, "existing quorum"); strings.Contains(out, "quorum init") {
+			t.Error(out)
+		}
+		expectExit(t, f.quorumInit(), votersFlag(n)+" --new-cluster", config.ExitOK, "true")
+	})
+}
+
+func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		f := finderOf(c)
+		c.Crash(c.AddLearner(104))
+		checkDoctorNow(t, c, problemNotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
+		expectExit(t, f.quorumRemove(), "104", config.ExitOK, "was removed")
+	})
+}
+
+func TestAdviceDuringAReplacement(t *testing.T) {
+	s := examinedQuorum(3)
+	s.Changes = []memberChange{
+		{ID: 103, Directory: "disk2", Address: "c3:9093", Role: "voter", Leaving: true}, {ID: 103, Directory: "new", Address: "new:1", Role: "learner"},
+	}
+	checkCause(t, s.problems(), problemNotReady, "`skiff quorum replace 103@new:1`; to keep the old node, run `skiff quorum replace 103@c3:9093`")
+
+	// Without a controller, the learner must not look like a node with the wrong directory.
+	s = examinedQuorum(3)
+	s.silence(1)
+	s.ActiveID, s.Nodes[0].Active, s.Nodes[2].Directory, s.Nodes[2].Role = -1, false, "new", "learner"
+	checkCause(t, s.problems(), problemNoMajority, "node 102 does not answer; the replacement of node 103 does not vote yet")
+}
+
+func TestDoctorFindsAFailedBrokerBeforeItIsFenced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 1, nil)
+		b := c.Broker(1)
+		c.Quorum.Net.Partition("tool", b.Name)
+		checkDoctor(t, c, "", "", "this machine cannot reach it")
+		c.Isolate(b)
+		checkDoctorNow(t, c.Quorum, problemNodeDown, "broker 1 has sent no heartbeat")
+	})
+}
+
+func TestDoctorNamesTheCommandsOfALocalCluster(t *testing.T) {
+	for state, want := range map[string]string{
+		localcluster.Stopped: "restart", localcluster.Failed: "restart", localcluster.Paused: "resume", localcluster.Running: "heal",
+	} {
+		s, want := examinedQuorum(3), "`skiff node "+want+" x --data d`"
+		s.local = localFixesOf([]localcluster.Node{{Name: "x", ID: 103, Role: localcluster.Quorum, View: localcluster.View{State: state}, Isolated: true}}, " --data d")
+		for i, kind := range []problemKind{problemNodeDown, problemNoMajority, problemNodeDown} {
+			s.silence(2 - i)
+			checkCause(t, s.problems(), kind, want)
+		}
+		b := probedBroker{Broker: &fsm.Broker{}, localFix: s.local.nodes[103]}
+		checkCause(t, []*problem{b.problem(nil)}, problemNodeDown, want)
+	}
+}
