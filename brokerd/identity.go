@@ -59,7 +59,7 @@ type meta struct {
 
 // openMeta reads the identity of dir. For an empty directory it creates one and sets fresh.
 func openMeta(dir string, nodeID int32) (m *meta, fresh bool, err error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(dir); err != nil {
 		return nil, false, &RefusedError{Cause: fmt.Sprintf("cannot create the data directory %s: %v", dir, err), Fix: privatefiles.MakeWritableHint() + "; or set log.dirs", Err: err}
 	}
 	m, err = readMeta(dir)

@@ -12,13 +12,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
 // openStore loads the newest readable image and replays the entries after it. It returns a nil image if the directory
 // has no readable one.
 func openStore(dir string, logger hclog.Logger) (*store, *fsm.Image, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := disk.MkdirAll(dir); err != nil {
 		return nil, nil, fmt.Errorf("make metadata directory: %w", err)
 	}
 	s := &store{dir: dir, logger: logger}

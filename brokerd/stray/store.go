@@ -76,7 +76,7 @@ func Open(dataDir string, logger hclog.Logger) (*Store, error) {
 	}
 	s := &Store{dataDir: dataDir, logger: logger, do: onDisk, topics: map[string]info{}}
 	for _, dir := range []string{PartitionsDir, Dir} {
-		if err := os.MkdirAll(filepath.Join(dataDir, dir), 0o700); err != nil {
+		if err := disk.MkdirAll(filepath.Join(dataDir, dir)); err != nil {
 			return nil, fmt.Errorf("make data directory: %w", err)
 		}
 	}

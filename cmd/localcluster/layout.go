@@ -3,13 +3,13 @@ package localcluster
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // Roles of a node.
@@ -84,7 +84,7 @@ func (l layout) directories() []string {
 func (l layout) socket() (string, error) { return socketPath(l.dir) }
 func (l layout) makeDirectories() error {
 	for _, dir := range l.directories() {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := disk.MkdirAll(dir); err != nil {
 			return config.Failed("choose a writable directory with --data", "%v", err)
 		}
 	}

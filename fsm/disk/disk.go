@@ -62,6 +62,23 @@ func SyncDir(dir string) error {
 	return d.Close()
 }
 
+// MkdirAll is like os.MkdirAll with mode 0700, but syncs the parent of each new directory. Otherwise a power cut could
+// remove the directory with all its synced files.
+func MkdirAll(dir string) error {
+	dir = filepath.Clean(dir)
+	parent := filepath.Dir(dir)
+	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
+		return os.MkdirAll(dir, 0o700) // fails unless it is a directory
+	}
+	if err := MkdirAll(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	return SyncDir(parent)
+}
+
 // ErrTooLarge is returned when a file is larger than its reader allows.
 var ErrTooLarge = errors.New("file is larger than allowed")
 

@@ -47,7 +47,7 @@ type Directory struct {
 
 // Open locks the data directory and loads its identity, creating both if needed. It completes an interrupted commit.
 func Open(cfg Config) (*Directory, error) {
-	if err := createDurably(filepath.Clean(cfg.DataDir)); err != nil {
+	if err := disk.MkdirAll(cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
 	lock, err := raftstore.Lock(cfg.DataDir)
@@ -66,22 +66,6 @@ func Open(cfg Config) (*Directory, error) {
 	}
 	d.updateProperties()
 	return d, nil
-}
-
-// createDurably is like os.MkdirAll, but syncs the parent of each new directory. Otherwise a power cut could remove the
-// data directory with all its synced files.
-func createDurably(dir string) error {
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return os.MkdirAll(dir, 0o700) // fails unless it is a directory
-	}
-	if err := createDurably(parent); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	return disk.SyncDir(parent)
 }
 
 func (d *Directory) load() error {
