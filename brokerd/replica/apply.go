@@ -49,7 +49,7 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 		m.checkpointed = nil
 	}
 	m.notifyMisplaced()
-	m.watchConfirmation(past, img)
+	m.watchConfirmation(img)
 	m.fetchers.notify()
 	m.applyBrokersAndConfigs(d, img)
 	m.applied.Store(img)

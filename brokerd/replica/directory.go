@@ -36,6 +36,8 @@ type directory struct {
 	Directory
 	// strays manages the partitions/ and stray/ subdirectories. It is nil if the directory was offline at startup.
 	strays *stray.Store
+	// staleAges is true if the ages of the strays could not be reset after a restore.
+	staleAges atomic.Bool
 	// pathWatch detects that partitions/ was deleted or unmounted.
 	pathWatch disk.PathWatch
 	// failure is the error that took the directory offline.

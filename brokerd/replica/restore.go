@@ -17,9 +17,8 @@ func (m *Manager) startLineage(past, img *fsm.Image) *fsm.Image {
 	if past == nil {
 		past = m.cfg.Past()
 	}
-	if past != nil && past.Lineage().ID != img.Lineage().ID {
-		m.unconfirmed = true // even if the restore was confirmed while this broker was down
-	}
+	// Even if img is confirmed, a directory may have missed that: it was offline, or the broker crashed or was down.
+	m.unconfirmed = len(img.Lineage().Ancestors) > 0
 	m.inventory.begin(movedSince(past, img, m.cfg.NodeID))
 	for _, p := range m.openPartitions() {
 		m.fetchers.release(p.id)
@@ -71,17 +70,16 @@ func parentOf(l fsm.Lineage) fsm.Ancestor {
 
 // watchConfirmation handles `skiff quorum confirm`. It resumes the paused followers and resets the age of all strays,
 // so that the operator has the full retention time to notice a topic that the restore dropped (I22).
-func (m *Manager) watchConfirmation(past, img *fsm.Image) {
-	if !img.Confirmed() || past != nil && !past.Confirmed() {
-		m.unconfirmed = true
-	}
+func (m *Manager) watchConfirmation(img *fsm.Image) {
 	if !m.unconfirmed || !img.Confirmed() {
 		return
 	}
 	m.unconfirmed = false
 	m.resumePaused()
 	for _, d := range m.online() {
-		m.logIfError("cannot restart the retention time of stray replicas", d.strays.ResetAges(time.Now()))
+		err := d.strays.ResetAges(img.Lineage().ID, time.Now())
+		d.staleAges.Store(err != nil)
+		m.logIfError("cannot restart the retention time of stray replicas; they do not expire until the broker restarts", err)
 	}
 }
 

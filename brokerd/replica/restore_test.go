@@ -337,3 +337,61 @@ func TestNothingIsPurgedWhileAConfirmationIsApplied(t *testing.T) {
 		t.Fatalf("purged before the ages were reset: %v", err)
 	}
 }
+
+// backdateStray sets the age of the only stray.
+func (s *testManager) backdateStray(age time.Duration) {
+	s.t.Helper()
+	then := time.Now().Add(-age)
+	if err := os.Chtimes(filepath.Join(s.dir, stray.Dir, s.files(stray.Dir)[0]), then, then); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+// wantStraysAfter runs the purge that is due after the given time.
+func (s *testManager) wantStraysAfter(wait time.Duration, want int) {
+	s.t.Helper()
+	if err := s.purgeStrays(time.Now().Add(wait)); err != nil || len(s.files(stray.Dir)) != want {
+		s.t.Fatalf("after %s: got the strays %v and error %v, want %d strays", wait, s.files(stray.Dir), err, want)
+	}
+}
+
+// The broker's metadata log has the confirmation, but the ages were not reset. That happens after a crash, or if the
+// log directory was offline.
+func TestAConfirmationResetsTheAgesExactlyOnce(t *testing.T) {
+	s := newTestManager(t)
+	saved := s.restoredImage()
+	s.create(1)
+	s.follow(saved)
+	s.backdateStray(20 * time.Hour)
+	confirmation := &metadatav1.Record{Kind: &metadatav1.Record_LineageConfirmed{LineageConfirmed: &metadatav1.LineageConfirmed{}}}
+	confirmed, _, err := fsm.FoldBatches(s.img, []*metadatav1.Batch{{TimeMs: 1, Records: []*metadatav1.Record{confirmation}}}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.past, s.img = confirmed, confirmed
+	s.restart()
+	s.wantStraysAfter(5*time.Hour, 1)
+
+	s.backdateStray(20 * time.Hour)
+	s.restart()
+	s.wantStraysAfter(5*time.Hour, 0)
+}
+
+func TestNoStrayExpiresAfterAFailedResetOfTheAges(t *testing.T) {
+	s := newTestManager(t)
+	saved := s.restoredImage()
+	s.create(1)
+	s.follow(saved)
+	obstacle := filepath.Join(s.dir, stray.AgesFile)
+	if err := os.Mkdir(obstacle, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.confirm()
+	s.wantStraysAfter(25*time.Hour, 1)
+
+	if err := os.Remove(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	s.restart()
+	s.wantStraysAfter(25*time.Hour, 0)
+}

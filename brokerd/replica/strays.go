@@ -117,7 +117,11 @@ func (m *Manager) purgeStrays(now time.Time) error {
 	}
 	var err error
 	for _, d := range m.online() {
-		err = errors.Join(err, d.strays.Purge(stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.cfg.StrayFreeBytesMin, Free: d.freeBytes}))
+		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.cfg.StrayFreeBytesMin, Free: d.freeBytes}
+		if d.staleAges.Load() {
+			policy.Age = 0 // no limit
+		}
+		err = errors.Join(err, d.strays.Purge(policy))
 	}
 	return err
 }

@@ -124,18 +124,3 @@ func (s *Store) finishPurges() error {
 	}
 	return nil
 }
-
-// ResetAges resets the age of all strays. It is called when a restore is confirmed, so that operators have the full
-// retention time to recover them.
-func (s *Store) ResetAges(now time.Time) error {
-	names, err := s.names()
-	if err != nil {
-		return err
-	}
-	for _, n := range names {
-		if err := s.do.chtimes(s.path(n.String()), now, now); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("reset the age of a stray replica: %w", err)
-		}
-	}
-	return nil
-}

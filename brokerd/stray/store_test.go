@@ -163,7 +163,7 @@ func TestPurgeTakesTheOldestFirst(t *testing.T) {
 	if err := s.Purge(policy); err != nil || len(left()) != 1 {
 		t.Fatalf("left %v, %v", left(), err)
 	}
-	if err := s.ResetAges(policy.Now); err != nil || !list(t, s)[0].Counted.Equal(policy.Now) {
+	if err := s.ResetAges(fsm.LineageID{Number: 2}, policy.Now); err != nil || !list(t, s)[0].Counted.Equal(policy.Now) {
 		t.Fatalf("%v", err)
 	}
 }
