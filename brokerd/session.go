@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -147,6 +148,7 @@ func (s *session) interval() time.Duration {
 // run registers and sends heartbeats until ctx is done or leaving is closed. It returns an error only if the
 // registration fails permanently.
 func (s *session) run(ctx context.Context) error {
+	limited := loglimit.New(s.logger, loglimit.DefaultInterval)
 	for ctx.Err() == nil && !s.left() {
 		if s.state().MustRegister() {
 			if err := s.register(ctx); err != nil {
@@ -156,7 +158,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 		worked, err := s.runStream(ctx)
 		if err != nil && ctx.Err() == nil {
-			s.logger.Warn("heartbeat stream to the controller failed; reconnecting", "error", err)
+			limited.WarnKind(client.CodeOf(err).String(), "heartbeat stream to the controller failed; reconnecting", "error", err)
 			if worked {
 				pause(ctx, sessionReopen)
 			} else {

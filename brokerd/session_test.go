@@ -31,6 +31,10 @@ type fakeController struct {
 	outages func() (offline, cordoned [][]byte)
 	// opening is called while a session is being opened, if it is set.
 	opening func()
+	// refusal is the error of OpenSession, or nil.
+	refusal error
+	// log is the session's log. Read it after converse has returned.
+	log strings.Builder
 }
 
 func (d *fakeController) Register(context.Context, *controllerv1.RegisterRequest) (*controllerv1.RegisterResponse, error) {
@@ -44,6 +48,9 @@ func (d *fakeController) Register(context.Context, *controllerv1.RegisterRequest
 func (d *fakeController) OpenSession(ctx context.Context) (client.Session, error) {
 	if d.opening != nil {
 		d.opening()
+	}
+	if d.refusal != nil {
+		return nil, d.refusal
 	}
 	return &fakeControllerStream{fakeController: d, ctx: ctx, n: d.opened.Add(1), out: make(chan *controllerv1.SessionResponse, 100)}, nil
 }
@@ -90,7 +97,7 @@ func converse(t *testing.T, d *fakeController, during func(*session)) error {
 		d.outages = func() (offline, cordoned [][]byte) { return nil, nil }
 	}
 	s := &session{
-		controller: d, nodeID: 1, logger: hclog.NewNullLogger(), applied: func() int64 { return 5 }, controllerEpoch: d.known.Load,
+		controller: d, nodeID: 1, logger: hclog.New(&hclog.LoggerOptions{Output: &d.log}), applied: func() int64 { return 5 }, controllerEpoch: d.known.Load,
 		registration: func(context.Context) (*controllerv1.RegisterRequest, error) {
 			return &controllerv1.RegisterRequest{}, nil
 		},
@@ -327,4 +334,15 @@ func TestSlowResponseIsNoClockDifference(t *testing.T) {
 			t.Errorf("server at %d ms: got %d, want %d", serverMs, got, want)
 		}
 	}
+}
+
+// The controller refuses all sessions while the broker loads the image of a recovery.
+func TestARepeatedRefusalDoesNotFloodTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &fakeController{refusal: &client.Error{Code: controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND}}
+		err := converse(t, d, func(*session) { time.Sleep(15 * time.Second) })
+		if n := strings.Count(d.log.String(), "heartbeat stream"); err != nil || n != 2 {
+			t.Fatalf("got %d log lines and error %v, want 2 lines", n, err)
+		}
+	})
 }
