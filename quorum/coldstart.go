@@ -12,11 +12,14 @@ import (
 // reconnects and reports about once a second.
 const coldStartWait = 3 * time.Second
 
-// isColdStart reports whether the quorum may have had no active controller since this process started. Only an active
-// controller can register the process, so an ordinary failover is not a cold start.
+// isColdStart reports whether the quorum may have had no active controller since this process started. It has had one if
+// the process is registered, or if the last leader that it heard from has claimed. Registering alone can take seconds.
 func (m *member) isColdStart() bool {
 	img := m.machine.image.Load()
 	if self, ok := img.Controller(m.self.NodeID); ok && self.IncarnationID == m.node.incarnation {
+		return false
+	}
+	if term := m.network.Heard().Term; img.ClaimOffset() >= 0 && term == uint64(img.ControllerEpoch()-img.EpochBase()) {
 		return false
 	}
 	return img.ClaimOffset() >= 0 || m.logHasClaim() // brokers receive nothing before the first claim of a lineage

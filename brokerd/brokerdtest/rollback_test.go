@@ -267,7 +267,10 @@ func TestOnlyAColdStartWaitsForBrokers(t *testing.T) {
 		startQuorum(q)
 		wantDelay("restart without the broker", 2900*time.Millisecond, 3100*time.Millisecond)
 
-		time.Sleep(6 * time.Second) // the nodes register
+		epoch := q.Active().Image().ControllerEpoch()
+		c.Await("all nodes to apply the claim", func() bool { // they register only seconds later
+			return !slices.ContainsFunc(q.Nodes, func(n *quorumtest.Node) bool { return n.Image().ControllerEpoch() < epoch })
+		})
 		q.Crash(q.Active())
 		wantDelay("failover without the broker", 0, 100*time.Millisecond)
 	})
