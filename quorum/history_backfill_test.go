@@ -406,3 +406,18 @@ func TestTheHistoryDoesNotDelayTheRepairOfAFailedVoter(t *testing.T) {
 		}
 	})
 }
+
+// A new controller finds the same state if its predecessor failed between the two steps of a replacement.
+func TestTheHistoryDoesNotDelayTheThirdVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, quorum.NeverFills)
+		failed := c.Others(c.Active())[0]
+		c.Crash(failed)
+		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, failed)
+		started := time.Now()
+		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_ADD, c.Add(104))
+		if took := time.Since(started); took > time.Minute {
+			t.Errorf("the quorum had two voters for %s", took)
+		}
+	})
+}

@@ -99,11 +99,18 @@ func (m *member) checkMemberReady(ctx context.Context, s membership.State, who m
 		if err := m.checkConnections(ctx, s, found); err != nil {
 			return err
 		}
-		if st.GetCopyingHistory() && s.HealthyVoters() == s.Voters() { // after a failure the vote is more urgent
+		if st.GetCopyingHistory() && !isVoteUrgent(s) {
 			return errCopyingHistory
 		}
 	}
 	return nil
+}
+
+// isVoteUrgent reports whether a learner must not wait for the history. That is so if a voter has failed, or if the vote
+// lets the quorum tolerate one more failure. For example, two voters remain after a failed one was removed.
+func isVoteUrgent(s membership.State) bool {
+	_, leaving := s.Find(func(m membership.Member) bool { return m.Leaving })
+	return s.HealthyVoters() < s.Voters() || s.Voters()%2 == 0 && !leaving
 }
 
 // catchingUp describes the progress of a member that is behind.
