@@ -190,6 +190,9 @@ func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
 // stops reporting them when the recovery is prepared.
 func (f *recoverFlow) noteRollback(leader inspection) {
 	f.rolledBack, f.rolledBackLeader, f.rolledBackBrokers = true, leader.GetStatus().GetNodeId(), nil
+	if !slices.ContainsFunc(leader.GetBrokers(), (*quorumv1.BrokerPosition).GetLost) {
+		return // an older build does not say which brokers have the lost changes
+	}
 	for _, b := range leader.GetBrokers() {
 		if !b.GetLost() {
 			f.rolledBackBrokers = append(f.rolledBackBrokers, b.GetBrokerId())
