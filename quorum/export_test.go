@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -70,4 +71,9 @@ func (n *Node) Campaign() error { return newFastFailover(n.member.Load()).campai
 // StartRemoval appends a configuration without the other node, as the reconciler does once its checks have passed.
 func (n *Node) StartRemoval(other *Node) {
 	n.member.Load().raft.RemoveServer(other.view.Load().self.ServerID(), 0, 0)
+}
+
+// Freeze makes the node behave as if it had failed to apply an entry.
+func (n *Node) Freeze() {
+	n.member.Load().machine.fault.Store(&fault{frozen: true, err: errors.New("unknown record")})
 }

@@ -170,11 +170,8 @@ func (m *member) transferTarget(ctx context.Context, nodeID int32) (*transport.P
 	if i < 0 {
 		return nil, status.Errorf(codes.NotFound, "node %d is not a voter of this quorum", nodeID)
 	}
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.timeout()/2)
-	defer cancel()
-	// An unreachable voter is not an error here: transfer checks that through Raft's own connections.
-	if found, err := m.find(ctx, voters[i]); err == nil && found.status.GetFrozen() != "" {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %d cannot lead: %s", nodeID, found.status.GetFrozen())
+	if err := m.checkNotFrozen(ctx, voters[i]); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	return &voters[i], nil
 }

@@ -46,8 +46,38 @@ func (m *member) checkTransfer(target *transport.PeerID) (transport.PeerID, erro
 	}
 	if target != nil {
 		candidates = []transport.PeerID{*target}
+	} else if m.machine.fault.Load() == nil { // a frozen leader must exit if no voter takes over, so any voter will do
+		return m.chooseUnfrozen(candidates)
 	}
 	return m.awaitCaughtUp(candidates)
+}
+
+// chooseUnfrozen is like awaitCaughtUp, but skips frozen voters. It modifies candidates.
+func (m *member) chooseUnfrozen(candidates []transport.PeerID) (transport.PeerID, error) {
+	var skipped error
+	for len(candidates) > 0 {
+		to, err := m.awaitCaughtUp(candidates)
+		if err != nil {
+			return to, errors.Join(skipped, err)
+		}
+		if err = m.checkNotFrozen(m.ctx, to); err == nil {
+			return to, nil
+		}
+		skipped = errors.Join(skipped, err)
+		candidates = slices.DeleteFunc(candidates, func(p transport.PeerID) bool { return p == to })
+	}
+	return transport.PeerID{}, skipped
+}
+
+// checkNotFrozen returns an error if a voter has stopped applying entries. As the leader it would resign at once. An
+// unreachable voter is not an error here, because awaitCaughtUp checks that through Raft's own connections.
+func (m *member) checkNotFrozen(ctx context.Context, voter transport.PeerID) error {
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.timeout()/2)
+	defer cancel()
+	if found, err := m.find(ctx, voter); err == nil && found.status.GetFrozen() != "" {
+		return fmt.Errorf("node %d cannot lead: %s", voter.NodeID, found.status.GetFrozen())
+	}
+	return nil
 }
 
 // otherVoters returns the voters except this node.

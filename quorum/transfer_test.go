@@ -97,6 +97,31 @@ func TestTransferToALearnerIsRefused(t *testing.T) {
 	})
 }
 
+// A frozen node stores entries and responds like a healthy one, but it cannot act as the controller.
+func TestTransferNeverChoosesAFrozenNode(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		awaitRegistered(c)
+		leader := c.Active()
+		frozen, healthy := c.Others(leader)[0], c.Others(leader)[1]
+		frozen.Freeze()
+		mustRefuseTransfer(t, c, leader, frozen.ID, "cannot lead")
+
+		c.Net.Delay(healthy.Name, leader.Name, 10*time.Millisecond) // the frozen node responds first
+		term := leader.Status().Term
+		if err := c.Terminate(leader); err != nil {
+			t.Fatal(err)
+		}
+		c.Await("the healthy voter to lead", func() bool { return c.Active() == healthy })
+		if elections := healthy.Status().Term - term; elections != 1 {
+			t.Errorf("the hand-over took %d elections, want 1", elections)
+		}
+		if err := requestTransfer(t, c, healthy, -1); err == nil || !strings.Contains(err.Error(), "cannot lead") {
+			t.Errorf("got %v, want a refusal that names the frozen node", err)
+		}
+	})
+}
+
 // In an idle quorum a voter that has just died has as many entries as a live one, so Raft's own choice may be the dead one.
 func TestTransferWithoutATargetSkipsADeadVoter(t *testing.T) {
 	bubble(t, func(t *testing.T) {

@@ -54,7 +54,7 @@ func (f *finder) quorumTransfer() *cobra.Command {
 			return output.Print(cmd.OutOrStdout(), f.format, value, table)
 		},
 	}
-	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the new leader; -1 picks the most up-to-date node")
+	cmd.Flags().Int32Var(&to, "to", -1, "`ID` of the new leader; -1 picks a voter that has caught up")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check that a node can take over, and change nothing")
 	return cmd
 }
