@@ -85,6 +85,7 @@ type offsetLedger map[int64]fsm.Digest
 // add replays the committed Raft log of every node. It fails if an offset gets a second digest.
 func (l offsetLedger) add(t *testing.T, q *quorumtest.Cluster) {
 	t.Helper()
+	synctest.Wait() // no node writes during the read
 	for _, n := range q.Nodes {
 		if err := l.addLog(n.Dir, n.Status().CommitIndex); err != nil {
 			t.Fatalf("%s: %v", n.Name, err)

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bufio"
 	"fmt"
 	"net"
 	"net/http"
@@ -25,18 +26,25 @@ func TestAFloodLeavesTheAdminPortToOthers(t *testing.T) {
 	}
 	s := Serve(listeners[0], Admin{Registry: registry})
 	defer s.http.Close()
-	says := []string{"", "GET /livez", "GET /livez HTTP/1.1\r\nHost: localhost\r\n"}
-	for i := range 1000 {
-		text := says[i%len(says)]
-		if i%100 == 0 {
-			text = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n"
-		}
+	send := func(text string) net.Conn {
 		conn, err := net.Dial("tcp", s.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close()
+		t.Cleanup(func() { conn.Close() })
 		fmt.Fprint(conn, text)
+		return conn
+	}
+	says := []string{"", "GET /livez", "GET /livez HTTP/1.1\r\nHost: localhost\r\n"}
+	for i := range 1000 {
+		send(says[i%len(says)])
+	}
+	// The server computes four pages at a time, and refuses a fifth. So each slow reader waits until its page is ready.
+	for range 4 {
+		line, err := bufio.NewReader(send("GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")).ReadString('\n')
+		if !strings.Contains(line, "200 OK") {
+			t.Fatalf("a slow reader got %q, %v", line, err)
+		}
 	}
 	for _, path := range []string{"/livez", "/metrics"} {
 		if code, _ := get(t, "http://"+s.Addr()+path); code != http.StatusOK {
