@@ -13,8 +13,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/membership"
 )
 
-// applyForecast checks the steps of apply that depend on earlier steps. The controller cannot, because a dry run does
-// not make those. The forecast assumes that every new node catches up, and that no voter fails or returns.
+// applyForecast checks the steps of apply that depend on earlier steps. The controller cannot check them, because a dry
+// run executes no step. The forecast assumes that every new node catches up, and that no voter fails or returns.
 type applyForecast struct {
 	state membership.State
 	// changed is true once state differs from the controller's.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/quorum/controller"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -61,5 +62,23 @@ func TestApplyDryRunChecksAnInit(t *testing.T) {
 		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 102@c1:9093", config.ExitRefused, "101")
 		expectExit(t, finderOf(c).quorumApply(), "--dry-run --voters 101@c1:9093", config.ExitOK, "init")
 		expectExit(t, finderOf(c).quorumStatus(), "", config.ExitUnhealthy, "the quorum is not initialised")
+	})
+}
+
+// The controller accepts each addition alone. Together with the old voter, which leaves last, they are one too many.
+func TestApplyChecksTheVoterLimitFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 1, nil)
+		old := finderOf(c)
+		for i := range int32(controller.MaxVoters) {
+			c.Add(102 + i)
+		}
+		expectExit(t, old.quorumApply(), votersFlag(c.Nodes[2:]...)+" --dry-run", config.ExitOK, "remove  101")
+		for _, flag := range []string{" --dry-run", ""} {
+			expectExit(t, old.quorumApply(), votersFlag(c.Nodes[1:]...)+flag, config.ExitRefused, "limit of 15 voters")
+		}
+		for target := range c.Active().Image().QuorumVoters() {
+			t.Errorf("the command has started to change node %d", target.ID)
+		}
 	})
 }
