@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -141,41 +140,20 @@ func (g *groundTruth) checkOffset(r *recovery.Report, offset int64) error {
 	return nil
 }
 
-// recoveryCases counts the runs that had the hard cases. The seed aims at them, but timing decides.
-type recoveryCases struct {
-	runs atomic.Int32
-	// onlyOnLostDisks counts runs with a committed record that neither the survivor nor a broker had.
-	onlyOnLostDisks atomic.Int32
-	// overwrittenTail counts runs in which the recovery kept a record that a later leader had overwritten.
-	overwrittenTail atomic.Int32
-}
-
-// add counts a run. With an overwritten tail, it also checks that a report that calls this tail kept is rejected.
-func (c *recoveryCases) add(t *testing.T, g *groundTruth, r recovery.Report) {
+// checkHardestCase checks that only the lost disks had some committed records, and that the recovery has kept a tail
+// that a later leader had overwritten. It then changes the report to count that tail as kept, which check must reject.
+func (g *groundTruth) checkHardestCase(t *testing.T, r recovery.Report) {
 	t.Helper()
-	c.runs.Add(1)
-	if _, committed := g.committed(max(int64(len(g.disks[0])), g.reported)); committed {
-		c.onlyOnLostDisks.Add(1)
+	own := g.disks[0]
+	if _, committed := g.committed(max(int64(len(own)), g.reported)); !committed {
+		t.Error("no committed record is only on the lost disks")
 	}
-	if r.Uncertain.Empty() {
-		return
+	last := int64(len(own) - 1)
+	if record, committed := g.committed(last); !committed || record == own[last] || !r.Uncertain.Contains(last) {
+		t.Errorf("offset %d is not an overwritten record in the class uncertain", last)
 	}
-	last := r.Uncertain.Next - 1
-	if record, committed := g.committed(last); committed && record != g.disks[0][last] {
-		c.overwrittenTail.Add(1)
-		if r.Kept.Next, r.Uncertain = r.Uncertain.Next, (recovery.Uncertain{}); g.check(&r) == nil {
-			t.Error("the check accepts a report that counts the overwritten tail as kept")
-		}
-	}
-}
-
-// check fails if the 20 runs of `make recoveries` have missed a case.
-func (c *recoveryCases) check(t *testing.T) {
-	t.Helper()
-	runs, lost, overwritten := c.runs.Load(), c.onlyOnLostDisks.Load(), c.overwrittenTail.Load()
-	t.Logf("of %d runs, %d had records only on the lost disks, and %d kept an overwritten tail", runs, lost, overwritten)
-	if runs >= 20 && min(lost, overwritten) == 0 {
-		t.Error("want at least one run of each kind")
+	if r.Kept.Next, r.Uncertain = r.Uncertain.Next, (recovery.Uncertain{}); g.check(&r) == nil {
+		t.Error("the check accepts a report that counts the overwritten tail as kept")
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -59,8 +60,6 @@ type disaster struct {
 // decides how far the survivor and each broker lag behind.
 func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 	t.Parallel()
-	var seen recoveryCases
-	t.Cleanup(func() { seen.check(t) })
 	for seed := 1; seed <= *recoveries; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -83,12 +82,18 @@ func TestTwoOfThreeDisksAreDestroyed(t *testing.T) {
 			skiff(t, d.Cluster, "quorum", "awaiting", "--wait", "--timeout", "55s")
 			skiff(t, d.Cluster, "quorum", "confirm", "--timeout", "55s")
 			load.AwaitProgress(t)
-			t.Logf("serving after %s; the disks ended at %d (survivor), %d and %d\n%s", time.Since(began).Round(time.Second/10),
+			took := time.Since(began).Round(time.Second / 10)
+			if took > time.Minute && *recoveries > 2 { // by default, the runs share the machine with other tests
+				t.Errorf("the recovery took %s, want at most a minute", took)
+			}
+			t.Logf("serving after %s; the disks ended at %d (survivor), %d and %d\n%s", took,
 				len(d.truth.disks[0])-1, len(d.truth.disks[1])-1, len(d.truth.disks[2])-1, report)
 			if err := d.truth.check(report); err != nil {
 				t.Errorf("the report is wrong: %v", err)
 			}
-			seen.add(t, &d.truth, *report)
+			if seed%12 == 1 { // the survivor has an overwritten tail, and all brokers lag
+				d.truth.checkHardestCase(t, *report)
+			}
 			d.writeSome()
 			d.AwaitAgreement(patience)
 			t.Log(load.End(t, d.BootstrapServers()))
@@ -153,14 +158,10 @@ func (d *disaster) destroy(seed int) {
 		d.Kill(name)
 		d.writeSome()
 	}
-	survivor := d.rand.IntN(3)
-	if seed%3 == 1 {
-		survivor = slices.Index(d.quorum, d.ActiveController())
-	}
-	d.quorum[0], d.quorum[survivor] = d.quorum[survivor], d.quorum[0]
+	d.chooseSurvivor(d.quorum[d.rand.IntN(3)])
 	switch seed % 3 {
 	case 1:
-		d.leaveUncommittedEntry()
+		d.overwriteSurvivorsTail()
 	case 2:
 		d.Kill(d.quorum[0])
 	}
@@ -180,18 +181,43 @@ func (d *disaster) destroy(seed int) {
 	}
 }
 
-// leaveUncommittedEntry makes the survivor, which leads, append an entry that the others never get. They then continue
-// without it. On a busy machine the survivor may step down first, which is also a valid run.
-func (d *disaster) leaveUncommittedEntry() {
+func (d *disaster) chooseSurvivor(name string) {
+	i := slices.Index(d.quorum, name)
+	d.quorum[0], d.quorum[i] = d.quorum[i], d.quorum[0]
+}
+
+// overwriteSurvivorsTail stops the survivor with an uncommitted entry. The other two nodes then commit different records
+// at all offsets of that entry, and at least one more.
+func (d *disaster) overwriteSurvivorsTail() {
+	harness.Eventually(d.t, patience, "the leader has an uncommitted entry", d.leaveUncommittedEntry)
+	for end := d.logEnd(0); slices.Max(slices.Collect(maps.Keys(d.truth.acknowledged))) < int64(end); {
+		d.writeSome()
+	}
+}
+
+// leaveUncommittedEntry makes the leader the survivor, and stops it with an entry that the others never get. On a busy
+// machine the leader can step down before it appends the entry. All nodes then run again, and the result is an error.
+func (d *disaster) leaveUncommittedEntry() error {
+	d.chooseSurvivor(d.ActiveController())
 	d.Pause(d.quorum[1])
 	d.Pause(d.quorum[2])
 	d.t.Logf("the change without a majority: %v", d.write(time.Second))
 	for _, name := range d.quorum {
 		d.Kill(name)
 	}
+	ahead := d.logEnd(0) > max(d.logEnd(1), d.logEnd(2))
 	d.StartNode(d.quorum[1])
 	d.StartNode(d.quorum[2])
+	if ahead {
+		return nil
+	}
+	d.StartNode(d.quorum[0])
+	d.writeSome() // the client finds the new leader
+	return errors.New("the leader has stepped down first")
 }
+
+// logEnd returns the next metadata offset in the log of the stopped node d.quorum[i].
+func (d *disaster) logEnd(i int) int { return len(readRecords(d.t, d.Node(d.quorum[i]).Data)) }
 
 // prepareBrokers brings the brokers into their state for the recovery.
 func (d *disaster) prepareBrokers() {
