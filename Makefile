@@ -195,6 +195,7 @@ mutants: ## disable one safety check at a time and verify that a test fails (ARG
 .PHONY: matrix
 matrix: ## kill processes at every write, sync, rename and removal of a file, and check the recovery (RUN narrows it)
 	SKIFF_TEST_POWERCUT=all go test -tags '$(TAGS)' -count=1 -v -timeout 120m -run '$(RUN)' ./cmd/test/crash
+	SKIFF_TEST_POWERCUT=power-9999 SKIFF_TEST_LOG_STORE=wal go test -tags '$(TAGS)' -count=1 -run 'TestJoinContinues|TestRecoveryEnds' ./cmd/test/crash
 
 .PHONY: moves
 moves: ## restart every node and reassign 100 partitions under load, and check the history (OUT=report.md)
@@ -215,7 +216,7 @@ membership: ## explore the model of membership changes with three requests, and 
 UPGRADES ?= 20
 
 .PHONY: upgrades
-upgrades: ## upgrade a cluster of the last published build node by node, in all 20 interleavings (UPGRADES=60; SEED=42 is the first)
+upgrades: ## upgrade a cluster of the previous level node by node, in all 20 interleavings (UPGRADES=60; SEED=42 is the first)
 	go test -tags '$(TAGS)' -count=1 -v -parallel 4 -timeout $$(($(UPGRADES) * 2 + 10))m -run TestRollingUpgrade ./cmd/test/operations -args -upgrade-restore -upgrades '$(UPGRADES)' -upgrade-seed '$(SEED)'
 
 .PHONY: streams

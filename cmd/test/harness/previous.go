@@ -10,21 +10,42 @@ import (
 	"testing"
 )
 
-// previousCommit is the last published build. Every later build must be able to share a cluster with it.
-const previousCommit = "229d26da6da798900612f3f9eb649b6f83b5dcc4"
+// Published builds. Every later build must be able to share a cluster with them.
+const (
+	// previousCommit is the last build of the previous level of skiff.version.
+	previousCommit = "229d26da6da798900612f3f9eb649b6f83b5dcc4"
+	// sameLevelCommit is an earlier build of the newest level.
+	sameLevelCommit = "e92c48e63901da6b73160ab8cee8aab7381ac617"
+)
 
-// PreviousBinary returns the path of the last published skiff binary. The first call on a machine builds it from the
-// Git history and stores it in $TOOLS, or else in bin/tools. Call it before t.Parallel, because the build is slow.
+// PreviousBinary returns the path of the skiff binary of the previous level. The first call on a machine builds it from
+// the Git history and stores it in $TOOLS, or else in bin/tools. Call it before t.Parallel, because the build is slow.
 func PreviousBinary(t testing.TB) string {
 	t.Helper()
-	path, err := previousBinary()
+	return mustBuild(t, previousBinary)
+}
+
+// SameLevelBinary is like PreviousBinary, but returns a published build of the newest level.
+func SameLevelBinary(t testing.TB) string {
+	t.Helper()
+	return mustBuild(t, sameLevelBinary)
+}
+
+var (
+	previousBinary  = sync.OnceValues(func() (string, error) { return binaryOf(previousCommit) })
+	sameLevelBinary = sync.OnceValues(func() (string, error) { return binaryOf(sameLevelCommit) })
+)
+
+func mustBuild(t testing.TB, binary func() (string, error)) string {
+	t.Helper()
+	path, err := binary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
 
-var previousBinary = sync.OnceValues(func() (string, error) {
+func binaryOf(commit string) (string, error) {
 	root, err := moduleRoot()
 	if err != nil {
 		return "", err
@@ -33,12 +54,12 @@ var previousBinary = sync.OnceValues(func() (string, error) {
 	if !filepath.IsAbs(tools) {
 		tools = filepath.Join(root, tools)
 	}
-	path := filepath.Join(tools, "skiff-"+previousCommit[:7])
+	path := filepath.Join(tools, "skiff-"+commit[:7])
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
-	return path, buildCommit(root, previousCommit, path)
-})
+	return path, buildCommit(root, commit, path)
+}
 
 // buildCommit builds skiff as of a commit. The binary appears at path only when it is complete.
 func buildCommit(repository, commit, path string) error {

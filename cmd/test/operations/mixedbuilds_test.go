@@ -28,9 +28,9 @@ type mixedCluster struct {
 	installed, previous, current string
 }
 
-func startPreviousBuild(t *testing.T, o harness.Options) *mixedCluster {
+func startPreviousBuild(t *testing.T, previous string, o harness.Options) *mixedCluster {
 	t.Helper()
-	c := &mixedCluster{t: t, installed: filepath.Join(t.TempDir(), "skiff"), previous: harness.PreviousBinary(t), current: harness.Binary(t)}
+	c := &mixedCluster{t: t, installed: filepath.Join(t.TempDir(), "skiff"), previous: previous, current: harness.Binary(t)}
 	// A file that this process writes can fail to execute with ETXTBSY if a parallel test forks (golang/go#22315).
 	if out, err := exec.Command("cp", c.previous, c.installed).CombinedOutput(); err != nil {
 		t.Fatalf("copy the binary: %v: %s", err, out)
@@ -140,9 +140,9 @@ func TestDescribeTreeShowsAChangedByte(t *testing.T) {
 }
 
 func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
-	harness.PreviousBinary(t)
+	previous := harness.PreviousBinary(t)
 	t.Parallel()
-	c := startPreviousBuild(t, harness.Options{Controllers: 1, Brokers: 1})
+	c := startPreviousBuild(t, previous, harness.Options{Controllers: 1, Brokers: 1})
 	initAgain := func(flags ...string) {
 		c.wipe("b1")
 		c.wipe("c1")
@@ -163,9 +163,9 @@ func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
 	if *upgrades == 1 {
 		t.Skip("waits for a minute; run make upgrades")
 	}
-	harness.PreviousBinary(t)
+	previous := harness.PreviousBinary(t)
 	t.Parallel()
-	c := startPreviousBuild(t, harness.Options{NoBrokers: true})
+	c := startPreviousBuild(t, previous, harness.Options{NoBrokers: true})
 	c.Restart("c1")
 	c.Restart("c2")
 	c.Kill("c3")

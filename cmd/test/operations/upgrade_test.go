@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,10 +37,10 @@ const (
 	upgradeGroup      = "readers"
 )
 
-// TestRollingUpgrade takes a cluster under load from the last published build to this one. It upgrades the nodes in the
+// TestRollingUpgrade takes a cluster under load from the previous level's build to this one. It upgrades the nodes in the
 // order of the seed, rolls two back, raises the level, and then replaces and adds a voter.
 func TestRollingUpgrade(t *testing.T) {
-	harness.PreviousBinary(t)
+	previous := harness.PreviousBinary(t)
 	t.Parallel()
 	first := cmp.Or(*upgradeSeed, rand.Uint64N(1_000_000)+1)
 	for seed := first; seed < first+*upgrades; seed++ {
@@ -47,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 			if *upgrades > 1 {
 				t.Parallel()
 			}
-			u := startUpgrade(t, seed)
+			u := startUpgrade(t, previous, seed)
 			u.upgradeAll(orderOf(seed))
 			u.rollBackAndForward(u.pick("c"), u.pick("b"))
 			u.retry("feature", "upgrade", "skiff.version=2")
@@ -58,6 +59,41 @@ func TestRollingUpgrade(t *testing.T) {
 			t.Log(u.load.End(t, u.BootstrapServers()))
 		})
 	}
+}
+
+// Two builds of one level can use every feature together. So each build replaces a voter of the other, and a quorum of
+// both builds is restarted and recovered.
+func TestRollingUpgradeWithinALevel(t *testing.T) {
+	if *upgrades == 1 {
+		t.Skip("builds another binary; run make upgrades")
+	}
+	previous := harness.SameLevelBinary(t)
+	t.Parallel()
+	u, voters := startUpgrade(t, previous, 1), []string{"c1", "c2", "c3"}
+	u.switchTo("b1", u.current)
+	u.switchTo("c1", u.current)
+	u.activate("c2")
+	u.replaceVoter("c1")
+	u.activate("c1")
+	u.replaceVoter("c2")
+	restart := func(stop func(string), names []string) {
+		for _, name := range names {
+			stop(name)
+		}
+		for _, name := range names {
+			u.startWith(name, u.builds[name])
+		}
+	}
+	restart(u.Kill, voters)
+	u.check()
+	restart(u.wipe, voters[:2])
+	u.retry("quorum", "recover", "--voters", voterList(u.Cluster, voters))
+	u.retry("quorum", "awaiting", "--wait")
+	u.retry("quorum", "confirm")
+	u.check()
+	u.switchTo("c1", u.previous)
+	u.switchTo("b1", u.previous)
+	t.Log(u.load.End(t, u.BootstrapServers()))
 }
 
 // rollingUpgrade is one run of TestRollingUpgrade.
@@ -75,9 +111,9 @@ type rollingUpgrade struct {
 	steps int64
 }
 
-func startUpgrade(t *testing.T, seed uint64) *rollingUpgrade {
+func startUpgrade(t *testing.T, previous string, seed uint64) *rollingUpgrade {
 	// Frequent snapshots and short segments make each build read such files of the other.
-	c := startPreviousBuild(t, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
+	c := startPreviousBuild(t, previous, harness.Options{Set: []string{"metadata.log.max.snapshot.interval.ms=1000", "offsets.topic.num.partitions=1"}})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.BootstrapServers()...), kgo.MetadataMinAge(50*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +177,13 @@ func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
 		u.t.Errorf("the previous build cannot read a snapshot of level 1: %v: %s", err, out)
 	}
 	u.switchTo(voter, u.previous)
-	u.activate(voter)
+	harness.Eventually(u.t, patience, "a dry run names the old controller", func() error {
+		u.activate(voter)
+		if got := fmt.Sprint(u.Skiff("quorum", "transfer", "--dry-run")); !strings.Contains(got, "runs an older build that has no dry run") {
+			return errors.New(got)
+		}
+		return nil
+	})
 	u.switchTo(broker, u.previous)
 	u.checkRefusals()
 	u.switchTo(voter, u.current)
@@ -198,7 +240,7 @@ func (u *rollingUpgrade) checkNoWayBack(name string) {
 
 func (u *rollingUpgrade) replaceVoter(name string) {
 	u.wipe(name)
-	u.StartNode(name)
+	u.startWith(name, u.builds[name])
 	u.retry("quorum", "replace", fmt.Sprint(u.Node(name).ID))
 	u.AwaitReady(name)
 	u.check()
