@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 
@@ -77,7 +78,7 @@ type Log struct {
 // they are read.
 func Open(o Options) (*Log, error) {
 	o = o.withDefaults()
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := disk.MkdirAll(o.Dir); err != nil {
 		return nil, err
 	}
 	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
