@@ -62,6 +62,9 @@ func (n *Node) TransferUnchecked(nodeID int32) error {
 	return m.transferUnchecked(voters[slices.IndexFunc(voters, func(p transport.PeerID) bool { return p.NodeID == nodeID })])
 }
 
+// RaftBarrier commits the entry that precedes a rollback check.
+func (n *Node) RaftBarrier() error { return n.member.Load().raftBarrier() }
+
 // ReportOlderBuild makes a node report its status like a build that knows only digest version 0 and level 1.
 func ReportOlderBuild(cfg *Config) { cfg.reportOlderBuild = true }
 

@@ -20,6 +20,8 @@ const (
 	rollbackTTL = 10 * time.Second
 	// rollbackBarrierTimeout limits one attempt of raftBarrier.
 	rollbackBarrierTimeout = 2 * time.Second
+	// rollbackBarrierPause is the time between two attempts.
+	rollbackBarrierPause = 10 * time.Millisecond
 )
 
 // rollbackReason describes the evidence for a rollback, or returns "".
@@ -67,16 +69,25 @@ func (m *member) findLostPosition() *quorumv1.BrokerPosition {
 	return nil
 }
 
-// raftBarrier commits and applies an entry that uses no metadata offset. It retries after a timeout while this node
-// leads, because a slow disk or a long log must not disable the check.
+// raftBarrier commits and applies an entry that uses no metadata offset. It retries while this node leads, because
+// a slow disk, a long log or a leadership transfer that fails must not disable the check.
 func (m *member) raftBarrier() error {
 	for term := m.raft.CurrentTerm(); ; {
 		ctx, cancel := context.WithTimeout(m.ctx, rollbackBarrierTimeout)
 		err := awaitFuture(ctx, m.raft.Barrier(rollbackBarrierTimeout))
 		cancel()
 		timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, raft.ErrEnqueueTimeout)
-		if err == nil || !timedOut || !m.leadsIn(term) {
+		transferring := errors.Is(err, raft.ErrLeadershipTransferInProgress)
+		if transferring {
+			m.exitIfTransferStuck()
+		}
+		if err == nil || !timedOut && !transferring || !m.leadsIn(term) {
 			return err
+		}
+		select {
+		case <-time.After(rollbackBarrierPause):
+		case <-m.ctx.Done():
+			return m.ctx.Err()
 		}
 	}
 }
