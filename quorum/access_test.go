@@ -25,6 +25,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // allMethods returns every gRPC method by its short name.
@@ -234,5 +235,33 @@ func TestAStreamEndsWithItsACL(t *testing.T) {
 			_, err = stream.Recv()
 		}
 		q.want(err, "User:CN=alice may not call Follow")
+	})
+}
+
+func TestDeniedCertificateCannotStopTheController(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		img := q.Active().Image()
+		report := func(id int32) error {
+			_, err := quorumv1.NewRecoveryServiceClient(q.connect(q.as(pki.Broker(id)))).ReportPosition(t.Context(), &quorumv1.ReportPositionRequest{
+				Position: &quorumv1.BrokerPosition{BrokerId: id, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Applied: &quorumv1.Position{NextMetadataOffset: 1000}},
+			})
+			return err
+		}
+		q.want(report(7), "")
+		q.Await("the controller to stop", func() bool { return q.Active() == nil })
+
+		var err error
+		q.denied, err = principal.ParseDenyList("skiff://test/broker/7; User:CN=admin")
+		q.want(err, "")
+		q.Crash(q.Nodes[0])
+		q.Start(q.Nodes[0])
+		q.want(report(7), "refused our certificate")
+		_, err = q.status(q.connect(q.as(pki.Client("admin"))))
+		q.want(err, "refused our certificate")
+		q.Await("the controller to resume", func() bool { return q.Active() != nil })
+
+		q.want(report(8), "") // a true rollback may have lost this broker's registration
+		q.Await("the controller to stop", func() bool { return q.Active() == nil })
 	})
 }

@@ -43,7 +43,8 @@ func (m *member) checkRollback() bool {
 	reason := fmt.Sprintf("the quorum's disks were rolled back: broker %d has metadata offset %d of controller epoch %d, which this quorum lacks (it is at offset %d, epoch %d)",
 		p.GetBrokerId(), p.GetApplied().GetNextMetadataOffset()-1, p.GetApplied().GetControllerEpoch(), img.AppliedOffset(), img.ControllerEpoch())
 	if m.rolledBack.Swap(&reason) == nil {
-		m.logger.Error("committed metadata is missing; this node will not act as the controller", "reason", reason, "fix", "run `skiff quorum recover --dry-run`")
+		m.logger.Error("committed metadata is missing; this node will not act as the controller", "reason", reason,
+			"fix", "run `skiff quorum recover --dry-run`; but if no disk was restored, stop that broker or add its certificate to tls.denied.peers")
 	}
 	return true
 }

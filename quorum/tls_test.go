@@ -30,6 +30,7 @@ import (
 	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/pki"
 	"github.com/skiffmq/skiff/security/pki/pkitest"
+	"github.com/skiffmq/skiff/security/principal"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
 
@@ -43,6 +44,7 @@ type tlsQuorum struct {
 	mode     string
 	flaws    []func(*x509.Certificate)
 	autoJoin bool
+	denied   principal.DenyList
 }
 
 func newTLSQuorum(t *testing.T, nodes int, mode string, settings access.Settings) *tlsQuorum {
@@ -70,7 +72,7 @@ func (q *tlsQuorum) store(pair *pki.KeyPair, mode string) *tlsfiles.Store {
 	}
 	store, err := tlsfiles.Open(tlsfiles.Config{
 		Key: tlsfiles.Source{Text: string(pair.KeyPEM) + string(pair.CertPEM)}, Trust: tlsfiles.Source{Text: string(q.ca.CertPEM)},
-		ClientAuth: tls.RequireAndVerifyClientCert, SuperUsers: []string{"User:CN=admin"}, Optional: mode == "accept",
+		ClientAuth: tls.RequireAndVerifyClientCert, SuperUsers: []string{"User:CN=admin"}, Optional: mode == "accept", Denied: q.denied,
 	}, nil)
 	q.want(err, "")
 	return store

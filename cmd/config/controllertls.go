@@ -44,6 +44,9 @@ func (n *Node) readControllerTLS(v *Values) error {
 	if err != nil {
 		return err
 	}
+	if v.role == RoleQuorum && mode != "required" && v.text("tls.denied.peers") != "" {
+		return v.problem("tls.denied.peers", "set controller.tls=required, or remove the key", "the quorum port accepts plaintext, so a denied peer could connect without its certificate")
+	}
 	if mode == "" || mode == "off" {
 		return n.checkPlaintextQuorum(v)
 	}

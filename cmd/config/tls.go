@@ -14,6 +14,10 @@ var (
 		_, err := principal.ParseSuperUsers(s)
 		return err == nil
 	}}
+	denyList = kind{want: "a list of node names or users separated by semicolons, such as skiff://prod/broker/7;User:CN=alice", ok: func(s string) bool {
+		_, err := principal.ParseDenyList(s)
+		return err == nil
+	}}
 )
 
 // superUsers returns the principals in super.users.
@@ -41,5 +45,6 @@ func (v *Values) tls(listener string) (tlsfiles.Config, error) {
 	}
 	c.Listener, c.ReloadInterval = listener, v.millis("tls.reload.interval.ms")
 	c.RequireNodeName, c.SuperUsers = v.word("node.identity") == "certificate", v.superUsers()
+	c.Denied, _ = principal.ParseDenyList(v.text("tls.denied.peers")) // Load has validated the value
 	return c, err
 }

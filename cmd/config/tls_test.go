@@ -72,3 +72,14 @@ func TestProtectionOfAPlaintextQuorumPortIsNeverIgnoredSilently(t *testing.T) {
 		}
 	}
 }
+
+func TestDeniedPeersAreEnforcedOrRefused(t *testing.T) {
+	denied := flagged("tls.denied.peers", "skiff://prod/broker/7")
+	for _, mode := range []string{"off", "accept"} {
+		_, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", mode)))
+		refused(t, err, ExitUsage, "accepts plaintext")
+	}
+	if q, err := LoadQuorum(quorumWithCertificate(denied, flagged("controller.tls", "required"))); err != nil || len(q.ControllerTLS.Denied) != 1 {
+		t.Errorf("the list does not reach the quorum port: %v", err)
+	}
+}

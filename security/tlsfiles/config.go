@@ -32,6 +32,8 @@ type Config struct {
 	SkipHostCheck bool
 	// Rules map the subject of a client's certificate to its user name.
 	Rules principal.Rules
+	// Denied lists the peers that [Store.Accept] and [Store.Connect] refuse.
+	Denied principal.DenyList
 	// AllowDNChanges lets a reload change the subject. AllowSANChanges lets it drop alternative names.
 	AllowDNChanges, AllowSANChanges bool
 	// ReloadInterval is how often [Store.Watch] reads the files. The default is 30 s.

@@ -158,6 +158,9 @@ func (s *Store) Connect(ctx context.Context, raw net.Conn, address string, proto
 func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error)) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
 		peer, err := check(state.PeerCertificates)
+		if err == nil && len(state.PeerCertificates) > 0 {
+			err = c.store.config.Denied.Check(peer)
+		}
 		switch {
 		case err == nil:
 			c.Peer, c.chain = peer, state.PeerCertificates

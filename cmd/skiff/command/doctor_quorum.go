@@ -79,7 +79,8 @@ func (s quorumStatus) twoQuorums() *problem {
 func (s quorumStatus) rolledBack() *problem {
 	for _, n := range s.Nodes {
 		if evidence := n.result.status.GetRolledBack(); evidence != "" {
-			return newProblem(problemRolledBack, "keep the brokers running, and run `skiff quorum recover --voters "+n.voterList()+" --dry-run`",
+			return newProblem(problemRolledBack, "keep the brokers running, and run `skiff quorum recover --voters "+n.voterList()+" --dry-run`; "+
+				"but if no disk was restored, the report is false: stop that broker, or add its certificate to tls.denied.peers",
 				"the quorum has lost committed changes: %s", evidence)
 		}
 	}
