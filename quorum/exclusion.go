@@ -111,3 +111,19 @@ func (m *member) exclusionIn(response error) *exit.Error {
 	}
 	return nil
 }
+
+// authenticateExclusion returns nil if the sender of an exclusion may stop this node. The active controller may have
+// joined after this node was removed. So it is enough that an authenticated node names it as the leader.
+func (m *member) authenticateExclusion(sender peerStatus, found []peerStatus) error {
+	err := m.authenticate(sender.peer(), sender.address)
+	if err == nil || slices.ContainsFunc(found, func(f peerStatus) bool {
+		return f.address != sender.address && f.status.GetActiveController() == sender.address && m.authenticate(f.peer(), f.address) == nil
+	}) {
+		return nil
+	}
+	if suppressed, due := m.exclusionLog.Allow("exclusion"); due {
+		m.logger.Warn("an unverified peer reports that this node was removed or is a copy; ignoring it", "address", sender.address, "error", err,
+			"suppressed", suppressed, "fix", "if that is true, stop this node; or add the address to controller.quorum.bootstrap.servers")
+	}
+	return err
+}

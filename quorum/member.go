@@ -91,6 +91,8 @@ type member struct {
 	rolledBack atomic.Pointer[string]
 	// successorLog rate-limits the log lines about a successor.
 	successorLog loglimit.Limiter
+	// exclusionLog rate-limits the log lines about an unverified exclusion.
+	exclusionLog loglimit.Limiter
 	// stall is the store operation that is hanging, or nil.
 	stall atomic.Pointer[raftstore.Operation]
 

@@ -70,6 +70,7 @@ const wipedReportTTL = time.Minute
 // view is an immutable copy of the identity, for readers that do not hold Node.change.
 type view struct {
 	self      transport.PeerID
+	key       *identity.Key // may be nil
 	plan      *identity.Plan
 	formatted bool
 	// recovering is true while a former member has a prepared recovery.
@@ -237,7 +238,7 @@ func (n *Node) exclusively(ctx context.Context, do func() error) error {
 // book.
 func (n *Node) publish() {
 	id := n.identity
-	n.view.Store(&view{self: id.Self(), plan: id.Plan(), formatted: id.Formatted(), recovering: id.Replacing() != nil})
+	n.view.Store(&view{self: id.Self(), key: id.Key(), plan: id.Plan(), formatted: id.Formatted(), recovering: id.Replacing() != nil})
 	if id.Formatted() {
 		n.book.SetInitial(id.Plan().Addresses())
 	} else if old := id.Replacing(); old != nil {

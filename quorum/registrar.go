@@ -256,7 +256,11 @@ func (r *registrar) propose(found []peerStatus, address string) error {
 	for _, f := range found {
 		offset, err := r.m.requestRegistration(f.address, r.recordFor(address))
 		if excluded := r.m.exclusionIn(err); excluded != nil {
-			return excluded
+			if err = r.m.authenticateExclusion(f, found); err == nil {
+				return excluded
+			}
+			failures = append(failures, fmt.Errorf("%s: unverified exclusion: %w", f.address, err))
+			continue
 		}
 		switch refusalCode(err) {
 		case controllerv1.ErrorCode_ERROR_CODE_NOT_CONTROLLER: // the peer verified the address but is not the controller

@@ -1,12 +1,10 @@
 package quorum
 
 import (
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/exit"
@@ -30,14 +28,13 @@ func (m *member) storedOffset(img *fsm.Image) int64 {
 //
 // Because that is permanent, the report must come from an address that an operator gave. Any client of the quorum port
 // can register a false address in the metadata. But a recovery may run on a learner, or on a voter that has moved, and
-// this node must not help to elect a second controller. So a report from a member's registered address stops the
+// this node must not help to elect a second controller. So a report from an address that a member proves stops the
 // process, and leaves the directory unmarked (ADR 0076).
 func (m *member) supersede(by transport.Successor) {
-	given := m.node.book.IsGiven(by.Address)
-	if !given && !m.isMemberAddress(by.Address) {
+	if err := m.authenticateSuccessor(by); err != nil {
 		if suppressed, due := m.successorLog.Allow("successor"); due {
 			m.logger.Warn("an unverified peer reports that the quorum was restored; ignoring it",
-				"address", by.Address, "lineage", by.Lineage.String(), "suppressed", suppressed,
+				"address", by.Address, "lineage", by.Lineage.String(), "error", err, "suppressed", suppressed,
 				"fix", fmt.Sprintf("if the quorum was restored, stop this node; or confirm the address with --peer %d@%s", by.Peer.NodeID, by.Address))
 		}
 		return
@@ -46,7 +43,7 @@ func (m *member) supersede(by transport.Successor) {
 		return
 	}
 	img := m.machine.image.Load()
-	if !given {
+	if !m.node.book.IsGiven(by.Address) {
 		m.node.fail(exit.Refused(
 			fmt.Sprintf("if the quorum was restored or recovered, keep the directory until that is confirmed, and then run `skiff quorum rejoin --data-dir %s`; "+
 				"otherwise stop the process at %s and start this node again", m.cfg.DataDir, by.Address),
@@ -72,19 +69,12 @@ func (m *member) memberAddresses() (addresses []string) {
 	return addresses
 }
 
-// isMemberAddress reports whether address is in memberAddresses. A node that has just started stops for a successor even
-// if it has a leader. So it ignores an address that was registered since its start, which could be false.
-func (m *member) isMemberAddress(address string) bool {
-	if !m.serving.Load() || !slices.Contains(m.memberAddresses(), address) {
-		return false
+// authenticateSuccessor returns nil if an operator gave the successor's address, or if it is a member's true address.
+func (m *member) authenticateSuccessor(by transport.Successor) error {
+	if !m.node.book.IsGiven(by.Address) && (!m.serving.Load() || !slices.Contains(m.memberAddresses(), by.Address)) {
+		return errors.New("no member has registered the address")
 	}
-	for index := m.raft.LastIndex(); index > m.lastIndex && time.Since(m.node.opened) < electionAllowance; index-- {
-		var log raft.Log
-		if m.entries.GetLog(index, &log) != nil || slices.Contains(slices.Collect(maps.Values(addressesIn(&log))), address) {
-			return false
-		}
-	}
-	return true
+	return m.authenticate(by.Peer, by.Address)
 }
 
 // maybeHintSuccessor wakes confirmSuccessor if a Status response comes from a newer lineage of this cluster. Raft's own

@@ -38,6 +38,7 @@ type Config struct {
 type Directory struct {
 	cfg  Config
 	meta meta
+	key  *Key      // may be nil
 	plan *prepared // nil when no plan is prepared
 	// staged caches the last snapshot that this process verified. It may be nil.
 	staged *staged
@@ -55,7 +56,7 @@ func Open(cfg Config) (*Directory, error) {
 		return nil, err
 	}
 	own := []string{
-		MetaFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, raftstore.LockFile, raftstore.DirName,
+		MetaFile, keyFile, planFile, propertiesFile, supersededFile, secondQuorumFile, rejoinFile, raftstore.LockFile, raftstore.DirName,
 		stagedPrefix + "*", oldStorePrefix + "*", reportPath("", "*"), "aside-*", "*.tmp",
 	}
 	privatefiles.Correct(cfg.Logger, cfg.DataDir, append(own, cfg.OtherFiles...)...)
@@ -80,6 +81,9 @@ func (d *Directory) load() error {
 		return d.firstStart()
 	}
 	d.meta = *found
+	if d.key, err = loadKey(d.cfg.DataDir, d.meta.Directory); err != nil {
+		d.cfg.Logger.Warn("the directory key is unusable; without TLS, this node cannot prove a new address", "error", err)
+	}
 	if d.plan, err = loadPlan(d.cfg.DataDir); err != nil {
 		return err
 	}
@@ -98,9 +102,12 @@ func (d *Directory) load() error {
 	return nil
 }
 
-// firstStart assigns the directory id.
-func (d *Directory) firstStart() error {
-	d.meta = meta{NodeID: d.cfg.NodeID, Directory: fsm.RandomUUID(rand.Reader)}
+// firstStart assigns the directory id. After a crash between its two writes, the next start replaces the key.
+func (d *Directory) firstStart() (err error) {
+	if d.key, err = createKey(d.cfg.DataDir); err != nil {
+		return err
+	}
+	d.meta = meta{NodeID: d.cfg.NodeID, Directory: directoryOf(d.key.Public())}
 	return d.meta.save(d.cfg.DataDir)
 }
 

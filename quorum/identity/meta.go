@@ -41,7 +41,7 @@ const (
 // and the store's pin. The file is written again when the cluster's level rises.
 type meta struct {
 	NodeID int32 `json:"node_id"`
-	// Directory is a random id. A wiped disk gets a new one, so it cannot vote as the old member.
+	// Directory is the hash of a random [Key]. A wiped disk gets a new one, so it cannot vote as the old member.
 	Directory fsm.UUID `json:"-"`
 	// Plan is nil before init.
 	Plan *Plan `json:"plan,omitempty"`

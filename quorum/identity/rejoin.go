@@ -158,7 +158,7 @@ func (r *Rejoin) finishMove(dir string) error {
 // stateFiles selects the names that belong to the directory's identity. Other files, such as lost+found or
 // certificates, stay in place. The meta file comes last, so that a version without rejoin refuses a partial move.
 func stateFiles(names []string) []string {
-	exact := []string{raftstore.DirName, HistoryDir, planFile, supersededFile, secondQuorumFile, propertiesFile}
+	exact := []string{raftstore.DirName, HistoryDir, keyFile, planFile, supersededFile, secondQuorumFile, propertiesFile}
 	var out []string
 	for _, name := range names {
 		if slices.Contains(exact, name) || strings.HasPrefix(name, stagedPrefix) {

@@ -49,7 +49,7 @@ func TestRejoinKeepsTheOldIdentityAside(t *testing.T) {
 	old := formatIn(t, dir)
 	putFile(t, dir, "node.pem", "not a file of the node")
 	p := setAsideIn(t, dir)
-	if want := []string{propertiesFile, raftstore.DirName, MetaFile}; !slices.Equal(p.Files, want) {
+	if want := []string{keyFile, propertiesFile, raftstore.DirName, MetaFile}; !slices.Equal(p.Files, want) {
 		t.Errorf("moved %v, want %v", p.Files, want)
 	}
 	if kept := openIdentityIn(t, filepath.Join(dir, p.Aside)); kept.Self() != old.Self() || !kept.Formatted() {

@@ -58,6 +58,7 @@ var accessRules = map[string]accessRule{
 
 	quorumv1.QuorumService_RegisterController_FullMethodName: {roles: controllers, sender: senderID},
 	quorumv1.QuorumService_Join_FullMethodName:               {roles: controllers, sender: senderID},
+	quorumv1.QuorumService_ProveAddress_FullMethodName:       {roles: controllers},
 	quorumv1.QuorumService_Status_FullMethodName:             {roles: allNodes, acl: describeCluster},
 	quorumv1.QuorumService_ChangeQuorum_FullMethodName:       {roles: brokers, acl: alterCluster},
 	quorumv1.QuorumService_TransferLeadership_FullMethodName: {acl: alterCluster},

@@ -16,10 +16,10 @@ var crashing = Suite{
 		withoutCall("quorum/restore_upload.go", "f.Sync()", "upload"),
 	},
 	Mutants: []Mutant{
-		{Name: "a join that deletes first", Switches: []string{"clear join"}, Test: joinTest, Env: cutAt("sync-14"), Fails: "meta is missing"},
+		{Name: "a join that deletes first", Switches: []string{"clear join"}, Test: joinTest, Env: cutAt("sync-16"), Fails: "meta is missing"},
 		{Name: "a rejoin that deletes first", Switches: []string{"clear rejoin"}, Test: rejoinTest, Env: cutAt("rename-2"), Fails: "raft.db: no such file"},
 		{Name: "a recovery that deletes first", Switches: []string{"clear recovery"}, Test: recoveryTest, Env: cutAt("rename-8"), Fails: "has the old metadata"},
-		{Name: "no sync of a new data directory", Switches: []string{"parent"}, Test: joinTest, Env: cutAt("power-14"), Fails: "lost its directory id"},
+		{Name: "no sync of a new data directory", Switches: []string{"parent"}, Test: joinTest, Env: cutAt("power-16"), Fails: "lost its directory id"},
 		{Name: "no sync of the files set aside", Switches: []string{"aside"}, Test: rejoinTest, Env: cutAt("power-9999"), Fails: "no such file"},
 		{Name: "no sync of the moved store", Switches: []string{"old store"}, Test: recoveryTest, Env: cutAt("power-9999"), Fails: "has the old metadata"},
 		{Name: "no sync of a snapshot's directory", Switches: []string{"snapshot"}, Test: rejoinTest, Env: cutAt("power-9999"), Fails: "no snapshot found"},

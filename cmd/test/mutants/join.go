@@ -8,7 +8,7 @@ var joining = Suite{
 		either("quorum/join.go", "%s", "m.node.uptimeAt(ctx, address) >= joinSilence", "uptime"),
 		before("quorum/join.go", `return fmt.Sprintf("node %d was removed`, "any id",
 			`m.changeQuorum(ctx, &quorumv1.ChangeQuorumRequest{Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: id, Address: "c3:9093"})`),
-		before("quorum/superseded.go", "for index := m.raft.LastIndex();", "new address", "return true"),
+		before("quorum/addressproof.go", "if who != m.self &&", "no proof", "return nil"),
 		before("quorum/peers.go", "answers, errs := m.node.fetchStatuses(", "in turn", "for _, address := range round {\nm.node.fetchStatus(m.ctx, address)\n}"),
 		before("quorum/service.go", "slices.Reverse(voters)", "learner", "voters = m.otherServers()"),
 		{
@@ -38,7 +38,7 @@ var joining = Suite{
 		{Name: "a transfer to a learner", Switches: []string{"learner"}, Test: "TestTransferToALearnerIsRefused"},
 		{Name: "a short wait for any empty node", Switches: []string{"uptime"}, Test: "TestBrieflyEmptyNodeKeepsItsDirectory"},
 		{Name: "a removed id joins", Switches: []string{"any id"}, Test: "TestRemovedNodeStaysOut", Fails: "formatted true"},
-		{Name: "a successor at a new registration", Switches: []string{"new address"}, Test: "TestARegisteredFalseAddressCannotEndAWorkingQuorum"},
+		{Name: "a registered address needs no proof", Switches: []string{"no proof"}, Test: "TestARegisteredFalseAddressStopsNoNode"},
 		{Name: "addresses are tried in turn", Switches: []string{"in turn"}, Test: "TestAllNodesMoveAndEachKnowsOneOther", Fails: "the election took"},
 	},
 }

@@ -2109,6 +2109,116 @@ func (x *TLSStatus) GetReloadError() string {
 	return ""
 }
 
+// ProveAddressRequest holds the values to sign.
+type ProveAddressRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// address is the host:port that the caller has dialed.
+	Address string `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	// nonce is random (16 bytes), so that an earlier response cannot be replayed.
+	Nonce         []byte `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProveAddressRequest) Reset() {
+	*x = ProveAddressRequest{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProveAddressRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProveAddressRequest) ProtoMessage() {}
+
+func (x *ProveAddressRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProveAddressRequest.ProtoReflect.Descriptor instead.
+func (*ProveAddressRequest) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ProveAddressRequest) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ProveAddressRequest) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
+	}
+	return nil
+}
+
+// ProveAddressResponse is described in docs/formats/quorum-meta.md.
+type ProveAddressResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// public_key is the Ed25519 key whose hash is the node's directory id.
+	PublicKey []byte `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// signature covers the address and the nonce.
+	Signature     []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProveAddressResponse) Reset() {
+	*x = ProveAddressResponse{}
+	mi := &file_quorum_v1_quorum_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProveAddressResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProveAddressResponse) ProtoMessage() {}
+
+func (x *ProveAddressResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_quorum_v1_quorum_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProveAddressResponse.ProtoReflect.Descriptor instead.
+func (*ProveAddressResponse) Descriptor() ([]byte, []int) {
+	return file_quorum_v1_quorum_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ProveAddressResponse) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *ProveAddressResponse) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 var File_quorum_v1_quorum_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_quorum_proto_rawDesc = "" +
@@ -2267,7 +2377,14 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\tsigned_by\x18\x04 \x01(\tR\bsignedBy\x12\x1f\n" +
 	"\vtrusted_cas\x18\x05 \x03(\tR\n" +
 	"trustedCas\x12!\n" +
-	"\freload_error\x18\x06 \x01(\tR\vreloadError*v\n" +
+	"\freload_error\x18\x06 \x01(\tR\vreloadError\"E\n" +
+	"\x13ProveAddressRequest\x12\x18\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\fR\x05nonce\"S\n" +
+	"\x14ProveAddressResponse\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\x01 \x01(\fR\tpublicKey\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature*v\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NODE_STATE_UNFORMATTED\x10\x01\x12\x17\n" +
@@ -2285,7 +2402,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\x1fDIAL_FAILURE_CLIENT_CERTIFICATE\x10\b\x12\x1f\n" +
 	"\x1bDIAL_FAILURE_CLIENT_EXPIRED\x10\t\x12\"\n" +
 	"\x1eDIAL_FAILURE_CLIENT_UNKNOWN_CA\x10\n" +
-	"2\x9d\a\n" +
+	"2\xee\a\n" +
 	"\rQuorumService\x12=\n" +
 	"\x06Status\x12\x18.quorum.v1.StatusRequest\x1a\x19.quorum.v1.StatusResponse\x12@\n" +
 	"\aPrepare\x12\x19.quorum.v1.PrepareRequest\x1a\x1a.quorum.v1.PrepareResponse\x12=\n" +
@@ -2295,7 +2412,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\fChangeQuorum\x12\x1e.quorum.v1.ChangeQuorumRequest\x1a\x1f.quorum.v1.ChangeQuorumResponse\x12:\n" +
 	"\x05Reach\x12\x17.quorum.v1.ReachRequest\x1a\x18.quorum.v1.ReachResponse\x12a\n" +
 	"\x12RegisterController\x12$.quorum.v1.RegisterControllerRequest\x1a%.quorum.v1.RegisterControllerResponse\x12C\n" +
-	"\bAnnounce\x12\x1a.quorum.v1.AnnounceRequest\x1a\x1b.quorum.v1.AnnounceResponse\x127\n" +
+	"\bAnnounce\x12\x1a.quorum.v1.AnnounceRequest\x1a\x1b.quorum.v1.AnnounceResponse\x12O\n" +
+	"\fProveAddress\x12\x1e.quorum.v1.ProveAddressRequest\x1a\x1f.quorum.v1.ProveAddressResponse\x127\n" +
 	"\x04Join\x12\x16.quorum.v1.JoinRequest\x1a\x17.quorum.v1.JoinResponse\x12Q\n" +
 	"\fSaveSnapshot\x12\x1e.quorum.v1.SaveSnapshotRequest\x1a\x1f.quorum.v1.SaveSnapshotResponse0\x01\x12T\n" +
 	"\rStageSnapshot\x12\x1f.quorum.v1.StageSnapshotRequest\x1a .quorum.v1.StageSnapshotResponse(\x01B3Z1github.com/skiffmq/skiff/proto/quorum/v1;quorumv1b\x06proto3"
@@ -2313,7 +2431,7 @@ func file_quorum_v1_quorum_proto_rawDescGZIP() []byte {
 }
 
 var file_quorum_v1_quorum_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_quorum_v1_quorum_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_quorum_v1_quorum_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: quorum.v1.NodeState
 	(DialFailure)(0),                   // 1: quorum.v1.DialFailure
@@ -2342,33 +2460,35 @@ var file_quorum_v1_quorum_proto_goTypes = []any{
 	(*StageSnapshotRequest)(nil),       // 24: quorum.v1.StageSnapshotRequest
 	(*StageSnapshotResponse)(nil),      // 25: quorum.v1.StageSnapshotResponse
 	(*TLSStatus)(nil),                  // 26: quorum.v1.TLSStatus
-	(*v1.LineageID)(nil),               // 27: metadata.v1.LineageID
-	(*PlanJoin)(nil),                   // 28: quorum.v1.PlanJoin
-	(*v1.LineageAncestor)(nil),         // 29: metadata.v1.LineageAncestor
-	(*Membership)(nil),                 // 30: quorum.v1.Membership
-	(*v1.ControllerRegistered)(nil),    // 31: metadata.v1.ControllerRegistered
-	(*AsOf)(nil),                       // 32: quorum.v1.AsOf
-	(*ChangeQuorumRequest)(nil),        // 33: quorum.v1.ChangeQuorumRequest
-	(*ReachRequest)(nil),               // 34: quorum.v1.ReachRequest
-	(*AnnounceRequest)(nil),            // 35: quorum.v1.AnnounceRequest
-	(*JoinRequest)(nil),                // 36: quorum.v1.JoinRequest
-	(*ChangeQuorumResponse)(nil),       // 37: quorum.v1.ChangeQuorumResponse
-	(*ReachResponse)(nil),              // 38: quorum.v1.ReachResponse
-	(*AnnounceResponse)(nil),           // 39: quorum.v1.AnnounceResponse
-	(*JoinResponse)(nil),               // 40: quorum.v1.JoinResponse
+	(*ProveAddressRequest)(nil),        // 27: quorum.v1.ProveAddressRequest
+	(*ProveAddressResponse)(nil),       // 28: quorum.v1.ProveAddressResponse
+	(*v1.LineageID)(nil),               // 29: metadata.v1.LineageID
+	(*PlanJoin)(nil),                   // 30: quorum.v1.PlanJoin
+	(*v1.LineageAncestor)(nil),         // 31: metadata.v1.LineageAncestor
+	(*Membership)(nil),                 // 32: quorum.v1.Membership
+	(*v1.ControllerRegistered)(nil),    // 33: metadata.v1.ControllerRegistered
+	(*AsOf)(nil),                       // 34: quorum.v1.AsOf
+	(*ChangeQuorumRequest)(nil),        // 35: quorum.v1.ChangeQuorumRequest
+	(*ReachRequest)(nil),               // 36: quorum.v1.ReachRequest
+	(*AnnounceRequest)(nil),            // 37: quorum.v1.AnnounceRequest
+	(*JoinRequest)(nil),                // 38: quorum.v1.JoinRequest
+	(*ChangeQuorumResponse)(nil),       // 39: quorum.v1.ChangeQuorumResponse
+	(*ReachResponse)(nil),              // 40: quorum.v1.ReachResponse
+	(*AnnounceResponse)(nil),           // 41: quorum.v1.AnnounceResponse
+	(*JoinResponse)(nil),               // 42: quorum.v1.JoinResponse
 }
 var file_quorum_v1_quorum_proto_depIdxs = []int32{
-	27, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
+	29, // 0: quorum.v1.Plan.lineage:type_name -> metadata.v1.LineageID
 	2,  // 1: quorum.v1.Plan.voters:type_name -> quorum.v1.Voter
 	4,  // 2: quorum.v1.Plan.snapshot:type_name -> quorum.v1.PlanSnapshot
-	28, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
-	29, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
+	30, // 3: quorum.v1.Plan.join:type_name -> quorum.v1.PlanJoin
+	31, // 4: quorum.v1.PlanSnapshot.replaced:type_name -> metadata.v1.LineageAncestor
 	0,  // 5: quorum.v1.StatusResponse.state:type_name -> quorum.v1.NodeState
 	3,  // 6: quorum.v1.StatusResponse.plan:type_name -> quorum.v1.Plan
-	27, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
+	29, // 7: quorum.v1.StatusResponse.lineage:type_name -> metadata.v1.LineageID
 	2,  // 8: quorum.v1.StatusResponse.voters:type_name -> quorum.v1.Voter
 	2,  // 9: quorum.v1.StatusResponse.learners:type_name -> quorum.v1.Voter
-	30, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
+	32, // 10: quorum.v1.StatusResponse.membership:type_name -> quorum.v1.Membership
 	9,  // 11: quorum.v1.StatusResponse.peer_problems:type_name -> quorum.v1.PeerProblem
 	26, // 12: quorum.v1.StatusResponse.tls:type_name -> quorum.v1.TLSStatus
 	7,  // 13: quorum.v1.StatusResponse.observers:type_name -> quorum.v1.Observer
@@ -2377,11 +2497,11 @@ var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	3,  // 16: quorum.v1.PrepareRequest.plan:type_name -> quorum.v1.Plan
 	6,  // 17: quorum.v1.PrepareResponse.status:type_name -> quorum.v1.StatusResponse
 	6,  // 18: quorum.v1.CommitResponse.status:type_name -> quorum.v1.StatusResponse
-	31, // 19: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
-	32, // 20: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
+	33, // 19: quorum.v1.RegisterControllerRequest.registration:type_name -> metadata.v1.ControllerRegistered
+	34, // 20: quorum.v1.SaveSnapshotRequest.as_of:type_name -> quorum.v1.AsOf
 	22, // 21: quorum.v1.SaveSnapshotResponse.begin:type_name -> quorum.v1.SaveSnapshotBegin
 	23, // 22: quorum.v1.SaveSnapshotResponse.end:type_name -> quorum.v1.SaveSnapshotEnd
-	27, // 23: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
+	29, // 23: quorum.v1.SaveSnapshotBegin.lineage:type_name -> metadata.v1.LineageID
 	4,  // 24: quorum.v1.StageSnapshotRequest.snapshot:type_name -> quorum.v1.PlanSnapshot
 	6,  // 25: quorum.v1.StageSnapshotResponse.status:type_name -> quorum.v1.StatusResponse
 	5,  // 26: quorum.v1.QuorumService.Status:input_type -> quorum.v1.StatusRequest
@@ -2389,27 +2509,29 @@ var file_quorum_v1_quorum_proto_depIdxs = []int32{
 	12, // 28: quorum.v1.QuorumService.Commit:input_type -> quorum.v1.CommitRequest
 	14, // 29: quorum.v1.QuorumService.TransferLeadership:input_type -> quorum.v1.TransferLeadershipRequest
 	16, // 30: quorum.v1.QuorumService.CheckTransfer:input_type -> quorum.v1.CheckTransferRequest
-	33, // 31: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
-	34, // 32: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
+	35, // 31: quorum.v1.QuorumService.ChangeQuorum:input_type -> quorum.v1.ChangeQuorumRequest
+	36, // 32: quorum.v1.QuorumService.Reach:input_type -> quorum.v1.ReachRequest
 	18, // 33: quorum.v1.QuorumService.RegisterController:input_type -> quorum.v1.RegisterControllerRequest
-	35, // 34: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
-	36, // 35: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
-	20, // 36: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
-	24, // 37: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
-	6,  // 38: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
-	11, // 39: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
-	13, // 40: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
-	15, // 41: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
-	17, // 42: quorum.v1.QuorumService.CheckTransfer:output_type -> quorum.v1.CheckTransferResponse
-	37, // 43: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
-	38, // 44: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
-	19, // 45: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
-	39, // 46: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
-	40, // 47: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
-	21, // 48: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
-	25, // 49: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
-	38, // [38:50] is the sub-list for method output_type
-	26, // [26:38] is the sub-list for method input_type
+	37, // 34: quorum.v1.QuorumService.Announce:input_type -> quorum.v1.AnnounceRequest
+	27, // 35: quorum.v1.QuorumService.ProveAddress:input_type -> quorum.v1.ProveAddressRequest
+	38, // 36: quorum.v1.QuorumService.Join:input_type -> quorum.v1.JoinRequest
+	20, // 37: quorum.v1.QuorumService.SaveSnapshot:input_type -> quorum.v1.SaveSnapshotRequest
+	24, // 38: quorum.v1.QuorumService.StageSnapshot:input_type -> quorum.v1.StageSnapshotRequest
+	6,  // 39: quorum.v1.QuorumService.Status:output_type -> quorum.v1.StatusResponse
+	11, // 40: quorum.v1.QuorumService.Prepare:output_type -> quorum.v1.PrepareResponse
+	13, // 41: quorum.v1.QuorumService.Commit:output_type -> quorum.v1.CommitResponse
+	15, // 42: quorum.v1.QuorumService.TransferLeadership:output_type -> quorum.v1.TransferLeadershipResponse
+	17, // 43: quorum.v1.QuorumService.CheckTransfer:output_type -> quorum.v1.CheckTransferResponse
+	39, // 44: quorum.v1.QuorumService.ChangeQuorum:output_type -> quorum.v1.ChangeQuorumResponse
+	40, // 45: quorum.v1.QuorumService.Reach:output_type -> quorum.v1.ReachResponse
+	19, // 46: quorum.v1.QuorumService.RegisterController:output_type -> quorum.v1.RegisterControllerResponse
+	41, // 47: quorum.v1.QuorumService.Announce:output_type -> quorum.v1.AnnounceResponse
+	28, // 48: quorum.v1.QuorumService.ProveAddress:output_type -> quorum.v1.ProveAddressResponse
+	42, // 49: quorum.v1.QuorumService.Join:output_type -> quorum.v1.JoinResponse
+	21, // 50: quorum.v1.QuorumService.SaveSnapshot:output_type -> quorum.v1.SaveSnapshotResponse
+	25, // 51: quorum.v1.QuorumService.StageSnapshot:output_type -> quorum.v1.StageSnapshotResponse
+	39, // [39:52] is the sub-list for method output_type
+	26, // [26:39] is the sub-list for method input_type
 	26, // [26:26] is the sub-list for extension type_name
 	26, // [26:26] is the sub-list for extension extendee
 	0,  // [0:26] is the sub-list for field type_name
@@ -2437,7 +2559,7 @@ func file_quorum_v1_quorum_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorum_v1_quorum_proto_rawDesc), len(file_quorum_v1_quorum_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

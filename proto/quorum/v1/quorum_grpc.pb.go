@@ -30,6 +30,7 @@ const (
 	QuorumService_Reach_FullMethodName              = "/quorum.v1.QuorumService/Reach"
 	QuorumService_RegisterController_FullMethodName = "/quorum.v1.QuorumService/RegisterController"
 	QuorumService_Announce_FullMethodName           = "/quorum.v1.QuorumService/Announce"
+	QuorumService_ProveAddress_FullMethodName       = "/quorum.v1.QuorumService/ProveAddress"
 	QuorumService_Join_FullMethodName               = "/quorum.v1.QuorumService/Join"
 	QuorumService_SaveSnapshot_FullMethodName       = "/quorum.v1.QuorumService/SaveSnapshot"
 	QuorumService_StageSnapshot_FullMethodName      = "/quorum.v1.QuorumService/StageSnapshot"
@@ -62,6 +63,8 @@ type QuorumServiceClient interface {
 	RegisterController(ctx context.Context, in *RegisterControllerRequest, opts ...grpc.CallOption) (*RegisterControllerResponse, error)
 	// Announce makes the node connect to a member at a new address, and use that address if the member responds.
 	Announce(ctx context.Context, in *AnnounceRequest, opts ...grpc.CallOption) (*AnnounceResponse, error)
+	// ProveAddress signs one of the node's own addresses with the key of its data directory.
+	ProveAddress(ctx context.Context, in *ProveAddressRequest, opts ...grpc.CallOption) (*ProveAddressResponse, error)
 	// Join lets an empty node replace the lost directory of its node id. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
@@ -169,6 +172,16 @@ func (c *quorumServiceClient) Announce(ctx context.Context, in *AnnounceRequest,
 	return out, nil
 }
 
+func (c *quorumServiceClient) ProveAddress(ctx context.Context, in *ProveAddressRequest, opts ...grpc.CallOption) (*ProveAddressResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ProveAddressResponse)
+	err := c.cc.Invoke(ctx, QuorumService_ProveAddress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *quorumServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(JoinResponse)
@@ -238,6 +251,8 @@ type QuorumServiceServer interface {
 	RegisterController(context.Context, *RegisterControllerRequest) (*RegisterControllerResponse, error)
 	// Announce makes the node connect to a member at a new address, and use that address if the member responds.
 	Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error)
+	// ProveAddress signs one of the node's own addresses with the key of its data directory.
+	ProveAddress(context.Context, *ProveAddressRequest) (*ProveAddressResponse, error)
 	// Join lets an empty node replace the lost directory of its node id. Nodes other than the active controller return
 	// NOT_CONTROLLER.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
@@ -281,6 +296,9 @@ func (UnimplementedQuorumServiceServer) RegisterController(context.Context, *Reg
 }
 func (UnimplementedQuorumServiceServer) Announce(context.Context, *AnnounceRequest) (*AnnounceResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Announce not implemented")
+}
+func (UnimplementedQuorumServiceServer) ProveAddress(context.Context, *ProveAddressRequest) (*ProveAddressResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ProveAddress not implemented")
 }
 func (UnimplementedQuorumServiceServer) Join(context.Context, *JoinRequest) (*JoinResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Join not implemented")
@@ -474,6 +492,24 @@ func _QuorumService_Announce_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _QuorumService_ProveAddress_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ProveAddressRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QuorumServiceServer).ProveAddress(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: QuorumService_ProveAddress_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QuorumServiceServer).ProveAddress(ctx, req.(*ProveAddressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _QuorumService_Join_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(JoinRequest)
 	if err := dec(in); err != nil {
@@ -552,6 +588,10 @@ var QuorumService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Announce",
 			Handler:    _QuorumService_Announce_Handler,
+		},
+		{
+			MethodName: "ProveAddress",
+			Handler:    _QuorumService_ProveAddress_Handler,
 		},
 		{
 			MethodName: "Join",
