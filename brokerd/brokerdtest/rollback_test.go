@@ -170,6 +170,9 @@ func testRollback(t *testing.T, c *brokerdtest.Cluster, stopBrokers bool) {
 	time.Sleep(15 * time.Second) // longer than a session, and than a report counts
 	ledger.add(t, q)
 	awaitRollbackDetected(c)
+	if b.Status().Image.Digest() != lost.Digest() {
+		t.Fatalf("the broker has followed the quorum:\n%s", c.Describe())
+	}
 	if len(q.Nodes) > 1 {
 		_, err := recoverQuorum(t, c, q.Voters()[:1], bootstrap.Recovery{})
 		wantRefusal(t, err, "nodes 102, 103 would")
