@@ -39,7 +39,7 @@ func TestJoinContinuesWhereverTheNewNodeIsKilled(t *testing.T) {
 				t.Error(err)
 			}
 		},
-		Disk: "n1", Sample: []int{7}, Patience: patience,
+		Disk: "n1", Sample: []int{5, 7}, Patience: patience,
 	}.Run(t)
 }
 
