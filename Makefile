@@ -226,6 +226,7 @@ streams: build ## run a Kafka Streams word count and check that its repartition 
 .PHONY: autojoin
 autojoin: ## wipe a quorum disk in 50 random runs, and check that the node votes again by itself
 	go test -tags '$(TAGS)' -count=1 -v -run TestWipedNodeVotesAgainByItself ./quorum -args -join-seeds 50
+	go test -tags '$(TAGS)' -count=3 -v -run TestWipedControllerJoinsByItself $(OPERATIONS_TESTS) -args -join-limit 30s
 
 .PHONY: quorum-tool
 quorum-tool: clients ## compare the output of kafka-metadata-quorum.sh with a recording of Kafka (needs pip, java 17 and mvn)

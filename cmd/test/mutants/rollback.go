@@ -1,6 +1,6 @@
 package main
 
-// rollback tests the checks against quorum disks that were all rolled back.
+// rollback tests the checks against quorum disks that were all rolled back, and against a recovery while the majority runs.
 var rollback = Suite{
 	Name: "rollback", Package: "./brokerd/brokerdtest",
 	Edits: []Edit{
@@ -9,6 +9,8 @@ var rollback = Suite{
 		unless("quorum/divergence.go", "|| %s, nil", "ownTimeMs != timeMs", "time"),
 		either("quorum/divergence.go", "|| %s {", "m.history.log() == nil", "history"),
 		unless("quorum/rpc/follow.go", "if %s &&", "f.unchecked != nil", "stream"),
+		unless("quorum/bootstrap/recover_majority.go", "} else if %s {", "controllers[i] >= 0", "witness"),
+		unless("quorum/superseded.go", "if %s ||", "m.outlives(by)", "majority"),
 	},
 	Mutants: []Mutant{
 		{Name: "a cold start without the brokers' positions", Switches: []string{"wait"}, Test: "TestRolledBackQuorumReusesNoOffset"},
@@ -16,5 +18,7 @@ var rollback = Suite{
 		{Name: "entries compared only by position", Switches: []string{"time"}, Test: "TestLateBrokerDetectsARollback"},
 		{Name: "entries compared only in the feed", Switches: []string{"history"}, Test: "TestLateBrokerDetectsARollback"},
 		{Name: "a stream to a diverged broker", Switches: []string{"stream"}, Test: "TestLateBrokerDetectsARollback"},
+		{Name: "a recovery although a broker sees a controller", Switches: []string{"witness"}, Test: "TestWorkingMajoritySurvivesAWrongRecovery"},
+		{Name: "a working majority that stops after a wrong recovery", Switches: []string{"majority"}, Test: "TestWorkingMajoritySurvivesAWrongRecovery"},
 	},
 }

@@ -1,12 +1,15 @@
 package operations
 
 import (
+	"flag"
 	"os"
 	"testing"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
+
+var joinLimit = flag.Duration("join-limit", 0, "time within which a wiped node must vote again; 0 suits a busy machine")
 
 // The empty node has no cluster id yet, so only its certificate identifies it. A node is ready only when it votes.
 func TestWipedControllerJoinsByItselfOverTLS(t *testing.T) {
@@ -19,6 +22,10 @@ func TestWipedControllerJoinsByItselfOverTLS(t *testing.T) {
 	}
 	wiped := time.Now()
 	c.Restart(name)
-	t.Logf("%s votes again after %s", name, time.Since(wiped).Round(100*time.Millisecond))
+	took := time.Since(wiped).Round(100 * time.Millisecond)
+	t.Logf("%s votes again after %s", name, took)
+	if *joinLimit > 0 && took > *joinLimit {
+		t.Errorf("the limit is %s", *joinLimit)
+	}
 	c.AwaitAgreement(patience)
 }

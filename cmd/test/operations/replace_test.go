@@ -60,12 +60,39 @@ func TestAllQuorumNodesAreReplacedUnderLoad(t *testing.T) {
 	c.Kill("c3") // the last address in the brokers' configuration
 	load.awaitProgress()
 	load.check()
+	if err := checkSameBrokers(c, processes); err != nil {
+		t.Error(err)
+	}
+
+	// Each check must find a planted fault: the dead voter, a lost topic and a restarted broker.
+	awaitFinding(t, `"margin": 0`, q.checkVoters)
+	load.topics.Add(1)
+	awaitFinding(t, "topics, want", load.checkTopics)
+	c.Kill("b1")
+	c.StartNode("b1")
+	awaitFinding(t, "broker b1", func() error { return checkSameBrokers(c, processes) })
+	c.CrashAll() // the new quorum nodes stop first, and the brokers would wait for a controlled shutdown
+}
+
+// checkSameBrokers returns nil if no broker has stopped or restarted since the processes were listed.
+func checkSameBrokers(c *harness.Cluster, processes []localcluster.Node) error {
 	for _, before := range processes {
 		if now := c.Node(before.Name); before.Role == localcluster.Broker && now.View != before.View {
-			t.Errorf("broker %s was %+v and is %+v", before.Name, before.View, now.View)
+			return fmt.Errorf("broker %s was %+v and is %+v", before.Name, before.View, now.View)
 		}
 	}
-	c.CrashAll() // the new quorum nodes stop first, and the brokers would wait for a controlled shutdown
+	return nil
+}
+
+// awaitFinding waits until check returns an error that contains want.
+func awaitFinding(t *testing.T, want string, check func() error) {
+	t.Helper()
+	harness.Eventually(t, patience, "the check reports "+want, func() error {
+		if got := fmt.Sprint(check()); !strings.Contains(got, want) {
+			return errors.New(got)
+		}
+		return nil
+	})
 }
 
 // The controller sends the join plan with its node certificate, so the access rules of an empty node must allow that.
@@ -142,30 +169,33 @@ func (q *changingQuorum) change(load *mixedLoad, args ...string) {
 		q.t.Logf("%v after %s: %v\n%s", args, time.Since(began).Round(time.Millisecond), err, out)
 		return err
 	})
-	harness.Eventually(q.t, patience, "the quorum tolerates a failure", func() error {
-		out, err := q.run("status", "-o", "json")
-		var status struct {
-			Tolerance struct{ Margin int }
-			Nodes     []struct {
-				ID            int32
-				Address, Role string
-			}
-		}
-		if err := errors.Join(err, json.Unmarshal([]byte(out), &status)); err != nil {
-			return err
-		}
-		voters := map[int32]string{}
-		for _, n := range status.Nodes {
-			if n.Role == "voter" {
-				voters[n.ID] = n.Address
-			}
-		}
-		if status.Tolerance.Margin != 1 || !maps.Equal(voters, q.voters) {
-			return errors.New(out)
-		}
-		return nil
-	})
+	harness.Eventually(q.t, patience, "the quorum tolerates a failure", q.checkVoters)
 	load.awaitProgress()
+}
+
+// checkVoters returns nil if exactly the expected nodes vote, and one of them may fail.
+func (q *changingQuorum) checkVoters() error {
+	out, err := q.run("status", "-o", "json")
+	var status struct {
+		Tolerance struct{ Margin int }
+		Nodes     []struct {
+			ID            int32
+			Address, Role string
+		}
+	}
+	if err := errors.Join(err, json.Unmarshal([]byte(out), &status)); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	voters := map[int32]string{}
+	for _, n := range status.Nodes {
+		if n.Role == "voter" {
+			voters[n.ID] = n.Address
+		}
+	}
+	if status.Tolerance.Margin != 1 || !maps.Equal(voters, q.voters) {
+		return errors.New(out)
+	}
+	return nil
 }
 
 // mixedLoad produces records and creates topics until check is called.
@@ -243,15 +273,17 @@ func (l *mixedLoad) awaitProgress() {
 func (l *mixedLoad) check() {
 	l.t.Helper()
 	l.stop()
-	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
-	defer cancel()
-	harness.Eventually(l.t, patience, "every created topic is listed", func() error {
-		listed, err := l.admin.ListTopics(ctx)
-		if want := int(l.topics.Load()) + 1; err == nil && len(listed) != want {
-			return fmt.Errorf("%d topics, want %d", len(listed), want)
-		}
-		return err
-	})
+	harness.Eventually(l.t, patience, "every created topic is listed", l.checkTopics)
 	l.t.Log(l.records.End(l.t, l.seeds))
 	l.t.Logf("%d topics; the slowest creation took %s", l.topics.Load(), l.slowest.Round(time.Millisecond))
+}
+
+func (l *mixedLoad) checkTopics() error {
+	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
+	defer cancel()
+	listed, err := l.admin.ListTopics(ctx)
+	if want := int(l.topics.Load()) + 1; err == nil && len(listed) != want {
+		return fmt.Errorf("%d topics, want %d", len(listed), want)
+	}
+	return err
 }
