@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// DenyList holds the node names and principals whose certificates are refused (ADR 0081).
+// DenyList holds the node names and principals whose certificates are refused (ADR 0079).
 type DenyList []string
 
 // ParseDenyList parses tls.denied.peers, for example "skiff://prod/broker/7;User:CN=alice". It rejects an entry that
