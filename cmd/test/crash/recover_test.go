@@ -97,6 +97,16 @@ func (s survivorDisk) check(t testing.TB, dir string, completed fsm.LineageID) {
 
 func TestRecoveryEndsWhereverTheSurvivorIsKilled(t *testing.T) {
 	s := newSurvivorDisk(t)
+	t.Run("the check finds a store that was deleted first", func(t *testing.T) {
+		dir := t.TempDir()
+		s.copyTo(t, dir)
+		if err := errors.Join(s.findOldStore(dir), os.RemoveAll(filepath.Join(dir, "n1", raftstore.DirName))); err != nil {
+			t.Fatal(err)
+		}
+		if s.findOldStore(dir) == nil {
+			t.Error("the check passed")
+		}
+	})
 	var first bootstrap.Recovered
 	crash.Scenario{
 		Prepare: s.copyTo,
