@@ -40,7 +40,7 @@ func VerifyAddress(directory fsm.UUID, address string, nonce fsm.UUID, public, s
 }
 
 func addressStatement(address string, nonce fsm.UUID) []byte {
-	return fmt.Appendf(nil, "skiff address %s %s", nonce, address)
+	return fmt.Appendf(nil, "skiff-address-proof %s %s", nonce, address)
 }
 
 // directoryOf returns the directory id of a public key, in the form of a version 4 UUID.
