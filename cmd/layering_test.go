@@ -36,6 +36,7 @@ var layers = []string{
 	"fsm/authorizer",
 	"security/access",
 	"security/sasl",
+	"kafka/wire",
 
 	"quorum/membership",
 	"quorum/controller",
@@ -55,7 +56,6 @@ var layers = []string{
 	"quorum",
 	"quorum/quorumtest",
 
-	"brokerd/wire",
 	"brokerd/recordbatch",
 	"brokerd/partlog",
 	"brokerd/partlog/partlogtest",

@@ -11,9 +11,9 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // Fetch, key 1, versions 4 to 17: reads records, for consumers and for followers.

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )

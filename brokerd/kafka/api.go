@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // api describes one Kafka API. Each is defined in a file named after its key.

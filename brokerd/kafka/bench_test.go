@@ -10,8 +10,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // instantReplicas does no work, so that benchmarks measure only the protocol.

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/time/rate"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // servedConnections opens n connections one after another, and returns how many got a response. They stay open.

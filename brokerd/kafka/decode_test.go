@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 func TestRequestsWithTooManyItemsAreRejected(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // fetchSessionID is the id of every fetch session. A session belongs to one connection, so the id need not be unique.

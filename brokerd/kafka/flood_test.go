@@ -12,7 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 func TestStalledRequestsYieldTheirMemory(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 const (

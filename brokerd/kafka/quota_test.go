@@ -14,8 +14,8 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/brokerd/replica"
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // write sends a response.

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"golang.org/x/time/rate"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/connlimit"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 	"github.com/skiffmq/skiff/loglimit"
 	"github.com/skiffmq/skiff/security/access"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
+	"github.com/skiffmq/skiff/kafka/wire"
 	"github.com/skiffmq/skiff/security/pki"
 	"github.com/skiffmq/skiff/security/sasl"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 // handleResponse applies a Fetch response. An error for one partition delays only that partition.

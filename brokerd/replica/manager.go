@@ -13,9 +13,9 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/kafka/wire"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	scramclient "github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 const (

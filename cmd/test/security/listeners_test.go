@@ -32,11 +32,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/skiffmq/skiff/brokerd/wire"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/freeport"
+	"github.com/skiffmq/skiff/kafka/wire"
 	"github.com/skiffmq/skiff/security/pki"
 	"github.com/skiffmq/skiff/security/pki/pkitest"
 )
