@@ -28,6 +28,8 @@ type Status struct {
 	Term      uint64
 	// LeaderID is the leader's node id, -1 if unknown.
 	LeaderID int32
+	// Members are the node ids in Raft's latest configuration, in ascending order.
+	Members []int32
 	// Image is nil before init.
 	Image *fsm.Image
 	// Active is true if this node is the active controller.
@@ -70,7 +72,7 @@ func (n *Node) Status() Status {
 
 func (m *member) fillStatus(s *Status) {
 	s.RaftState, s.Term = m.raft.State().String(), m.raft.CurrentTerm()
-	s.LeaderID = m.statusLeader()
+	s.LeaderID, s.Members = m.statusLeader(), m.memberIDs()
 	s.Image, s.Active, s.ActiveController = m.machine.image.Load(), m.loop.Active(), m.leaderAddress()
 	s.LeaderContactAge = m.leaderContactAge()
 	s.LastIndex, s.CommitIndex, s.AppliedIndex = m.raft.LastIndex(), m.raft.CommitIndex(), m.raft.AppliedIndex()
@@ -86,6 +88,16 @@ func (m *member) fillStatus(s *Status) {
 	s.NotReady = m.notReady(s)
 	s.Ready = s.NotReady == ""
 	s.NotRegistered = m.registrar.reason()
+}
+
+func (m *member) memberIDs() (ids []int32) {
+	for _, server := range m.servers() {
+		if peer, err := transport.ParsePeerID(string(server.ID)); err == nil {
+			ids = append(ids, peer.NodeID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids) // an id has two members during a replacement
 }
 
 func (m *member) statusLeader() int32 {

@@ -57,6 +57,8 @@ type QuorumStatus struct {
 	Term uint64 `json:"term"`
 	// LeaderID is the node id of the Raft leader, -1 if unknown.
 	LeaderID int32 `json:"leader_id"`
+	// Members are the node ids of the voters and learners in this node's Raft log, in ascending order.
+	Members []int32 `json:"members"`
 	// Active is set on the active controller.
 	Active bool `json:"active"`
 	// ActiveController is host:port of the active controller, if known.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -182,6 +183,8 @@ type cluster struct {
 	quit    chan struct{}
 	running sync.WaitGroup
 	stderr  sync.Mutex // guards options.Stderr
+	// removed holds the quorum nodes that are no longer members. It is nil until that is known. Only start uses it.
+	removed map[*node]bool
 }
 
 func newCluster(abort context.Context, o Options, where layout, state State, wires *network) *cluster {
@@ -224,6 +227,7 @@ func (c *cluster) start(ctx context.Context) error {
 		return err
 	}
 	if !c.state.Initialised {
+		c.removed = map[*node]bool{}
 		if err := c.initialise(ctx); err != nil {
 			return err
 		}
@@ -271,11 +275,11 @@ func (c *cluster) firstDown(ctx context.Context) error {
 	}
 }
 
-// down returns an error if a node has exited and will not be restarted.
+// down returns an error if a node that the cluster needs has exited and will not be restarted.
 func (c *cluster) down() error {
 	for _, n := range c.nodes {
 		v := n.view.Load()
-		if v.State != Failed && v.State != Refused {
+		if v.State != Failed && v.State != Refused || c.removed[n] {
 			continue
 		}
 		code := config.ExitFailed
@@ -315,7 +319,11 @@ func (c *cluster) awaitReady(ctx context.Context) error {
 func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, *daemon.Status) string) error {
 	start, reason := time.Now(), ""
 	for {
-		if err := c.down(); err != nil {
+		err := c.down()
+		if c.findRemoved(ctx) { // after down: a removed node exits only when there is an active controller
+			waiting, err = slices.DeleteFunc(slices.Clone(waiting), func(n *node) bool { return c.removed[n] }), c.down()
+		}
+		if err != nil {
 			return err
 		}
 		if waiting, reason = unready(ctx, waiting, reason, check); len(waiting) == 0 {
@@ -328,6 +336,30 @@ func (c *cluster) await(ctx context.Context, waiting []*node, check func(*node, 
 		case <-time.After(pollDelay(start)):
 		}
 	}
+}
+
+// findRemoved asks the active controller which quorum nodes were removed, for example by `skiff quorum remove`. They never
+// become ready, so the start must not wait for them. It returns true once, when it has the answer.
+func (c *cluster) findRemoved(ctx context.Context) bool {
+	if c.removed != nil {
+		return false
+	}
+	for _, asked := range c.ofRole(Quorum) {
+		status, err := FetchStatus(ctx, asked.spec)
+		if err != nil || status.QuorumStatus == nil || !status.Active || len(status.Members) == 0 { // older builds list no members
+			continue
+		}
+		c.removed = map[*node]bool{}
+		for _, n := range c.ofRole(Quorum) {
+			if !slices.Contains(status.Members, n.spec.ID) {
+				c.removed[n] = true
+				c.report("%[1]s was removed from the quorum; to add it again, delete %[2]s, then run `skiff node restart %[1]s` and `skiff quorum add %[3]d@%[4]s`",
+					n.spec.Name, c.where.data(n.spec.Name), n.spec.ID, n.spec.Address())
+			}
+		}
+		return true
+	}
+	return false
 }
 
 // unready returns the nodes that are not ready, and the reason for the first one. If ctx expires, it keeps the reason

@@ -40,7 +40,7 @@ func adminStatus(s quorum.Status) daemon.Status {
 		Role: "quorum", NodeID: s.NodeID, PID: os.Getpid(), ClusterID: s.ClusterID,
 		Ready: s.Ready, NotReadyReason: s.NotReady, Version: daemon.Version(), TLS: s.TLS,
 		QuorumStatus: &daemon.QuorumStatus{
-			RaftState: s.RaftState, Term: s.Term, LeaderID: s.LeaderID,
+			RaftState: s.RaftState, Term: s.Term, LeaderID: s.LeaderID, Members: s.Members,
 			Active: s.Active, ActiveController: s.ActiveController, Frozen: s.Frozen,
 		},
 	}
