@@ -205,7 +205,8 @@ moves: ## restart every node and reassign 100 partitions under load, and check t
 record-kafka: clients ## record the responses of Apache Kafka for the tests again (needs pip, java 17 and mvn)
 	cmd/test/conformance/record.sh
 	cmd/test/conformance/record-access.sh
-	cmd/test/operations/record.sh '$(CLIENTS)/java'
+	cmd/test/operations/record.sh '$(CLIENTS)/java' broker
+	cmd/test/operations/record.sh '$(CLIENTS)/java' controller
 
 .PHONY: membership
 membership: ## explore the model of membership changes with three requests, and change real voters under 50 fault seeds

@@ -46,6 +46,8 @@ var layers = []string{
 	"quorum/rpc",
 	"quorum/rpc/rpctest",
 	"quorum/client",
+	"kafka/quorumapi",
+	"quorum/kafkaport",
 	"quorum/transport",
 	"quorum/recovery",
 	"quorum/bootstrap",

@@ -293,6 +293,7 @@ func (m *member) run() {
 	listener := m.node.mux.GRPC()
 	m.history.start() // before the controller, which a single voter becomes at once
 	m.wg.Go(func() { m.serve(listener) })
+	m.wg.Go(m.serveKafka)
 	m.wg.Go(m.runController)
 	m.wg.Go(m.followLeadership)
 	m.wg.Go(m.failover.run)

@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // CreateTopics, key 19, versions 0 to 7: creates topics. Any broker forwards it to the active controller.
@@ -90,7 +91,7 @@ func creatable(t kmsg.CreateTopicsRequestTopic) *controllerv1.CreatableTopic {
 // createResult converts the controller's result for one topic to a response entry.
 func (s *Server) createResult(c *call, t *controllerv1.CreateTopicResult, asked []kmsg.CreateTopicsRequestTopicConfig) kmsg.CreateTopicsResponseTopic {
 	if e := t.GetError(); e != nil {
-		return createFailed(t.GetName(), controllerCode(e.GetCode()), e.GetMessage())
+		return createFailed(t.GetName(), client.KafkaCode(e.GetCode()), e.GetMessage())
 	}
 	m := kmsg.NewCreateTopicsResponseTopic()
 	m.Topic = t.GetName()

@@ -10,6 +10,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // DeleteTopics, key 20, versions 0 to 6: deletes topics. Any broker forwards it to the active controller.
@@ -127,7 +128,7 @@ func deleteResult(t *controllerv1.DeleteTopicResult) kmsg.DeleteTopicsResponseTo
 	d := deletable{name: t.GetName()}
 	copy(d.id[:], t.GetTopicId())
 	if e := t.GetError(); e != nil {
-		return deleteFailed(d, controllerCode(e.GetCode()), e.GetMessage())
+		return deleteFailed(d, client.KafkaCode(e.GetCode()), e.GetMessage())
 	}
 	return deleteFailed(d, 0, "")
 }

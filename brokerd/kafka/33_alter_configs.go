@@ -8,6 +8,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // AlterConfigs, key 33, versions 0 to 2: replaces all configs of each resource. IncrementalAlterConfigs supersedes it.
@@ -106,5 +107,5 @@ func itemCode(e *controllerv1.Error) (code int16, message string) {
 	if e == nil {
 		return 0, ""
 	}
-	return controllerCode(e.GetCode()), e.GetMessage()
+	return client.KafkaCode(e.GetCode()), e.GetMessage()
 }

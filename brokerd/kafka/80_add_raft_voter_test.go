@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/skiffmq/skiff/kafka/quorumapi"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
@@ -70,7 +71,7 @@ func TestDescribeQuorumListsLearnersAsObservers(t *testing.T) {
 		"c2:9093": {DirectoryId: uuid(3).Bytes(), NextMetadataOffset: 40},
 	}
 	resp := ask[*kmsg.DescribeQuorumResponse](t, ts, &kmsg.DescribeQuorumRequest{
-		Topics: []kmsg.DescribeQuorumRequestTopic{{Topic: clusterMetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}},
+		Topics: []kmsg.DescribeQuorumRequestTopic{{Topic: quorumapi.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}},
 	}, 2)
 	p := resp.Topics[0].Partitions[0]
 	if v := p.CurrentVoters; len(v) != 2 || v[1].ReplicaDirectoryID != uuid(2) || v[1].LogEndOffset != -1 {

@@ -12,8 +12,8 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
+	"github.com/skiffmq/skiff/kafka/quorumapi"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/security/access"
 )
 
@@ -79,6 +79,7 @@ type Replicas interface {
 // Controller is the part of the quorum client that the server uses. The client finds the active controller and retries
 // where that is safe, until ctx is done.
 type Controller interface {
+	quorumapi.Quorum
 	CreateTopics(ctx context.Context, req *controllerv1.CreateTopicsRequest) (*controllerv1.CreateTopicsResponse, error)
 	DeleteTopics(ctx context.Context, req *controllerv1.DeleteTopicsRequest) (*controllerv1.DeleteTopicsResponse, error)
 	AlterConfigs(ctx context.Context, req *controllerv1.AlterConfigsRequest) (*controllerv1.AlterConfigsResponse, error)
@@ -95,10 +96,6 @@ type Controller interface {
 	ListDelegationTokens(ctx context.Context, req *controllerv1.ListDelegationTokensRequest) (*controllerv1.ListDelegationTokensResponse, error)
 	UpdateFeatures(ctx context.Context, req *controllerv1.UpdateFeaturesRequest) (*controllerv1.UpdateFeaturesResponse, error)
 	UnregisterBroker(ctx context.Context, req *controllerv1.UnregisterBrokerRequest) (*controllerv1.UnregisterBrokerResponse, error)
-	ChangeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (*quorumv1.ChangeQuorumResponse, error)
-	AwaitQuorumChange(ctx context.Context, nodeID int32, accepted *quorumv1.ChangeQuorumResponse, progress func(string)) (*quorumv1.Membership, error)
-	// QuorumObservers returns the status of a quorum node. The active controller also reports each broker's progress.
-	QuorumObservers(ctx context.Context, address string) (*quorumv1.StatusResponse, error)
 	ReserveProducerIDs(ctx context.Context, req *controllerv1.ReserveProducerIDsRequest) (*controllerv1.ReserveProducerIDsResponse, error)
 }
 

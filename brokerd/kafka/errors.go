@@ -15,8 +15,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// This file maps Go errors to Kafka error codes. Tests fail if a sentinel error of a lower package, or a controller
-// error code, is missing here.
+// This file maps Go errors to Kafka error codes. A test fails if a sentinel error of a lower package is missing here.
 
 type errorCode struct {
 	err  error
@@ -69,30 +68,13 @@ var errorCodes = []errorCode{
 	{context.Canceled, kerr.RequestTimedOut},
 }
 
-// controllerCodes maps the controller's own error codes to Kafka's. NOT_CONTROLLER makes clients retry, so it is used
-// when the request had no effect.
-var controllerCodes = map[controllerv1.ErrorCode]*kerr.Error{
-	controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN:   kerr.RequestTimedOut,
-	controllerv1.ErrorCode_ERROR_CODE_LINEAGE_BEHIND:    kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_UNFORMATTED:       kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_FROZEN:            kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_OVERLOADED:        kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_INVENTORY_AWAITED: kerr.NotController,
-	controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE:      kerr.NotController,
-	// Retrying does not help until an operator confirms the restore.
-	controllerv1.ErrorCode_ERROR_CODE_UNCONFIRMED: kerr.PolicyViolation,
-}
-
-// firstOwnCode is the first Skiff-specific controller error code. Lower codes equal Kafka's.
-const firstOwnCode = 1001
-
 // codeOf returns the Kafka code for an error. known is false if the error is unexpected.
 func codeOf(err error) (code int16, known bool) {
 	if err == nil {
 		return 0, true
 	}
 	if refused := client.CodeOf(err); refused != controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED {
-		return controllerCode(refused), true
+		return client.KafkaCode(refused), true
 	}
 	for _, e := range errorCodes {
 		if errors.Is(err, e.err) {
@@ -140,15 +122,4 @@ func clientMessage(err error) string {
 		}
 	}
 	return "internal error; see the broker's log"
-}
-
-// controllerCode converts a controller error code to a Kafka code.
-func controllerCode(code controllerv1.ErrorCode) int16 {
-	if own, ok := controllerCodes[code]; ok {
-		return own.Code
-	}
-	if code >= firstOwnCode { // added by a newer controller
-		return kerr.UnknownServerError.Code
-	}
-	return int16(code)
 }

@@ -82,7 +82,7 @@ func (c *Client) contextError(ctx context.Context, err, last error) error {
 	if errors.Is(err, ErrClosed) || c.life.Err() != nil {
 		return ErrClosed
 	}
-	if e := refusalIn(err); e != nil {
+	if e := RefusalIn(err); e != nil {
 		return e
 	}
 	if CodeOf(last) == controllerv1.ErrorCode_ERROR_CODE_OUTCOME_UNKNOWN {
@@ -151,7 +151,7 @@ func (c *Client) attemptError(err error, a *attempt) error {
 	if err == nil {
 		return nil
 	}
-	if e := refusalIn(err); e != nil {
+	if e := RefusalIn(err); e != nil {
 		return e
 	}
 	if a.sent.Load() {

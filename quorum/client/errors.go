@@ -53,8 +53,8 @@ func refusalOf(err error) *Error {
 	return nil
 }
 
-// refusalIn is like refusalOf, but also finds an *Error in err's chain.
-func refusalIn(err error) *Error {
+// RefusalIn returns the *Error in err's chain or in the details of a gRPC status, or nil.
+func RefusalIn(err error) *Error {
 	var e *Error
 	if errors.As(err, &e) {
 		return e

@@ -202,7 +202,7 @@ func (f *followState) open(ctx context.Context, addr string) (grpc.ServerStreami
 }
 
 func refusalOr(err error) error {
-	if e := refusalIn(err); e != nil {
+	if e := RefusalIn(err); e != nil {
 		return e
 	}
 	return err

@@ -155,7 +155,7 @@ func (c *Client) probe(ctx context.Context, addr string, wake <-chan struct{}, f
 	var p backoff
 	for {
 		st, err := c.probeOnce(ctx, addr)
-		switch e := refusalIn(err); {
+		switch e := RefusalIn(err); {
 		case e != nil && (e.Code == controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID || e.Code == controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED):
 			c.setReason(addr, e.Message)
 			deliver(probeResult{addr: addr, rejection: e})

@@ -150,6 +150,12 @@ func (s *checkedStream) RecvMsg(message any) error {
 	return s.authorizer.authorize(s.Context(), s.method, message)
 }
 
+// Authorize applies the rule of a gRPC method to a request that has arrived in another protocol. from is the remote
+// address of a connection of the transport.Mux. message may be nil. A denial is a gRPC error.
+func (a Authorizer) Authorize(ctx context.Context, from net.Addr, method string, message any) error {
+	return a.authorize(peer.NewContext(ctx, &peer.Peer{Addr: from}), method, message)
+}
+
 // authorize checks one message, or only the caller if message is nil. It also writes the true caller into the
 // message, so that handlers can rely on its cause.
 func (a Authorizer) authorize(ctx context.Context, method string, message any) error {

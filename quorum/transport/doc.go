@@ -2,7 +2,8 @@
 //
 //	                     +--> gRPC listener        (first bytes "PRI ")
 //	port 9093 --> Mux ---+--> Raft handshake       (first byte 0xF5) --> Layer --> raft.NetworkTransport
-//	                     +--> one log line, closed (TLS, HTTP, Kafka, anything else)
+//	                     +--> Kafka's quorum tool  (first byte 0x00) --> package kafkaport
+//	                     +--> one log line, closed (HTTP, anything else)
 //
 // A Raft connection starts with a handshake: the dialer sends a [Preamble] and the acceptor a [Response]
 // (docs/formats/raft-transport.md). Before any Raft message, the handshake checks that:

@@ -29,8 +29,8 @@ const (
 	acceptRetryMax = time.Second
 )
 
-// Mux serves Raft and gRPC on one listener and routes each connection by its first bytes, or by ALPN under TLS. Close
-// also closes the routed connections, so that peers notice at once that the node has stopped.
+// Mux serves Raft, gRPC and Kafka's protocol on one listener. It routes each connection by its first bytes, or by ALPN
+// under TLS. Close also closes the routed connections, so that peers notice at once that the node has stopped.
 type Mux struct {
 	listener net.Listener
 	logger   hclog.Logger
@@ -38,8 +38,9 @@ type Mux struct {
 	tls      *tlsfiles.Store // nil without TLS
 	audit    *access.Audit
 
-	grpc atomic.Pointer[subListener]
-	raft atomic.Pointer[func(net.Conn) error]
+	grpc  atomic.Pointer[subListener]
+	raft  atomic.Pointer[func(net.Conn) error]
+	kafka atomic.Pointer[func(net.Conn)]
 
 	closed chan struct{}
 	wg     sync.WaitGroup // the sniffing goroutines
@@ -66,6 +67,10 @@ func NewMux(listener net.Listener, logger hclog.Logger) *Mux {
 
 // HandleRaft sets the handler for Raft connections. The handler owns the connection, and the Mux logs its error.
 func (m *Mux) HandleRaft(handler func(net.Conn) error) { m.raft.Store(&handler) }
+
+// HandleKafka sets the handler for connections that use Kafka's protocol. The handler must set its own deadlines, and
+// must return when the connection is closed. The Mux closes the connection afterwards.
+func (m *Mux) HandleKafka(handler func(net.Conn)) { m.kafka.Store(&handler) }
 
 // GRPC returns a listener that receives all future gRPC connections. Existing connections stay with their server.
 func (m *Mux) GRPC() net.Listener {
@@ -138,12 +143,14 @@ func (m *Mux) route(conn *muxConn) {
 	switch k := classify(head); {
 	case k == kindTLS && m.tls != nil:
 		m.routeTLS(conn)
-	case (k == kindGRPC || k == kindRaft) && m.requiresTLS():
+	case (k == kindGRPC || k == kindRaft || k == kindKafka) && m.requiresTLS():
 		m.refusePlaintext(conn, k)
 	case k == kindGRPC:
 		m.routeGRPC(conn)
 	case k == kindRaft:
 		m.routeRaft(conn)
+	case k == kindKafka:
+		m.routeKafka(conn)
 	default:
 		m.limited.Warn(k.description(), "address", conn.RemoteAddr().String())
 		m.reject(conn, k)
@@ -184,6 +191,16 @@ func (m *Mux) routeRaft(conn *muxConn) {
 	default:
 		m.limited.Warn("a Raft handshake failed", "error", err, "address", conn.RemoteAddr().String())
 	}
+}
+
+// routeKafka closes the connection if there is no handler. A client then tries its next bootstrap address.
+func (m *Mux) routeKafka(conn net.Conn) {
+	defer conn.Close()
+	if handler := m.kafka.Load(); handler != nil {
+		(*handler)(conn)
+		return
+	}
+	m.limited.Warn("a Kafka client connected to the quorum port of a node that is not a member", "address", conn.RemoteAddr().String())
 }
 
 // Close closes the listener and every connection that was accepted, and waits for the sniffing goroutines.

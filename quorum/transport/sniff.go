@@ -51,9 +51,7 @@ func (k kind) description() string {
 		return "a TLS client connected to the quorum port, which does not use TLS"
 	case kindHTTP:
 		return "an HTTP/1 client connected to the quorum port; health and metrics are on the admin port"
-	case kindKafka:
-		return "a Kafka client seems to have connected to the quorum port; point it at a broker instead"
-	case kindUnknown, kindGRPC, kindRaft:
+	case kindUnknown, kindGRPC, kindRaft, kindKafka:
 	}
 	return "a client with an unknown protocol connected to the quorum port"
 }

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -51,8 +52,8 @@ func (m *Mux) InsecurePeers() (plaintext, unverified int) {
 	return plaintext, unverified
 }
 
-// routeTLS runs the handshake and routes by its ALPN name. The decrypted bytes are never sniffed, because a web page
-// could make a browser with a client certificate send bytes that look like another protocol.
+// routeTLS runs the handshake and routes by its ALPN name. The decrypted bytes never select Raft or gRPC, because a web
+// page could make a browser with a client certificate send bytes that look like those protocols.
 func (m *Mux) routeTLS(conn *muxConn) {
 	if conn.SetDeadline(time.Now().Add(tlsfiles.HandshakeTimeout)) != nil {
 		conn.Close()
@@ -79,10 +80,34 @@ func (m *Mux) routeTLS(conn *muxConn) {
 	case tlsfiles.ProtocolGRPC:
 		m.routeGRPC(conn)
 	default:
-		m.limited.Warn("a TLS client without ALPN connected to the quorum port; Kafka and HTTP clients need another port", "address", conn.RemoteAddr().String())
-		m.reject(secure, kindHTTP)
+		m.routeWithoutALPN(secure)
 	}
 }
+
+// routeWithoutALPN accepts Kafka's clients, which send no ALPN name. A browser cannot imitate one: a Kafka request begins
+// with a zero byte, and an HTTP request with the name of its method.
+func (m *Mux) routeWithoutALPN(secure net.Conn) {
+	var head [sniffBytes]byte
+	err := secure.SetReadDeadline(time.Now().Add(handshakeTimeout))
+	if err == nil {
+		_, err = io.ReadFull(secure, head[:])
+	}
+	if err == nil && classify(head) == kindKafka {
+		m.routeKafka(&replayConn{Conn: secure, reader: io.MultiReader(bytes.NewReader(head[:]), secure)})
+		return
+	}
+	m.limited.Warn("a TLS client without ALPN connected to the quorum port; health and metrics are on the admin port", "address", secure.RemoteAddr().String())
+	_ = secure.SetWriteDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the connection is closed already
+	m.reject(secure, kindHTTP)
+}
+
+// replayConn is a connection whose first bytes have been read already.
+type replayConn struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c *replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }
 
 // isTrusted reports whether the certificate alone makes the peer a node or a super user.
 func (m *Mux) isTrusted(peer principal.Peer) bool {
@@ -98,6 +123,9 @@ const goAwayInsecure = "\x00\x00\x14\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x0
 func (m *Mux) refusePlaintext(conn *muxConn, k kind) {
 	defer conn.Close()
 	m.limited.Warn("refused a plaintext connection, because controller.tls=required", "address", conn.RemoteAddr().String())
+	if k == kindKafka {
+		return // a response needs the request's API and version
+	}
 	response := []byte(goAwayInsecure)
 	if k == kindRaft {
 		response = Response{Result: Unauthorized, Refusal: errTLSRequired.Error()}.Encode()

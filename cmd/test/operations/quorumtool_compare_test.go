@@ -26,7 +26,16 @@ func TestQuorumToolPrintsTheSameAsForKafka(t *testing.T) {
 	if *kafkaTools == "" {
 		t.Skip("needs Java; run make quorum-tool")
 	}
-	recorded, tool := readToolRecording(t), startSkiffForTool(t)
+	for name, route := range toolRoutes {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			compareWithRecording(t, startSkiffForTool(t, route))
+		})
+	}
+}
+
+func compareWithRecording(t *testing.T, tool *quorumTool) {
+	recorded := readToolRecording(t, tool.route)
 	for _, step := range toolSteps {
 		difference := toolDifferences[step.name]
 		want := strings.Replace(normaliseToolOutput(recorded[step.name]), difference.kafka, difference.skiff, 1)
@@ -48,21 +57,21 @@ func TestQuorumToolPrintsTheSameAsForKafka(t *testing.T) {
 }
 
 // startSkiffForTool starts the same nodes as record.sh.
-func startSkiffForTool(t *testing.T) *quorumTool {
+func startSkiffForTool(t *testing.T, route toolRoute) *quorumTool {
 	o := &operator{site: newSite(t)}
 	o.run("export SKIFF_CONTROLLERS=c1.example:9093,c2.example:9093,c3.example:9093")
 	o.initQuorum("")
 	o.addBroker(1)
 	o.add("c4", 104)
-	tool := newQuorumTool(t, o.dir)
+	tool := newQuorumTool(t, o.dir, route)
 	tool.names["<b1.dir>"] = tool.find("b1/meta", `"directory_id": "(.+?)"`)
 	tool.names["<cluster>"] = tool.find("b1/meta", `"cluster_id": "(.+?)"`)
 	return tool
 }
 
 // readToolRecording returns Kafka's output by the name of the step.
-func readToolRecording(t *testing.T) map[string]string {
-	text, err := os.ReadFile(toolRecording)
+func readToolRecording(t *testing.T, route toolRoute) map[string]string {
+	text, err := os.ReadFile(route.recording)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,21 +126,23 @@ func normaliseToolOutput(text string) string {
 }
 
 func TestToolRecordingHasEveryStepAndDifference(t *testing.T) {
-	recorded := readToolRecording(t)
-	for _, step := range toolSteps {
-		if recorded[step.name] == "" {
-			t.Errorf("%q is not recorded; run make record-kafka", step.name)
+	for _, route := range toolRoutes {
+		recorded := readToolRecording(t, route)
+		for _, step := range toolSteps {
+			if recorded[step.name] == "" {
+				t.Errorf("%s lacks %q; run make record-kafka", route.recording, step.name)
+			}
 		}
-	}
-	for name, difference := range toolDifferences {
-		if !strings.Contains(normaliseToolOutput(recorded[name]), difference.kafka) {
-			t.Errorf("%q: Kafka does not print %q", name, difference.kafka)
+		for name, difference := range toolDifferences {
+			if !strings.Contains(normaliseToolOutput(recorded[name]), difference.kafka) {
+				t.Errorf("%s, %q: Kafka does not print %q", route.recording, name, difference.kafka)
+			}
 		}
 	}
 }
 
 func TestToolComparisonFindsPlantedFaults(t *testing.T) {
-	recorded := readToolRecording(t)
+	recorded := readToolRecording(t, toolRoutes["broker"])
 	for _, c := range []struct {
 		name, step, pattern, with string
 		fault                     bool

@@ -15,10 +15,22 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/harness"
 )
 
-var recordFrom = flag.String("record", "", "directory of a running Kafka cluster; see record.sh")
+var (
+	recordFrom = flag.String("record", "", "directory of a running Kafka cluster; see record.sh")
+	recordVia  = flag.String("record-via", "broker", "the key of toolRoutes to record")
+)
 
-// toolRecording has Kafka's output for each of toolSteps.
-const toolRecording = "testdata/kafka-4.1.1-quorum-tool.txt"
+// toolRoute is one way in which the tool connects to a cluster.
+type toolRoute struct {
+	flags string
+	// recording has Kafka's output for each of toolSteps.
+	recording string
+}
+
+var toolRoutes = map[string]toolRoute{
+	"broker":     {"--bootstrap-server <b1>", "testdata/kafka-4.1.1-quorum-tool.txt"},
+	"controller": {"--bootstrap-controller <c2>", "testdata/kafka-4.1.1-quorum-tool-controller.txt"},
+}
 
 // unknownDirectory is a valid directory id that no node has.
 const unknownDirectory = "unknown-directory-id-A"
@@ -53,12 +65,12 @@ var toolSteps = []toolStep{
 	{"status after the removal", "describe --status", ""},
 }
 
-// TestRecordQuorumTool writes toolRecording. record.sh runs it.
+// TestRecordQuorumTool writes the recording of one route. record.sh runs it.
 func TestRecordQuorumTool(t *testing.T) {
 	if *recordFrom == "" {
 		t.Skip("needs Apache Kafka; run make record-kafka")
 	}
-	tool := newQuorumTool(t, *recordFrom)
+	tool := newQuorumTool(t, *recordFrom, toolRoutes[*recordVia])
 	tool.names["<b1.dir>"] = tool.find("b1/meta.properties", `directory.id=(.+)`)
 	tool.names["<cluster>"] = tool.find("b1/meta.properties", `cluster.id=(.+)`)
 	harness.Eventually(t, patience, "Kafka has two observers", func() error {
@@ -71,20 +83,21 @@ func TestRecordQuorumTool(t *testing.T) {
 	for _, step := range toolSteps {
 		text += "\n== " + step.name + "\n" + tool.run(step)
 	}
-	tool.must(os.WriteFile(toolRecording, []byte(text), 0o600))
+	tool.must(os.WriteFile(tool.route.recording, []byte(text), 0o600))
 }
 
 // quorumTool runs kafka-metadata-quorum.sh on Kafka or Skiff.
 type quorumTool struct {
-	t *testing.T
+	t     *testing.T
+	route toolRoute
 	// dir has the configuration NAME.properties and the data directory NAME of each node.
 	dir string
 	// names maps placeholders, such as <c1.dir>, to the values in this cluster.
 	names map[string]string
 }
 
-func newQuorumTool(t *testing.T, dir string) *quorumTool {
-	q := &quorumTool{t: t, dir: dir, names: map[string]string{"<closed>": harness.FreeAddress(t)}}
+func newQuorumTool(t *testing.T, dir string, route toolRoute) *quorumTool {
+	q := &quorumTool{t: t, route: route, dir: dir, names: map[string]string{"<closed>": harness.FreeAddress(t)}}
 	for _, name := range []string{"c1", "c2", "c3", "c4", "b1"} {
 		q.names["<"+name+">"] = q.find(name+".properties", `listeners=\w+://(.+)`)
 		if name != "b1" {
@@ -119,8 +132,9 @@ var javaNoise = regexp.MustCompile(`(?m)^((\t|Caused by: |java\.util\.concurrent
 func (q *quorumTool) run(step toolStep) string {
 	args := []string{
 		"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", filepath.Join(*kafkaTools, "*"),
-		"org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", q.names["<b1>"],
+		"org.apache.kafka.tools.MetadataQuorumCommand",
 	}
+	args = append(args, q.expand(q.route.flags)...)
 	if node := q.expand(step.node); len(node) > 0 {
 		args = append(args, "--command-config", q.writeNode(node[0], node[1], node[2]))
 	}

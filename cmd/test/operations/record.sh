@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
 # Records what kafka-metadata-quorum.sh prints for Apache Kafka into testdata. Kafka runs on loopback with a dynamic quorum
 # (KIP-853): three voters, a controller that does not vote yet, and a broker.
-# Usage: record.sh JARS, where JARS is the directory with Kafka and its tools. `make record-kafka` provides it.
+# Usage: record.sh JARS ROUTE. JARS is the directory with Kafka and its tools, which `make record-kafka` provides. ROUTE is
+# broker or controller: the kind of node that the tool connects to.
 set -euo pipefail
-libs=$(realpath "${1:?usage: record.sh JARS}")
+route=${2:?usage: record.sh JARS broker|controller}
+libs=$(realpath "$1")
 cd "$(dirname "$0")"
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2>/dev/null || true; wait 2>/dev/null; rm -rf "$work"' EXIT
@@ -33,7 +35,7 @@ for i in 1 2 3; do
 done
 start c4 104 controller "CONTROLLER://127.0.0.1:$((port + 4))" --no-initial-controllers
 start b1 1 broker "PLAINTEXT://127.0.0.1:$port" --no-initial-controllers
-go test -tags invariants -count=1 -vet=off -v -run 'TestRecordQuorumTool$' . -args -kafka-tools "$libs" -record "$work" || {
+go test -tags invariants -count=1 -vet=off -v -run 'TestRecordQuorumTool$' . -args -kafka-tools "$libs" -record "$work" -record-via "$route" || {
 	tail -n 20 "$work"/*.log
 	exit 1
 }

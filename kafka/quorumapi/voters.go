@@ -1,0 +1,83 @@
+package quorumapi
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+const (
+	// changeTimeoutDefault is the wait for a change if the request has no timeout.
+	changeTimeoutDefault = 30 * time.Second
+	// changeTimeoutMax caps the request's timeout.
+	changeTimeoutMax = 5 * time.Minute
+)
+
+// Voters changes the voters for one client (KIP-853). Its methods wait until the change is done. A refusal is a
+// *client.Error. After REQUEST_TIMED_OUT the change may still be in progress.
+type Voters struct {
+	Quorum Quorum
+	// ClusterID is the server's cluster. A request for another one is refused.
+	ClusterID string
+	// Cause names the client in the history.
+	Cause *metadatav1.Cause
+}
+
+// Add adds an empty quorum node as a voter, like `skiff quorum add`.
+func (v Voters) Add(ctx context.Context, req *kmsg.AddRaftVoterRequest) error {
+	if len(req.Listeners) == 0 {
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REQUEST, "the new voter needs a listener")
+	}
+	listener := req.Listeners[0] // a quorum node has only one
+	timeout := changeTimeoutDefault
+	if req.TimeoutMillis > 0 {
+		timeout = min(time.Duration(req.TimeoutMillis)*time.Millisecond, changeTimeoutMax)
+	}
+	return v.change(ctx, req.ClusterID, timeout, &quorumv1.ChangeQuorumRequest{
+		Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: req.VoterID, DirectoryId: req.VoterDirectoryID[:],
+		Address: net.JoinHostPort(listener.Host, strconv.Itoa(int(listener.Port))), Cause: v.Cause,
+	})
+}
+
+// Remove removes a voter, like `skiff quorum remove --accept-no-margin`. A removal that would stop the quorum fails
+// with INVALID_REQUEST.
+func (v Voters) Remove(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) error {
+	return v.change(ctx, req.ClusterID, changeTimeoutDefault, &quorumv1.ChangeQuorumRequest{
+		Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: req.VoterID, DirectoryId: req.VoterDirectoryID[:],
+		AcceptNoMargin: true, Cause: v.Cause,
+	})
+}
+
+// change starts a change and waits for it. ChangeQuorum is idempotent, but Kafka's clients expect an error if there is
+// nothing to do.
+func (v Voters) change(ctx context.Context, clusterID *string, timeout time.Duration, req *quorumv1.ChangeQuorumRequest) error {
+	if clusterID != nil && *clusterID != v.ClusterID {
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_INCONSISTENT_CLUSTER_ID, "the request is for cluster %.64q, but this is cluster %q", *clusterID, v.ClusterID)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	accepted, err := v.Quorum.ChangeQuorum(ctx, req)
+	switch repeated := accepted.GetDone() && !accepted.GetChanged(); {
+	case err != nil:
+		return err
+	case repeated && req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_ADD:
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_VOTER, "node %d is already a voter", req.GetNodeId())
+	case repeated:
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_VOTER_NOT_FOUND, "node %d is not a voter", req.GetNodeId())
+	}
+	_, err = v.Quorum.AwaitQuorumChange(ctx, req.GetNodeId(), accepted, nil)
+	return err
+}
+
+func refusal(code controllerv1.ErrorCode, format string, args ...any) error {
+	return &client.Error{Code: code, Message: fmt.Sprintf(format, args...)}
+}

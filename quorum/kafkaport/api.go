@@ -1,0 +1,100 @@
+package kafkaport
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/kafka/quorumapi"
+	"github.com/skiffmq/skiff/kafka/wire"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// api is a Kafka API that a quorum node serves.
+type api struct {
+	key      kmsg.Key
+	versions wire.VersionRange
+	// newRequest replaces kmsg.RequestForKey, which would link the codecs of all APIs into quorumd.
+	newRequest func() kmsg.Request
+}
+
+var apis = []api{
+	{kmsg.ApiVersions, wire.VersionRange{Max: 4}, func() kmsg.Request { return kmsg.NewPtrApiVersionsRequest() }},
+	{kmsg.DescribeQuorum, wire.VersionRange{Max: 2}, func() kmsg.Request { return kmsg.NewPtrDescribeQuorumRequest() }},
+	{kmsg.DescribeCluster, wire.VersionRange{Max: 2}, func() kmsg.Request { return kmsg.NewPtrDescribeClusterRequest() }},
+	{kmsg.AddRaftVoter, wire.VersionRange{}, func() kmsg.Request { return kmsg.NewPtrAddRaftVoterRequest() }},
+	{kmsg.RemoveRaftVoter, wire.VersionRange{}, func() kmsg.Request { return kmsg.NewPtrRemoveRaftVoterRequest() }},
+}
+
+func findAPI(key int16) (api, bool) {
+	for _, a := range apis {
+		if a.key.Int16() == key {
+			return a, true
+		}
+	}
+	return api{}, false
+}
+
+// handle answers a request of one of the apis.
+func (s *Server) handle(ctx context.Context, from net.Addr, req kmsg.Request) kmsg.Response {
+	switch req := req.(type) {
+	case *kmsg.ApiVersionsRequest:
+		resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
+		resp.ApiKeys = advertised()
+		quorumapi.AddFeatures(resp, s.Image())
+		return resp
+	case *kmsg.DescribeQuorumRequest:
+		if err := s.authorizeDescribe(ctx, from); err != nil {
+			resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
+			resp.ErrorCode, resp.ErrorMessage = s.kafkaError(err)
+			return resp
+		}
+		return quorumapi.DescribeQuorum(ctx, s.Quorum, s.Image(), req)
+	case *kmsg.DescribeClusterRequest:
+		return s.describeCluster(ctx, from, req)
+	case *kmsg.AddRaftVoterRequest:
+		resp := req.ResponseKind().(*kmsg.AddRaftVoterResponse)
+		resp.ErrorCode, resp.ErrorMessage = s.changeVoters(ctx, from, func(v quorumapi.Voters) error { return v.Add(ctx, req) })
+		return resp
+	case *kmsg.RemoveRaftVoterRequest:
+		resp := req.ResponseKind().(*kmsg.RemoveRaftVoterResponse)
+		resp.ErrorCode, resp.ErrorMessage = s.changeVoters(ctx, from, func(v quorumapi.Voters) error { return v.Remove(ctx, req) })
+		return resp
+	}
+	panic(fmt.Sprintf("%T is in apis, but has no handler", req))
+}
+
+func (s *Server) authorizeDescribe(ctx context.Context, from net.Addr) error {
+	return s.Authorize(ctx, from, quorumv1.QuorumService_Status_FullMethodName, nil)
+}
+
+// changeVoters runs change if the caller may change the quorum, and returns the result as a Kafka error.
+func (s *Server) changeVoters(ctx context.Context, from net.Addr, change func(quorumapi.Voters) error) (code int16, message *string) {
+	// With TLS, Authorize writes the principal of the certificate into the cause.
+	checked := &quorumv1.ChangeQuorumRequest{Cause: &metadatav1.Cause{ClientAddress: from.String()}}
+	err := s.Authorize(ctx, from, quorumv1.QuorumService_ChangeQuorum_FullMethodName, checked)
+	if err == nil {
+		err = change(quorumapi.Voters{Quorum: s.Quorum, ClusterID: s.Image().ClusterID(), Cause: checked.GetCause()})
+	}
+	return s.kafkaError(err)
+}
+
+func advertised() []kmsg.ApiVersionsResponseApiKey {
+	keys := make([]kmsg.ApiVersionsResponseApiKey, len(apis))
+	for i, a := range apis {
+		keys[i] = kmsg.ApiVersionsResponseApiKey{ApiKey: a.key.Int16(), MinVersion: a.versions.Min, MaxVersion: a.versions.Max}
+	}
+	return keys
+}
+
+// unsupportedAPIVersions returns the response to an ApiVersions request of an unknown version. It has version 0 and the
+// full list, so that the client can retry (KIP-511).
+func unsupportedAPIVersions() kmsg.Response {
+	resp := kmsg.NewPtrApiVersionsResponse()
+	resp.ErrorCode, resp.ApiKeys = kerr.UnsupportedVersion.Code, advertised()
+	return resp
+}

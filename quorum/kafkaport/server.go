@@ -1,0 +1,122 @@
+package kafkaport
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/kafka/quorumapi"
+	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/loglimit"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+const (
+	// requestBytesMax limits a request (I20). The largest valid one has a few host names. One byte can decode into a
+	// list item of 100 bytes, so the limit is low.
+	requestBytesMax = 2 << 10
+	// transferTimeout limits the time from the first to the last byte of a request or a response.
+	transferTimeout = 3 * time.Second
+	// idleTimeout is the default of Kafka's connections.max.idle.ms. Java clients close a connection before that.
+	idleTimeout = 10 * time.Minute
+)
+
+// Server serves the Kafka connections of one quorum node. All fields are required. It is safe for concurrent use.
+type Server struct {
+	// Quorum reaches the other nodes. Its ChangeQuorum runs on this node, and fails unless this node is active.
+	Quorum quorumapi.Quorum
+	// Image and Status return the current state of this node.
+	Image  func() *fsm.Image
+	Status func() *quorumv1.StatusResponse
+	// Authorize is [rpc.Authorizer.Authorize].
+	Authorize func(ctx context.Context, from net.Addr, method string, message any) error
+	// Log must be rate-limited, because any peer can trigger its lines.
+	Log    loglimit.Logger
+	Panics *loglimit.Panics
+}
+
+// errNotForQuorumNodes is returned for a client that needs a broker, such as a producer.
+var errNotForQuorumNodes = errors.New("a quorum node does not serve this client")
+
+// Serve answers the requests of conn in order. It returns when conn is closed, is idle for too long or sends an invalid
+// request. Cancelling ctx ends a request that waits. The caller closes conn.
+func (s *Server) Serve(ctx context.Context, conn net.Conn) {
+	var network net.Error
+	switch err := s.Panics.Catch("Kafka request", func() error { return s.serve(ctx, conn) }); {
+	case errors.Is(err, errNotForQuorumNodes):
+		s.Log.Warn("a Kafka client connected to the quorum port, which serves only kafka-metadata-quorum.sh; point the client at a broker",
+			"address", conn.RemoteAddr().String())
+	case errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network): // a normal end, or logged already
+	default:
+		s.Log.Warn("closed a Kafka connection to the quorum port", "address", conn.RemoteAddr().String(), "error", err)
+	}
+}
+
+// serve returns the reason for the end of the connection.
+func (s *Server) serve(ctx context.Context, conn net.Conn) error {
+	reader, served := bufio.NewReaderSize(conn, requestBytesMax), false
+	for {
+		frame, err := readRequest(conn, reader)
+		if errors.Is(err, io.EOF) && !served {
+			return errNotForQuorumNodes // such a client finds no Metadata in the response to ApiVersions, and disconnects
+		}
+		if err != nil {
+			return err
+		}
+		header, body, err := wire.ParseRequestHeader(frame)
+		if err != nil {
+			return err
+		}
+		resp, err := s.respond(ctx, conn.RemoteAddr(), header, body)
+		if err != nil {
+			return err
+		}
+		if err := conn.SetWriteDeadline(time.Now().Add(transferTimeout)); err != nil {
+			return err
+		}
+		if _, err := conn.Write(wire.AppendResponse(nil, resp, header.CorrelationID)); err != nil {
+			return err
+		}
+		served = served || header.Key != kmsg.ApiVersions.Int16()
+	}
+}
+
+// readRequest returns the next frame.
+func readRequest(conn net.Conn, reader *bufio.Reader) ([]byte, error) {
+	if err := conn.SetReadDeadline(time.Now().Add(idleTimeout)); err != nil {
+		return nil, err
+	}
+	if _, err := reader.Peek(1); err != nil {
+		return nil, err
+	}
+	if err := conn.SetReadDeadline(time.Now().Add(transferTimeout)); err != nil {
+		return nil, err
+	}
+	return wire.ReadFrame(reader, requestBytesMax)
+}
+
+// respond decodes a request and runs its handler. As in Kafka, an unsupported API or version closes the connection.
+func (s *Server) respond(ctx context.Context, from net.Addr, header wire.RequestHeader, body []byte) (kmsg.Response, error) {
+	a, known := findAPI(header.Key)
+	switch supported := a.versions.Contains(header.Version); {
+	case !known:
+		return nil, errNotForQuorumNodes
+	case !supported && a.key == kmsg.ApiVersions:
+		return unsupportedAPIVersions(), nil
+	case !supported:
+		return nil, fmt.Errorf("%s has version %d, expected %d to %d", a.key.Name(), header.Version, a.versions.Min, a.versions.Max)
+	}
+	req := a.newRequest()
+	req.SetVersion(header.Version)
+	if err := wire.DecodeRequest(req, body); err != nil {
+		return nil, err
+	}
+	return s.handle(ctx, from, req), nil
+}
