@@ -147,6 +147,11 @@ func TestPythonAndJavaClients(t *testing.T) {
 			t.Errorf("after %s, the list lacks %q:\n%s", tool.line, tool.want, out)
 		}
 	}
+	status := runJavaTool(t.Context(), t, "", "org.apache.kafka.tools.MetadataQuorumCommand",
+		"--bootstrap-controller", c.Controllers()[0], "--command-config", c.Secrets().CertificateConfig(), "describe", "--status")
+	if !strings.Contains(status, "CONTROLLER://"+c.Controllers()[0]) {
+		t.Errorf("the quorum's status lacks its first voter:\n%s", status)
+	}
 }
 
 func installedClients() string { return os.Getenv("SKIFF_TEST_CLIENTS") }
