@@ -57,7 +57,7 @@ simulated=$$(grep -E '$(SIMULATOR)' <<<"$$packages" || true); \
 processes=$$(grep -E '$(PROCESS_TESTS)' <<<"$$packages" || true); \
 bubbles=$$($(LIST_SYNCTEST)); \
 plain=$$(grep -vE '$(PROCESS_TESTS)|$(SIMULATOR)' <<<"$$packages" | grep -vxF "$$bubbles" || true); \
-if [ -n "$$simulated" ]; then run $(2) $$simulated & simulator=$$!; fi; \
+if [ -n "$$simulated" ]; then $(if $(2),,CGO_ENABLED=0) run $(2) $$simulated & simulator=$$!; fi; \
 if [ -n "$$bubbles" ]; then run $(if $(1),$(1) -cpu 1) $$bubbles || status=1; fi; \
 if [ -n "$$plain" ]; then run $(1) $$plain || status=1; fi; \
 if [ -n "$$simulator" ]; then wait $$simulator || status=1; fi; \
@@ -320,7 +320,7 @@ clean-tree: proto fmt tidy ## generate, format and tidy must change nothing
 define tool
 $(TOOLS)/.$(1)@$(3):
 	@mkdir -p $(TOOLS)
-	GOBIN=$(TOOLS) GOFLAGS=-buildvcs=false go install $(2)@$(3)
+	GOBIN=$(TOOLS) CGO_ENABLED=0 GOFLAGS='-buildvcs=false -trimpath -gcflags=all=-dwarf=false' go install $(2)@$(3)
 	@rm -f $(TOOLS)/.$(1)@* && touch $$@
 tools: $(TOOLS)/.$(1)@$(3)
 endef

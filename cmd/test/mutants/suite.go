@@ -100,7 +100,7 @@ func (s *Suite) build(ctx context.Context, root, dir string) (*binary, error) {
 		args: s.Args, timeout: cmp.Or(s.Timeout, testTimeout), sound: map[string]bool{},
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-c", "-ldflags=-s -w", "-overlay", overlay, "-o", b.path, s.Package)
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0") // shares the build cache with `make build`
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the mutants of %s: %w\n%s", s.Name, err, bytes.TrimSpace(out))
 	}
