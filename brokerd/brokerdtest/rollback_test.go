@@ -18,6 +18,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/quorum/raftstore"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 // backUpQuorum copies the disks of a stopped quorum. The function that it returns puts the copies in their place.
@@ -231,6 +232,7 @@ func testLateBroker(t *testing.T, restart bool) {
 		t.Fatalf("the late broker has followed the quorum:\n%s", c.Describe())
 	}
 	awaitRollbackDetected(c)
+	checkRolledBackWitnesses(t, c, lost)
 	done, err := recoverQuorum(t, c, q.Voters(), bootstrap.Recovery{})
 	if r := done.Report; err != nil || r.Source != "broker 1" || r.Kept.Next != lost.NextOffset() || r.Complete() {
 		t.Fatalf("%v, report:\n%s", err, r)
@@ -238,6 +240,23 @@ func testLateBroker(t *testing.T, restart bool) {
 	c.AwaitElected()
 	c.AwaitReady()
 	same(t, want, consume(t, c, "newer", len(want)))
+}
+
+// checkRolledBackWitnesses passes directories that have followed the quorum, as --witness does. Their offsets are the
+// highest, but they lack the lost changes.
+func checkRolledBackWitnesses(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Image) {
+	t.Helper()
+	img := c.Quorum.Nodes[0].Image()
+	for _, id := range []int32{2, recovery.NoBroker} {
+		witness := bootstrap.Copy{
+			Witness: recovery.FromImage("directory", id, img),
+			Load:    func(context.Context, int64) (*fsm.Image, error) { return img, nil },
+		}
+		done, err := recoverQuorum(t, c, c.Quorum.Voters(), bootstrap.Recovery{Copies: []bootstrap.Copy{witness}, DryRun: true})
+		if r := done.Report; err != nil || r.Source != "broker 1" || r.Unknown.First != lost.NextOffset() || r.Complete() {
+			t.Fatalf("witness with broker id %d: %v, report:\n%s", id, err, r)
+		}
+	}
 }
 
 // The durations are in virtual time.

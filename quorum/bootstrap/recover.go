@@ -63,8 +63,11 @@ type recoverFlow struct {
 	// rolledBack is set once the node rolledBackLeader has reported that the quorum's disks were rolled back.
 	rolledBack       bool
 	rolledBackLeader int32
-	// rolledBackBrokers holds the brokers that have only metadata of that leader's log.
-	rolledBackBrokers []int32
+	// rolledBackEnd is the end of that leader's log.
+	rolledBackEnd recovery.Position
+	// lostBrokers holds the brokers that have changes which that log lacks. rolledBackBrokers holds the other brokers
+	// that have reported to the leader.
+	lostBrokers, rolledBackBrokers []int32
 	// choice, image and report describe the chosen copy.
 	choice *recovery.Choice
 	image  *fsm.Image

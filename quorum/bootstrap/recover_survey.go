@@ -182,21 +182,40 @@ func (f *recoverFlow) survey(ctx context.Context) (*survey, error) {
 	if err := f.addBrokers(s, nodes, elapsed); err != nil {
 		return nil, err
 	}
-	s.copies = append(s.copies, f.Copies...)
+	for _, c := range f.Copies {
+		f.excludeIfRolledBack(&c.Witness)
+		s.copies = append(s.copies, c)
+	}
 	return s, nil
 }
 
 // noteRollback records the findings of a leader that has detected a rollback. Later surveys need them, because the node
 // stops reporting them when the recovery is prepared.
 func (f *recoverFlow) noteRollback(leader inspection) {
-	f.rolledBack, f.rolledBackLeader, f.rolledBackBrokers = true, leader.GetStatus().GetNodeId(), nil
+	st := leader.GetStatus()
+	f.rolledBack, f.rolledBackLeader, f.lostBrokers, f.rolledBackBrokers = true, st.GetNodeId(), nil, nil
+	f.rolledBackEnd = recovery.Position{Epoch: st.GetControllerEpoch(), Next: st.GetNextMetadataOffset()}
 	if !slices.ContainsFunc(leader.GetBrokers(), (*quorumv1.BrokerPosition).GetLost) {
 		return // an older build does not say which brokers have the lost changes
 	}
 	for _, b := range leader.GetBrokers() {
-		if !b.GetLost() {
+		if b.GetLost() {
+			f.lostBrokers = append(f.lostBrokers, b.GetBrokerId())
+		} else {
 			f.rolledBackBrokers = append(f.rolledBackBrokers, b.GetBrokerId())
 		}
+	}
+}
+
+// excludeIfRolledBack makes a copy unusable after a rollback, unless it certainly has changes that the quorum has lost.
+// Any other copy may have followed the quorum since. Its offset may then be the highest, although it lacks those changes.
+func (f *recoverFlow) excludeIfRolledBack(w *recovery.Witness) {
+	if len(f.lostBrokers) == 0 || slices.Contains(f.lostBrokers, w.BrokerID) || f.rolledBackEnd.Lacks(w.Committed, f.rolledBackEnd.Next-1) {
+		return
+	}
+	w.Committed, w.Tail, w.Unusable = recovery.Position{}, nil, "it has the metadata of the disks that were rolled back"
+	if !slices.Contains(f.rolledBackBrokers, w.BrokerID) {
+		w.Unusable = "it may have the metadata of the disks that were rolled back; the leader can check that only for a broker that reports to it"
 	}
 }
 
@@ -262,9 +281,7 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 		if f.rolledBack { // the latest beats may come from the disks that were rolled back
 			w.Announced, w.VerifiedMs = recovery.Position{}, 0
 		}
-		if slices.Contains(f.rolledBackBrokers, id) { // its offset may be the highest, but it lacks the lost changes
-			w.Committed, w.Unusable = recovery.Position{}, "it has the metadata of the disks that were rolled back"
-		}
+		f.excludeIfRolledBack(&w)
 		s.copies = append(s.copies, Copy{Witness: w, Load: func(ctx context.Context, _ int64) (*fsm.Image, error) {
 			return f.nodes.download(ctx, via[id], &quorumv1.DownloadCopyRequest{Source: &quorumv1.DownloadCopyRequest_BrokerId{BrokerId: id}})
 		}})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/recovery"
 )
 
 func TestARollbackNeverExcludesAllBrokers(t *testing.T) {
@@ -21,6 +22,29 @@ func TestARollbackNeverExcludesAllBrokers(t *testing.T) {
 		}})
 		if !slices.Equal(f.rolledBackBrokers, tc.want) {
 			t.Errorf("%s: the copies of the brokers %v are excluded, want %v", name, f.rolledBackBrokers, tc.want)
+		}
+	}
+}
+
+func TestAfterARollbackOnlyCopiesWithLostChangesCount(t *testing.T) {
+	var f recoverFlow
+	f.noteRollback(inspection{InspectResponse: &quorumv1.InspectResponse{
+		Status:  &quorumv1.StatusResponse{ControllerEpoch: 5, NextMetadataOffset: 100},
+		Brokers: []*quorumv1.BrokerPosition{{BrokerId: 1, Lost: true}, {BrokerId: 2}},
+	}})
+	for name, tc := range map[string]struct {
+		broker int32
+		next   int64
+		usable bool
+	}{
+		"marked as lost":                 {broker: 1, next: 90, usable: true},
+		"followed the quorum":            {broker: 2, next: 100},
+		"has not reported to the leader": {broker: 3, next: 100},
+		"ahead of the leader":            {broker: 3, next: 101, usable: true},
+	} {
+		w := recovery.Witness{BrokerID: tc.broker, Committed: recovery.Position{Epoch: 5, Next: tc.next}}
+		if f.excludeIfRolledBack(&w); (w.Unusable == "") != tc.usable {
+			t.Errorf("%s: the reason for an exclusion is %q, want usable=%t", name, w.Unusable, tc.usable)
 		}
 	}
 }
