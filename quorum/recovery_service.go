@@ -40,10 +40,11 @@ func (s *recoveryService) Inspect(ctx context.Context, req *quorumv1.InspectRequ
 		}
 	}
 	out.Brokers = n.positions.newerThan(positionTTL)
-	if m := n.member.Load(); m != nil && out.GetStatus().GetRolledBack() != "" {
-		for _, p := range out.GetBrokers() {
-			p.Lost = m.lacksPosition(ctx, p)
-		}
+	m := n.member.Load()
+	for _, p := range out.GetBrokers() {
+		// A node that has not detected a rollback may just be behind a broker, so it compares only offsets that it has.
+		overlaps := p.GetAgeMs() <= rollbackTTL.Milliseconds() && p.GetApplied().GetNextMetadataOffset() <= out.GetStatus().GetNextMetadataOffset()
+		p.Lost = m != nil && (overlaps || out.GetStatus().GetRolledBack() != "") && m.lacksPosition(ctx, p)
 	}
 	return out, nil
 }

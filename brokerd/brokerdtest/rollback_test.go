@@ -259,6 +259,44 @@ func checkRolledBackWitnesses(t *testing.T, c *brokerdtest.Cluster, lost *fsm.Im
 	}
 }
 
+// Only a leader reports a rollback. Without one, the survivor's disk has the highest offset, and looks like the best copy.
+func TestRecoveryDetectsARollbackWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 1, nil)
+		q, late := c.Quorum, c.Brokers[0]
+		c.CreateTopic("t", 1, 1, nil)
+		q.Stop()
+		rollBack := backUpQuorum(t, q)
+		startQuorum(q)
+		c.CreateTopic("newer", 1, 1, nil)
+		lost := quietImage(c)
+		q.Stop()
+		c.Crash(late)
+
+		rollBack()
+		startQuorum(q)
+		writeUntil(t, c, lost.NextOffset())
+		q.AwaitSame()
+		c.Start(late)
+		awaitRollbackDetected(c)
+		q.Crash(q.Nodes[1])
+		q.Crash(q.Nodes[2])
+		time.Sleep(3 * time.Second)
+		r := bootstrap.Recovery{Lost: []int32{102, 103}, DryRun: true}
+		done, err := recoverQuorum(t, c, q.Voters()[:1], r)
+		if err == nil {
+			t.Fatalf("the recovery would drop the topic of broker 1, with this report:\n%s", done.Report)
+		}
+		wantRefusal(t, err, "disks were rolled back")
+
+		c.Crash(late) // the operator keeps the metadata of node 101
+		time.Sleep(11 * time.Second)
+		if done, err = recoverQuorum(t, c, q.Voters()[:1], r); err != nil || done.Report.Complete() {
+			t.Fatalf("%v, report:\n%s", err, done.Report)
+		}
+	})
+}
+
 // The durations are in virtual time.
 func TestOnlyAColdStartWaitsForBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

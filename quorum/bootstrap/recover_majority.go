@@ -25,6 +25,19 @@ func (f *recoverFlow) refuseIfLeaderKnown(s *survey) error {
 	return nil
 }
 
+// refuseIfDiverged refuses if a survivor and a broker have different committed records, and no leader has reported the
+// rollback. The highest offset then does not identify the best copy.
+func (f *recoverFlow) refuseIfDiverged(s *survey) error {
+	for _, m := range s.members {
+		if i := slices.IndexFunc(m.brokers, (*quorumv1.BrokerPosition).GetLost); i >= 0 && !f.rolledBack && m.lineage == f.choice.Source.Lineage {
+			return refuse("nothing was changed. To keep the broker's metadata, start the other quorum nodes and add them to --voters; if their disks are lost, "+
+				"start this node with an empty directory, and stop the brokers that have followed it. To keep the node's metadata, stop the broker and wait 10 s",
+				"the quorum's disks were rolled back: broker %d has committed metadata that node %d has overwritten", m.brokers[i].GetBrokerId(), m.NodeID)
+		}
+	}
+	return nil
+}
+
 // checkMajorityLost refuses unless all evidence, and the operator, agree that the old quorum cannot work. It returns
 // the members that did not respond at all.
 func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreachable []int32, err error) {
@@ -47,6 +60,9 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 	if ids := recovery.Electable(slices.DeleteFunc(survivors, f.isNewVoter)); ids != nil { // possible only after a rollback
 		return nil, refuse("nothing was changed; add them to --voters, or stop them and name them in --lost",
 			"nodes %s would keep running as a second quorum", joinIDs(ids))
+	}
+	if err := f.refuseIfDiverged(s); err != nil {
+		return nil, err
 	}
 	if err := f.refuseIfBrokerHasController(ctx, f.image, f.AskBroker, fixNoRecovery); err != nil {
 		return nil, err

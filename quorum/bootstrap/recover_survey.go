@@ -38,6 +38,8 @@ type surveyedMember struct {
 	recovery.Survivor
 	lineage fsm.LineageID
 	status  *quorumv1.StatusResponse
+	// brokers holds the reports that the node has received.
+	brokers []*quorumv1.BrokerPosition
 }
 
 func (s *survey) witnesses() []recovery.Witness {
@@ -242,7 +244,7 @@ func (f *recoverFlow) addNode(s *survey, n inspection) error {
 		return err
 	}
 	survivor := recovery.Survivor{NodeID: st.GetNodeId(), Directory: directory, Log: *w.Log, Faulty: st.GetFrozen() != "" || w.Unusable != ""}
-	s.members = append(s.members, surveyedMember{Survivor: survivor, lineage: w.Lineage, status: st})
+	s.members = append(s.members, surveyedMember{Survivor: survivor, lineage: w.Lineage, status: st, brokers: n.GetBrokers()})
 	for _, m := range w.Log.Members {
 		f.addAddresses(m.Addresses)
 	}

@@ -98,8 +98,8 @@ type BrokerPosition struct {
 	AgeMs int64 `protobuf:"varint,8,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	// last_batch_time_ms of its image, or 0. After a rollback, it distinguishes two entries with the same position.
 	LastBatchTimeMs int64 `protobuf:"varint,9,opt,name=last_batch_time_ms,json=lastBatchTimeMs,proto3" json:"last_batch_time_ms,omitempty"`
-	// lost is true if the quorum lacks this position. It is set only in the InspectResponse of a node that has detected
-	// a rollback.
+	// lost is true if the quorum lacks this position. It is set only in an InspectResponse. A node that has not detected
+	// a rollback sets it only for a recent report, and only if it has applied other records at the same offsets.
 	Lost          bool `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
