@@ -96,6 +96,9 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 			return fmt.Errorf("the metadata of %s changed while it was being read", source.Name)
 		}
 	}
+	if err := f.refuseIfOvertaken(s); err != nil {
+		return err
+	}
 	var brokers []int32
 	for b := range f.image.Brokers() {
 		brokers = append(brokers, b.ID)
@@ -103,6 +106,24 @@ func (f *recoverFlow) chooseCopy(ctx context.Context, s *survey) (err error) {
 	f.report = f.choice.Report(brokers)
 	for _, m := range f.choice.Members(f.image) {
 		f.addAddresses(m.Addresses)
+	}
+	return nil
+}
+
+// refuseIfOvertaken refuses if the chosen copy is from an interrupted recovery or restore, and the old quorum has
+// committed more. A lineage stops the old nodes only once it has had an active controller, so they may have run for weeks.
+func (f *recoverFlow) refuseIfOvertaken(s *survey) error {
+	if f.image.ClaimOffset() >= 0 || f.choice.Known > f.image.NextOffset() {
+		return nil
+	}
+	for _, c := range s.copies {
+		if c.Unusable == "" && slices.ContainsFunc(f.image.Lineage().Ancestors, func(a fsm.Ancestor) bool {
+			return a.UUID == c.Lineage.UUID && a.ForkOffset < c.Committed.Next
+		}) {
+			source := f.choice.Source
+			return refuse(fmt.Sprintf("nothing was changed. To keep that metadata, start the nodes of lineage %s with empty directories; to drop it, stop or omit %s", source.Lineage, c.Name),
+				"%s has lineage %s, which has never had an active controller, and lacks committed metadata that %s has", source.Name, source.Lineage, c.Name)
+		}
 	}
 	return nil
 }

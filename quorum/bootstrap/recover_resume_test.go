@@ -1,0 +1,47 @@
+package bootstrap_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/quorumtest"
+)
+
+// overtakeRecovery interrupts a recovery on nodes 101, 104 and 105 after its first commit. Then nodes 102 and 103 return,
+// and continue the old quorum. It returns the voters of the recovery.
+func overtakeRecovery(t *testing.T, c *quorumtest.Cluster) []bootstrap.Voter {
+	t.Helper()
+	loseMajority(c)
+	c.Add(104)
+	c.Add(105)
+	voters := append(c.Voters()[:1], c.Voters()[3:]...)
+	if _, err := recoverUntil(t, c, voters, bootstrap.Recovery{Lost: []int32{102, 103}}, "committing on node 104"); err == nil {
+		t.Fatal("the recovery was not interrupted")
+	}
+	c.Start(c.Nodes[1])
+	c.Start(c.Nodes[2])
+	time.Sleep(15 * time.Second)
+	c.Await("the old quorum", func() bool { return c.Active() != nil })
+	return voters
+}
+
+func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		overtakeRecovery(t, c)
+		newer := c.Nodes[1].Image()
+		for _, n := range c.Nodes[2:] {
+			c.Wipe(n)
+		}
+		_, err := recoverUntil(t, c, c.Voters()[:3], bootstrap.Recovery{}, "")
+		wantRecoveryRefused(t, err, "has never had an active controller")
+
+		c.Wipe(c.Nodes[0])
+		done, err := recoverUntil(t, c, c.Voters()[:3], bootstrap.Recovery{}, "")
+		if err != nil || done.Report.Kept.Next != newer.NextOffset() {
+			t.Fatalf("%v, report:\n%s", err, done.Report)
+		}
+	})
+}
