@@ -45,7 +45,10 @@ func (f *recoverFlow) resume(ctx context.Context) (bool, error) {
 			return false, errors.Join(fmt.Errorf("the recovery report on node %d is invalid", v.NodeID), err)
 		}
 		f.plan, f.result.Resumed, f.result.AlreadyInitialised = plan, true, len(pending) == 0
-		if err := f.describe(); err != nil || f.DryRun {
+		if err := f.describe(); err != nil {
+			return true, err
+		}
+		if err := f.refuseIfOldQuorumReturned(ctx, v, pending); err != nil || f.DryRun {
 			return true, err
 		}
 		return true, f.commitOn(ctx, pending)

@@ -84,6 +84,30 @@ func (f *recoverFlow) checkMajorityLost(ctx context.Context, s *survey) (unreach
 	return unreachable, nil
 }
 
+// refuseIfOldQuorumReturned refuses to resume f.plan if that would start a second quorum. The old nodes may have
+// returned since the interruption, and a minority of the new voters does not stop them.
+func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed Voter, pending []Voter) error {
+	if voters := len(f.plan.GetVoters()); voters-len(pending) > voters/2 {
+		return nil // the new quorum may be running already
+	}
+	const fix = "nothing was changed. To keep the old quorum, start the voters of this recovery with empty directories and run `skiff doctor`; " +
+		"to drop its newer changes, stop its nodes and repeat the command"
+	answers := make([]*quorumv1.StatusResponse, len(f.addresses))
+	f.nodes.pollStatuses(ctx, f.addresses, answers) // unreachable nodes count as stopped
+	for _, s := range answers {
+		if s.GetPlan().GetClusterId() == f.plan.GetClusterId() && s.GetLeaderId() >= 0 {
+			return refuse(fix, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
+		}
+	}
+	first, err := f.nodes.download(ctx, committed.Address, &quorumv1.DownloadCopyRequest{
+		Source: &quorumv1.DownloadCopyRequest_NextMetadataOffset{NextMetadataOffset: f.plan.GetSnapshot().GetNextMetadataOffset()},
+	})
+	if err != nil {
+		return fmt.Errorf("read the brokers' addresses from node %d: %w", committed.NodeID, err)
+	}
+	return f.refuseIfBrokerHasController(ctx, first, f.AskBroker, fix)
+}
+
 // isNewVoter reports whether a survivor is a voter of the new quorum, and so leaves the old one.
 func (f *recoverFlow) isNewVoter(s recovery.Survivor) bool {
 	return bytes.Equal(f.status[s.NodeID].GetDirectoryId(), s.Directory.Bytes())

@@ -27,6 +27,24 @@ func overtakeRecovery(t *testing.T, c *quorumtest.Cluster) []bootstrap.Voter {
 	return voters
 }
 
+func TestRecoveryDoesNotResumeWhileTheOldQuorumWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		voters := overtakeRecovery(t, c)
+		r := bootstrap.Recovery{Lost: []int32{102, 103}, Controllers: []string{c.Nodes[1].Addr}}
+		_, err := recoverUntil(t, c, voters, r, "")
+		wantRecoveryRefused(t, err, "the old quorum works again")
+
+		c.Crash(c.Nodes[1])
+		c.Crash(c.Nodes[2])
+		done, err := recoverUntil(t, c, voters, r, "")
+		if err != nil || !done.Resumed {
+			t.Fatalf("%+v, %v", done, err)
+		}
+		wantLineage(t, c, done.Lineage)
+	})
+}
+
 func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := quorumtest.New(t, 3, nil)
