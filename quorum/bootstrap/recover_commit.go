@@ -58,8 +58,8 @@ func (f *recoverFlow) resume(ctx context.Context) (bool, error) {
 
 // isWholeQuorum reports whether all requested voters have committed the plan, and no other node votes with them.
 func (f *recoverFlow) isWholeQuorum(plan *quorumv1.Plan) bool {
-	for _, s := range f.status {
-		if !holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) || len(s.GetVoters()) != len(f.voters) || s.GetRolledBack() != "" {
+	for _, v := range f.voters {
+		if s := f.status[v.NodeID]; !holds(s, plan, quorumv1.NodeState_NODE_STATE_FORMATTED) || !f.seesWantedVoters(v) || s.GetRolledBack() != "" {
 			return false
 		}
 	}

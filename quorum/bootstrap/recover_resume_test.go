@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
@@ -61,5 +62,31 @@ func TestUnfinishedRecoveryDoesNotHideNewerMetadata(t *testing.T) {
 		if err != nil || done.Report.Kept.Next != newer.NextOffset() {
 			t.Fatalf("%v, report:\n%s", err, done.Report)
 		}
+	})
+}
+
+// The old directory of node 101 has the plan of the first recovery, and a configuration with one voter: its replacement.
+func TestReplacedNodeOfARecoveryCanBeRecoveredAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		loseMajority(c)
+		old, survivor := c.Nodes[0], c.Voters()[:1]
+		first, err := recoverUntil(t, c, survivor, bootstrap.Recovery{Lost: []int32{102, 103}}, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantLineage(t, c, first.Lineage)
+		replacement := c.Add(101)
+		c.Change(quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE, replacement)
+		if c.Ended(old) == nil {
+			t.Fatal("the replaced node exited without an error")
+		}
+		c.Crash(replacement)
+		c.Start(old)
+		second, err := recoverUntil(t, c, survivor, bootstrap.Recovery{Lost: []int32{101}}, "")
+		if err != nil || second.AlreadyInitialised {
+			t.Fatalf("already recovered: %t, error: %v\n%s", second.AlreadyInitialised, err, c.Describe())
+		}
+		wantLineage(t, c, second.Lineage)
 	})
 }
