@@ -90,13 +90,11 @@ func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed V
 	if voters := len(f.plan.GetVoters()); voters-len(pending) > voters/2 {
 		return nil // the new quorum may be running already
 	}
-	const fix = "nothing was changed. To keep the old quorum, start the voters of this recovery with empty directories and run `skiff doctor`; " +
-		"to drop its newer changes, stop its nodes and repeat the command"
 	answers := make([]*quorumv1.StatusResponse, len(f.addresses))
 	f.nodes.pollStatuses(ctx, f.addresses, answers) // unreachable nodes count as stopped
 	for _, s := range answers {
 		if s.GetPlan().GetClusterId() == f.plan.GetClusterId() && s.GetLeaderId() >= 0 {
-			return refuse(fix, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
+			return refuse(fixOldQuorumReturned, "the old quorum works again: node %d reports that node %d is the leader", s.GetNodeId(), s.GetLeaderId())
 		}
 	}
 	first, err := f.nodes.download(ctx, committed.Address, &quorumv1.DownloadCopyRequest{
@@ -105,7 +103,7 @@ func (f *recoverFlow) refuseIfOldQuorumReturned(ctx context.Context, committed V
 	if err != nil {
 		return fmt.Errorf("read the brokers' addresses from node %d: %w", committed.NodeID, err)
 	}
-	return f.refuseIfBrokerHasController(ctx, first, f.AskBroker, fix)
+	return f.refuseIfBrokerHasController(ctx, first, f.AskBroker, fixOldQuorumReturned)
 }
 
 // isNewVoter reports whether a survivor is a voter of the new quorum, and so leaves the old one.

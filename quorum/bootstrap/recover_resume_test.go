@@ -90,3 +90,36 @@ func TestReplacedNodeOfARecoveryCanBeRecoveredAgain(t *testing.T) {
 		wantLineage(t, c, second.Lineage)
 	})
 }
+
+func TestRestoreDoesNotResumeWhileTheOldQuorumWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		r := bootstrap.Restoration{Image: loseMajority(c), Replace: true}
+		c.Wipe(c.Nodes[0])
+		c.Add(104)
+		c.Add(105)
+		voters := append(c.Voters()[:1], c.Voters()[3:]...)
+		restoreUntil := func(stopAt string) (bootstrap.Restored, error) {
+			ctx, opts := untilProgress(t, c, stopAt)
+			return bootstrap.Restore(ctx, voters, r, opts)
+		}
+		if _, err := restoreUntil("committing on node 104"); err == nil {
+			t.Fatal("the restore was not interrupted")
+		}
+		c.Start(c.Nodes[1])
+		c.Start(c.Nodes[2])
+		c.Await("the old quorum", func() bool { return c.Active() != nil })
+		for _, r.EndRunning = range []bool{true, false} { // the committed plan cannot get that permission any more
+			_, err := restoreUntil("")
+			wantRefused(t, err, "2 of its 3 voters answer (102, 103)")
+		}
+
+		c.Crash(c.Nodes[1])
+		c.Crash(c.Nodes[2])
+		done, err := restoreUntil("")
+		if err != nil || !done.Resumed {
+			t.Fatalf("%+v, %v", done.Result, err)
+		}
+		wantLineage(t, c, done.Lineage)
+	})
+}

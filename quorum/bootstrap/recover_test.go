@@ -20,15 +20,21 @@ import (
 // recoverUntil runs a recovery, and interrupts it at the first progress line that contains stopAt, if that is not "".
 func recoverUntil(t *testing.T, c *quorumtest.Cluster, voters []bootstrap.Voter, r bootstrap.Recovery, stopAt string) (bootstrap.Recovered, error) {
 	t.Helper()
+	ctx, opts := untilProgress(t, c, stopAt)
+	return bootstrap.Recover(ctx, voters, r, opts)
+}
+
+// untilProgress returns a context that ends when the options' progress function receives a line with stopAt.
+func untilProgress(t *testing.T, c *quorumtest.Cluster, stopAt string) (context.Context, bootstrap.Options) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	opts := c.BootstrapOptions()
 	opts.Progress = func(line string) {
 		if stopAt != "" && strings.Contains(line, stopAt) {
 			cancel()
 		}
 	}
-	return bootstrap.Recover(ctx, voters, r, opts)
+	return ctx, opts
 }
 
 // loseMajority stops nodes 102 and 103, and returns the image that all nodes had.

@@ -24,24 +24,32 @@ func controllersOf(img *fsm.Image) []string {
 }
 
 // refuseIfRunning refuses to replace a quorum that still has a running majority, because its nodes would stop permanently.
-// A restore that is already committed on a voter may continue.
+// It also checks before a restore resumes, because the old nodes may have returned since the interruption.
 func (f *flow) refuseIfRunning(ctx context.Context) error {
-	if f.restore == nil || !f.restore.Replace || slices.ContainsFunc(f.voters, f.formatted) {
+	committed := len(slices.DeleteFunc(slices.Clone(f.voters), func(v Voter) bool { return !f.formatted(v) }))
+	if f.restore == nil || !f.restore.Replace || committed > len(f.voters)/2 { // with a majority, the new quorum may be running
 		return nil
 	}
 	ids, voters := f.running(ctx)
 	f.restore.running = ids
-	if f.restore.EndRunning {
+	permitted, fix := f.restore.EndRunning, "nothing was changed. To replace one node's disk, run `skiff quorum replace`; "+
+		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum"
+	if committed > 0 { // the old nodes read the permission from the plan, which can no longer change
+		permitted, fix = f.plan.GetSnapshot().GetEndsRunning(), fixOldQuorumReturned
+	}
+	if permitted {
 		return nil
 	}
 	if len(ids) == 0 {
 		return f.refuseIfBrokerHasController(ctx, f.restore.Image, f.restore.AskBroker, "nothing was changed; run `skiff doctor` on that broker's host")
 	}
-	return refuse("nothing was changed. To replace one node's disk, run `skiff quorum replace`; "+
-		"to stop the running quorum permanently, repeat the command with --yes-end-the-running-quorum",
-		"a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
+	return refuse(fix, "a quorum of cluster %s is running: %d of its %d voters answer (%s), and this restore would stop them permanently",
 		f.restore.Image.ClusterID(), len(ids), voters, joinIDs(ids))
 }
+
+// fixOldQuorumReturned is the next step if the old quorum works while a restore or a recovery is partly committed.
+const fixOldQuorumReturned = "nothing was changed. To keep the old quorum, start the nodes of --voters with empty directories and run `skiff doctor`; " +
+	"to drop its newer changes, stop its nodes and repeat the command"
 
 func joinIDs(ids []int32) string {
 	words := make([]string, len(ids))
@@ -64,7 +72,8 @@ func (f *flow) running(ctx context.Context) (ids []int32, voters int) {
 		f.nodes.pollStatuses(ctx, next, answers) // unreachable nodes count as stopped
 		next = nil
 		for _, s := range answers {
-			if s.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED || s.GetPlan().GetClusterId() != f.restore.Image.ClusterID() {
+			if s.GetState() != quorumv1.NodeState_NODE_STATE_FORMATTED || s.GetPlan().GetClusterId() != f.restore.Image.ClusterID() ||
+				holds(s, f.plan, quorumv1.NodeState_NODE_STATE_FORMATTED) {
 				continue
 			}
 			members = append(members, s)
