@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/exit"
 	"github.com/skiffmq/skiff/quorum/identity"
@@ -93,8 +94,8 @@ func (r *rejoining) run(cmd *cobra.Command) error {
 	return output.Print(cmd.OutOrStdout(), r.f.format, value, table)
 }
 
-// checkQuorum fails unless the node's cluster has an active controller. Without one the node could not join, and its
-// directory may be the best copy of the metadata.
+// checkQuorum fails unless the other nodes have an active controller and a majority. Otherwise the node could not join,
+// and its directory may be the best copy of the metadata.
 func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) error {
 	if known := r.f.knownControllers(); len(known) > 0 {
 		plan.Addresses = known
@@ -112,6 +113,13 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 	}
 	defer c.Close()
 	status, err := c.ActiveStatus(ctx)
+	if err == nil {
+		// A controller stays active until its lease ends, even if stopping this node has cost it the majority. It responds
+		// to this read only after a majority has accepted a new heartbeat.
+		if _, err = c.ListAwaiting(ctx, &controllerv1.ListAwaitingRequest{}); err != nil && ctx.Err() != nil {
+			err = fmt.Errorf("node %d was active, but reaches no majority without this node", status.GetNodeId())
+		}
+	}
 	if err != nil {
 		return &config.ExitError{
 			Code: config.ExitRefused, Cause: fmt.Sprintf("no active controller at %s; nothing was changed: %s", strings.Join(controllers, ", "), client.Reason(err)),
