@@ -104,3 +104,17 @@ func TestDoctorNamesTheCommandsOfALocalCluster(t *testing.T) {
 		checkCause(t, []*problem{b.problem(nil)}, problemNodeDown, want)
 	}
 }
+
+// After a restore or a recovery, partitions wait for every broker. One that is gone for good must not be a dead end.
+func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 2, nil)
+		c.CreateTopic("orders", 1, 2, nil)
+		img := c.Image()
+		c.DestroyQuorum()
+		c.Crash(c.Broker(2))
+		c.Restore(img)
+		checkDoctor(t, c, problemNodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
+		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", config.ExitOK, "run `skiff elect --awaiting`\n")
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,9 @@ import (
 // heartbeatWait is how long doctor waits for a broker's next heartbeat. It exceeds the longest interval that the default
 // session timeout allows.
 const heartbeatWait = 5 * time.Second
+
+// awaitedFix is the way out for partitions that wait for a dead broker after a restore or a recovery.
+const awaitedFix = "partitions have no leader until it returns; if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`"
 
 // brokerSurvey holds what doctor has found out about the brokers.
 type brokerSurvey struct {
@@ -129,6 +133,9 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 	active := 0
 	for _, b := range s.brokers {
 		p := b.problem(s.image)
+		if p != nil && p.Kind == problemNodeDown && b.isAwaited(s.image) {
+			p.Fix += "; " + awaitedFix
+		}
 		if problems = append(problems, p); p == nil {
 			r.Notes = append(r.Notes, b.notes()...)
 		}
@@ -159,6 +166,16 @@ func (s *brokerSurvey) leaderless() *problem {
 }
 
 func (b *probedBroker) name() string { return fmt.Sprint("broker ", b.ID) }
+
+// isAwaited reports whether the broker has a replica of a partition that has had no leader since a restore.
+func (b *probedBroker) isAwaited(img *fsm.Image) bool {
+	for id := range img.Awaiting() {
+		if p, ok := img.Partition(id); ok && slices.Contains(p.Replicas, b.ID) {
+			return true
+		}
+	}
+	return false
+}
 
 func (b *probedBroker) startFix() string {
 	return cmp.Or(b.localFix, "start it, and read its log if it exits")

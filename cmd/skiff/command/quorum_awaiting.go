@@ -272,8 +272,12 @@ func (s awaitingStatus) summary() string {
 	for _, b := range s.MissingBrokers {
 		line += fmt.Sprintf("\nbroker %d %s: %d partitions wait for it", b.Broker, b.state(), b.Partitions)
 	}
-	if s.WaitMs > 0 && s.Awaiting > 0 {
-		line += fmt.Sprintf("\nto elect leaders without the missing brokers, run `skiff elect --awaiting` in %s, or add --now", (time.Duration(s.WaitMs) * time.Millisecond).Round(time.Second))
+	if s.Awaiting == 0 {
+		return line
+	}
+	line += "\nto elect leaders without the missing brokers, run `skiff elect --awaiting`"
+	if s.WaitMs > 0 {
+		line += fmt.Sprintf(" in %s, or add --now", (time.Duration(s.WaitMs) * time.Millisecond).Round(time.Second))
 	}
 	return line
 }
