@@ -41,8 +41,7 @@ func (a *Acknowledged) Of(peer PeerID) uint64 {
 }
 
 // lostEntries returns an error message if a log that ends at last lacks acknowledged entries, and "" otherwise.
-func (a *Acknowledged) lostEntries(peer PeerID, last uint64) string {
-	acked := a.Of(peer)
+func lostEntries(peer PeerID, last, acked uint64) string {
 	if last >= acked {
 		return ""
 	}

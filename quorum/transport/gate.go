@@ -101,7 +101,7 @@ func (g *Gate) check(p Preamble, ours Handshake, serving bool) (Result, string) 
 	if g.Members != nil && g.Members().excludes(p) {
 		return NotMember, fmt.Sprintf("%s is not a member of this quorum", p.From)
 	}
-	if lost := g.Acked.lostEntries(p.From, p.LastIndex); lost != "" {
+	if lost := lostEntries(p.From, p.LastIndex, g.Acked.Of(p.From)); lost != "" {
 		return LostEntries, lost
 	}
 	return Accepted, ""
@@ -118,8 +118,9 @@ func checkLineage(theirs, ours Handshake) (Result, string) {
 	}
 }
 
-// checkResponse returns nil if the connection to peer can be used.
-func (g *Gate) checkResponse(peer PeerID, a Response) error {
+// checkResponse returns nil if the connection to peer can be used. acked is what the peer had acknowledged before the
+// preamble was sent. A later value could include entries that it has appended after its response.
+func checkResponse(peer PeerID, a Response, acked uint64) error {
 	refuse := func(result Result, reason string) error {
 		return &RefusedError{Peer: peer, Result: result, Theirs: a.Handshake, Reason: reason}
 	}
@@ -129,7 +130,7 @@ func (g *Gate) checkResponse(peer PeerID, a Response) error {
 	if a.Self != peer {
 		return refuse(WrongTarget, fmt.Sprintf("the node at this address is %s", a.Self))
 	}
-	if lost := g.Acked.lostEntries(peer, a.LastIndex); lost != "" {
+	if lost := lostEntries(peer, a.LastIndex, acked); lost != "" {
 		return refuse(LostEntries, lost)
 	}
 	return nil

@@ -61,7 +61,7 @@ func TestPeerThatLostAcknowledgedEntriesIsRefused(t *testing.T) {
 		if a := g.Check(Preamble{Handshake: standing(last), From: two, To: one}); a.Result != want {
 			t.Errorf("dialing with last index %d: %s, want %s", last, a.Result, want)
 		}
-		err := g.checkResponse(two, Response{Handshake: standing(last), Self: two})
+		err := checkResponse(two, Response{Handshake: standing(last), Self: two}, g.Acked.Of(two))
 		if (err == nil) != (want == Accepted) || (err != nil && !IsRefused(err, LostEntries)) {
 			t.Errorf("answering with last index %d: %v", last, err)
 		}

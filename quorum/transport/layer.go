@@ -225,6 +225,7 @@ func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error 
 		return fmt.Errorf("set handshake deadline: %w", err)
 	}
 	ours, _ := l.gate.Handshake()
+	acked := l.gate.Acked.Of(peer)
 	preamble := Preamble{Handshake: ours, From: l.gate.Self, To: peer}
 	// If the peer has closed the connection, the read below may still find the TLS alert that says why.
 	if _, err := conn.Write(preamble.Encode()); err != nil && !closedByPeer(err) {
@@ -238,7 +239,7 @@ func (l *Layer) sendHandshake(conn net.Conn, peer PeerID, address string) error 
 		return err
 	}
 	l.checkSuperseded(address, answer)
-	if err := l.gate.checkResponse(peer, answer); err != nil {
+	if err := checkResponse(peer, answer, acked); err != nil {
 		return dialedAt(address, err)
 	}
 	return conn.SetDeadline(time.Time{})

@@ -207,6 +207,29 @@ func TestDialFindsThePeerAmongBootstrapServers(t *testing.T) {
 	}
 }
 
+// Raft appends on one connection while it opens another. The response to the handshake is then older than the last
+// acknowledgement, although the peer has lost nothing.
+func TestEntriesAcknowledgedDuringAHandshakeAreNotLost(t *testing.T) {
+	m, acked := serveMux(t), NewAcknowledged()
+	far := NewLayer(&Gate{Self: two, Acked: NewAcknowledged(), Handshake: func() (Handshake, bool) {
+		acked.Record(two, 9, 9)
+		return standing(5), true
+	}}, &AddressBook{}, nil)
+	far.Close() // it still responds to handshakes, and then drops the connection
+	m.HandleRaft(far.Admit)
+	gate := gateOf(one, standing(9), true)
+	gate.Acked = acked
+	near := NewLayer(gate, &AddressBook{Bootstrap: []string{m.Addr().String()}}, nil)
+	conn, err := near.Dial(two.ServerAddress(), 5*time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn.Close()
+	if _, err := near.Dial(two.ServerAddress(), 5*time.Second); !IsRefused(err, LostEntries) {
+		t.Errorf("got %v, want a refusal: the entries were acknowledged before this handshake", err)
+	}
+}
+
 func TestDialOfAnotherDirectoryIsRefused(t *testing.T) {
 	near, _ := pair(t)
 	wiped := two
