@@ -77,6 +77,13 @@ func TestAdviceDuringAReplacement(t *testing.T) {
 	s.silence(1)
 	s.ActiveID, s.Nodes[0].Active, s.Nodes[2].Directory, s.Nodes[2].Role = -1, false, "new", "learner"
 	checkCause(t, s.problems(), problemNoMajority, "node 102 does not answer; the replacement of node 103 does not vote yet")
+
+	// A learner at the voter's address shows that the old disk is gone. With a second lost disk, no controller will come.
+	s.wipe(1)
+	s.ActiveID, s.Nodes[0].Active = -1, false
+	checkCause(t, s.problems(), problemNoMajority, "2 of 3 voters have lost their disks (102,103)")
+	s.Nodes[2].Address = "new:1" // the old node may only be stopped
+	checkCause(t, s.problems(), problemNoMajority, "1 of 3 voters can vote")
 }
 
 func TestDoctorFindsAFailedBrokerBeforeItIsFenced(t *testing.T) {

@@ -145,7 +145,7 @@ type survey struct {
 	voters int
 	// serving are the voters that responded with the expected directory.
 	serving []nodeStatus
-	// lost are the voters that responded with an empty directory.
+	// lost are the voters that responded with an empty directory, or whose address now belongs to their replacement.
 	lost []int32
 	// remarks are the problems of individual nodes, most urgent first.
 	remarks []diagnosis
@@ -169,6 +169,9 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 			out.lost = append(out.lost, v.ID)
 			later = append(later, s.emptyVoter(n))
 		case n.isJoining(): // only an active controller reports that v is leaving
+			if n.Address == v.Address {
+				out.lost = append(out.lost, v.ID)
+			}
 			later = append(later, diagnosis{fmt.Sprintf("the replacement of node %d does not vote yet", v.ID), "the replacement continues when a controller is active"})
 		case n.Cluster != known.Cluster || n.Lineage != known.Lineage || n.Directory != v.Directory:
 			out.remarks = append(out.remarks, n.wrongDisk(known))
