@@ -101,6 +101,11 @@ func (f *flow) checkSame(plan *quorumv1.Plan) error {
 				uuidText(v.GetDirectoryId()), v.GetNodeId(), uuidText(found))
 		}
 	}
+	// This comes last, because a node that has lost its disk after a complete restore is also not formatted.
+	if f.restore == nil && plan.GetSnapshot() != nil && !f.done() {
+		return refuse("repeat the interrupted `skiff snapshot restore` or `skiff quorum recover` to resume it",
+			"a recovery or a restore of cluster %s is committed on only some of the voters", plan.GetClusterId())
+	}
 	return nil
 }
 
@@ -113,13 +118,9 @@ func (f *flow) seesWantedVoters(v Voter) bool {
 	})
 }
 
-// checkSameSource checks that a committed plan starts from the requested snapshot, or from none for init.
+// checkSameSource checks that a committed plan starts from the requested snapshot, if there is one.
 func (f *flow) checkSameSource(plan *quorumv1.Plan) error {
-	switch {
-	case f.restore == nil && plan.GetSnapshot() != nil && !f.done():
-		return refuse("repeat the interrupted skiff snapshot restore to resume it",
-			"a restore of cluster %s is committed on only some of the voters", plan.GetClusterId())
-	case f.restore == nil:
+	if f.restore == nil {
 		return nil
 	}
 	if other := f.restore.differs(plan); other != "" {

@@ -320,3 +320,16 @@ func TestRestoreSparesARunningQuorum(t *testing.T) {
 		}
 	})
 }
+
+// The restore was complete, so the advice to repeat it would be wrong.
+func TestInitNamesADiskThatWasLostAfterARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.Start(t, 3, nil)
+		if _, err := restoreWith(t, c, bootstrap.Restoration{Image: lost(t), Replace: true}, bootstrap.Options{}); err != nil {
+			t.Fatal(err)
+		}
+		c.Wipe(c.Nodes[2])
+		_, err := initWith(t, c, c.Voters(), bootstrap.Options{})
+		wantRefused(t, err, "wiped or replaced")
+	})
+}
