@@ -1,6 +1,9 @@
 package command
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -123,5 +126,30 @@ func TestAdviceForABrokerThatNeverReturnsAfterARestore(t *testing.T) {
 		c.Restore(img)
 		checkDoctor(t, c, problemNodeDown, "if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`")
 		expectExit(t, finderOf(c.Quorum).quorumAwaiting(), "", config.ExitOK, "run `skiff elect --awaiting`\n")
+	})
+}
+
+// The commands succeed, because they are safe to repeat. The operator must still learn that the node is not repaired.
+func TestAChangeThatIsNotNeededWarnsOfAFailedVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		time.Sleep(5 * time.Second)
+		n, backup := c.Others(c.Active())[0], filepath.Join(t.TempDir(), "backup")
+		if out := expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), config.ExitOK, "nothing changed"); strings.Contains(out, "warning") {
+			t.Error(out)
+		}
+		c.Crash(n)
+		if err := os.CopyFS(backup, os.DirFS(n.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		c.Start(n)
+		time.Sleep(5 * time.Second) // it acknowledges its own new registration
+		c.Crash(n)
+		n.Dir = backup
+		c.Start(n)
+		time.Sleep(5 * time.Second)
+		warning := fmt.Sprintf("warning: node %d is not healthy", n.ID)
+		expectExit(t, finderOf(c).quorumReplace(), fmt.Sprint(n.ID), config.ExitOK, warning)
+		expectExit(t, finderOf(c).quorumApply(), votersFlag(c.Nodes...), config.ExitOK, warning)
 	})
 }

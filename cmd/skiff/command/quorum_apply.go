@@ -223,6 +223,7 @@ func (a *applying) checkListed(ctx context.Context, members []*quorumv1.Member) 
 		if err := change.send(ctx); err != nil {
 			return nil, err
 		}
+		change.warnIfNotRepaired()
 		if change.needed() {
 			changes = append(changes, change)
 		}

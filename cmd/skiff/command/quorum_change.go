@@ -202,6 +202,7 @@ func (q *quorumChange) print(w io.Writer) error {
 		return err
 	}
 	q.warn()
+	q.warnIfNotRepaired()
 	fmt.Fprintln(q.f.stderr, q.summary())
 	return nil
 }
@@ -209,6 +210,14 @@ func (q *quorumChange) print(w io.Writer) error {
 func (q *quorumChange) warn() {
 	if warning := q.resp.GetWarning(); warning != "" {
 		fmt.Fprintln(q.f.stderr, "warning:", config.Printable(warning))
+	}
+}
+
+// warnIfNotRepaired prints a warning if the request has changed nothing, and names a voter that is not healthy.
+func (q *quorumChange) warnIfNotRepaired() {
+	id, now := q.req.GetNodeId(), voterSetOf(q.resp.GetNow())
+	if !q.needed() && slices.Contains(now.Voters, id) && !slices.Contains(now.Healthy, id) {
+		fmt.Fprintf(q.f.stderr, "warning: node %d is not healthy, but only a node with an empty directory can replace it; run `skiff doctor`\n", id)
 	}
 }
 
