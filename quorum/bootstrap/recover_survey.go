@@ -299,7 +299,11 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 			return inspectFailed(via[id], err)
 		}
 		if age := latest[id].GetAgeMs(); age >= elapsed.Milliseconds() {
-			w.Unusable = fmt.Sprintf("its last report is %d s old; start it, or pass its data directory with --witness", age/1000)
+			next := "start it, or pass its data directory with --witness"
+			if slices.ContainsFunc(f.Copies, func(c Copy) bool { return c.BrokerID == id }) {
+				next = "its data directory is used instead"
+			}
+			w.Unusable = fmt.Sprintf("its last report is %d s old; %s", age/1000, next)
 		}
 		if f.rolledBack { // the latest beats may come from the disks that were rolled back
 			w.Announced, w.VerifiedMs = recovery.Position{}, 0
