@@ -67,6 +67,25 @@ func TestBrokersPreventInitAndSupplyTheRecovery(t *testing.T) {
 	})
 }
 
+// The brokers report to the survivor, so the report is complete. They would still never find the new quorum.
+func TestRecoveryWarnsOfBrokersThatLackTheNewAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 3, 2, nil)
+		q := c.Quorum
+		quietImage(c)
+		q.Wipe(q.Nodes[1])
+		q.Wipe(q.Nodes[2])
+		q.Add(104)
+		time.Sleep(3 * time.Second)
+		for want, voters := range map[bool][]bootstrap.Voter{true: q.Voters()[3:], false: q.Voters()[2:]} {
+			done, err := recoverQuorum(t, c, voters, bootstrap.Recovery{Controllers: []string{q.Nodes[0].Addr}, DryRun: true})
+			if err != nil || strings.Contains(strings.Join(done.Warnings, "\n"), "to any of the new voters: 1, 2") != want {
+				t.Errorf("voters %v: %v, warnings %q", voters, err, done.Warnings)
+			}
+		}
+	})
+}
+
 // quietImage returns the image that all nodes have once their background requests are done.
 func quietImage(c *brokerdtest.Cluster) *fsm.Image {
 	time.Sleep(3 * time.Second)

@@ -125,6 +125,10 @@ func (f *recoverFlow) decide(ctx context.Context) error {
 		}
 		unreachable, err := f.checkMajorityLost(ctx, s)
 		if err != nil || len(unreachable) == 0 || waited || f.DryRun {
+			if err == nil && len(s.elsewhere) > 0 {
+				f.result.Warnings = append(f.result.Warnings, fmt.Sprintf("these brokers have not connected to any of the new voters: %s; "+
+					"if controller.quorum.bootstrap.servers lacks the new addresses, add them and restart the brokers after the recovery", joinIDs(s.elsewhere)))
+			}
 			return err
 		}
 		f.opts.Progress(fmt.Sprintf("waiting up to %s for the unreachable nodes %s", unreachableWait, joinIDs(unreachable)))

@@ -32,6 +32,8 @@ type survey struct {
 	// members holds the running nodes that have a disk of the cluster.
 	members []surveyedMember
 	copies  []Copy
+	// elsewhere holds the running brokers that report only to nodes outside the new quorum.
+	elsewhere []int32
 }
 
 type surveyedMember struct {
@@ -286,8 +288,12 @@ func (f *recoverFlow) isOtherCluster(id string) bool {
 // command started. elapsed is the time since that start.
 func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Duration) error {
 	latest, via := map[int32]*quorumv1.BrokerPosition{}, map[int32]string{}
+	reachesVoter := map[int32]bool{}
 	for _, n := range nodes {
 		for _, b := range n.GetBrokers() {
+			if slices.Contains(addressesOf(f.voters), n.address) {
+				reachesVoter[b.GetBrokerId()] = true
+			}
 			if id := b.GetBrokerId(); !f.isOtherCluster(b.GetClusterId()) && (latest[id] == nil || b.GetAgeMs() < latest[id].GetAgeMs()) {
 				latest[id], via[id] = b, n.address
 			}
@@ -304,6 +310,8 @@ func (f *recoverFlow) addBrokers(s *survey, nodes []inspection, elapsed time.Dur
 				next = "its data directory is used instead"
 			}
 			w.Unusable = fmt.Sprintf("its last report is %d s old; %s", age/1000, next)
+		} else if !reachesVoter[id] {
+			s.elsewhere = append(s.elsewhere, id)
 		}
 		if f.rolledBack { // the latest beats may come from the disks that were rolled back
 			w.Announced, w.VerifiedMs = recovery.Position{}, 0
