@@ -242,14 +242,22 @@ func (d *Directory) complete() error {
 	return d.finish()
 }
 
-// finish deletes the plan file and staged snapshots. The meta file and the Raft store now have their contents.
+// finish deletes the files that a commit has made obsolete. The meta file and the Raft store now have their contents.
 func (d *Directory) finish() error {
+	if err := d.dropPlan(); err != nil {
+		return err
+	}
+	return d.dropRejoin()
+}
+
+// dropPlan deletes the plan file and staged snapshots.
+func (d *Directory) dropPlan() error {
 	d.plan, d.staged = nil, nil
 	if err := os.Remove(filepath.Join(d.cfg.DataDir, planFile)); err != nil && !os.IsNotExist(err) {
-		return fmt.Errorf("remove the completed plan: %w", err)
+		return fmt.Errorf("remove the plan: %w", err)
 	}
 	d.updateProperties()
-	return errors.Join(d.dropRejoin(), d.dropStaged())
+	return d.dropStaged()
 }
 
 // Self returns the node's Raft identity: its node id and directory id.

@@ -102,7 +102,7 @@ func (d *Directory) Abandon(planID string) (refusal string, err error) {
 	if d.plan == nil || d.plan.Plan.ID != planID {
 		return "", nil
 	}
-	if err := d.finish(); err != nil {
+	if err := d.dropPlan(); err != nil {
 		return "", err
 	}
 	if err := disk.SyncDir(d.cfg.DataDir); err != nil {

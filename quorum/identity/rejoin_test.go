@@ -71,6 +71,22 @@ func TestRejoinKeepsTheOldIdentityAside(t *testing.T) {
 	}
 }
 
+func TestAbandonedPlanKeepsThePermissionToRejoin(t *testing.T) {
+	dir := t.TempDir()
+	formatIn(t, dir)
+	setAsideIn(t, dir)
+	d := openIdentityIn(t, dir)
+	p := planFor(d)
+	prepareOn(t, d, p)
+	if refusal, err := d.Abandon(p.ID); refusal != "" || err != nil {
+		t.Fatalf("abandon: %q, %v", refusal, err)
+	}
+	d.Close()
+	if again := openIdentityIn(t, dir); again.Plan() != nil || again.Rejoin() == nil {
+		t.Errorf("after a restart: plan %+v, rejoin %+v", again.Plan(), again.Rejoin())
+	}
+}
+
 func TestRejoinMovesADamagedMetaFile(t *testing.T) {
 	dir := t.TempDir()
 	formatIn(t, dir)
