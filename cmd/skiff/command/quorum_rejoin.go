@@ -14,6 +14,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/exit"
@@ -132,6 +133,10 @@ func (r *rejoining) checkQuorum(cmd *cobra.Command, plan *identity.RejoinPlan) e
 			Code: config.ExitRefused, Fix: "correct --data-dir or --controllers",
 			Cause: fmt.Sprintf("%s belongs to cluster %s, but the active controller belongs to cluster %s; nothing was changed", r.dir, plan.ClusterID, found),
 		}
+	}
+	if status.GetLevel() < fsm.Level2 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the node can join only at %[1]s %[2]d; upgrade all nodes, then run `skiff feature upgrade %[1]s=%[2]d --without ID` with its id\n",
+			fsm.FeatureVersion, fsm.Level2)
 	}
 	plan.ClusterID = found
 	return nil

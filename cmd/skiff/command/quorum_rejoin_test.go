@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 )
 
@@ -22,5 +24,20 @@ func TestRejoinNeverSetsAMajorityAside(t *testing.T) {
 		c.Start(followers[0])
 		c.Start(followers[1])
 		c.AwaitSame()
+	})
+}
+
+func TestRejoinWarnsThatItNeedsLevel2(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := quorumtest.Start(t, 3, nil)
+		options := c.BootstrapOptions()
+		options.Level = fsm.Level1
+		if _, err := bootstrap.Init(t.Context(), c.Voters(), options); err != nil {
+			t.Fatal(err)
+		}
+		c.AwaitSame()
+		follower := c.Others(c.Active())[0]
+		c.Crash(follower)
+		expectExit(t, finderOf(c).quorumRejoin(), "--dry-run --data-dir "+follower.Dir, config.ExitOK, "skiff feature upgrade skiff.version=2")
 	})
 }
