@@ -65,6 +65,7 @@ func TestAChangeWithADeadLearnerCanBeCanceled(t *testing.T) {
 		c.Crash(c.AddLearner(104))
 		checkDoctorNow(t, c, problemNotReady, "`skiff quorum add 104@c4:9093`; to cancel the change, run `skiff quorum remove 104`")
 		expectExit(t, f.quorumRemove(), "104", config.ExitOK, "was removed")
+		expectExit(t, f.quorumAdd(), "105@"+c.Add(105).Addr, config.ExitOK, "Ctrl-C ends only the wait")
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -79,7 +80,9 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 // await waits until the change is done, and prints its progress.
 func (q *quorumChange) await(ctx context.Context) (err error) {
 	id := q.req.GetNodeId()
+	explain := sync.OnceFunc(func() { fmt.Fprintln(q.f.stderr, "the change is recorded; Ctrl-C ends only the wait") })
 	q.resp.After, err = q.client.AwaitQuorumChange(ctx, id, q.resp, func(waiting string) {
+		explain()
 		fmt.Fprintf(q.f.stderr, "node %d: %s\n", id, config.Printable(waiting))
 	})
 	if err != nil {
