@@ -181,7 +181,8 @@ func (s quorumStatus) survey(known *nodeStatus) survey {
 	}
 	for _, n := range s.Nodes {
 		hasVoterID := slices.ContainsFunc(known.Voters, func(v quorumVoter) bool { return v.ID == n.ID })
-		if !seen[n.Address] && !n.isJoining() && (!hasVoterID || n.inOtherCluster(known)) {
+		removedFromLocal := n.silent() && s.local.nodes != nil // `skiff up` keeps the address, so there is nothing to correct
+		if !seen[n.Address] && !n.isJoining() && !removedFromLocal && (!hasVoterID || n.inOtherCluster(known)) {
 			later = append(later, n.notAVoter(known))
 		}
 	}

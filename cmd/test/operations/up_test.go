@@ -21,6 +21,7 @@ func TestLocalClusterStartsWithoutARemovedNode(t *testing.T) {
 	removed := c.Node("c1")
 	add := "skiff quorum add 101@" + removed.Addresses[0]
 	skiff("quorum", "remove", "101", "--accept-no-margin")
+	awaitCause(t, c, "", "") // the user cannot take the node's address out of a local cluster
 	c.CrashAll()
 
 	c.Start() // with its old directory, the node exits
