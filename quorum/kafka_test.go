@@ -15,6 +15,7 @@ import (
 	"github.com/skiffmq/skiff/fsm/authorizer"
 	"github.com/skiffmq/skiff/kafka/quorumapi"
 	"github.com/skiffmq/skiff/kafka/wire"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
 	"github.com/skiffmq/skiff/quorum/quorumtest"
 	"github.com/skiffmq/skiff/security/access"
 	"github.com/skiffmq/skiff/security/pki"
@@ -141,6 +142,30 @@ func TestAWaitingKafkaRequestDoesNotDelayAStop(t *testing.T) {
 			t.Errorf("stopped after %v with %v", time.Since(began), err)
 		}
 		<-ended
+	})
+}
+
+// A recovery replaces the member without a restart. A monitor that kept its connection would see the old one for ever.
+func TestARecoveryClosesKafkaConnections(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := quorumtest.New(t, 3, nil)
+		c.AwaitSame()
+		survivor := c.Nodes[0]
+		c.Wipe(c.Nodes[1])
+		c.Wipe(c.Nodes[2])
+		time.Sleep(3 * time.Second)
+		monitor := dialKafka(t, c, survivor)
+		monitor.describeQuorum()
+		if _, err := bootstrap.Recover(t.Context(), c.Voters(), bootstrap.Recovery{}, c.BootstrapOptions()); err != nil {
+			t.Fatal(err)
+		}
+		c.AwaitSame()
+		if _, err := monitor.conn.Request(t.Context(), &kmsg.ApiVersionsRequest{}); err == nil {
+			t.Errorf("the old connection is still served: %+v", monitor.describeQuorum())
+		}
+		if p := dialKafka(t, c, survivor).describeQuorum().Topics[0].Partitions[0]; p.LeaderID != c.Active().ID {
+			t.Errorf("a new connection got %+v", p)
+		}
 	})
 }
 

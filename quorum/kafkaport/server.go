@@ -46,14 +46,14 @@ type Server struct {
 var errNotForQuorumNodes = errors.New("a quorum node does not serve this client")
 
 // Serve answers the requests of conn in order. It returns when conn is closed, is idle for too long or sends an invalid
-// request. Cancelling ctx ends a request that waits. The caller closes conn.
+// request. Cancelling ctx ends a request that waits, and the next request gets no response. The caller closes conn.
 func (s *Server) Serve(ctx context.Context, conn net.Conn) {
 	var network net.Error
 	switch err := s.Panics.Catch("Kafka request", func() error { return s.serve(ctx, conn) }); {
 	case errors.Is(err, errNotForQuorumNodes):
 		s.Log.Warn("a Kafka client connected to the quorum port, which serves only kafka-metadata-quorum.sh; point the client at a broker",
 			"address", conn.RemoteAddr().String())
-	case errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network): // a normal end, or logged already
+	case ctx.Err() != nil, errors.Is(err, io.EOF), errors.Is(err, loglimit.ErrPanic), errors.As(err, &network): // a normal end, or logged already
 	default:
 		s.Log.Warn("closed a Kafka connection to the quorum port", "address", conn.RemoteAddr().String(), "error", err)
 	}
@@ -69,6 +69,9 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 		}
 		if err != nil {
 			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err // after a recovery another Server has the port, and the client must connect again to reach it
 		}
 		header, body, err := wire.ParseRequestHeader(frame)
 		if err != nil {
