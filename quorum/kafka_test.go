@@ -202,6 +202,27 @@ func TestKafkaRequestsNeedTheRightsOfTheirGRPCMethods(t *testing.T) {
 	})
 }
 
+// ApiVersions needs no right. Without a limit, 200 such connections keep Raft from the processors until the leader steps down.
+func TestPipelinedKafkaRequestsAreServedSlowly(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const requests = 200
+		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
+		conn, err := q.dialTLS(q.ca.Issue(pki.Client("mallory")))
+		q.want(err, "")
+		defer conn.Close()
+		began := time.Now()
+		_, err = conn.Write(slices.Repeat(wire.FormatRequest(&kmsg.ApiVersionsRequest{}, "test", 1), requests))
+		q.want(err, "")
+		for range requests {
+			_, err := wire.ReadFrame(conn, 1<<10)
+			q.want(err, "")
+		}
+		if took := time.Since(began); took < 2*time.Second {
+			t.Errorf("%d requests were served in %v", requests, took)
+		}
+	})
+}
+
 func TestOtherKafkaClientsAreClosedAndLogged(t *testing.T) {
 	const needsBroker = "point the client at a broker"
 	apiVersions := string(wire.FormatRequest(&kmsg.ApiVersionsRequest{}, "test", 1))

@@ -24,6 +24,9 @@ const (
 	requestBytesMax = 2 << 10
 	// transferTimeout limits the time from the first to the last byte of a request or a response.
 	transferTimeout = 3 * time.Second
+	// requestPause is the wait after each response. Without it, a connection with pipelined requests never blocks. A few
+	// hundred of them then delay Raft's heartbeats for seconds, and ApiVersions needs no right.
+	requestPause = 20 * time.Millisecond
 	// idleTimeout is the default of Kafka's connections.max.idle.ms. Java clients close a connection before that.
 	idleTimeout = 10 * time.Minute
 )
@@ -88,6 +91,7 @@ func (s *Server) serve(ctx context.Context, conn net.Conn) error {
 			return err
 		}
 		served = served || header.Key != kmsg.ApiVersions.Int16()
+		time.Sleep(requestPause)
 	}
 }
 
