@@ -30,9 +30,10 @@ func (f *recoverFlow) refuseIfLeaderKnown(s *survey) error {
 func (f *recoverFlow) refuseIfDiverged(s *survey) error {
 	for _, m := range s.members {
 		if i := slices.IndexFunc(m.brokers, (*quorumv1.BrokerPosition).GetLost); i >= 0 && !f.rolledBack && m.lineage == f.choice.Source.Lineage {
-			return refuse("nothing was changed. To keep the broker's metadata, start the other quorum nodes and add them to --voters; if their disks are lost, "+
-				"start this node with an empty directory, and stop the brokers that have followed it. To keep the node's metadata, stop the broker and wait 10 s",
-				"the quorum's disks were rolled back: broker %d has committed metadata that node %d has overwritten", m.brokers[i].GetBrokerId(), m.NodeID)
+			return refuse("nothing was changed. Choose one copy. To keep the node's metadata, stop the broker and wait 10 s. "+
+				"To keep the broker's metadata, start the other quorum nodes and add them to --voters. "+
+				"If their disks are lost, start this node with an empty directory instead, and stop the brokers that have followed it",
+				"the quorum's disks were rolled back: broker %d and node %d have different committed records at the same offsets", m.brokers[i].GetBrokerId(), m.NodeID)
 		}
 	}
 	return nil

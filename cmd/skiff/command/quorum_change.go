@@ -220,7 +220,7 @@ func (q *quorumChange) warn() {
 func (q *quorumChange) warnIfNotRepaired() {
 	id, now := q.req.GetNodeId(), voterSetOf(q.resp.GetNow())
 	if !q.needed() && slices.Contains(now.Voters, id) && !slices.Contains(now.Healthy, id) {
-		fmt.Fprintf(q.f.stderr, "warning: node %d is not healthy, but only a node with an empty directory can replace it; run `skiff doctor`\n", id)
+		fmt.Fprintf(q.f.stderr, "warning: node %d is not healthy, and this command has not repaired it: a replacement needs an empty directory; run `skiff doctor`\n", id)
 	}
 }
 
