@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
 
@@ -94,6 +95,11 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 		return p.handleOutOfRange(c, high)
 	}
 	if len(c.records) > 0 {
+		if base, ok := p.startsInsideBatch(c); ok {
+			if err := p.restartAt(base); err != nil {
+				return truncation{}, err
+			}
+		}
 		if _, err := p.log.AppendAsFollower(c.records, c.leaderEpoch); err != nil {
 			return truncation{}, p.followerLogError(err)
 		}
@@ -112,12 +118,30 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	return truncation{}, p.followStart(start)
 }
 
-// handleOutOfRange restarts the log at the leader's start offset. That is necessary when retention on the leader has
-// deleted the records that this follower needs next. A follower that is ahead of the leader gets a diverging epoch
-// instead.
+// startsInsideBatch returns the base offset of the first fetched batch, if the log must restart there because it ends
+// inside that batch. A log start offset can be any offset, but a batch is copied whole.
+//
+// For example, DeleteRecords has moved the leader's start to 15, inside the batch from 10 to 19. A new follower restarts
+// its log at 15 and receives that batch. It restarts again at 10, appends the batch, and then moves its start to 15.
+//
+// The restart removes only records that the leader has deleted.
+func (p *Partition) startsInsideBatch(c fetchedData) (base int64, ok bool) {
+	end := p.log.EndOffset()
+	if end > c.logStart && end > p.log.StartOffset() {
+		return 0, false
+	}
+	h, err := recordbatch.Parse(c.records) // the append reports an invalid batch
+	return h.BaseOffset, err == nil && h.BaseOffset >= 0 && h.BaseOffset < end && end <= h.LastOffset()
+}
+
+// handleOutOfRange restarts the log at the leader's start offset. That is necessary when the leader has deleted the
+// records that this follower needs next.
+//
+// A follower that is ahead of the leader gets a diverging epoch instead, unless its log is empty and so has no epoch to
+// compare. Such a log restarts too.
 func (p *Partition) handleOutOfRange(c fetchedData, high int64) (truncation, error) {
 	end := p.log.EndOffset()
-	if c.logStart <= end {
+	if c.logStart <= end && p.log.StartOffset() < end {
 		return truncation{}, fmt.Errorf("%s: the leader's log starts at %d, the local log ends at %d: %w", p.name(), c.logStart, end, ErrOffsetOutOfRange)
 	}
 	return truncation{from: end, to: c.logStart, high: high}, p.restartAt(c.logStart)
