@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -57,6 +58,8 @@ type Broker struct {
 	reports    *reporter
 	assigner   *assigner
 	witness    witness
+	// exitError is the error that stops the process, or nil.
+	exitError atomic.Pointer[error]
 
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}

@@ -56,6 +56,7 @@ var metrics = []metric{
 	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
 	counter("skiff_broker_truncations_total", "Log truncations to match a leader.", func(s Status) int64 { return s.Replicas.Truncations }),
 	counter("skiff_broker_fetch_failures_total", "Failed Fetch requests from this broker to a leader.", func(s Status) int64 { return s.Replicas.FetchErrors }),
+	gauge("skiff_broker_fetch_failing_partitions", "Partitions that this broker has failed to copy from their leader for 3 s or longer.", func(s Status) float64 { return float64(s.Replicas.FetchFailing) }),
 	gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed or were unusable at startup.", func(s Status) float64 { return float64(s.Replicas.DirectoriesOffline) }),
 	gauge("kafka_coordinator_group_groupmetadatamanager_numgroups", "Consumer groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Groups) }),
 	gauge("kafka_coordinator_group_groupmetadatamanager_numoffsets", "Committed offsets of the groups that this broker coordinates.", func(s Status) float64 { return float64(s.Groups.Offsets) }),

@@ -32,6 +32,9 @@ func (b *Broker) controlledShutdown(r *running) error {
 // stop shuts down the server, the logs, the metadata follower and the session, in that order. It writes the clean-stop
 // marker only if nothing failed.
 func (b *Broker) stop(r *running, end context.CancelFunc, failed error) error {
+	if failed != nil {
+		b.reportExit(failed)
+	}
 	drain, cancel := context.WithTimeout(context.Background(), serverDrain)
 	defer cancel()
 	if err := b.server.Shutdown(drain); err != nil {

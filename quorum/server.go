@@ -37,6 +37,7 @@ func (m *member) newServer() *grpc.Server {
 	quorumv1.RegisterQuorumServiceServer(services, &service{node: m.node})
 	quorumv1.RegisterRecoveryServiceServer(services, &recoveryService{node: m.node})
 	quorumv1.RegisterHistoryServiceServer(services, m.history.service)
+	quorumv1.RegisterHealthServiceServer(services, newHealthService(m))
 	rpc.RegisterServices(services, rpc.Deps{
 		Loop: m.loop, Feed: m.feed, Image: m.machine.image.Load, Node: rpcView{m}, DiskFullReason: m.space.refusal, History: m.history.log(), Observers: m.observers, Logger: m.logger.Named("rpc"),
 		TokenSecret: m.cfg.Defaults.Tokens.SecretKey, LeaderVerified: m.controllerVerified, HasDiverged: m.hasDiverged, Panics: m.cfg.Panics,

@@ -35,6 +35,27 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 	if m == nil {
 		return answerUnformatted(nil, nil)
 	}
+	return m.sendImage(stream.Context(), s.node.saves, req.GetAsOf(), func(img *fsm.Image, save *snapshotSave) error {
+		begin := &quorumv1.SaveSnapshotBegin{
+			NodeId: m.self.NodeID, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
+			NextMetadataOffset: img.NextOffset(), Partitions: int64(img.NumPartitions()),
+		}
+		if err := stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Begin{Begin: begin}}); err != nil {
+			return err
+		}
+		err := save.write(img, func(piece []byte) error {
+			return stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Data{Data: piece}})
+		})
+		if err != nil {
+			return err
+		}
+		end := &quorumv1.SaveSnapshotEnd{SizeBytes: save.bytes.Load()}
+		return stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_End{End: end}})
+	})
+}
+
+// sendImage calls send with the image at asOf. slots limits the concurrent calls.
+func (m *member) sendImage(ctx context.Context, slots chan struct{}, asOf *quorumv1.AsOf, send func(*fsm.Image, *snapshotSave) error) error {
 	if f := m.machine.fault.Load(); f != nil {
 		return rpc.Refusal(codes.FailedPrecondition, controllerv1.ErrorCode_ERROR_CODE_FROZEN,
 			fmt.Sprintf("node %d cannot save a snapshot because its metadata is faulty: %v", m.self.NodeID, f), m.leaderAddress())
@@ -44,27 +65,26 @@ func (s *service) SaveSnapshot(req *quorumv1.SaveSnapshotRequest, stream grpc.Se
 			fmt.Sprintf("node %d is joining the quorum and has no metadata yet", m.self.NodeID), m.leaderAddress())
 	}
 	select {
-	case s.node.saves <- struct{}{}:
-		defer func() { <-s.node.saves }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	default:
 		return rpc.Refusal(codes.ResourceExhausted, controllerv1.ErrorCode_ERROR_CODE_OVERLOADED,
-			fmt.Sprintf("node %d is already sending %d snapshots; try again later", m.self.NodeID, savesMax), "")
+			fmt.Sprintf("node %d is already sending %d snapshots; try again later", m.self.NodeID, cap(slots)), "")
 	}
-	img, err := m.history.service.ImageAsOf(stream.Context(), req.GetAsOf())
+	img, err := m.history.service.ImageAsOf(ctx, asOf)
 	if err != nil {
 		return err
 	}
-	save := &snapshotSave{stream: stream, sent: make(chan error, 1)}
-	go func() {
-		save.sent <- m.cfg.Panics.Catch("SaveSnapshot", func() error { return save.send(m.self.NodeID, img) })
-	}()
-	return save.await(stream.Context())
+	save := &snapshotSave{sent: make(chan error, 1)}
+	go func() { save.sent <- m.cfg.Panics.Catch("SaveSnapshot", func() error { return send(img, save) }) }()
+	return save.await(ctx)
 }
 
 // snapshotSave sends a snapshot from a separate goroutine, so that the handler can time out. gRPC's Send blocks
 // indefinitely if the peer stops reading.
 type snapshotSave struct {
-	stream grpc.ServerStreamingServer[quorumv1.SaveSnapshotResponse]
+	// sendPiece sends one chunk. It encodes the message before it returns, so the buffer may be used again.
+	sendPiece func([]byte) error
 	// sent receives the result. It has capacity 1, so the sender never blocks.
 	sent chan error
 	// bytes counts the data passed to gRPC.
@@ -91,20 +111,14 @@ func (s *snapshotSave) await(ctx context.Context) error {
 	}
 }
 
-func (s *snapshotSave) send(node int32, img *fsm.Image) error {
-	begin := &quorumv1.SaveSnapshotBegin{
-		NodeId: node, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(),
-		NextMetadataOffset: img.NextOffset(), Partitions: int64(img.NumPartitions()),
-	}
-	if err := s.stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Begin{Begin: begin}}); err != nil {
-		return err
-	}
+// write passes the snapshot of img to sendPiece.
+func (s *snapshotSave) write(img *fsm.Image, sendPiece func([]byte) error) error {
+	s.sendPiece = sendPiece
 	pieces := bufio.NewWriterSize(s, savePieceBytes)
 	if err := errors.Join(fsm.WriteSnapshot(img, pieces), pieces.Flush()); err != nil {
 		return status.Errorf(codes.Aborted, "%v", err)
 	}
-	end := &quorumv1.SaveSnapshotEnd{SizeBytes: s.bytes.Load()}
-	return s.stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_End{End: end}})
+	return nil
 }
 
 // Write sends p in chunks. It has to split p, because bufio.Writer passes large writes straight through.
@@ -112,8 +126,7 @@ func (s *snapshotSave) Write(p []byte) (int, error) {
 	written := 0
 	for len(p) > 0 {
 		n := min(len(p), savePieceBytes)
-		// The message is encoded before Send returns, so the buffer may be used again.
-		if err := s.stream.Send(&quorumv1.SaveSnapshotResponse{Kind: &quorumv1.SaveSnapshotResponse_Data{Data: p[:n]}}); err != nil {
+		if err := s.sendPiece(p[:n]); err != nil {
 			return written, err
 		}
 		s.bytes.Add(int64(n))

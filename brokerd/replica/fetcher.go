@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/kafka/wire"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
 const (
@@ -45,6 +46,8 @@ type fetcher struct {
 
 	// wake signals that partitions were added.
 	wake chan struct{}
+	// status is what the health report says about this fetcher.
+	status fetchStatus
 
 	mu sync.Mutex
 	// mu guards the following.
@@ -121,12 +124,14 @@ func (f *fetcher) run(ctx context.Context) {
 		round := f.nextRound(time.Now())
 		if len(f.session.partitions) == 0 {
 			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
+			f.status.succeeded()
 			f.sleep(ctx, round.next)
 			continue
 		}
 		switch err := f.fetchOnce(ctx, round); {
 		case err == nil:
 			f.backoff = 0
+			f.status.succeeded()
 		case errors.Is(err, errInterrupted):
 			f.disconnect()
 		case ctx.Err() == nil:
@@ -166,9 +171,11 @@ func (f *fetcher) sleep(ctx context.Context, next time.Time) {
 func (f *fetcher) fetchOnce(ctx context.Context, r round) error {
 	ctx, done := f.interruptible(ctx, r.generation)
 	defer done()
+	f.status.begin(quorumv1.FetchStep_FETCH_STEP_CONNECT, time.Now().Add(f.m.cfg.FetchWaitMax))
 	if err := f.connect(ctx); err != nil {
 		return f.cause(ctx, err)
 	}
+	f.status.begin(quorumv1.FetchStep_FETCH_STEP_REQUEST, time.Now().Add(f.m.cfg.FetchWaitMax))
 	wait := f.m.cfg.FetchWaitMax
 	if !r.next.IsZero() {
 		wait = min(wait, max(0, time.Until(r.next)))
@@ -202,11 +209,12 @@ func (f *fetcher) interruptible(ctx context.Context, generation int) (context.Co
 	}
 }
 
-// cause returns errInterrupted if the request was interrupted, and otherwise wraps err.
+// cause returns errInterrupted if the request was interrupted, and otherwise records and wraps err.
 func (f *fetcher) cause(ctx context.Context, err error) error {
 	if errors.Is(context.Cause(ctx), errInterrupted) {
 		return errInterrupted
 	}
+	f.status.failed(err)
 	return fmt.Errorf("fetch from broker %d: %w", f.leader, err)
 }
 

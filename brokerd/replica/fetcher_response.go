@@ -17,6 +17,7 @@ func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
+	f.status.responded(time.Now())
 	s := &f.session
 	s.id, s.epoch = resp.SessionID, wire.NextSessionEpoch(s.epoch)
 	for i := range resp.Topics {
@@ -39,8 +40,7 @@ func (f *fetcher) handleResponse(resp *kmsg.FetchResponse) error {
 	return nil
 }
 
-// handlePartition applies the response for one partition. Errors from the leader are normal during a leader change, so
-// they are logged at debug level.
+// handlePartition applies the response for one partition.
 func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) {
 	c, err := parseFetchedPartition(item, q)
 	var t truncation
@@ -53,9 +53,13 @@ func (f *fetcher) handlePartition(item fetchItem, q *kmsg.FetchResponseTopicPart
 	case errors.Is(err, ErrStorage):
 		f.m.logError("cannot write replicated records", err)
 	case err != nil:
-		f.m.logger.Debug("partition fetch failed", "partition", item.p.name(), "leader", f.leader, "error", err)
+		f.partitionFailed(item.p, err)
 		item.notBefore = time.Now().Add(partitionBackoff)
 		return
+	}
+	item.p.leaderHigh.Store(c.high)
+	if len(c.records) > 0 {
+		f.status.copied(item.p)
 	}
 	f.m.counters.bytesCopied.Add(int64(len(c.records)))
 	if f.m.throttledHere(item.p) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
@@ -45,6 +46,11 @@ type Partition struct {
 	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
 	// mu.
 	roleLock chan struct{}
+
+	// leaderHigh is the high watermark in the latest fetch response, and failure a copy of failed. The health report
+	// reads them, and must not wait for mu.
+	leaderHigh atomic.Int64
+	failure    atomic.Pointer[error]
 
 	mu sync.Mutex
 	// mu guards the following. At most one of leader and follower is set. Both are nil during a role change, after a
@@ -131,6 +137,7 @@ func (p *Partition) becomeLeader(r registration) error {
 		return fmt.Errorf("lead %s: %w", p.name(), err)
 	}
 	p.failed = nil
+	p.failure.Store(nil)
 	p.leader = newLeader(r.self, r.LeaderEpoch, r.committed(), end, p.high, p.view().now)
 	p.advance()
 	p.waiters.wakeAll()
@@ -160,6 +167,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 		return false, fmt.Errorf("follow %s: %w", p.name(), err)
 	}
 	p.failed = nil
+	p.failure.Store(nil)
 	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high}
 	p.waiters.wakeAll()
 	return true, nil
@@ -240,6 +248,7 @@ func (p *Partition) fail(err error) {
 	}
 	p.stopRole()
 	p.failed = err
+	p.failure.Store(&err)
 	p.waiters.wakeAll()
 }
 

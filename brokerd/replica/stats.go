@@ -36,6 +36,8 @@ type Stats struct {
 	// UnderReplicated counts the led partitions with a replica outside the ISR. UnderMinISR counts those whose ISR is
 	// smaller than min.insync.replicas.
 	UnderReplicated, UnderMinISR int
+	// FetchFailing counts the followed partitions for which every fetch has failed for some seconds.
+	FetchFailing int
 	// DirectoriesOffline is the number of failed log directories.
 	DirectoriesOffline int
 	// Batches and BytesIn were appended as leader, BytesCopied as follower.
@@ -58,6 +60,9 @@ func (m *Manager) Stats() Stats {
 		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(),
 	}
 	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
+	for _, f := range m.FetchFailures() {
+		s.FetchFailing += f.Partitions
+	}
 	for _, p := range m.openPartitions() {
 		s.Partitions++
 		p.count(&s)

@@ -66,6 +66,10 @@ var accessRules = map[string]accessRule{
 	quorumv1.QuorumService_Announce_FullMethodName:           {acl: alterCluster},
 	quorumv1.HistoryService_History_FullMethodName:           {roles: controllers, acl: describeCluster},
 
+	quorumv1.HealthService_ReportHealth_FullMethodName: {roles: brokers, sender: senderID},
+	quorumv1.HealthService_ListHealth_FullMethodName:   {roles: allNodes, acl: describeCluster},
+	quorumv1.HealthService_ReadMetadata_FullMethodName: {roles: allNodes, acl: describeCluster},
+
 	// A quorum without a majority may have stale ACLs, and a recovery replaces them. A container inspects the nodes for init.
 	quorumv1.RecoveryService_ReportPosition_FullMethodName:  {roles: brokers, sender: senderID},
 	quorumv1.RecoveryService_UploadCopy_FullMethodName:      {roles: brokers, sender: senderID},
