@@ -304,7 +304,7 @@ baseline: tools ## save the current schema as the baseline for `make breaking`
 LEVEL ?=
 
 .PHONY: level-schema
-level-schema: tools ## save the metadata schema of a released level of skiff.version, before adding the next (LEVEL=2)
+level-schema: tools ## save the metadata schema of a released level of skiff.version, before adding the next (LEVEL=3)
 	test -n '$(LEVEL)' -a ! -e fsm/leveltest/testdata/level$(LEVEL).binpb
 	buf build --path proto/metadata --exclude-source-info --as-file-descriptor-set -o fsm/leveltest/testdata/level$(LEVEL).binpb
 

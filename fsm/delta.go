@@ -38,7 +38,7 @@ type Delta struct {
 	Features []string
 	// Quotas lists the entities for which a quota was set or removed.
 	Quotas []QuotaEntity
-	// Security lists the changed ACLs, credentials and tokens.
+	// Security lists the changed ACLs, credentials, tokens and denials.
 	Security SecurityDelta
 	// ProducerIDs is true if a block of producer ids was allocated.
 	ProducerIDs bool

@@ -31,6 +31,8 @@ func TestDeltaShows(t *testing.T) {
 		"UserScramCredential":       func(d *Delta) bool { return len(d.Security.ScramCredentials) > 0 },
 		"RemoveUserScramCredential": func(d *Delta) bool { return len(d.Security.ScramCredentials) > 0 },
 		"DelegationToken":           func(d *Delta) bool { return len(d.Security.Tokens) > 0 },
+		"DeniedCertificate":         func(d *Delta) bool { return len(d.Security.Denials) > 0 },
+		"RemoveDeniedCertificate":   func(d *Delta) bool { return len(d.Security.Denials) > 0 },
 		"RemoveDelegationToken":     func(d *Delta) bool { return len(d.Security.Tokens) > 0 },
 	}
 	for number := range recordKinds.Fields().Len() {
@@ -88,6 +90,8 @@ func oneRecord(tb reporter, w *world, kind string) []record {
 		"AccessControlEntry":       {"acl id=1 name=foo"},
 		"UserScramCredential":      {"scram user=ann"},
 		"DelegationToken":          {"token id=t"},
+		"DeniedCertificate":        {"feature name=skiff.version level=3", "deny name=User:eve"},
+		"RemoveDeniedCertificate":  {"feature name=skiff.version level=3", "deny name=User:eve", "allow name=User:eve"},
 		"ClearElr":                 {"change topic=10 isr=1 elr=2", "clear-elr topic=t"},
 	}
 	for added, line := range map[string]string{"AccessControlEntry": "remove-acl id=1", "UserScramCredential": "remove-scram user=ann", "DelegationToken": "remove-token id=t"} {

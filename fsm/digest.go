@@ -92,6 +92,7 @@ const (
 	scramObject
 	tokenObject
 	voterObject
+	denialObject
 )
 
 // canonical is the encoding in which objects are hashed. Integers are big endian, and strings and lists have a length

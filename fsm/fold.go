@@ -148,6 +148,10 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.delegationToken(k.DelegationToken)
 	case *metadatav1.Record_RemoveDelegationToken:
 		return f.removeDelegationToken(k.RemoveDelegationToken)
+	case *metadatav1.Record_DeniedCertificate:
+		return f.deniedCertificate(k.DeniedCertificate)
+	case *metadatav1.Record_RemoveDeniedCertificate:
+		return f.removeDeniedCertificate(k.RemoveDeniedCertificate)
 	case *metadatav1.Record_LineageConfirmed:
 		return f.lineageConfirmed()
 	case *metadatav1.Record_RecoveryElected:

@@ -14,8 +14,10 @@ const (
 	Level1 int32 = 1
 	// Level2 adds changes of the quorum's voters, and logins with delegation tokens.
 	Level2 int32 = 2
+	// Level3 adds denied certificates.
+	Level3 int32 = 3
 	// NewestLevel is the highest level that this build supports.
-	NewestLevel = Level2
+	NewestLevel = Level3
 )
 
 // addedAtLevel has the level of each field and enum value that level 1 does not have. A record kind is a field of
@@ -26,6 +28,9 @@ var addedAtLevel = map[protoreflect.FullName]int32{
 	"metadata.v1.DelegationToken.credentials": Level2,
 	"metadata.v1.LineageStarted.level":        Level2,
 	"metadata.v1.Record.quorum_voter":         Level2,
+
+	"metadata.v1.Record.denied_certificate":        Level3,
+	"metadata.v1.Record.remove_denied_certificate": Level3,
 }
 
 // Level returns the cluster's level of [FeatureVersion].

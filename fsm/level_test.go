@@ -21,7 +21,7 @@ func TestEnumValueAboveTheLevelIsFound(t *testing.T) {
 }
 
 func TestFirstImageHasTheLevel(t *testing.T) {
-	for level, readerLevel := range map[int32]int32{Level1: 1, Level2: 3} {
+	for level, readerLevel := range map[int32]int32{Level1: 1, Level2: 3, Level3: 4} {
 		img, err := Genesis(&metadatav1.LineageStarted{
 			ClusterId: uuid(1).String(), Lineage: LineageID{Number: 1, UUID: uuid(2)}.Proto(), NextMetadataOffset: 1, Level: level,
 		})

@@ -12,32 +12,35 @@ import (
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// security holds an image's ACLs, SCRAM credentials and delegation tokens.
+// security holds an image's ACLs, SCRAM credentials, delegation tokens and denied certificates.
 type security struct {
-	acls   *immutable.SortedMap[UUID, ACL]
-	scram  *immutable.SortedMap[ScramID, ScramCredential]
-	tokens *immutable.SortedMap[string, *Token]
+	acls    *immutable.SortedMap[UUID, ACL]
+	scram   *immutable.SortedMap[ScramID, ScramCredential]
+	tokens  *immutable.SortedMap[string, *Token]
+	denials *immutable.SortedMap[string, Denial]
 }
 
 func newSecurity() security { return newSecurityBuilder().security() }
 
 // securityBuilder is the part of imageBuilder for security objects.
 type securityBuilder struct {
-	acls   *immutable.SortedMapBuilder[UUID, ACL]
-	scram  *immutable.SortedMapBuilder[ScramID, ScramCredential]
-	tokens *immutable.SortedMapBuilder[string, *Token]
+	acls    *immutable.SortedMapBuilder[UUID, ACL]
+	scram   *immutable.SortedMapBuilder[ScramID, ScramCredential]
+	tokens  *immutable.SortedMapBuilder[string, *Token]
+	denials *immutable.SortedMapBuilder[string, Denial]
 }
 
 func newSecurityBuilder() securityBuilder {
 	return securityBuilder{
-		acls:   immutable.NewSortedMapBuilder[UUID, ACL](byUUID),
-		scram:  immutable.NewSortedMapBuilder[ScramID, ScramCredential](byScram),
-		tokens: immutable.NewSortedMapBuilder[string, *Token](byName),
+		acls:    immutable.NewSortedMapBuilder[UUID, ACL](byUUID),
+		scram:   immutable.NewSortedMapBuilder[ScramID, ScramCredential](byScram),
+		tokens:  immutable.NewSortedMapBuilder[string, *Token](byName),
+		denials: immutable.NewSortedMapBuilder[string, Denial](byName),
 	}
 }
 
 func (a securityBuilder) security() security {
-	return security{acls: a.acls.Map(), scram: a.scram.Map(), tokens: a.tokens.Map()}
+	return security{acls: a.acls.Map(), scram: a.scram.Map(), tokens: a.tokens.Map(), denials: a.denials.Map()}
 }
 
 // load adds a snapshot object. It ignores objects of other kinds.
@@ -49,10 +52,12 @@ func (a securityBuilder) load(o *snapshotObject) {
 		a.scram.Set(o.scram.ScramID, *o.scram)
 	case o.token != nil:
 		a.tokens.Set(o.token.ID, o.token)
+	case o.denial != nil:
+		a.denials.Set(o.denial.Name, *o.denial)
 	}
 }
 
-// SecurityDelta lists the changed ACLs, SCRAM credentials and delegation tokens.
+// SecurityDelta lists the changed ACLs, SCRAM credentials, delegation tokens and denied certificates.
 type SecurityDelta struct {
 	// ACLs are the ids of access control entries that were added or removed, in order.
 	ACLs []UUID
@@ -60,25 +65,31 @@ type SecurityDelta struct {
 	ScramCredentials []ScramID
 	// Tokens are the ids of delegation tokens that were made, renewed or removed, in order.
 	Tokens []string
+	// Denials are the names that were denied or allowed again, in order.
+	Denials []string
 }
 
-func (d *SecurityDelta) empty() bool { return len(d.ACLs)+len(d.ScramCredentials)+len(d.Tokens) == 0 }
+func (d *SecurityDelta) empty() bool {
+	return len(d.ACLs)+len(d.ScramCredentials)+len(d.Tokens)+len(d.Denials) == 0
+}
 
 // securityTouched collects the ids for a SecurityDelta.
 type securityTouched struct {
-	acls   map[UUID]struct{}
-	scram  map[ScramID]struct{}
-	tokens map[string]struct{}
+	acls    map[UUID]struct{}
+	scram   map[ScramID]struct{}
+	tokens  map[string]struct{}
+	denials map[string]struct{}
 }
 
 func (t *securityTouched) delta() SecurityDelta {
-	if t.acls == nil && t.scram == nil && t.tokens == nil {
+	if t.acls == nil && t.scram == nil && t.tokens == nil && t.denials == nil {
 		return SecurityDelta{} // the common case
 	}
 	return SecurityDelta{
 		ACLs:             slices.SortedFunc(maps.Keys(t.acls), byUUID),
 		ScramCredentials: slices.SortedFunc(maps.Keys(t.scram), compareScramIDs),
 		Tokens:           slices.Sorted(maps.Keys(t.tokens)),
+		Denials:          slices.Sorted(maps.Keys(t.denials)),
 	}
 }
 
@@ -98,6 +109,11 @@ func diffSecurity(old, now *security) SecurityDelta {
 	merge(old.tokens, now.tokens, func(id string, a, b *Token) {
 		if a == nil || b == nil || (a != b && a.sum() != b.sum()) {
 			put(&t.tokens, id, struct{}{})
+		}
+	})
+	merge(old.denials, now.denials, func(name string, a, b Denial) {
+		if a != b {
+			put(&t.denials, name, struct{}{})
 		}
 	})
 	return t.delta()
@@ -122,6 +138,9 @@ func (w *changeWalk) security() {
 	merge(w.old.tokens, w.now.tokens, func(id string, a, b *Token) {
 		w.setting("delegation token", id, "token", tokenLine(a), tokenLine(b))
 	})
+	merge(w.old.denials, w.now.denials, func(name string, a, b Denial) {
+		w.setting("certificate", name, "denial", a.String(), b.String())
+	})
 }
 
 func aclLine(a ACL) string {
@@ -139,7 +158,7 @@ func tokenLine(t *Token) string {
 }
 
 func checkSecurity(img *Image) *Violation {
-	for _, check := range []func(*Image) *Violation{checkACLs, checkScram, checkTokens} {
+	for _, check := range []func(*Image) *Violation{checkACLs, checkScram, checkTokens, checkDenials} {
 		if v := check(img); v != nil {
 			return v
 		}
@@ -175,6 +194,9 @@ func (s *security) sum() sum {
 	for t := range sortedValues(s.tokens) {
 		objects = objects.add(t.sum())
 	}
+	for d := range sortedValues(s.denials) {
+		objects = objects.add(d.sum())
+	}
 	return objects
 }
 
@@ -199,6 +221,9 @@ func (img *Image) describeSecurity(b *strings.Builder) {
 	}
 	for t := range img.Tokens() {
 		fmt.Fprintf(b, "%s\n", t)
+	}
+	for d := range img.Denials() {
+		fmt.Fprintf(b, "denied %s at %d %q\n", d, d.TimeMs, d.Reason)
 	}
 }
 
@@ -229,6 +254,8 @@ func securityPosition(r *metadatav1.Record) (position, bool) {
 		return position{rank: 11, key: k.UserScramCredential.GetName(), id: int64(k.UserScramCredential.GetMechanism())}, true
 	case *metadatav1.Record_DelegationToken:
 		return position{rank: 12, key: k.DelegationToken.GetTokenId()}, true
+	case *metadatav1.Record_DeniedCertificate:
+		return position{rank: 14, key: k.DeniedCertificate.GetName()}, true
 	}
 	return position{}, false
 }

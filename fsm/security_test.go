@@ -45,6 +45,13 @@ func parseSecurityRecord(f fields) record {
 			Renewers:    strings.FieldsFunc(f.text("renewers", ""), func(r rune) bool { return r == ',' }),
 			IssueTimeMs: f.int64("issue", 1000), ExpiryTimeMs: f.int64("expiry", 2000), MaxTimeMs: f.int64("max", 3000),
 		}}}
+	case "deny":
+		d := Denial{Name: f.text("name", ""), Reason: f.text("reason", ""), TimeMs: 1000, SuccessorKey: f.text("successor", ""), SuccessorNotBeforeMs: f.int64("since", 0)}
+		return &metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}}
+	case "allow":
+		return &metadatav1.Record{Kind: &metadatav1.Record_RemoveDeniedCertificate{
+			RemoveDeniedCertificate: &metadatav1.RemoveDeniedCertificate{Name: f.text("name", "")},
+		}}
 	case "remove-token":
 		return &metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{
 			RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: f.text("id", "")},
@@ -58,6 +65,7 @@ var securityLines = []string{
 	"acl id=201 name=foo", "acl id=202 name=* operation=4 permission=2 pattern=3 host=10.0.0.1 type=3",
 	"scram user=ann salt=sss stored=kkk server=vvv", "scram user=ann mechanism=2 iterations=8192",
 	"token id=t1 renewers=User:bob,User:carl", "token id=t2 owner=User:bob expiry=3000",
+	"deny name=User:eve reason=stolen", "deny name=skiff://prod/controller/103 successor=key-sha256:ab since=5000",
 }
 
 // securityRecord returns a random valid security record. It uses few names, so that records affect each other.

@@ -49,7 +49,7 @@ func fullImage(tb reporter) *Image {
 		parseRecord(tb, "recovery-elected topic=11 n=2 leader=3 leader-epoch=9 last-epoch=-1 missing=2"),
 	)
 	w.fold(
-		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: 2}}},
+		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "skiff.version", Level: 3}}},
 		&metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: "transaction.version", Level: 1}}},
 		answeredRecord(1),
 		answeredRecord(2),

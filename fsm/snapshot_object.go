@@ -26,6 +26,7 @@ type snapshotObject struct {
 	acl            *ACL
 	scram          *ScramCredential
 	token          *Token
+	denial         *Denial
 	nextProducerID int64
 }
 
@@ -66,6 +67,8 @@ func objectFromRecord(r *metadatav1.Record) (o snapshotObject, err error) {
 		return scramObjectFrom(k.UserScramCredential)
 	case *metadatav1.Record_DelegationToken:
 		return tokenObjectFrom(k.DelegationToken)
+	case *metadatav1.Record_DeniedCertificate:
+		return denialObjectFrom(k.DeniedCertificate)
 	case *metadatav1.Record_ProducerIds:
 		if o.nextProducerID = k.ProducerIds.GetNextProducerId(); o.nextProducerID <= 0 {
 			err = fmt.Errorf("next producer id %d must be positive", o.nextProducerID)

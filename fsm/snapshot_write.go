@@ -47,6 +47,9 @@ func WriteSnapshot(img *Image, w io.Writer) error {
 	for v := range img.QuorumVoters() {
 		s.record(v.Record())
 	}
+	for d := range img.Denials() {
+		s.record(&metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: d.Record()}})
+	}
 	s.flush()
 	s.frame(trailerFrame, s.trailer(img))
 	if s.err != nil {

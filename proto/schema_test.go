@@ -42,6 +42,7 @@ var noSnapshotHome = map[string]string{
 	"RemoveAccessControlEntry":  "removes what is then not written",
 	"RemoveUserScramCredential": "removes what is then not written",
 	"RemoveDelegationToken":     "removes what is then not written",
+	"RemoveDeniedCertificate":   "removes what is then not written",
 }
 
 // files of the schema, as the generated code describes them.

@@ -31,14 +31,14 @@ func featuresOf(t *testing.T, ts *testServer, version int16) string {
 func TestFeaturesOfTheCluster(t *testing.T) {
 	ts := newTestServer(t, nil)
 	const elr = "supported eligible.leader.replicas.version 0 to 1\n"
-	const others = "supported skiff.version 1 to 2\nsupported metadata.version 27 to 27\nfinalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\n"
+	const others = "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\nfinalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\n"
 	for version, want := range map[int16]string{2: "epoch -1", 3: fmt.Sprint(others, "epoch ", ts.image().AppliedOffset()), 4: fmt.Sprint(elr, others, "epoch ", ts.image().AppliedOffset())} {
 		if got := featuresOf(t, ts, version); got != want {
 			t.Errorf("version %d:\n%s\nwant\n%s", version, got, want)
 		}
 	}
 	ts.setImage(fold(t, ts.image(), []*metadatav1.Record{{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureELR, Level: 1}}}}))
-	want := fmt.Sprint(elr, "supported skiff.version 1 to 2\nsupported metadata.version 27 to 27\n",
+	want := fmt.Sprint(elr, "supported skiff.version 1 to 3\nsupported metadata.version 27 to 27\n",
 		"finalized eligible.leader.replicas.version 1 to 1\nfinalized skiff.version 1 to 1\nfinalized metadata.version 27 to 27\nepoch ", ts.image().AppliedOffset())
 	if got := featuresOf(t, ts, 4); got != want {
 		t.Errorf("after an upgrade:\n%s\nwant\n%s", got, want)

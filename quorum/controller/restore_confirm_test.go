@@ -35,11 +35,16 @@ func TestEveryMutationIsRefusedUntilConfirmed(t *testing.T) {
 		"ElectAwaiting":      refusedWhile(ElectAwaiting, &controllerv1.ElectAwaitingRequest{Now: true}),
 		"Diagnose":           refusedWhile(Diagnose, &controllerv1.DiagnoseRequest{}),
 		"ListStrays":         refusedWhile(ListStrays, &controllerv1.ListStraysRequest{}),
+
+		"DenyCertificate":        refusedWhile(DenyCertificate, &controllerv1.DenyCertificateRequest{}),
+		"AllowCertificate":       refusedWhile(AllowCertificate, &controllerv1.AllowCertificateRequest{}),
+		"ListDeniedCertificates": refusedWhile(ListDeniedCertificates, &controllerv1.ListDeniedCertificatesRequest{}),
 	}
 	maps.Copy(requests, securityRequests())
 	goesOn := map[string]bool{
 		"ConfirmLineage": true, "ListAwaiting": true, "ElectAwaiting": true, "ListStrays": true, "Diagnose": true,
 		"ListAcls": true, "ListScramCredentials": true, "ListDelegationTokens": true,
+		"DenyCertificate": true, "AllowCertificate": true, "ListDeniedCertificates": true,
 	}
 	w := newWorld(t)
 	w.cmdRestore(nil)

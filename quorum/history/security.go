@@ -7,7 +7,8 @@ import (
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 )
 
-// securityChanges describes changes of ACLs, SCRAM credentials and delegation tokens. It never includes a secret.
+// securityChanges describes changes of ACLs, SCRAM credentials, delegation tokens and denied certificates. It never
+// includes a secret.
 func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1.HistoryChange {
 	var list []*quorumv1.HistoryChange
 	add := func(kind, subject, was, is, text string) {
@@ -38,6 +39,14 @@ func securityChanges(d *fsm.SecurityDelta, before, after *fsm.Image) []*quorumv1
 			add("token", id, "", is.String(), "delegation token created: "+is.String())
 		default:
 			add("token", id, was.String(), is.String(), fmt.Sprintf("delegation token %s of %s expires at %d (was %d)", id, is.Owner, is.ExpiryTimeMs, was.ExpiryTimeMs))
+		}
+	}
+	for _, name := range d.Denials {
+		was, _ := before.Denial(name)
+		if is, ok := after.Denial(name); ok {
+			add("denial", name, was.String(), is.String(), "certificate denied: "+is.String())
+		} else {
+			add("denial", name, was.String(), "", "certificate allowed again: "+name)
 		}
 	}
 	return list

@@ -38,6 +38,9 @@ func TestSecurityIsInTheHistory(t *testing.T) {
 		{&metadatav1.Record{Kind: &metadatav1.Record_DelegationToken{DelegationToken: renewed}}, "delegation token t of User:ann expires at 5 (was 2)"},
 		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDelegationToken{RemoveDelegationToken: &metadatav1.RemoveDelegationToken{TokenId: "t"}}},
 			"delegation token removed: token t of User:ann by User:ann renewers [] issued 1 expires 5 at most 9"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: &metadatav1.DeniedCertificate{Name: "User:eve"}}}, "certificate denied: User:eve"},
+		{&metadatav1.Record{Kind: &metadatav1.Record_RemoveDeniedCertificate{RemoveDeniedCertificate: &metadatav1.RemoveDeniedCertificate{Name: "User:eve"}}},
+			"certificate allowed again: User:eve"},
 	} {
 		b := &metadatav1.Batch{Records: []*metadatav1.Record{step.record}}
 		after, delta, err := fsm.FoldBatches(img, []*metadatav1.Batch{b}, 0)

@@ -105,6 +105,10 @@ var accessRules = map[string]accessRule{
 	controllerv1.SecurityService_RenewDelegationToken_FullMethodName:  {roles: brokers, acl: typed(mayChangeToken)},
 	controllerv1.SecurityService_ExpireDelegationToken_FullMethodName: {roles: brokers, acl: typed(mayChangeToken)},
 	controllerv1.SecurityService_ListDelegationTokens_FullMethodName:  {roles: brokers, acl: typed(mayListTokens)},
+
+	controllerv1.SecurityService_DenyCertificate_FullMethodName:        {acl: alterCluster},
+	controllerv1.SecurityService_AllowCertificate_FullMethodName:       {acl: alterCluster},
+	controllerv1.SecurityService_ListDeniedCertificates_FullMethodName: {acl: describeCluster},
 }
 
 // senderID returns the node id in a message that a node sends about itself. It is negative if there is none.

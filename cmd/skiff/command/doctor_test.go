@@ -23,7 +23,7 @@ func examinedQuorum(n int) quorumStatus {
 	s, now := quorumOf(n), time.Unix(2e9, 0)
 	for i := range s.Nodes {
 		s.Nodes[i].result = statusResult{
-			sent: now, received: now, status: &quorumv1.StatusResponse{Level: fsm.Level2, NewestLevel: fsm.Level2, TimeMs: now.UnixMilli()},
+			sent: now, received: now, status: &quorumv1.StatusResponse{Level: fsm.NewestLevel, NewestLevel: fsm.NewestLevel, TimeMs: now.UnixMilli()},
 		}
 	}
 	return s

@@ -10,40 +10,22 @@ import (
 	"testing"
 )
 
-// Published builds. Every later build must be able to share a cluster with them.
-const (
-	// previousCommit is the last build of the previous level of skiff.version.
-	previousCommit = "229d26da6da798900612f3f9eb649b6f83b5dcc4"
-	// sameLevelCommit is an earlier build of the newest level.
-	sameLevelCommit = "e92c48e63901da6b73160ab8cee8aab7381ac617"
-)
+// previousCommit is the last build of the previous level of skiff.version. This build must be able to share a cluster
+// with it.
+const previousCommit = "b658a4a9e18b7e7576fa13714e501caf2edbb9ad"
 
 // PreviousBinary returns the path of the skiff binary of the previous level. The first call on a machine builds it from
 // the Git history and stores it in $TOOLS, or else in bin/tools. Call it before t.Parallel, because the build is slow.
 func PreviousBinary(t testing.TB) string {
 	t.Helper()
-	return mustBuild(t, previousBinary)
-}
-
-// SameLevelBinary is like PreviousBinary, but returns a published build of the newest level.
-func SameLevelBinary(t testing.TB) string {
-	t.Helper()
-	return mustBuild(t, sameLevelBinary)
-}
-
-var (
-	previousBinary  = sync.OnceValues(func() (string, error) { return binaryOf(previousCommit) })
-	sameLevelBinary = sync.OnceValues(func() (string, error) { return binaryOf(sameLevelCommit) })
-)
-
-func mustBuild(t testing.TB, binary func() (string, error)) string {
-	t.Helper()
-	path, err := binary()
+	path, err := previousBinary()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return path
 }
+
+var previousBinary = sync.OnceValues(func() (string, error) { return binaryOf(previousCommit) })
 
 func binaryOf(commit string) (string, error) {
 	root, err := moduleRoot()

@@ -1,13 +1,10 @@
 package operations
 
 import (
-	"cmp"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -36,31 +33,9 @@ func startPreviousBuild(t *testing.T, previous string, o harness.Options) *mixed
 		t.Fatalf("copy the binary: %v: %s", err, out)
 	}
 	o.Binary, o.Dir = c.installed, harness.NewDir(t)
-	reservePorts(t, o)
 	c.Cluster = harness.Start(t, o)
 	c.install(c.current)
 	return c
-}
-
-// reservePorts writes the cluster's up.json. The previous build ignores port reservations, so it could pick the port of
-// a stopped node of a parallel test, or lose its own to one.
-func reservePorts(t *testing.T, o harness.Options) {
-	t.Helper()
-	port := func() int { return int(netip.MustParseAddrPort(harness.FreeAddress(t)).Port()) }
-	state := localcluster.State{Version: 1}
-	add := func(prefix, role string, firstID, count int) {
-		for i := range cmp.Or(count, 3) {
-			state.Nodes = append(state.Nodes, localcluster.Spec{Name: fmt.Sprint(prefix, i+1), Role: role, ID: int32(firstID + i), Port: port(), AdminPort: port()})
-		}
-	}
-	add("c", localcluster.Quorum, 101, o.Controllers)
-	if !o.NoBrokers {
-		add("b", localcluster.Broker, 1, o.Brokers)
-	}
-	data, err := json.Marshal(state)
-	if err := errors.Join(err, os.WriteFile(filepath.Join(o.Dir, "up.json"), data, 0o600)); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (c *mixedCluster) install(binary string) {
@@ -149,7 +124,7 @@ func TestPreviousBrokerJoinsOnlyAClusterOfItsLevel(t *testing.T) {
 		c.startWith("c1", c.current)
 		c.retry(append([]string{"quorum", "init", "--new-cluster", "--voters", "101@" + c.Controllers()[0]}, flags...)...)
 	}
-	initAgain("--level", "1")
+	initAgain("--level", "2")
 	c.startWith("b1", c.previous)
 	c.AwaitReady("b1")
 	c.AwaitAgreement(patience)
@@ -170,11 +145,10 @@ func TestRollingUpgradeWithoutADeadVoter(t *testing.T) {
 	c.Restart("c2")
 	c.Kill("c3")
 	harness.Eventually(t, time.Minute+patience, "the level is raised", func() error {
-		_, err := c.Skiff("feature", "upgrade", "skiff.version=2", "--without", "103")
+		_, err := c.Skiff("feature", "upgrade", "skiff.version=3", "--without", "103")
 		return err
 	})
-	added := harness.StartQuorumd(t, 104)
-	c.retry("quorum", "add", "104@"+added.Address) // writes a record of level 2
+	c.retry("pki", "deny", deniedName) // writes a record of level 3
 	c.startWith("c3", c.previous)
 	harness.Eventually(t, patience, "node 103 freezes", func() error {
 		status, err := c.Status("c3")

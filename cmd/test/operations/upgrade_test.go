@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -22,7 +21,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/test/harness"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
 var (
@@ -38,7 +36,7 @@ const (
 )
 
 // TestRollingUpgrade takes a cluster under load from the previous level's build to this one. It upgrades the nodes in the
-// order of the seed, rolls two back, raises the level, and then replaces and adds a voter.
+// order of the seed, rolls two back, raises the level, and then denies a certificate and replaces a voter.
 func TestRollingUpgrade(t *testing.T) {
 	previous := harness.PreviousBinary(t)
 	t.Parallel()
@@ -51,23 +49,23 @@ func TestRollingUpgrade(t *testing.T) {
 			u := startUpgrade(t, previous, seed)
 			u.upgradeAll(orderOf(seed))
 			u.rollBackAndForward(u.pick("c"), u.pick("b"))
-			u.retry("feature", "upgrade", "skiff.version=2")
+			u.retry("feature", "upgrade", "skiff.version=3")
 			u.checkNoWayBack(u.pick("c"))
 			u.checkNoWayBack(u.pick("b"))
+			u.retry("pki", "deny", deniedName) // checkRefusals has asked for this at level 2
 			u.replaceVoter(u.pick("c"))
-			u.addSpare()
 			t.Log(u.load.End(t, u.BootstrapServers()))
 		})
 	}
 }
 
-// Two builds of one level can use every feature together. So each build replaces a voter of the other, and a quorum of
-// both builds is restarted and recovered.
+// Until the level is raised, both builds can use all features of the previous level together. So each build replaces a
+// voter of the other, and a quorum of both builds is restarted and recovered.
 func TestRollingUpgradeWithinALevel(t *testing.T) {
 	if *upgrades == 1 {
-		t.Skip("builds another binary; run make upgrades")
+		t.Skip("restarts many nodes; run make upgrades")
 	}
-	previous := harness.SameLevelBinary(t)
+	previous := harness.PreviousBinary(t)
 	t.Parallel()
 	u, voters := startUpgrade(t, previous, 1), []string{"c1", "c2", "c3"}
 	u.switchTo("b1", u.current)
@@ -99,12 +97,9 @@ func TestRollingUpgradeWithinALevel(t *testing.T) {
 // rollingUpgrade is one run of TestRollingUpgrade.
 type rollingUpgrade struct {
 	*mixedCluster
-	rand   *rand.Rand
-	admin  *kadm.Client
-	quorum *client.Client
-	load   *harness.Load
-	// spare is an empty node of the current build. It can join only after the level is raised.
-	spare *harness.Quorumd
+	rand  *rand.Rand
+	admin *kadm.Client
+	load  *harness.Load
 	// builds maps the name of each node to its binary.
 	builds map[string]string
 	// steps counts the calls of check. Each creates one topic, and commits its own number as an offset.
@@ -120,14 +115,9 @@ func startUpgrade(t *testing.T, previous string, seed uint64) *rollingUpgrade {
 	}
 	t.Cleanup(cl.Close)
 	u := &rollingUpgrade{mixedCluster: c, rand: rand.New(rand.NewPCG(seed, 0)), admin: kadm.NewClient(cl), builds: map[string]string{}}
-	if u.quorum, err = client.New(client.Config{Controllers: c.Controllers()}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { u.quorum.Close() })
 	for _, n := range c.Nodes() {
 		u.builds[n.Name] = c.previous
 	}
-	u.spare = harness.StartQuorumd(t, 104)
 	u.createTopic(upgradeTopic, upgradePartitions)
 	u.load = harness.StartLoad(t, c.BootstrapServers(), upgradeTopic, upgradePartitions, 100)
 	u.check()
@@ -169,21 +159,15 @@ func (u *rollingUpgrade) switchTo(name, binary string) {
 	u.t.Logf("%s runs %s (killed: %t) after %s", name, filepath.Base(binary), kill, time.Since(began).Round(time.Millisecond))
 }
 
-// rollBackAndForward checks that the previous build still works while the level is 1, also as the active controller.
+// rollBackAndForward checks that the previous build still works while the level is 2, also as the active controller.
 func (u *rollingUpgrade) rollBackAndForward(voter, broker string) {
-	snapshot := filepath.Join(u.t.TempDir(), "level1.snapshot")
+	snapshot := filepath.Join(u.t.TempDir(), "level2.snapshot")
 	u.retry("snapshot", "save", snapshot)
 	if out, err := exec.Command(u.previous, "snapshot", "verify", snapshot).CombinedOutput(); err != nil {
-		u.t.Errorf("the previous build cannot read a snapshot of level 1: %v: %s", err, out)
+		u.t.Errorf("the previous build cannot read a snapshot of level 2: %v: %s", err, out)
 	}
 	u.switchTo(voter, u.previous)
-	harness.Eventually(u.t, patience, "a dry run names the old controller", func() error {
-		u.activate(voter)
-		if got := fmt.Sprint(u.Skiff("quorum", "transfer", "--dry-run")); !strings.Contains(got, "runs an older build that has no dry run") {
-			return errors.New(got)
-		}
-		return nil
-	})
+	u.activate(voter)
 	u.switchTo(broker, u.previous)
 	u.checkRefusals()
 	u.switchTo(voter, u.current)
@@ -218,12 +202,12 @@ func (u *rollingUpgrade) restore() {
 	u.t.Logf("restored; %s is the active controller", u.ActiveController())
 }
 
-// checkNoWayBack checks that the previous build leaves a directory of level 2 untouched.
+// checkNoWayBack checks that the previous build leaves a directory of level 3 untouched.
 func (u *rollingUpgrade) checkNoWayBack(name string) {
 	dir := filepath.Join(u.Dir(), name)
 	harness.Eventually(u.t, patience, name+" stores the level", func() error {
 		meta, err := os.ReadFile(filepath.Join(dir, "meta"))
-		if err == nil && !bytes.Contains(meta, []byte(`"level": 2`)) {
+		if err == nil && !bytes.Contains(meta, []byte(`"level": 3`)) {
 			err = fmt.Errorf("its meta file is %q", meta)
 		}
 		return err
@@ -243,15 +227,6 @@ func (u *rollingUpgrade) replaceVoter(name string) {
 	u.startWith(name, u.builds[name])
 	u.retry("quorum", "replace", fmt.Sprint(u.Node(name).ID))
 	u.AwaitReady(name)
-	u.check()
-}
-
-// addSpare repeats the request that checkRefusals has made at level 1.
-func (u *rollingUpgrade) addSpare() {
-	u.retry("quorum", "add", u.spare.String())
-	if u.membershipChange() == "" {
-		u.t.Error("membershipChange does not report the new voter")
-	}
 	u.check()
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/skiffmq/skiff/cmd/localcluster"
@@ -15,9 +16,6 @@ import (
 // previousLevel is the level of skiff.version at which a run with Options.PreviousLevelFor starts.
 const previousLevel = fsm.NewestLevel - 1
 
-// tokenSetting turns on delegation tokens.
-const tokenSetting = "delegation.token.secret.key=torture"
-
 // injectFaultsAtBothLevels raises the level under load, between two periods of faults. It checks what each has written.
 func (r *run) injectFaultsAtBothLevels(ctx context.Context, schedule *Schedule) error {
 	s := newSchemaChecker()
@@ -26,7 +24,7 @@ func (r *run) injectFaultsAtBothLevels(ctx context.Context, schedule *Schedule) 
 		r.report.found(s.violations...)
 	}()
 	period := func(level int32, d time.Duration) error {
-		if err := r.createToken(ctx); err != nil {
+		if err := r.denyCertificate(ctx, level); err != nil {
 			return err
 		}
 		if err := r.injectFaults(ctx, schedule, d); err != nil {
@@ -49,10 +47,16 @@ func (r *run) injectFaultsAtBothLevels(ctx context.Context, schedule *Schedule) 
 	return nil
 }
 
-// createToken writes a record that has an additional field at the newest level. The rest of the workload writes the same
-// fields at both levels, so it would pass even if the controller ignored the level.
-func (r *run) createToken(ctx context.Context) error {
-	return r.skiff(ctx, "token", "create", "--owner", "User:torture")
+// denyCertificate asks for a record of the newest level. The rest of the workload may write the same fields at both
+// levels, so it would pass even if the controller ignored the level.
+func (r *run) denyCertificate(ctx context.Context, level int32) error {
+	return await(ctx, "the controller decides a denial", func(context.Context) error {
+		_, err := r.system.cluster.Skiff("pki", "deny", "User:CN=unused")
+		if level == previousLevel && err != nil && strings.Contains(err.Error(), "skiff feature upgrade") {
+			return nil
+		}
+		return err
+	})
 }
 
 // skiff repeats a command until it succeeds.

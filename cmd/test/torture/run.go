@@ -95,7 +95,7 @@ func (r *run) prepare() {
 	}
 	var level int32
 	if r.options.PreviousLevelFor > 0 {
-		level, set = previousLevel, append([]string{tokenSetting}, set...)
+		level = previousLevel
 	}
 	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure, Level: level})
 	must(createTopic(r.t.Context(), cluster.BootstrapServers(), cluster.KafkaOptions()...))

@@ -19,11 +19,11 @@ func TestSchemaCheckFindsPlantedFaults(t *testing.T) {
 	}
 	planted := &metadatav1.UserScramCredential{}
 	planted.ProtoReflect().SetUnknown(append(protowire.AppendTag(nil, 99, protowire.VarintType), 1))
-	older, newer := token(), token(&metadatav1.UserScramCredential{})
+	older, newer := token(), &metadatav1.Record{Kind: &metadatav1.Record_DeniedCertificate{DeniedCertificate: &metadatav1.DeniedCertificate{}}}
 	raise := &metadatav1.Record{Kind: &metadatav1.Record_FeatureLevel{FeatureLevel: &metadatav1.FeatureLevel{Name: fsm.FeatureVersion, Level: fsm.NewestLevel}}}
 	for want, log := range map[string]map[uint64]*metadatav1.Record{
 		"[]": {2: older, 3: raise, 4: newer},
-		"entry 2 of term 1: a build of level 1 cannot read": {2: newer, 3: raise, 4: newer},
+		"entry 2 of term 1: a build of level 2 cannot read": {2: newer, 3: raise, 4: newer},
 		"entry 4 of term 1":                {2: raise, 3: newer, 4: token(planted)},
 		"no node has the entries 2 to 2":   {3: raise, 4: newer},
 		"the run does not test the levels": {2: older, 3: raise, 4: older},

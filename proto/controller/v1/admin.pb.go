@@ -291,8 +291,10 @@ type ForwardingBroker struct {
 	// metadata_offset that the broker had applied before the request arrived. The request is refused with REQUEST_LATE if the broker was
 	// fenced after that: it may have been paused, and its client gone.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// broker_epoch of the forwarding process. Builds below level 3 of skiff.version do not send it.
+	BrokerEpoch   *int64 `protobuf:"varint,3,opt,name=broker_epoch,json=brokerEpoch,proto3,oneof" json:"broker_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForwardingBroker) Reset() {
@@ -335,6 +337,13 @@ func (x *ForwardingBroker) GetBrokerId() int32 {
 func (x *ForwardingBroker) GetMetadataOffset() int64 {
 	if x != nil {
 		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *ForwardingBroker) GetBrokerEpoch() int64 {
+	if x != nil && x.BrokerEpoch != nil {
+		return *x.BrokerEpoch
 	}
 	return 0
 }
@@ -1335,9 +1344,11 @@ type UnregisterBrokerRequest struct {
 	// broker_id of the broker.
 	BrokerId int32 `protobuf:"varint,2,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
 	// validate_only requests a dry run.
-	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ValidateOnly bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// keep_certificate leaves the broker's certificate valid, so that it can register again.
+	KeepCertificate bool `protobuf:"varint,4,opt,name=keep_certificate,json=keepCertificate,proto3" json:"keep_certificate,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UnregisterBrokerRequest) Reset() {
@@ -1391,6 +1402,13 @@ func (x *UnregisterBrokerRequest) GetValidateOnly() bool {
 	return false
 }
 
+func (x *UnregisterBrokerRequest) GetKeepCertificate() bool {
+	if x != nil {
+		return x.KeepCertificate
+	}
+	return false
+}
+
 // UnregisterBrokerResponse is the result of UnregisterBroker.
 type UnregisterBrokerResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1399,7 +1417,11 @@ type UnregisterBrokerResponse struct {
 	// metadata_offset is the offset of the metadata that this response reflects.
 	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
 	// rehearsal is the result of the dry run. It is set only with validate_only.
-	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	Rehearsal *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	// denied is the node name whose certificates were denied, if any.
+	Denied string `protobuf:"bytes,4,opt,name=denied,proto3" json:"denied,omitempty"`
+	// warning says why the broker's certificate could not be denied, and what to do instead.
+	Warning       string `protobuf:"bytes,5,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1453,6 +1475,20 @@ func (x *UnregisterBrokerResponse) GetRehearsal() *Rehearsal {
 		return x.Rehearsal
 	}
 	return nil
+}
+
+func (x *UnregisterBrokerResponse) GetDenied() string {
+	if x != nil {
+		return x.Denied
+	}
+	return ""
+}
+
+func (x *UnregisterBrokerResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // HoldBrokerRequest sets or clears the hold of a broker.
@@ -5094,10 +5130,12 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\tclient_id\x18\x04 \x01(\tR\bclientId\x12\x18\n" +
 	"\alenient\x18\x05 \x01(\bR\alenient\x12B\n" +
 	"\fforwarded_by\x18\x06 \x01(\v2\x1f.controller.v1.ForwardingBrokerR\vforwardedBy\x12<\n" +
-	"\fknown_topics\x18\a \x03(\v2\x19.controller.v1.KnownTopicR\vknownTopics\"X\n" +
+	"\fknown_topics\x18\a \x03(\v2\x19.controller.v1.KnownTopicR\vknownTopics\"\x91\x01\n" +
 	"\x10ForwardingBroker\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12'\n" +
-	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\";\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12&\n" +
+	"\fbroker_epoch\x18\x03 \x01(\x03H\x00R\vbrokerEpoch\x88\x01\x01B\x0f\n" +
+	"\r_broker_epoch\";\n" +
 	"\n" +
 	"KnownTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
@@ -5169,15 +5207,18 @@ const file_controller_v1_admin_proto_rawDesc = "" +
 	"\x11ElectLeaderResult\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
-	"\x05error\x18\x03 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\x94\x01\n" +
+	"\x05error\x18\x03 \x01(\v2\x14.controller.v1.ErrorR\x05error\"\xbf\x01\n" +
 	"\x17UnregisterBrokerRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12#\n" +
-	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\xa7\x01\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\x12)\n" +
+	"\x10keep_certificate\x18\x04 \x01(\bR\x0fkeepCertificate\"\xd9\x01\n" +
 	"\x18UnregisterBrokerResponse\x12*\n" +
 	"\x05error\x18\x01 \x01(\v2\x14.controller.v1.ErrorR\x05error\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
-	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\xbb\x01\n" +
+	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\x12\x16\n" +
+	"\x06denied\x18\x04 \x01(\tR\x06denied\x12\x18\n" +
+	"\awarning\x18\x05 \x01(\tR\awarning\"\xbb\x01\n" +
 	"\x11HoldBrokerRequest\x127\n" +
 	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x05R\bbrokerId\x12+\n" +
@@ -5731,6 +5772,7 @@ func file_controller_v1_admin_proto_init() {
 		return
 	}
 	file_controller_v1_error_proto_init()
+	file_controller_v1_admin_proto_msgTypes[1].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
 	file_controller_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}

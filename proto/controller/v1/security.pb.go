@@ -1667,6 +1667,363 @@ func (x *ListDelegationTokensResponse) GetHmacs() [][]byte {
 	return nil
 }
 
+// DenyCertificateRequest asks for a denial. It is refused if it covers the caller or a running member of the quorum.
+type DenyCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// denial to set, without a time.
+	Denial *v1.DeniedCertificate `protobuf:"bytes,2,opt,name=denial,proto3" json:"denial,omitempty"`
+	// validate_only requests a dry run.
+	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DenyCertificateRequest) Reset() {
+	*x = DenyCertificateRequest{}
+	mi := &file_controller_v1_security_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DenyCertificateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DenyCertificateRequest) ProtoMessage() {}
+
+func (x *DenyCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DenyCertificateRequest.ProtoReflect.Descriptor instead.
+func (*DenyCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DenyCertificateRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *DenyCertificateRequest) GetDenial() *v1.DeniedCertificate {
+	if x != nil {
+		return x.Denial
+	}
+	return nil
+}
+
+func (x *DenyCertificateRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// DenyCertificateResponse is the result of DenyCertificate.
+type DenyCertificateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// changed is false if the same certificates were denied already.
+	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	// metadata_offset is the offset of the metadata that this response reflects.
+	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
+	// rehearsal is the result of the dry run. It is set only with validate_only.
+	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DenyCertificateResponse) Reset() {
+	*x = DenyCertificateResponse{}
+	mi := &file_controller_v1_security_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DenyCertificateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DenyCertificateResponse) ProtoMessage() {}
+
+func (x *DenyCertificateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DenyCertificateResponse.ProtoReflect.Descriptor instead.
+func (*DenyCertificateResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *DenyCertificateResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *DenyCertificateResponse) GetMetadataOffset() int64 {
+	if x != nil {
+		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *DenyCertificateResponse) GetRehearsal() *Rehearsal {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return nil
+}
+
+// AllowCertificateRequest names the denial to remove.
+type AllowCertificateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	// name of the denial.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// validate_only requests a dry run.
+	ValidateOnly  bool `protobuf:"varint,3,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowCertificateRequest) Reset() {
+	*x = AllowCertificateRequest{}
+	mi := &file_controller_v1_security_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowCertificateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowCertificateRequest) ProtoMessage() {}
+
+func (x *AllowCertificateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowCertificateRequest.ProtoReflect.Descriptor instead.
+func (*AllowCertificateRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *AllowCertificateRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *AllowCertificateRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AllowCertificateRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+// AllowCertificateResponse is the result of AllowCertificate.
+type AllowCertificateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// changed is false if the name was not denied.
+	Changed bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	// metadata_offset is the offset of the metadata that this response reflects.
+	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
+	// rehearsal is the result of the dry run. It is set only with validate_only.
+	Rehearsal     *Rehearsal `protobuf:"bytes,3,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AllowCertificateResponse) Reset() {
+	*x = AllowCertificateResponse{}
+	mi := &file_controller_v1_security_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AllowCertificateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AllowCertificateResponse) ProtoMessage() {}
+
+func (x *AllowCertificateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AllowCertificateResponse.ProtoReflect.Descriptor instead.
+func (*AllowCertificateResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *AllowCertificateResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
+func (x *AllowCertificateResponse) GetMetadataOffset() int64 {
+	if x != nil {
+		return x.MetadataOffset
+	}
+	return 0
+}
+
+func (x *AllowCertificateResponse) GetRehearsal() *Rehearsal {
+	if x != nil {
+		return x.Rehearsal
+	}
+	return nil
+}
+
+// ListDeniedCertificatesRequest asks for all denials.
+type ListDeniedCertificatesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// context of the request.
+	Context       *RequestContext `protobuf:"bytes,1,opt,name=context,proto3" json:"context,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListDeniedCertificatesRequest) Reset() {
+	*x = ListDeniedCertificatesRequest{}
+	mi := &file_controller_v1_security_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDeniedCertificatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDeniedCertificatesRequest) ProtoMessage() {}
+
+func (x *ListDeniedCertificatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDeniedCertificatesRequest.ProtoReflect.Descriptor instead.
+func (*ListDeniedCertificatesRequest) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ListDeniedCertificatesRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+// ListDeniedCertificatesResponse has all denials.
+type ListDeniedCertificatesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// denials by name.
+	Denials []*v1.DeniedCertificate `protobuf:"bytes,1,rep,name=denials,proto3" json:"denials,omitempty"`
+	// metadata_offset is the offset of the metadata that this response reflects.
+	MetadataOffset int64 `protobuf:"varint,2,opt,name=metadata_offset,json=metadataOffset,proto3" json:"metadata_offset,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListDeniedCertificatesResponse) Reset() {
+	*x = ListDeniedCertificatesResponse{}
+	mi := &file_controller_v1_security_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListDeniedCertificatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListDeniedCertificatesResponse) ProtoMessage() {}
+
+func (x *ListDeniedCertificatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_security_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListDeniedCertificatesResponse.ProtoReflect.Descriptor instead.
+func (*ListDeniedCertificatesResponse) Descriptor() ([]byte, []int) {
+	return file_controller_v1_security_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ListDeniedCertificatesResponse) GetDenials() []*v1.DeniedCertificate {
+	if x != nil {
+		return x.Denials
+	}
+	return nil
+}
+
+func (x *ListDeniedCertificatesResponse) GetMetadataOffset() int64 {
+	if x != nil {
+		return x.MetadataOffset
+	}
+	return 0
+}
+
 var File_controller_v1_security_proto protoreflect.FileDescriptor
 
 const file_controller_v1_security_proto_rawDesc = "" +
@@ -1788,7 +2145,28 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x1cListDelegationTokensResponse\x124\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x1c.metadata.v1.DelegationTokenR\x06tokens\x12'\n" +
 	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x12\x19\n" +
-	"\x05hmacs\x18\x03 \x03(\fB\x03\x80\x01\x01R\x05hmacs2\xb3\a\n" +
+	"\x05hmacs\x18\x03 \x03(\fB\x03\x80\x01\x01R\x05hmacs\"\xae\x01\n" +
+	"\x16DenyCertificateRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x126\n" +
+	"\x06denial\x18\x02 \x01(\v2\x1e.metadata.v1.DeniedCertificateR\x06denial\x12#\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x94\x01\n" +
+	"\x17DenyCertificateResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12'\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
+	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"\x8b\x01\n" +
+	"\x17AllowCertificateRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12#\n" +
+	"\rvalidate_only\x18\x03 \x01(\bR\fvalidateOnly\"\x95\x01\n" +
+	"\x18AllowCertificateResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\x12'\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset\x126\n" +
+	"\trehearsal\x18\x03 \x01(\v2\x18.controller.v1.RehearsalR\trehearsal\"X\n" +
+	"\x1dListDeniedCertificatesRequest\x127\n" +
+	"\acontext\x18\x01 \x01(\v2\x1d.controller.v1.RequestContextR\acontext\"\x83\x01\n" +
+	"\x1eListDeniedCertificatesResponse\x128\n" +
+	"\adenials\x18\x01 \x03(\v2\x1e.metadata.v1.DeniedCertificateR\adenials\x12'\n" +
+	"\x0fmetadata_offset\x18\x02 \x01(\x03R\x0emetadataOffset2\xf1\t\n" +
 	"\x0fSecurityService\x12Q\n" +
 	"\n" +
 	"CreateAcls\x12 .controller.v1.CreateAclsRequest\x1a!.controller.v1.CreateAclsResponse\x12Q\n" +
@@ -1800,7 +2178,10 @@ const file_controller_v1_security_proto_rawDesc = "" +
 	"\x15CreateDelegationToken\x12+.controller.v1.CreateDelegationTokenRequest\x1a,.controller.v1.CreateDelegationTokenResponse\x12o\n" +
 	"\x14RenewDelegationToken\x12*.controller.v1.RenewDelegationTokenRequest\x1a+.controller.v1.RenewDelegationTokenResponse\x12r\n" +
 	"\x15ExpireDelegationToken\x12+.controller.v1.ExpireDelegationTokenRequest\x1a,.controller.v1.ExpireDelegationTokenResponse\x12o\n" +
-	"\x14ListDelegationTokens\x12*.controller.v1.ListDelegationTokensRequest\x1a+.controller.v1.ListDelegationTokensResponseB;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
+	"\x14ListDelegationTokens\x12*.controller.v1.ListDelegationTokensRequest\x1a+.controller.v1.ListDelegationTokensResponse\x12`\n" +
+	"\x0fDenyCertificate\x12%.controller.v1.DenyCertificateRequest\x1a&.controller.v1.DenyCertificateResponse\x12c\n" +
+	"\x10AllowCertificate\x12&.controller.v1.AllowCertificateRequest\x1a'.controller.v1.AllowCertificateResponse\x12u\n" +
+	"\x16ListDeniedCertificates\x12,.controller.v1.ListDeniedCertificatesRequest\x1a-.controller.v1.ListDeniedCertificatesResponseB;Z9github.com/skiffmq/skiff/proto/controller/v1;controllerv1b\x06proto3"
 
 var (
 	file_controller_v1_security_proto_rawDescOnce sync.Once
@@ -1814,94 +2195,114 @@ func file_controller_v1_security_proto_rawDescGZIP() []byte {
 	return file_controller_v1_security_proto_rawDescData
 }
 
-var file_controller_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_controller_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_controller_v1_security_proto_goTypes = []any{
-	(*CreateAclsRequest)(nil),             // 0: controller.v1.CreateAclsRequest
-	(*CreateAclsResponse)(nil),            // 1: controller.v1.CreateAclsResponse
-	(*CreateAclResult)(nil),               // 2: controller.v1.CreateAclResult
-	(*AclFilter)(nil),                     // 3: controller.v1.AclFilter
-	(*DeleteAclsRequest)(nil),             // 4: controller.v1.DeleteAclsRequest
-	(*DeleteAclsResponse)(nil),            // 5: controller.v1.DeleteAclsResponse
-	(*DeleteAclsResult)(nil),              // 6: controller.v1.DeleteAclsResult
-	(*ListAclsRequest)(nil),               // 7: controller.v1.ListAclsRequest
-	(*ListAclsResponse)(nil),              // 8: controller.v1.ListAclsResponse
-	(*AlterScramCredentialsRequest)(nil),  // 9: controller.v1.AlterScramCredentialsRequest
-	(*ScramDeletion)(nil),                 // 10: controller.v1.ScramDeletion
-	(*ScramUpsertion)(nil),                // 11: controller.v1.ScramUpsertion
-	(*AlterScramCredentialsResponse)(nil), // 12: controller.v1.AlterScramCredentialsResponse
-	(*ScramResult)(nil),                   // 13: controller.v1.ScramResult
-	(*ListScramCredentialsRequest)(nil),   // 14: controller.v1.ListScramCredentialsRequest
-	(*ListScramCredentialsResponse)(nil),  // 15: controller.v1.ListScramCredentialsResponse
-	(*ScramCredentialInfo)(nil),           // 16: controller.v1.ScramCredentialInfo
-	(*CreateDelegationTokenRequest)(nil),  // 17: controller.v1.CreateDelegationTokenRequest
-	(*CreateDelegationTokenResponse)(nil), // 18: controller.v1.CreateDelegationTokenResponse
-	(*RenewDelegationTokenRequest)(nil),   // 19: controller.v1.RenewDelegationTokenRequest
-	(*RenewDelegationTokenResponse)(nil),  // 20: controller.v1.RenewDelegationTokenResponse
-	(*ExpireDelegationTokenRequest)(nil),  // 21: controller.v1.ExpireDelegationTokenRequest
-	(*ExpireDelegationTokenResponse)(nil), // 22: controller.v1.ExpireDelegationTokenResponse
-	(*ListDelegationTokensRequest)(nil),   // 23: controller.v1.ListDelegationTokensRequest
-	(*ListDelegationTokensResponse)(nil),  // 24: controller.v1.ListDelegationTokensResponse
-	(*RequestContext)(nil),                // 25: controller.v1.RequestContext
-	(*v1.AccessControlEntry)(nil),         // 26: metadata.v1.AccessControlEntry
-	(*Rehearsal)(nil),                     // 27: controller.v1.Rehearsal
-	(*Error)(nil),                         // 28: controller.v1.Error
-	(*v1.DelegationToken)(nil),            // 29: metadata.v1.DelegationToken
+	(*CreateAclsRequest)(nil),              // 0: controller.v1.CreateAclsRequest
+	(*CreateAclsResponse)(nil),             // 1: controller.v1.CreateAclsResponse
+	(*CreateAclResult)(nil),                // 2: controller.v1.CreateAclResult
+	(*AclFilter)(nil),                      // 3: controller.v1.AclFilter
+	(*DeleteAclsRequest)(nil),              // 4: controller.v1.DeleteAclsRequest
+	(*DeleteAclsResponse)(nil),             // 5: controller.v1.DeleteAclsResponse
+	(*DeleteAclsResult)(nil),               // 6: controller.v1.DeleteAclsResult
+	(*ListAclsRequest)(nil),                // 7: controller.v1.ListAclsRequest
+	(*ListAclsResponse)(nil),               // 8: controller.v1.ListAclsResponse
+	(*AlterScramCredentialsRequest)(nil),   // 9: controller.v1.AlterScramCredentialsRequest
+	(*ScramDeletion)(nil),                  // 10: controller.v1.ScramDeletion
+	(*ScramUpsertion)(nil),                 // 11: controller.v1.ScramUpsertion
+	(*AlterScramCredentialsResponse)(nil),  // 12: controller.v1.AlterScramCredentialsResponse
+	(*ScramResult)(nil),                    // 13: controller.v1.ScramResult
+	(*ListScramCredentialsRequest)(nil),    // 14: controller.v1.ListScramCredentialsRequest
+	(*ListScramCredentialsResponse)(nil),   // 15: controller.v1.ListScramCredentialsResponse
+	(*ScramCredentialInfo)(nil),            // 16: controller.v1.ScramCredentialInfo
+	(*CreateDelegationTokenRequest)(nil),   // 17: controller.v1.CreateDelegationTokenRequest
+	(*CreateDelegationTokenResponse)(nil),  // 18: controller.v1.CreateDelegationTokenResponse
+	(*RenewDelegationTokenRequest)(nil),    // 19: controller.v1.RenewDelegationTokenRequest
+	(*RenewDelegationTokenResponse)(nil),   // 20: controller.v1.RenewDelegationTokenResponse
+	(*ExpireDelegationTokenRequest)(nil),   // 21: controller.v1.ExpireDelegationTokenRequest
+	(*ExpireDelegationTokenResponse)(nil),  // 22: controller.v1.ExpireDelegationTokenResponse
+	(*ListDelegationTokensRequest)(nil),    // 23: controller.v1.ListDelegationTokensRequest
+	(*ListDelegationTokensResponse)(nil),   // 24: controller.v1.ListDelegationTokensResponse
+	(*DenyCertificateRequest)(nil),         // 25: controller.v1.DenyCertificateRequest
+	(*DenyCertificateResponse)(nil),        // 26: controller.v1.DenyCertificateResponse
+	(*AllowCertificateRequest)(nil),        // 27: controller.v1.AllowCertificateRequest
+	(*AllowCertificateResponse)(nil),       // 28: controller.v1.AllowCertificateResponse
+	(*ListDeniedCertificatesRequest)(nil),  // 29: controller.v1.ListDeniedCertificatesRequest
+	(*ListDeniedCertificatesResponse)(nil), // 30: controller.v1.ListDeniedCertificatesResponse
+	(*RequestContext)(nil),                 // 31: controller.v1.RequestContext
+	(*v1.AccessControlEntry)(nil),          // 32: metadata.v1.AccessControlEntry
+	(*Rehearsal)(nil),                      // 33: controller.v1.Rehearsal
+	(*Error)(nil),                          // 34: controller.v1.Error
+	(*v1.DelegationToken)(nil),             // 35: metadata.v1.DelegationToken
+	(*v1.DeniedCertificate)(nil),           // 36: metadata.v1.DeniedCertificate
 }
 var file_controller_v1_security_proto_depIdxs = []int32{
-	25, // 0: controller.v1.CreateAclsRequest.context:type_name -> controller.v1.RequestContext
-	26, // 1: controller.v1.CreateAclsRequest.entries:type_name -> metadata.v1.AccessControlEntry
+	31, // 0: controller.v1.CreateAclsRequest.context:type_name -> controller.v1.RequestContext
+	32, // 1: controller.v1.CreateAclsRequest.entries:type_name -> metadata.v1.AccessControlEntry
 	2,  // 2: controller.v1.CreateAclsResponse.results:type_name -> controller.v1.CreateAclResult
-	27, // 3: controller.v1.CreateAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	28, // 4: controller.v1.CreateAclResult.error:type_name -> controller.v1.Error
-	25, // 5: controller.v1.DeleteAclsRequest.context:type_name -> controller.v1.RequestContext
+	33, // 3: controller.v1.CreateAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	34, // 4: controller.v1.CreateAclResult.error:type_name -> controller.v1.Error
+	31, // 5: controller.v1.DeleteAclsRequest.context:type_name -> controller.v1.RequestContext
 	3,  // 6: controller.v1.DeleteAclsRequest.filters:type_name -> controller.v1.AclFilter
 	6,  // 7: controller.v1.DeleteAclsResponse.results:type_name -> controller.v1.DeleteAclsResult
-	27, // 8: controller.v1.DeleteAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	28, // 9: controller.v1.DeleteAclsResult.error:type_name -> controller.v1.Error
-	26, // 10: controller.v1.DeleteAclsResult.entries:type_name -> metadata.v1.AccessControlEntry
-	25, // 11: controller.v1.ListAclsRequest.context:type_name -> controller.v1.RequestContext
+	33, // 8: controller.v1.DeleteAclsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	34, // 9: controller.v1.DeleteAclsResult.error:type_name -> controller.v1.Error
+	32, // 10: controller.v1.DeleteAclsResult.entries:type_name -> metadata.v1.AccessControlEntry
+	31, // 11: controller.v1.ListAclsRequest.context:type_name -> controller.v1.RequestContext
 	3,  // 12: controller.v1.ListAclsRequest.filter:type_name -> controller.v1.AclFilter
-	26, // 13: controller.v1.ListAclsResponse.entries:type_name -> metadata.v1.AccessControlEntry
-	25, // 14: controller.v1.AlterScramCredentialsRequest.context:type_name -> controller.v1.RequestContext
+	32, // 13: controller.v1.ListAclsResponse.entries:type_name -> metadata.v1.AccessControlEntry
+	31, // 14: controller.v1.AlterScramCredentialsRequest.context:type_name -> controller.v1.RequestContext
 	10, // 15: controller.v1.AlterScramCredentialsRequest.deletions:type_name -> controller.v1.ScramDeletion
 	11, // 16: controller.v1.AlterScramCredentialsRequest.upsertions:type_name -> controller.v1.ScramUpsertion
 	13, // 17: controller.v1.AlterScramCredentialsResponse.results:type_name -> controller.v1.ScramResult
-	27, // 18: controller.v1.AlterScramCredentialsResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	28, // 19: controller.v1.ScramResult.error:type_name -> controller.v1.Error
-	25, // 20: controller.v1.ListScramCredentialsRequest.context:type_name -> controller.v1.RequestContext
+	33, // 18: controller.v1.AlterScramCredentialsResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	34, // 19: controller.v1.ScramResult.error:type_name -> controller.v1.Error
+	31, // 20: controller.v1.ListScramCredentialsRequest.context:type_name -> controller.v1.RequestContext
 	16, // 21: controller.v1.ListScramCredentialsResponse.credentials:type_name -> controller.v1.ScramCredentialInfo
-	25, // 22: controller.v1.CreateDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
-	29, // 23: controller.v1.CreateDelegationTokenResponse.token:type_name -> metadata.v1.DelegationToken
-	27, // 24: controller.v1.CreateDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	25, // 25: controller.v1.RenewDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
-	27, // 26: controller.v1.RenewDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	25, // 27: controller.v1.ExpireDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
-	27, // 28: controller.v1.ExpireDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
-	25, // 29: controller.v1.ListDelegationTokensRequest.context:type_name -> controller.v1.RequestContext
-	29, // 30: controller.v1.ListDelegationTokensResponse.tokens:type_name -> metadata.v1.DelegationToken
-	0,  // 31: controller.v1.SecurityService.CreateAcls:input_type -> controller.v1.CreateAclsRequest
-	4,  // 32: controller.v1.SecurityService.DeleteAcls:input_type -> controller.v1.DeleteAclsRequest
-	7,  // 33: controller.v1.SecurityService.ListAcls:input_type -> controller.v1.ListAclsRequest
-	9,  // 34: controller.v1.SecurityService.AlterScramCredentials:input_type -> controller.v1.AlterScramCredentialsRequest
-	14, // 35: controller.v1.SecurityService.ListScramCredentials:input_type -> controller.v1.ListScramCredentialsRequest
-	17, // 36: controller.v1.SecurityService.CreateDelegationToken:input_type -> controller.v1.CreateDelegationTokenRequest
-	19, // 37: controller.v1.SecurityService.RenewDelegationToken:input_type -> controller.v1.RenewDelegationTokenRequest
-	21, // 38: controller.v1.SecurityService.ExpireDelegationToken:input_type -> controller.v1.ExpireDelegationTokenRequest
-	23, // 39: controller.v1.SecurityService.ListDelegationTokens:input_type -> controller.v1.ListDelegationTokensRequest
-	1,  // 40: controller.v1.SecurityService.CreateAcls:output_type -> controller.v1.CreateAclsResponse
-	5,  // 41: controller.v1.SecurityService.DeleteAcls:output_type -> controller.v1.DeleteAclsResponse
-	8,  // 42: controller.v1.SecurityService.ListAcls:output_type -> controller.v1.ListAclsResponse
-	12, // 43: controller.v1.SecurityService.AlterScramCredentials:output_type -> controller.v1.AlterScramCredentialsResponse
-	15, // 44: controller.v1.SecurityService.ListScramCredentials:output_type -> controller.v1.ListScramCredentialsResponse
-	18, // 45: controller.v1.SecurityService.CreateDelegationToken:output_type -> controller.v1.CreateDelegationTokenResponse
-	20, // 46: controller.v1.SecurityService.RenewDelegationToken:output_type -> controller.v1.RenewDelegationTokenResponse
-	22, // 47: controller.v1.SecurityService.ExpireDelegationToken:output_type -> controller.v1.ExpireDelegationTokenResponse
-	24, // 48: controller.v1.SecurityService.ListDelegationTokens:output_type -> controller.v1.ListDelegationTokensResponse
-	40, // [40:49] is the sub-list for method output_type
-	31, // [31:40] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	31, // 22: controller.v1.CreateDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
+	35, // 23: controller.v1.CreateDelegationTokenResponse.token:type_name -> metadata.v1.DelegationToken
+	33, // 24: controller.v1.CreateDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	31, // 25: controller.v1.RenewDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
+	33, // 26: controller.v1.RenewDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	31, // 27: controller.v1.ExpireDelegationTokenRequest.context:type_name -> controller.v1.RequestContext
+	33, // 28: controller.v1.ExpireDelegationTokenResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	31, // 29: controller.v1.ListDelegationTokensRequest.context:type_name -> controller.v1.RequestContext
+	35, // 30: controller.v1.ListDelegationTokensResponse.tokens:type_name -> metadata.v1.DelegationToken
+	31, // 31: controller.v1.DenyCertificateRequest.context:type_name -> controller.v1.RequestContext
+	36, // 32: controller.v1.DenyCertificateRequest.denial:type_name -> metadata.v1.DeniedCertificate
+	33, // 33: controller.v1.DenyCertificateResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	31, // 34: controller.v1.AllowCertificateRequest.context:type_name -> controller.v1.RequestContext
+	33, // 35: controller.v1.AllowCertificateResponse.rehearsal:type_name -> controller.v1.Rehearsal
+	31, // 36: controller.v1.ListDeniedCertificatesRequest.context:type_name -> controller.v1.RequestContext
+	36, // 37: controller.v1.ListDeniedCertificatesResponse.denials:type_name -> metadata.v1.DeniedCertificate
+	0,  // 38: controller.v1.SecurityService.CreateAcls:input_type -> controller.v1.CreateAclsRequest
+	4,  // 39: controller.v1.SecurityService.DeleteAcls:input_type -> controller.v1.DeleteAclsRequest
+	7,  // 40: controller.v1.SecurityService.ListAcls:input_type -> controller.v1.ListAclsRequest
+	9,  // 41: controller.v1.SecurityService.AlterScramCredentials:input_type -> controller.v1.AlterScramCredentialsRequest
+	14, // 42: controller.v1.SecurityService.ListScramCredentials:input_type -> controller.v1.ListScramCredentialsRequest
+	17, // 43: controller.v1.SecurityService.CreateDelegationToken:input_type -> controller.v1.CreateDelegationTokenRequest
+	19, // 44: controller.v1.SecurityService.RenewDelegationToken:input_type -> controller.v1.RenewDelegationTokenRequest
+	21, // 45: controller.v1.SecurityService.ExpireDelegationToken:input_type -> controller.v1.ExpireDelegationTokenRequest
+	23, // 46: controller.v1.SecurityService.ListDelegationTokens:input_type -> controller.v1.ListDelegationTokensRequest
+	25, // 47: controller.v1.SecurityService.DenyCertificate:input_type -> controller.v1.DenyCertificateRequest
+	27, // 48: controller.v1.SecurityService.AllowCertificate:input_type -> controller.v1.AllowCertificateRequest
+	29, // 49: controller.v1.SecurityService.ListDeniedCertificates:input_type -> controller.v1.ListDeniedCertificatesRequest
+	1,  // 50: controller.v1.SecurityService.CreateAcls:output_type -> controller.v1.CreateAclsResponse
+	5,  // 51: controller.v1.SecurityService.DeleteAcls:output_type -> controller.v1.DeleteAclsResponse
+	8,  // 52: controller.v1.SecurityService.ListAcls:output_type -> controller.v1.ListAclsResponse
+	12, // 53: controller.v1.SecurityService.AlterScramCredentials:output_type -> controller.v1.AlterScramCredentialsResponse
+	15, // 54: controller.v1.SecurityService.ListScramCredentials:output_type -> controller.v1.ListScramCredentialsResponse
+	18, // 55: controller.v1.SecurityService.CreateDelegationToken:output_type -> controller.v1.CreateDelegationTokenResponse
+	20, // 56: controller.v1.SecurityService.RenewDelegationToken:output_type -> controller.v1.RenewDelegationTokenResponse
+	22, // 57: controller.v1.SecurityService.ExpireDelegationToken:output_type -> controller.v1.ExpireDelegationTokenResponse
+	24, // 58: controller.v1.SecurityService.ListDelegationTokens:output_type -> controller.v1.ListDelegationTokensResponse
+	26, // 59: controller.v1.SecurityService.DenyCertificate:output_type -> controller.v1.DenyCertificateResponse
+	28, // 60: controller.v1.SecurityService.AllowCertificate:output_type -> controller.v1.AllowCertificateResponse
+	30, // 61: controller.v1.SecurityService.ListDeniedCertificates:output_type -> controller.v1.ListDeniedCertificatesResponse
+	50, // [50:62] is the sub-list for method output_type
+	38, // [38:50] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_security_proto_init() }
@@ -1918,7 +2319,7 @@ func file_controller_v1_security_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_security_proto_rawDesc), len(file_controller_v1_security_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

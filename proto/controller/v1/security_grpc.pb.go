@@ -19,23 +19,26 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	SecurityService_CreateAcls_FullMethodName            = "/controller.v1.SecurityService/CreateAcls"
-	SecurityService_DeleteAcls_FullMethodName            = "/controller.v1.SecurityService/DeleteAcls"
-	SecurityService_ListAcls_FullMethodName              = "/controller.v1.SecurityService/ListAcls"
-	SecurityService_AlterScramCredentials_FullMethodName = "/controller.v1.SecurityService/AlterScramCredentials"
-	SecurityService_ListScramCredentials_FullMethodName  = "/controller.v1.SecurityService/ListScramCredentials"
-	SecurityService_CreateDelegationToken_FullMethodName = "/controller.v1.SecurityService/CreateDelegationToken"
-	SecurityService_RenewDelegationToken_FullMethodName  = "/controller.v1.SecurityService/RenewDelegationToken"
-	SecurityService_ExpireDelegationToken_FullMethodName = "/controller.v1.SecurityService/ExpireDelegationToken"
-	SecurityService_ListDelegationTokens_FullMethodName  = "/controller.v1.SecurityService/ListDelegationTokens"
+	SecurityService_CreateAcls_FullMethodName             = "/controller.v1.SecurityService/CreateAcls"
+	SecurityService_DeleteAcls_FullMethodName             = "/controller.v1.SecurityService/DeleteAcls"
+	SecurityService_ListAcls_FullMethodName               = "/controller.v1.SecurityService/ListAcls"
+	SecurityService_AlterScramCredentials_FullMethodName  = "/controller.v1.SecurityService/AlterScramCredentials"
+	SecurityService_ListScramCredentials_FullMethodName   = "/controller.v1.SecurityService/ListScramCredentials"
+	SecurityService_CreateDelegationToken_FullMethodName  = "/controller.v1.SecurityService/CreateDelegationToken"
+	SecurityService_RenewDelegationToken_FullMethodName   = "/controller.v1.SecurityService/RenewDelegationToken"
+	SecurityService_ExpireDelegationToken_FullMethodName  = "/controller.v1.SecurityService/ExpireDelegationToken"
+	SecurityService_ListDelegationTokens_FullMethodName   = "/controller.v1.SecurityService/ListDelegationTokens"
+	SecurityService_DenyCertificate_FullMethodName        = "/controller.v1.SecurityService/DenyCertificate"
+	SecurityService_AllowCertificate_FullMethodName       = "/controller.v1.SecurityService/AllowCertificate"
+	SecurityService_ListDeniedCertificates_FullMethodName = "/controller.v1.SecurityService/ListDeniedCertificates"
 )
 
 // SecurityServiceClient is the client API for SecurityService service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
-// nodes return NOT_CONTROLLER.
+// SecurityService manages ACLs, SCRAM credentials, delegation tokens and denied certificates. Only the active controller
+// serves it; other nodes return NOT_CONTROLLER.
 type SecurityServiceClient interface {
 	// CreateAcls adds ACLs (Kafka's CreateAcls).
 	CreateAcls(ctx context.Context, in *CreateAclsRequest, opts ...grpc.CallOption) (*CreateAclsResponse, error)
@@ -56,6 +59,12 @@ type SecurityServiceClient interface {
 	ExpireDelegationToken(ctx context.Context, in *ExpireDelegationTokenRequest, opts ...grpc.CallOption) (*ExpireDelegationTokenResponse, error)
 	// ListDelegationTokens lists tokens. Only the owner of a token can get its HMAC.
 	ListDelegationTokens(ctx context.Context, in *ListDelegationTokensRequest, opts ...grpc.CallOption) (*ListDelegationTokensResponse, error)
+	// DenyCertificate makes all nodes refuse the certificates with one name.
+	DenyCertificate(ctx context.Context, in *DenyCertificateRequest, opts ...grpc.CallOption) (*DenyCertificateResponse, error)
+	// AllowCertificate removes a denial.
+	AllowCertificate(ctx context.Context, in *AllowCertificateRequest, opts ...grpc.CallOption) (*AllowCertificateResponse, error)
+	// ListDeniedCertificates lists the denials.
+	ListDeniedCertificates(ctx context.Context, in *ListDeniedCertificatesRequest, opts ...grpc.CallOption) (*ListDeniedCertificatesResponse, error)
 }
 
 type securityServiceClient struct {
@@ -156,12 +165,42 @@ func (c *securityServiceClient) ListDelegationTokens(ctx context.Context, in *Li
 	return out, nil
 }
 
+func (c *securityServiceClient) DenyCertificate(ctx context.Context, in *DenyCertificateRequest, opts ...grpc.CallOption) (*DenyCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DenyCertificateResponse)
+	err := c.cc.Invoke(ctx, SecurityService_DenyCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *securityServiceClient) AllowCertificate(ctx context.Context, in *AllowCertificateRequest, opts ...grpc.CallOption) (*AllowCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AllowCertificateResponse)
+	err := c.cc.Invoke(ctx, SecurityService_AllowCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *securityServiceClient) ListDeniedCertificates(ctx context.Context, in *ListDeniedCertificatesRequest, opts ...grpc.CallOption) (*ListDeniedCertificatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListDeniedCertificatesResponse)
+	err := c.cc.Invoke(ctx, SecurityService_ListDeniedCertificates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // SecurityServiceServer is the server API for SecurityService service.
 // All implementations must embed UnimplementedSecurityServiceServer
 // for forward compatibility.
 //
-// SecurityService manages ACLs, SCRAM credentials and delegation tokens. Only the active controller serves it; other
-// nodes return NOT_CONTROLLER.
+// SecurityService manages ACLs, SCRAM credentials, delegation tokens and denied certificates. Only the active controller
+// serves it; other nodes return NOT_CONTROLLER.
 type SecurityServiceServer interface {
 	// CreateAcls adds ACLs (Kafka's CreateAcls).
 	CreateAcls(context.Context, *CreateAclsRequest) (*CreateAclsResponse, error)
@@ -182,6 +221,12 @@ type SecurityServiceServer interface {
 	ExpireDelegationToken(context.Context, *ExpireDelegationTokenRequest) (*ExpireDelegationTokenResponse, error)
 	// ListDelegationTokens lists tokens. Only the owner of a token can get its HMAC.
 	ListDelegationTokens(context.Context, *ListDelegationTokensRequest) (*ListDelegationTokensResponse, error)
+	// DenyCertificate makes all nodes refuse the certificates with one name.
+	DenyCertificate(context.Context, *DenyCertificateRequest) (*DenyCertificateResponse, error)
+	// AllowCertificate removes a denial.
+	AllowCertificate(context.Context, *AllowCertificateRequest) (*AllowCertificateResponse, error)
+	// ListDeniedCertificates lists the denials.
+	ListDeniedCertificates(context.Context, *ListDeniedCertificatesRequest) (*ListDeniedCertificatesResponse, error)
 	mustEmbedUnimplementedSecurityServiceServer()
 }
 
@@ -218,6 +263,15 @@ func (UnimplementedSecurityServiceServer) ExpireDelegationToken(context.Context,
 }
 func (UnimplementedSecurityServiceServer) ListDelegationTokens(context.Context, *ListDelegationTokensRequest) (*ListDelegationTokensResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ListDelegationTokens not implemented")
+}
+func (UnimplementedSecurityServiceServer) DenyCertificate(context.Context, *DenyCertificateRequest) (*DenyCertificateResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method DenyCertificate not implemented")
+}
+func (UnimplementedSecurityServiceServer) AllowCertificate(context.Context, *AllowCertificateRequest) (*AllowCertificateResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method AllowCertificate not implemented")
+}
+func (UnimplementedSecurityServiceServer) ListDeniedCertificates(context.Context, *ListDeniedCertificatesRequest) (*ListDeniedCertificatesResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ListDeniedCertificates not implemented")
 }
 func (UnimplementedSecurityServiceServer) mustEmbedUnimplementedSecurityServiceServer() {}
 func (UnimplementedSecurityServiceServer) testEmbeddedByValue()                         {}
@@ -402,6 +456,60 @@ func _SecurityService_ListDelegationTokens_Handler(srv interface{}, ctx context.
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SecurityService_DenyCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DenyCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServiceServer).DenyCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SecurityService_DenyCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServiceServer).DenyCertificate(ctx, req.(*DenyCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SecurityService_AllowCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AllowCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServiceServer).AllowCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SecurityService_AllowCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServiceServer).AllowCertificate(ctx, req.(*AllowCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _SecurityService_ListDeniedCertificates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListDeniedCertificatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServiceServer).ListDeniedCertificates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SecurityService_ListDeniedCertificates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServiceServer).ListDeniedCertificates(ctx, req.(*ListDeniedCertificatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // SecurityService_ServiceDesc is the grpc.ServiceDesc for SecurityService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -444,6 +552,18 @@ var SecurityService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListDelegationTokens",
 			Handler:    _SecurityService_ListDelegationTokens_Handler,
+		},
+		{
+			MethodName: "DenyCertificate",
+			Handler:    _SecurityService_DenyCertificate_Handler,
+		},
+		{
+			MethodName: "AllowCertificate",
+			Handler:    _SecurityService_AllowCertificate_Handler,
+		},
+		{
+			MethodName: "ListDeniedCertificates",
+			Handler:    _SecurityService_ListDeniedCertificates_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

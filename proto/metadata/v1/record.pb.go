@@ -578,6 +578,8 @@ type Record struct {
 	//	*Record_RecoveryElected
 	//	*Record_RequestAnswered
 	//	*Record_QuorumVoter
+	//	*Record_DeniedCertificate
+	//	*Record_RemoveDeniedCertificate
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -845,6 +847,24 @@ func (x *Record) GetQuorumVoter() *QuorumVoter {
 	return nil
 }
 
+func (x *Record) GetDeniedCertificate() *DeniedCertificate {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_DeniedCertificate); ok {
+			return x.DeniedCertificate
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetRemoveDeniedCertificate() *RemoveDeniedCertificate {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_RemoveDeniedCertificate); ok {
+			return x.RemoveDeniedCertificate
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -974,6 +994,16 @@ type Record_QuorumVoter struct {
 	QuorumVoter *QuorumVoter `protobuf:"bytes,27,opt,name=quorum_voter,json=quorumVoter,proto3,oneof"`
 }
 
+type Record_DeniedCertificate struct {
+	// denied_certificate: see DeniedCertificate.
+	DeniedCertificate *DeniedCertificate `protobuf:"bytes,28,opt,name=denied_certificate,json=deniedCertificate,proto3,oneof"`
+}
+
+type Record_RemoveDeniedCertificate struct {
+	// remove_denied_certificate: see RemoveDeniedCertificate.
+	RemoveDeniedCertificate *RemoveDeniedCertificate `protobuf:"bytes,29,opt,name=remove_denied_certificate,json=removeDeniedCertificate,proto3,oneof"`
+}
+
 func (*Record_PartitionChange) isRecord_Kind() {}
 
 func (*Record_Partition) isRecord_Kind() {}
@@ -1023,6 +1053,10 @@ func (*Record_RecoveryElected) isRecord_Kind() {}
 func (*Record_RequestAnswered) isRecord_Kind() {}
 
 func (*Record_QuorumVoter) isRecord_Kind() {}
+
+func (*Record_DeniedCertificate) isRecord_Kind() {}
+
+func (*Record_RemoveDeniedCertificate) isRecord_Kind() {}
 
 // BrokerIDs wraps a list of broker ids, so that an absent list differs from an empty one.
 type BrokerIDs struct {
@@ -3404,6 +3438,134 @@ func (x *RemoveDelegationToken) GetTokenId() string {
 	return ""
 }
 
+// DeniedCertificate makes all nodes refuse the certificates with one name. It replaces an earlier record of that name.
+type DeniedCertificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name is a node name (skiff://prod/broker/4), a principal (User:CN=alice) or the fingerprint of a key (key-sha256:HEX).
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// reason is the operator's note. It may be empty.
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// time_ms is when the name was denied, milliseconds since 1970 UTC.
+	TimeMs int64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// successor_key, if set, is the fingerprint of a key that still works under this name.
+	SuccessorKey string `protobuf:"bytes,4,opt,name=successor_key,json=successorKey,proto3" json:"successor_key,omitempty"`
+	// successor_not_before_ms is when the successor's certificate became valid. Certificates that became valid later work too.
+	SuccessorNotBeforeMs int64 `protobuf:"varint,5,opt,name=successor_not_before_ms,json=successorNotBeforeMs,proto3" json:"successor_not_before_ms,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *DeniedCertificate) Reset() {
+	*x = DeniedCertificate{}
+	mi := &file_metadata_v1_record_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeniedCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeniedCertificate) ProtoMessage() {}
+
+func (x *DeniedCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeniedCertificate.ProtoReflect.Descriptor instead.
+func (*DeniedCertificate) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *DeniedCertificate) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DeniedCertificate) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DeniedCertificate) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *DeniedCertificate) GetSuccessorKey() string {
+	if x != nil {
+		return x.SuccessorKey
+	}
+	return ""
+}
+
+func (x *DeniedCertificate) GetSuccessorNotBeforeMs() int64 {
+	if x != nil {
+		return x.SuccessorNotBeforeMs
+	}
+	return 0
+}
+
+// RemoveDeniedCertificate lets the certificates with one name work again.
+type RemoveDeniedCertificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// name of the DeniedCertificate.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveDeniedCertificate) Reset() {
+	*x = RemoveDeniedCertificate{}
+	mi := &file_metadata_v1_record_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveDeniedCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveDeniedCertificate) ProtoMessage() {}
+
+func (x *RemoveDeniedCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_metadata_v1_record_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveDeniedCertificate.ProtoReflect.Descriptor instead.
+func (*RemoveDeniedCertificate) Descriptor() ([]byte, []int) {
+	return file_metadata_v1_record_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *RemoveDeniedCertificate) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 var File_metadata_v1_record_proto protoreflect.FileDescriptor
 
 const file_metadata_v1_record_proto_rawDesc = "" +
@@ -3443,7 +3605,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\frequest_kind\x18\x03 \x01(\tR\vrequestKind\"0\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xdf\x0e\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\x94\x10\n" +
 	"\x06Record\x12I\n" +
 	"\x10partition_change\x18\x01 \x01(\v2\x1c.metadata.v1.PartitionChangeH\x00R\x0fpartitionChange\x126\n" +
 	"\tpartition\x18\x02 \x01(\v2\x16.metadata.v1.PartitionH\x00R\tpartition\x12*\n" +
@@ -3470,7 +3632,9 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x11lineage_confirmed\x18\x18 \x01(\v2\x1d.metadata.v1.LineageConfirmedH\x00R\x10lineageConfirmed\x12I\n" +
 	"\x10recovery_elected\x18\x19 \x01(\v2\x1c.metadata.v1.RecoveryElectedH\x00R\x0frecoveryElected\x12I\n" +
 	"\x10request_answered\x18\x1a \x01(\v2\x1c.metadata.v1.RequestAnsweredH\x00R\x0frequestAnswered\x12=\n" +
-	"\fquorum_voter\x18\x1b \x01(\v2\x18.metadata.v1.QuorumVoterH\x00R\vquorumVoterB\x06\n" +
+	"\fquorum_voter\x18\x1b \x01(\v2\x18.metadata.v1.QuorumVoterH\x00R\vquorumVoter\x12O\n" +
+	"\x12denied_certificate\x18\x1c \x01(\v2\x1e.metadata.v1.DeniedCertificateH\x00R\x11deniedCertificate\x12b\n" +
+	"\x19remove_denied_certificate\x18\x1d \x01(\v2$.metadata.v1.RemoveDeniedCertificateH\x00R\x17removeDeniedCertificateB\x06\n" +
 	"\x04kind\"\x1d\n" +
 	"\tBrokerIDs\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x05R\x03ids\"$\n" +
@@ -3676,7 +3840,15 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\vmax_time_ms\x18\a \x01(\x03R\tmaxTimeMs\x12B\n" +
 	"\vcredentials\x18\b \x03(\v2 .metadata.v1.UserScramCredentialR\vcredentials\"2\n" +
 	"\x15RemoveDelegationToken\x12\x19\n" +
-	"\btoken_id\x18\x01 \x01(\tR\atokenId*Z\n" +
+	"\btoken_id\x18\x01 \x01(\tR\atokenId\"\xb4\x01\n" +
+	"\x11DeniedCertificate\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x03R\x06timeMs\x12#\n" +
+	"\rsuccessor_key\x18\x04 \x01(\tR\fsuccessorKey\x125\n" +
+	"\x17successor_not_before_ms\x18\x05 \x01(\x03R\x14successorNotBeforeMs\"-\n" +
+	"\x17RemoveDeniedCertificate\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*Z\n" +
 	"\n" +
 	"BrokerHold\x12\x1b\n" +
 	"\x17BROKER_HOLD_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -3700,7 +3872,7 @@ func file_metadata_v1_record_proto_rawDescGZIP() []byte {
 }
 
 var file_metadata_v1_record_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_metadata_v1_record_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
 var file_metadata_v1_record_proto_goTypes = []any{
 	(BrokerHold)(0),                   // 0: metadata.v1.BrokerHold
 	(ConfigResourceType)(0),           // 1: metadata.v1.ConfigResourceType
@@ -3742,6 +3914,8 @@ var file_metadata_v1_record_proto_goTypes = []any{
 	(*RemoveUserScramCredential)(nil), // 37: metadata.v1.RemoveUserScramCredential
 	(*DelegationToken)(nil),           // 38: metadata.v1.DelegationToken
 	(*RemoveDelegationToken)(nil),     // 39: metadata.v1.RemoveDelegationToken
+	(*DeniedCertificate)(nil),         // 40: metadata.v1.DeniedCertificate
+	(*RemoveDeniedCertificate)(nil),   // 41: metadata.v1.RemoveDeniedCertificate
 }
 var file_metadata_v1_record_proto_depIdxs = []int32{
 	2,  // 0: metadata.v1.Envelope.lineage:type_name -> metadata.v1.LineageID
@@ -3774,32 +3948,34 @@ var file_metadata_v1_record_proto_depIdxs = []int32{
 	27, // 27: metadata.v1.Record.recovery_elected:type_name -> metadata.v1.RecoveryElected
 	33, // 28: metadata.v1.Record.request_answered:type_name -> metadata.v1.RequestAnswered
 	24, // 29: metadata.v1.Record.quorum_voter:type_name -> metadata.v1.QuorumVoter
-	9,  // 30: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
-	9,  // 31: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 32: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 33: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 34: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
-	9,  // 35: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
-	10, // 36: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
-	15, // 37: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
-	16, // 38: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
-	0,  // 39: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
-	10, // 40: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
-	10, // 41: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
-	0,  // 42: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
-	1,  // 43: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
-	15, // 44: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
-	16, // 45: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
-	2,  // 46: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
-	3,  // 47: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
-	28, // 48: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
-	32, // 49: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
-	36, // 50: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	40, // 30: metadata.v1.Record.denied_certificate:type_name -> metadata.v1.DeniedCertificate
+	41, // 31: metadata.v1.Record.remove_denied_certificate:type_name -> metadata.v1.RemoveDeniedCertificate
+	9,  // 32: metadata.v1.PartitionChange.isr:type_name -> metadata.v1.BrokerIDs
+	9,  // 33: metadata.v1.PartitionChange.replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 34: metadata.v1.PartitionChange.removing_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 35: metadata.v1.PartitionChange.adding_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 36: metadata.v1.PartitionChange.eligible_leader_replicas:type_name -> metadata.v1.BrokerIDs
+	9,  // 37: metadata.v1.PartitionChange.last_known_elr:type_name -> metadata.v1.BrokerIDs
+	10, // 38: metadata.v1.PartitionChange.directories:type_name -> metadata.v1.DirectoryIDs
+	15, // 39: metadata.v1.RegisterBroker.listeners:type_name -> metadata.v1.Listener
+	16, // 40: metadata.v1.RegisterBroker.features:type_name -> metadata.v1.Feature
+	0,  // 41: metadata.v1.RegisterBroker.hold:type_name -> metadata.v1.BrokerHold
+	10, // 42: metadata.v1.BrokerRegistrationChange.directories:type_name -> metadata.v1.DirectoryIDs
+	10, // 43: metadata.v1.BrokerRegistrationChange.cordoned_directories:type_name -> metadata.v1.DirectoryIDs
+	0,  // 44: metadata.v1.BrokerRegistrationChange.hold:type_name -> metadata.v1.BrokerHold
+	1,  // 45: metadata.v1.Config.resource_type:type_name -> metadata.v1.ConfigResourceType
+	15, // 46: metadata.v1.ControllerRegistered.listeners:type_name -> metadata.v1.Listener
+	16, // 47: metadata.v1.ControllerRegistered.features:type_name -> metadata.v1.Feature
+	2,  // 48: metadata.v1.LineageStarted.lineage:type_name -> metadata.v1.LineageID
+	3,  // 49: metadata.v1.LineageStarted.ancestors:type_name -> metadata.v1.LineageAncestor
+	28, // 50: metadata.v1.RecoveryElected.late:type_name -> metadata.v1.LateInventory
+	32, // 51: metadata.v1.ClientQuota.entity:type_name -> metadata.v1.QuotaEntity
+	36, // 52: metadata.v1.DelegationToken.credentials:type_name -> metadata.v1.UserScramCredential
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_metadata_v1_record_proto_init() }
@@ -3834,6 +4010,8 @@ func file_metadata_v1_record_proto_init() {
 		(*Record_RecoveryElected)(nil),
 		(*Record_RequestAnswered)(nil),
 		(*Record_QuorumVoter)(nil),
+		(*Record_DeniedCertificate)(nil),
+		(*Record_RemoveDeniedCertificate)(nil),
 	}
 	file_metadata_v1_record_proto_msgTypes[12].OneofWrappers = []any{}
 	file_metadata_v1_record_proto_msgTypes[15].OneofWrappers = []any{}
@@ -3847,7 +4025,7 @@ func file_metadata_v1_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metadata_v1_record_proto_rawDesc), len(file_metadata_v1_record_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   38,
+			NumMessages:   40,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

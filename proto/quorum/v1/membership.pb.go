@@ -7,6 +7,7 @@
 package quorumv1
 
 import (
+	v11 "github.com/skiffmq/skiff/proto/controller/v1"
 	v1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
@@ -145,7 +146,9 @@ type ChangeQuorumRequest struct {
 	// dry_run checks the request and writes nothing.
 	DryRun bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// cause names the client for which a broker forwards the request.
-	Cause         *v1.Cause `protobuf:"bytes,7,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause *v1.Cause `protobuf:"bytes,7,opt,name=cause,proto3" json:"cause,omitempty"`
+	// forwarded_by is set if a broker forwards the request. Builds below level 3 of skiff.version do not send it.
+	ForwardedBy   *v11.ForwardingBroker `protobuf:"bytes,8,opt,name=forwarded_by,json=forwardedBy,proto3" json:"forwarded_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +228,13 @@ func (x *ChangeQuorumRequest) GetDryRun() bool {
 func (x *ChangeQuorumRequest) GetCause() *v1.Cause {
 	if x != nil {
 		return x.Cause
+	}
+	return nil
+}
+
+func (x *ChangeQuorumRequest) GetForwardedBy() *v11.ForwardingBroker {
+	if x != nil {
+		return x.ForwardedBy
 	}
 	return nil
 }
@@ -673,7 +683,7 @@ var File_quorum_v1_membership_proto protoreflect.FileDescriptor
 
 const file_quorum_v1_membership_proto_rawDesc = "" +
 	"\n" +
-	"\x1aquorum/v1/membership.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\"\x89\x02\n" +
+	"\x1aquorum/v1/membership.proto\x12\tquorum.v1\x1a\x19controller/v1/admin.proto\x1a\x18metadata/v1/record.proto\"\xcd\x02\n" +
 	"\x13ChangeQuorumRequest\x12/\n" +
 	"\x06change\x18\x01 \x01(\x0e2\x17.quorum.v1.QuorumChangeR\x06change\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x05R\x06nodeId\x12!\n" +
@@ -681,7 +691,8 @@ const file_quorum_v1_membership_proto_rawDesc = "" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12(\n" +
 	"\x10accept_no_margin\x18\x05 \x01(\bR\x0eacceptNoMargin\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12(\n" +
-	"\x05cause\x18\a \x01(\v2\x12.metadata.v1.CauseR\x05cause\"\x96\x02\n" +
+	"\x05cause\x18\a \x01(\v2\x12.metadata.v1.CauseR\x05cause\x12B\n" +
+	"\fforwarded_by\x18\b \x01(\v2\x1f.controller.v1.ForwardingBrokerR\vforwardedBy\"\x96\x02\n" +
 	"\x14ChangeQuorumResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\bR\x04done\x12!\n" +
@@ -752,19 +763,21 @@ var file_quorum_v1_membership_proto_goTypes = []any{
 	(*ReachResponse)(nil),        // 7: quorum.v1.ReachResponse
 	(*PlanJoin)(nil),             // 8: quorum.v1.PlanJoin
 	(*v1.Cause)(nil),             // 9: metadata.v1.Cause
+	(*v11.ForwardingBroker)(nil), // 10: controller.v1.ForwardingBroker
 }
 var file_quorum_v1_membership_proto_depIdxs = []int32{
-	0, // 0: quorum.v1.ChangeQuorumRequest.change:type_name -> quorum.v1.QuorumChange
-	9, // 1: quorum.v1.ChangeQuorumRequest.cause:type_name -> metadata.v1.Cause
-	4, // 2: quorum.v1.ChangeQuorumResponse.now:type_name -> quorum.v1.Membership
-	4, // 3: quorum.v1.ChangeQuorumResponse.after:type_name -> quorum.v1.Membership
-	5, // 4: quorum.v1.Membership.members:type_name -> quorum.v1.Member
-	1, // 5: quorum.v1.Member.role:type_name -> quorum.v1.MemberRole
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	0,  // 0: quorum.v1.ChangeQuorumRequest.change:type_name -> quorum.v1.QuorumChange
+	9,  // 1: quorum.v1.ChangeQuorumRequest.cause:type_name -> metadata.v1.Cause
+	10, // 2: quorum.v1.ChangeQuorumRequest.forwarded_by:type_name -> controller.v1.ForwardingBroker
+	4,  // 3: quorum.v1.ChangeQuorumResponse.now:type_name -> quorum.v1.Membership
+	4,  // 4: quorum.v1.ChangeQuorumResponse.after:type_name -> quorum.v1.Membership
+	5,  // 5: quorum.v1.Membership.members:type_name -> quorum.v1.Member
+	1,  // 6: quorum.v1.Member.role:type_name -> quorum.v1.MemberRole
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_quorum_v1_membership_proto_init() }

@@ -2032,7 +2032,9 @@ type TLSStatus struct {
 	// trusted_cas are the fingerprints of the CAs that the node trusts.
 	TrustedCas []string `protobuf:"bytes,5,rep,name=trusted_cas,json=trustedCas,proto3" json:"trusted_cas,omitempty"`
 	// reload_error says why the certificate files on disk are not in use. It is empty if they are.
-	ReloadError   string `protobuf:"bytes,6,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
+	ReloadError string `protobuf:"bytes,6,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
+	// certificate that the node presents, in DER. Builds below level 3 of skiff.version do not send it.
+	Certificate   []byte `protobuf:"bytes,7,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2107,6 +2109,13 @@ func (x *TLSStatus) GetReloadError() string {
 		return x.ReloadError
 	}
 	return ""
+}
+
+func (x *TLSStatus) GetCertificate() []byte {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
 }
 
 // ProveAddressRequest holds the values to sign.
@@ -2369,7 +2378,7 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\t_snapshot\"d\n" +
 	"\x15StageSnapshotResponse\x121\n" +
 	"\x06status\x18\x01 \x01(\v2\x19.quorum.v1.StatusResponseR\x06status\x12\x18\n" +
-	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xdc\x01\n" +
+	"\arefusal\x18\x02 \x01(\tR\arefusal\"\xfe\x01\n" +
 	"\tTLSStatus\x12\x1a\n" +
 	"\brequired\x18\x01 \x01(\bR\brequired\x12'\n" +
 	"\x0fplaintext_peers\x18\x02 \x01(\x05R\x0eplaintextPeers\x12)\n" +
@@ -2377,7 +2386,8 @@ const file_quorum_v1_quorum_proto_rawDesc = "" +
 	"\tsigned_by\x18\x04 \x01(\tR\bsignedBy\x12\x1f\n" +
 	"\vtrusted_cas\x18\x05 \x03(\tR\n" +
 	"trustedCas\x12!\n" +
-	"\freload_error\x18\x06 \x01(\tR\vreloadError\"E\n" +
+	"\freload_error\x18\x06 \x01(\tR\vreloadError\x12 \n" +
+	"\vcertificate\x18\a \x01(\fR\vcertificate\"E\n" +
 	"\x13ProveAddressRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\"S\n" +
