@@ -61,6 +61,9 @@ type Broker struct {
 	// exitError is the error that stops the process, or nil.
 	exitError atomic.Pointer[error]
 
+	// outOfSync says why this process has not been in sync yet. It is nil from the first time that it was.
+	outOfSync atomic.Pointer[string]
+
 	// identityWriter is the semaphore of changeIdentity.
 	identityWriter chan struct{}
 
@@ -211,6 +214,7 @@ func (b *Broker) assemble() (err error) {
 	if err != nil {
 		return fmt.Errorf("create the quorum client: %w", err)
 	}
+	b.outOfSync.Store(new("the metadata has not caught up"))
 	b.reports = b.newReporter()
 	b.session = b.newSession()
 	b.assigner = b.newAssigner()
@@ -295,6 +299,7 @@ func (b *Broker) newSession() *session {
 			b.warnOnError("cannot write the boot mark; a crash will be treated as a power failure",
 				b.changeIdentity(func() error { return b.directories.markBoots(b.cfg.BootID, brokerEpoch) }))
 		},
+		renewed: func(h replica.Heartbeat) { b.replicas.RenewLease(h) },
 		epochChanged: func() {
 			b.reports.nudge()
 			b.assigner.nudge()

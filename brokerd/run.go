@@ -143,6 +143,7 @@ func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
 		b.client.LearnControllers(img)
 	}
 	b.openServer(img)
+	b.watchInSync(img)
 }
 
 func (b *Broker) applyMetadata(d *fsm.Delta, img *fsm.Image) {

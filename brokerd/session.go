@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -52,6 +53,8 @@ type session struct {
 	outages func() (offline, cordoned [][]byte)
 	// registered is called after each registration, before the first heartbeat.
 	registered func(brokerEpoch int64)
+	// renewed is called after successful heartbeats. It must not block.
+	renewed func(replica.Heartbeat)
 	// epochChanged is called when the broker epoch or heardBy changes. It must not block.
 	epochChanged func()
 	// fixedInterval overrides the heartbeat interval if it is not 0.
@@ -301,6 +304,9 @@ type heartbeatStream struct {
 	// sent is the time of the last heartbeat, and clockAheadMs the value for the next one.
 	sent         time.Time
 	clockAheadMs int64
+	// timed is the sequence of the heartbeat that will renew the lease, or 0, and timedAt is when it was sent.
+	timed   int64
+	timedAt time.Time
 }
 
 func (d *heartbeatStream) run(ctx context.Context, answers <-chan *controllerv1.SessionResponse, broken <-chan error) error {
@@ -357,7 +363,7 @@ func (d *heartbeatStream) send() error {
 		return nil
 	}
 	now := time.Now()
-	if d.sequence > d.answered && now.Sub(d.waitingSince) > d.s.responseTimeout() {
+	if d.sequence > d.answered && now.Sub(d.waitingSince) > d.s.timeout()/2 {
 		return fmt.Errorf("no heartbeat response for %s", now.Sub(d.waitingSince).Round(time.Millisecond))
 	}
 	if d.sequence == d.answered {
@@ -365,6 +371,9 @@ func (d *heartbeatStream) send() error {
 	}
 	d.sequence++
 	d.sent = now
+	if d.timed == 0 {
+		d.timed, d.timedAt = d.sequence, now
+	}
 	says := l.NextHeartbeat()
 	offline, cordoned := d.s.outages()
 	err := d.stream.Send(&controllerv1.SessionRequest{
@@ -378,10 +387,11 @@ func (d *heartbeatStream) send() error {
 	return nil
 }
 
-func (s *session) responseTimeout() time.Duration {
+// timeout returns the session timeout.
+func (s *session) timeout() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.granted / 2
+	return s.granted
 }
 
 // handleResponse applies a heartbeat response and reports whether the stream should be closed.
@@ -401,6 +411,10 @@ func (d *heartbeatStream) handleResponse(resp *controllerv1.SessionResponse) (ov
 		return true, nil
 	default:
 		return true, fmt.Errorf("heartbeat rejected with %s: %s", e.GetCode(), e.GetMessage())
+	}
+	if d.timed != 0 && resp.GetSequence() >= d.timed {
+		d.s.renewed(replica.Heartbeat{Sent: d.timedAt, SessionTimeout: d.s.timeout(), Fenced: resp.GetIsFenced(), MetadataOffset: resp.GetMetadataOffset()})
+		d.timed = 0
 	}
 	d.s.update(func(l lifecycle.Life) lifecycle.Life { return l.Answered(resp.GetIsFenced(), resp.GetShouldShutDown()) })
 	return false, nil

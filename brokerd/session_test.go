@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
+	"github.com/skiffmq/skiff/brokerd/replica"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 )
@@ -103,6 +104,7 @@ func converse(t *testing.T, d *fakeController, during func(*session)) error {
 		},
 		registrationTimeout: 10 * time.Second, poke: make(chan struct{}, 1), stopped: make(chan struct{}), leaving: make(chan struct{}),
 		life: lifecycle.New(), granted: defaultSessionTimeout, epochChanged: func() {}, registered: func(int64) {}, outages: d.outages,
+		renewed: func(replica.Heartbeat) {},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -36,6 +36,10 @@ type Status struct {
 	// Ready reports whether the broker is serving normally. If not, NotReady gives the reason.
 	Ready    bool
 	NotReady string
+	// CutOff is true if the broker has lost contact with the controller and with all its in-sync followers.
+	CutOff bool
+	// OutOfSync is empty once this process has been in all its ISRs. Until then it gives the reason.
+	OutOfSync string
 	// Address of the first listener.
 	Address string
 	// Exposed names the listeners that have no TLS and that other hosts can reach.
@@ -62,6 +66,10 @@ func (b *Broker) Status() Status {
 	}
 	s.HeardBy = b.session.lastHeardBy()
 	s.Frozen, s.Alarm = text(b.metadata.Frozen()), text(b.metadata.Alarm())
+	if reason := b.outOfSync.Load(); reason != nil {
+		s.OutOfSync = *reason
+	}
+	s.CutOff = b.replicas.CutOff()
 	s.NotReady = s.notReady()
 	s.Ready = s.NotReady == ""
 	return s
@@ -87,6 +95,8 @@ func (s Status) notReady() string {
 		return fmt.Sprintf("state is %s", s.State)
 	case s.Fenced:
 		return "fenced"
+	case s.CutOff:
+		return "no contact with the controller or an in-sync follower for a session timeout"
 	default:
 		return ""
 	}

@@ -40,6 +40,7 @@ type Replicas interface {
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
 	Fetch(ctx context.Context, req replica.FetchRequest) []replica.FetchResult
 	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
+	Isolated(id fsm.PartitionID) bool
 }
 
 // Coordinator coordinates the groups whose partitions this broker leads.
@@ -139,10 +140,11 @@ func (c *Coordinator) Close() {
 }
 
 // Handle serves a request for one group. It blocks until the response is ready or ctx is done; a JoinGroup blocks for
-// the whole rebalance. If this broker does not coordinate the group, the response is NOT_COORDINATOR.
+// the whole rebalance. If this broker does not coordinate the group or may have been replaced, the response is
+// NOT_COORDINATOR.
 func (c *Coordinator) Handle(ctx context.Context, group string, call state.Call) kmsg.Response {
 	s := c.shard(group)
-	if s == nil {
+	if s == nil || c.cfg.Replicas.Isolated(s.id) {
 		return state.Refuse(call.Request, kerr.NotCoordinator)
 	}
 	switch call.Request.(type) {
@@ -176,6 +178,10 @@ func (c *Coordinator) List(ctx context.Context, req *kmsg.ListGroupsRequest) *km
 	all := req.ResponseKind().(*kmsg.ListGroupsResponse)
 	all.Groups = []kmsg.ListGroupsResponseGroup{}
 	for _, s := range shards {
+		if c.cfg.Replicas.Isolated(s.id) {
+			all.ErrorCode = kerr.CoordinatorNotAvailable.Code
+			continue
+		}
 		some := s.submit(ctx, state.Call{Request: req}).(*kmsg.ListGroupsResponse)
 		all.Groups = append(all.Groups, some.Groups...)
 		if some.ErrorCode != 0 && some.ErrorCode != kerr.NotCoordinator.Code { // a partition that just moved is listed by its new leader

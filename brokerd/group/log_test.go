@@ -120,6 +120,8 @@ func (l *fakeLog) read(p replica.FetchPartition) (replica.FetchResult, chan stru
 	return r, l.changed
 }
 
+func (*fakeLog) Isolated(fsm.PartitionID) bool { return false }
+
 func (l *fakeLog) ListOffset(_ fsm.PartitionID, q replica.ListOffsetQuery) (replica.ListOffsetResult, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,8 @@ import (
 // broker is not listed or its log directory has failed. A partition whose leader is not listed gets
 // LEADER_NOT_AVAILABLE, or from version 6 LISTENER_NOT_FOUND if the leader is registered. For the controller id, see
 // adminBroker.
+//
+// An isolated leader does not name itself, and a broker that is cut off omits itself from the brokers (ADR 0081).
 //
 // An unknown topic is created if both the broker and the request allow it; before version 4 the request always does.
 // The response waits briefly for the result, and reports LEADER_NOT_AVAILABLE if the creation is still running. Kafka
@@ -73,9 +76,14 @@ func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kms
 	d.autoCreate = s.config.AutoCreateTopics && (req.Version < 4 || req.AllowAutoTopicCreation)
 	if wantsAllTopics(req) {
 		resp.Topics = d.all()
-		return resp, nil
+	} else {
+		resp.Topics, unknown = d.named(req.Topics)
 	}
-	resp.Topics, unknown = d.named(req.Topics)
+	if !d.leads && len(resp.Brokers) > 1 && s.config.Replicas.CutOff() {
+		// Clients send their next Metadata request to a broker of this list.
+		resp.Brokers = slices.DeleteFunc(resp.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == s.config.NodeID })
+		resp.ControllerID = resp.Brokers[0].NodeID
+	}
 	return resp, unknown
 }
 
@@ -107,6 +115,8 @@ type topicDescriber struct {
 	operations bool
 	// autoCreate is set if both the broker and the request allow auto-creation.
 	autoCreate bool
+	// leads is set once a partition has named this broker as its leader.
+	leads bool
 	// reachable caches the result of offeredBrokers, because it is needed for every replica.
 	reachable map[int32]bool
 }
@@ -209,14 +219,14 @@ func (d *topicDescriber) topic(t *fsm.Topic) kmsg.MetadataResponseTopic {
 	m.TopicID = t.ID()
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, t.NumPartitions())
 	for i, p := range t.Partitions() {
-		m.Partitions = append(m.Partitions, d.partition(i, p))
+		m.Partitions = append(m.Partitions, d.partition(fsm.PartitionID{Topic: t.ID(), Partition: i}, p))
 	}
 	return m
 }
 
-func (d *topicDescriber) partition(id int32, p fsm.Partition) kmsg.MetadataResponseTopicPartition {
+func (d *topicDescriber) partition(id fsm.PartitionID, p fsm.Partition) kmsg.MetadataResponseTopicPartition {
 	m := kmsg.NewMetadataResponseTopicPartition()
-	m.Partition, m.Leader, m.LeaderEpoch = id, p.Leader, p.LeaderEpoch
+	m.Partition, m.Leader, m.LeaderEpoch = id.Partition, p.Leader, p.LeaderEpoch
 	m.Replicas, m.ISR = notNil(p.Replicas), notNil(p.ISR)
 	m.OfflineReplicas = []int32{}
 	for _, r := range p.Replicas {
@@ -224,8 +234,14 @@ func (d *topicDescriber) partition(id int32, p fsm.Partition) kmsg.MetadataRespo
 			m.OfflineReplicas = append(m.OfflineReplicas, r)
 		}
 	}
-	if !d.offered(p.Leader) {
+	switch config := &d.call.server.config; {
+	case !d.offered(p.Leader):
 		m.ErrorCode, m.Leader = d.leaderError(p.Leader), fsm.NoLeader
+	case p.Leader != config.NodeID:
+	case config.Replicas.Isolated(id):
+		m.ErrorCode, m.Leader = kerr.LeaderNotAvailable.Code, fsm.NoLeader
+	default:
+		d.leads = true
 	}
 	return m
 }

@@ -96,7 +96,11 @@ func (s *Server) coordinator(img *fsm.Image, c *call, coordinatorType int8, key 
 	if !ok {
 		return refuse(kerr.CoordinatorNotAvailable, s.autoCreate.offsetsTopicStatus())
 	}
-	p, _ := topic.Partition(group.PartitionOf(key, topic.NumPartitions()))
+	id := fsm.PartitionID{Topic: topic.ID(), Partition: group.PartitionOf(key, topic.NumPartitions())}
+	if s.config.Replicas.Isolated(id) {
+		return refuse(kerr.CoordinatorNotAvailable, "this broker has lost contact with the cluster; ask another one")
+	}
+	p, _ := topic.Partition(id.Partition)
 	for b, l := range offeredBrokers(img, c.listener) {
 		if b.ID == p.Leader {
 			found.NodeID, found.Host, found.Port = b.ID, l.Host, int32(l.Port)

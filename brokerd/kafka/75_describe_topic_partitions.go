@@ -126,15 +126,15 @@ func (d *topicDescriber) page(name string, first int32, remaining int) (topic km
 			return m, i
 		}
 		p, _ := t.Partition(i)
-		m.Partitions = append(m.Partitions, d.partitionWithELR(i, p))
+		m.Partitions = append(m.Partitions, d.partitionWithELR(fsm.PartitionID{Topic: t.ID(), Partition: i}, p))
 	}
 	return m, -1
 }
 
-func (d *topicDescriber) partitionWithELR(id int32, p fsm.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+func (d *topicDescriber) partitionWithELR(id fsm.PartitionID, p fsm.Partition) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	described := d.partition(id, p)
 	m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-	m.ErrorCode, m.Partition, m.LeaderID, m.LeaderEpoch = described.ErrorCode, id, described.Leader, p.LeaderEpoch
+	m.ErrorCode, m.Partition, m.LeaderID, m.LeaderEpoch = described.ErrorCode, id.Partition, described.Leader, p.LeaderEpoch
 	if m.ErrorCode != 0 && p.Leader == fsm.NoLeader {
 		m.ErrorCode = kerr.LeaderNotAvailable.Code
 	}

@@ -70,6 +70,10 @@ type Replicas interface {
 	ListOffset(id fsm.PartitionID, query replica.ListOffsetQuery) (replica.ListOffsetResult, error)
 	// EpochEnd finds where the records of a leader epoch end.
 	EpochEnd(id fsm.PartitionID, currentLeaderEpoch, leaderEpoch int32) (replica.EpochEnd, error)
+	// Isolated reports whether this broker refuses the clients of a partition, because it may have been replaced as its
+	// leader. CutOff reports whether that is true of all partitions in which it can be replaced.
+	Isolated(id fsm.PartitionID) bool
+	CutOff() bool
 	// LogDirs returns the log directories and their replicas.
 	LogDirs() []replica.LogDir
 	// Producers returns the idempotent producers of a replica.

@@ -492,3 +492,6 @@ func refuseCreate(context.Context, *controllerv1.CreateTopicsRequest) (*controll
 
 // interruptReads starts the shutdown, which closes connections that are waiting for more bytes.
 func (ts *testServer) interruptReads() { ts.stopAccepting() }
+
+func (*fakeReplicas) Isolated(fsm.PartitionID) bool { return false }
+func (*fakeReplicas) CutOff() bool                  { return false }

@@ -191,7 +191,8 @@ func (p *Partition) replicated(a Appended) (done bool, err error) {
 	case p.leader == nil || p.leaderEpoch != a.LeaderEpoch:
 		return true, fmt.Errorf("%s: no longer leader in epoch %d: %w", p.name(), a.LeaderEpoch, ErrNotLeaderOrFollower)
 	case p.leader.high <= a.LastOffset && !plantedEarlyAck:
-		return false, nil
+		err := p.checkContact()
+		return err != nil, err
 	case p.leader.underMinISR(p.view()):
 		return true, fmt.Errorf("%s: ISR is %v: %w", p.name(), p.leader.isr.committed, ErrNotEnoughReplicasAfterAppend)
 	default:

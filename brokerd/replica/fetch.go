@@ -31,6 +31,9 @@ func (m *Manager) Fetch(ctx context.Context, req FetchRequest) []FetchResult {
 	if req.Buffers == nil {
 		req.Buffers = heapBuffers{}
 	}
+	if req.ReplicaID != ConsumerReplicaID && m.knowsBrokerEpoch(req) {
+		m.contacts.heard(req.ReplicaID, time.Now())
+	}
 	pass := m.readAll(req, true)
 	if pass.complete && pass.needed == 0 || len(req.Partitions) == 0 {
 		return pass.results

@@ -42,6 +42,9 @@ type FetchSession struct {
 	// positions is a scratch buffer for read.
 	positions []FetchPartition
 	nextSweep time.Time
+	// responded is when the last fetch ended, or the session was opened. The next fetch proves that the follower was
+	// still there at that time. Its arrival time proves nothing: it may have waited while this process was paused.
+	responded time.Time
 
 	// mu guards notified and sessionEntry.notified. It is acquired while Partition.mu is held.
 	mu       sync.Mutex
@@ -75,7 +78,7 @@ func (m *Manager) OpenFetchSession(follower int32) *FetchSession {
 		return nil
 	}
 	m.sessions[follower]++
-	return &FetchSession{m: m, follower: follower, waiter: newWaiter(), entries: map[fsm.PartitionID]*sessionEntry{}}
+	return &FetchSession{m: m, follower: follower, waiter: newWaiter(), responded: time.Now(), entries: map[fsm.PartitionID]*sessionEntry{}}
 }
 
 // Close ends the session. Call it exactly once.
@@ -87,6 +90,7 @@ func (s *FetchSession) Close() {
 	defer s.m.mu.Unlock()
 	if s.m.sessions[s.follower]--; s.m.sessions[s.follower] == 0 {
 		delete(s.m.sessions, s.follower)
+		s.m.contacts.forget(s.follower)
 	}
 }
 
@@ -108,9 +112,11 @@ func (s *FetchSession) Fetch(ctx context.Context, req FetchRequest) []FetchResul
 	for _, f := range req.Partitions {
 		s.update(f)
 	}
+	s.m.contacts.heard(s.follower, s.responded)
 	s.maybeSweep(time.Now())
 	results := s.read(req, true).repeat(ctx, req, s.waiter, func() readPass { return s.read(req, false) })
 	s.recordResponse(results)
+	s.responded = time.Now()
 	return results
 }
 

@@ -149,6 +149,7 @@ type Manager struct {
 	fetchers  *fetchers
 	proposer  *proposer
 	counters  counters
+	contacts  contacts
 	// sending and receiving throttle replication as leader and as follower.
 	sending, receiving throttle
 	// broken queues failed directories for watchDirectories, which forwards them to failures once their replicas are
@@ -204,6 +205,7 @@ func Open(cfg Config) (*Manager, error) {
 	m.running.Go(func() { m.proposer.run(ctx) })
 	m.running.Go(func() { m.runMaintenance(ctx) })
 	m.running.Go(func() { m.cleanLogs(ctx) })
+	m.running.Go(func() { m.watchIsolation(ctx) })
 	m.running.Go(func() { m.watchDirectories(ctx) })
 	return m, nil
 }

@@ -37,6 +37,8 @@ type Partition struct {
 	newView func(topicconfig.Settings) view
 	// directoryOnline reports whether another broker's log directory is online. If it is nil, all are.
 	directoryOnline func(broker int32, directory fsm.UUID) bool
+	// isolated is Manager.isolated. If it is nil, the leader never is.
+	isolated func(*Partition) bool
 	// flusher syncs each append if there is no other replica.
 	flusher flusher
 	// plainBytesMax is Config.PlainBytesMax.
@@ -292,9 +294,17 @@ func (p *Partition) highWatermark() int64 {
 	}
 }
 
-// checkLeader returns nil if this broker leads in the caller's leader epoch. It checks the epoch first, so the error
-// shows which side has outdated metadata (KIP-320). mu must be held.
+// checkLeader returns nil if this broker may serve a client as the leader. mu must be held.
 func (p *Partition) checkLeader(currentLeaderEpoch int32) error {
+	if err := p.checkRole(currentLeaderEpoch); err != nil {
+		return err
+	}
+	return p.checkContact()
+}
+
+// checkRole returns nil if this broker leads in the caller's leader epoch. It checks the epoch first, so the error
+// shows which side has outdated metadata (KIP-320). mu must be held.
+func (p *Partition) checkRole(currentLeaderEpoch int32) error {
 	switch {
 	case currentLeaderEpoch != noEpoch && currentLeaderEpoch < p.leaderEpoch:
 		return fmt.Errorf("%s: requested leader epoch %d, current %d: %w", p.name(), currentLeaderEpoch, p.leaderEpoch, ErrFencedLeaderEpoch)

@@ -59,7 +59,11 @@ func (p *Partition) beginRead(f FetchPartition, caller reader, res *FetchResult)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	res.LeaderID, res.LeaderEpoch = p.leaderID, p.leaderEpoch
-	if err := p.checkLeader(f.CurrentLeaderEpoch); err != nil {
+	check := p.checkLeader
+	if caller.isFollower() {
+		check = p.checkRole // an isolated leader still lets followers catch up
+	}
+	if err := check(f.CurrentLeaderEpoch); err != nil {
 		return nil, 0, err
 	}
 	end := p.log.EndOffset()

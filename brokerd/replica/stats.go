@@ -38,6 +38,8 @@ type Stats struct {
 	UnderReplicated, UnderMinISR int
 	// FetchFailing counts the followed partitions for which every fetch has failed for some seconds.
 	FetchFailing int
+	// Isolated counts the led partitions that refuse clients, because this broker may have been replaced.
+	Isolated int64
 	// DirectoriesOffline is the number of failed log directories.
 	DirectoriesOffline int
 	// Batches and BytesIn were appended as leader, BytesCopied as follower.
@@ -57,7 +59,7 @@ func (m *Manager) Stats() Stats {
 		Batches: c.batches.Load(), BytesIn: c.bytesIn.Load(), BytesCopied: c.bytesCopied.Load(),
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
-		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(),
+		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolated.Load(),
 	}
 	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
 	for _, f := range m.FetchFailures() {

@@ -37,6 +37,8 @@ type Admin struct {
 	Live func() (ok bool, reason string)
 	// Ready reports whether the process can serve requests, or why not. If it is nil, the process is always ready.
 	Ready func() (ok bool, reason string)
+	// InSync reports whether the process has caught up since its start, or why not. If it is nil, Ready is enough.
+	InSync func() (ok bool, reason string)
 	// Checks returns the details for /readyz?verbose.
 	Checks func() []Check
 	// Status returns the value that /status encodes as JSON, usually a [Status].
@@ -166,6 +168,7 @@ func (a Admin) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /livez", a.livez)
 	mux.HandleFunc("GET /readyz", a.readyz)
+	mux.HandleFunc("GET /readyz/in-sync", a.inSync)
 	mux.HandleFunc("GET /healthz", a.readyz)
 	mux.HandleFunc("GET /status", a.status)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
@@ -184,7 +187,15 @@ func (a Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	writeHealth(w, checks, runProbe(a.Ready))
 }
 
-// runProbe calls Live or Ready. A nil probe succeeds.
+func (a Admin) inSync(w http.ResponseWriter, _ *http.Request) {
+	result := runProbe(a.Ready)
+	if result.OK {
+		result = runProbe(a.InSync)
+	}
+	writeHealth(w, nil, result)
+}
+
+// runProbe calls Live, Ready or InSync. A nil probe succeeds.
 func runProbe(probe func() (bool, string)) Check {
 	if probe == nil {
 		return Check{OK: true}

@@ -36,7 +36,7 @@ func (a AdminAccess) guard(bound net.Addr, next http.Handler) http.Handler {
 	onLoopback, open := ok && tcp.IP.IsLoopback(), a == AdminAccess{}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
-		case path == "/livez" || path == "/readyz" || path == "/healthz":
+		case path == "/livez" || path == "/readyz" || path == "/readyz/in-sync" || path == "/healthz":
 		case open && onLoopback && !isLocalName(r.Host):
 			// A web page could otherwise read the response, by pointing its own DNS name at 127.0.0.1.
 			http.Error(w, "the Host header must be localhost or an IP address", http.StatusForbidden)

@@ -5,6 +5,8 @@
 //
 //	/livez    200 while the process is working, even if it is not ready
 //	/readyz   200 if it can serve requests, otherwise 503 and the reason; ?verbose lists every check
+//	/readyz/in-sync
+//	          like /readyz, but a broker must also have been in all its ISRs since it started
 //	/healthz  alias of /readyz
 //	/status   JSON, see [Status]
 //	/metrics  Prometheus metrics

@@ -1,7 +1,9 @@
 package brokercmd
 
 import (
+	"fmt"
 	"os"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/daemon"
@@ -12,12 +14,25 @@ import (
 func admin(broker *brokerd.Broker, stores tlsfiles.Set, access daemon.AdminAccess) daemon.Admin {
 	registry := daemon.NewRegistry()
 	registry.MustRegister(brokerd.NewCollector(broker), stores)
+	status := func() brokerd.Status { return checkCertificates(broker.Status(), stores.Status(), time.Now()) }
 	return daemon.Admin{
-		Ready:    func() (bool, string) { s := broker.Status(); return s.Ready, s.NotReady },
-		Status:   func() any { return adminStatus(broker.Status(), stores) },
+		Ready:    func() (bool, string) { s := status(); return s.Ready, s.NotReady },
+		InSync:   func() (bool, string) { s := broker.Status(); return s.OutOfSync == "", s.OutOfSync },
+		Status:   func() any { return adminStatus(status(), stores) },
 		Registry: registry,
 		Access:   access,
 	}
+}
+
+// checkCertificates makes a broker unready if one of its certificates has expired, because new connections then fail.
+func checkCertificates(s brokerd.Status, certificates []tlsfiles.Status, now time.Time) brokerd.Status {
+	for _, c := range certificates {
+		if !c.Expires.IsZero() && now.After(c.Expires) {
+			s.Ready = false
+			s.NotReady = fmt.Sprintf("the certificate of %s expired at %s; renew it, for example with `skiff pki renew`", c.Listener, c.Expires.UTC().Format(time.RFC3339))
+		}
+	}
+	return s
 }
 
 // adminStatus converts the broker's status for /status.

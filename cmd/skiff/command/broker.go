@@ -16,7 +16,7 @@ func brokerCommand() *cobra.Command {
 	cmd := parentCommand("broker", "Inspect, drain, fence and unregister brokers")
 	f := addFinder(cmd)
 	cmd.AddCommand(f.asOfFlag(f.brokerList()), f.asOfFlag(f.brokerDescribe()), f.brokerDrain(), f.brokerFence(), f.brokerResume(), f.brokerUnregister(),
-		f.brokerAdopt(), f.brokerPurge())
+		f.brokerWait(), f.brokerAdopt(), f.brokerPurge())
 	return cmd
 }
 

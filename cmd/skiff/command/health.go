@@ -18,6 +18,7 @@ const healthTimeout = 3 * time.Second
 
 func healthCommand() *cobra.Command {
 	var admins, controllers []string
+	var inSync bool
 	f := localFinder(dataDefault(), healthTimeout)
 	cmd := &cobra.Command{
 		Use:   "health",
@@ -48,7 +49,7 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 				}
 			}
 			f.controllers = controllers
-			if err := f.checkLocalHealth(cmd.Context(), admins); err != nil {
+			if err := f.checkLocalHealth(cmd.Context(), admins, inSync); err != nil {
 				return &config.ExitError{Code: config.ExitUnhealthy, Cause: err.Error(), Fix: "read the node's log, and run `skiff quorum status`", Err: err}
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "healthy")
@@ -57,11 +58,12 @@ Use it as a readiness check, not as a liveness check: restarting a broker does n
 	}
 	cmd.Flags().StringSliceVar(&admins, "admin", []string{"127.0.0.1:9644", "127.0.0.1:9645"}, "admin addresses of the nodes to check, `host:port,...`; write https://host:port for admin.tls")
 	cmd.Flags().StringSliceVar(&controllers, "controllers", []string{"127.0.0.1:9093"}, "addresses of the quorum nodes, `host:port,...`")
+	cmd.Flags().BoolVar(&inSync, "in-sync", false, "also require that a broker has been in all its ISRs since it started; use it for rolling restarts")
 	f.commandConfigFlag(cmd.Flags())
 	return cmd
 }
 
-func (f *finder) checkLocalHealth(ctx context.Context, admins []string) error {
+func (f *finder) checkLocalHealth(ctx context.Context, admins []string, inSync bool) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
 	quorum, controllers, err := f.anyQuorum()
@@ -72,8 +74,12 @@ func (f *finder) checkLocalHealth(ctx context.Context, admins []string) error {
 	if _, err := quorum.ActiveStatus(ctx); err != nil {
 		return fmt.Errorf("no active controller at %s: %w", strings.Join(controllers, ","), err)
 	}
+	path := "/readyz"
+	if inSync {
+		path = "/readyz/in-sync"
+	}
 	for _, admin := range admins {
-		if err := localcluster.CheckHealth(ctx, admin, "/readyz"); err != nil {
+		if err := localcluster.CheckHealth(ctx, admin, path); err != nil {
 			return fmt.Errorf("the node at %s is not ready: %w", admin, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
@@ -66,12 +67,5 @@ func (f *finder) checkInSync(ctx context.Context, spec localcluster.Spec) error 
 	if err != nil {
 		return err
 	}
-	b, ok := img.Broker(spec.ID)
-	if !ok {
-		return errors.New("the broker is not registered")
-	}
-	if n := summariseBroker(img, b).OutOfISR; n > 0 {
-		return fmt.Errorf("%d replicas are out of the ISR", n)
-	}
-	return nil
+	return brokerd.CheckInSync(img, spec.ID)
 }

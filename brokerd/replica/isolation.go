@@ -1,0 +1,185 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skiffmq/skiff/fsm"
+)
+
+// A leader is isolated if, for a session timeout, it has heard neither from the controller nor from any replica that
+// could replace it. The controller may have elected one of them, so the leader refuses clients instead of returning
+// old offsets (ADR 0081).
+
+// isolationCheckInterval is how often waiting requests and the broker's readiness are checked. New requests do not
+// wait for it.
+const isolationCheckInterval = 250 * time.Millisecond
+
+// Heartbeat describes a heartbeat that the controller has responded to.
+type Heartbeat struct {
+	// Sent is when the broker sent it. The session cannot expire before Sent plus SessionTimeout.
+	Sent           time.Time
+	SessionTimeout time.Duration
+	// Fenced and MetadataOffset are from the response.
+	Fenced         bool
+	MetadataOffset int64
+}
+
+// lease is the period in which the controller does not replace this broker for being silent.
+type lease struct {
+	expires time.Time
+	timeout time.Duration
+	// offset is the metadata offset that the broker must apply first. The metadata before it may still name this broker
+	// as the leader of partitions that it lost while it was fenced.
+	offset int64
+}
+
+// contacts records when the controller and the followers were last heard.
+type contacts struct {
+	// lease is nil before the first heartbeat.
+	lease atomic.Pointer[lease]
+	// isolated is the number of isolated leaders at the last check, and all is true if no other leader had a successor.
+	isolated atomic.Int64
+	all      atomic.Bool
+
+	// mu guards followers. It is acquired while Partition.mu is held.
+	mu        sync.Mutex
+	followers map[int32]time.Time
+}
+
+// RenewLease records a successful heartbeat. Call it from one goroutine.
+func (m *Manager) RenewLease(h Heartbeat) {
+	next := &lease{expires: h.Sent.Add(h.SessionTimeout), timeout: h.SessionTimeout, offset: h.MetadataOffset}
+	if last := m.contacts.lease.Load(); last != nil && !h.Fenced && time.Now().Before(last.expires) {
+		next.offset = last.offset
+	}
+	m.contacts.lease.Store(next)
+}
+
+// leaseValid reports whether the controller has recently confirmed this broker's view of its leaderships.
+func (m *Manager) leaseValid() bool {
+	l := m.contacts.lease.Load()
+	if l == nil {
+		return true
+	}
+	img := m.applied.Load()
+	return time.Now().Before(l.expires) && img != nil && img.AppliedOffset() >= l.offset
+}
+
+// heard records that a follower still followed this broker at the given time.
+func (c *contacts) heard(follower int32, at time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.followers == nil {
+		c.followers = map[int32]time.Time{}
+	}
+	c.followers[follower] = later(c.followers[follower], at)
+}
+
+// forget records that a follower has disconnected. Followers do that as soon as they see that their leader is fenced.
+func (c *contacts) forget(follower int32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.followers, follower)
+}
+
+// heardAny reports whether one of the followers was heard within the session timeout. There must be a lease.
+func (c *contacts) heardAny(followers []int32) bool {
+	since := time.Now().Add(-c.lease.Load().timeout)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(followers, func(id int32) bool { return c.followers[id].After(since) })
+}
+
+// successors returns the replicas that the controller could elect instead of this broker: the other members of the
+// maximal ISR, and the unfenced members of the ELR. p.mu must be held.
+func (m *Manager) successors(p *Partition) []int32 {
+	if p.leader == nil {
+		return nil
+	}
+	ids := slices.DeleteFunc(slices.Clone(p.leader.isr.maximal()), func(id int32) bool { return id == m.cfg.NodeID })
+	img := m.image.Load()
+	registered, _ := img.Partition(p.id)
+	for _, id := range registered.ELR {
+		if b, ok := img.Broker(id); ok && !b.Fenced {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// isolated reports whether p is an isolated leader. p.mu must be held.
+func (m *Manager) isolated(p *Partition) bool {
+	if m.leaseValid() {
+		return false
+	}
+	successors := m.successors(p)
+	return len(successors) > 0 && !m.contacts.heardAny(successors)
+}
+
+// checkContact returns ErrNotLeaderOrFollower if this replica is an isolated leader. mu must be held.
+func (p *Partition) checkContact() error {
+	if p.isolated == nil || !p.isolated(p) {
+		return nil
+	}
+	return fmt.Errorf("%s: this broker has no contact with the controller or an in-sync follower, and may have been replaced: %w", p.name(), ErrNotLeaderOrFollower)
+}
+
+// Isolated reports whether this broker leads a partition, but refuses its clients because it may have been replaced.
+func (m *Manager) Isolated(id fsm.PartitionID) bool {
+	if m.leaseValid() {
+		return false
+	}
+	p, err := m.partition(id)
+	if err != nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return m.isolated(p)
+}
+
+// CutOff reports whether this broker is isolated in every partition in which another replica could replace it, and
+// leads at least one such partition.
+func (m *Manager) CutOff() bool { return m.contacts.all.Load() && !m.leaseValid() }
+
+// watchIsolation calls checkIsolation until ctx is done.
+func (m *Manager) watchIsolation(ctx context.Context) {
+	for ctx.Err() == nil {
+		pause(ctx, isolationCheckInterval)
+		isolated, connected := m.checkIsolation()
+		m.contacts.all.Store(isolated > 0 && connected == 0)
+		switch before := m.contacts.isolated.Swap(isolated); {
+		case before == 0 && isolated > 0:
+			m.logger.Warn("no contact with the controller or an in-sync follower; refusing clients of these partitions", "partitions", isolated,
+				"fix", "check this broker's network, and run `skiff doctor`")
+		case before > 0 && isolated == 0:
+			m.logger.Info("no longer an isolated leader")
+		}
+	}
+}
+
+// checkIsolation wakes the requests that wait on isolated leaders, so that their clients look for the new leader. It
+// counts the leaders that have successors. Both counts are 0 while the lease is valid.
+func (m *Manager) checkIsolation() (isolated, connected int64) {
+	if m.leaseValid() {
+		return 0, 0
+	}
+	for _, p := range m.openPartitions() {
+		p.mu.Lock()
+		switch successors := m.successors(p); {
+		case len(successors) == 0:
+		case m.contacts.heardAny(successors):
+			connected++
+		default:
+			isolated++
+			p.waiters.wakeAll()
+		}
+		p.mu.Unlock()
+	}
+	return isolated, connected
+}

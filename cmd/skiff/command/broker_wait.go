@@ -1,0 +1,111 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/skiffmq/skiff/brokerd"
+	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm"
+)
+
+const (
+	// brokerWaitTimeout is the default --timeout. A broker that was down for long has much to copy.
+	brokerWaitTimeout = 10 * time.Minute
+	// brokerWaitInterval is the pause between two reads of the metadata, and brokerWaitRead the time limit of one.
+	brokerWaitInterval = time.Second
+	brokerWaitRead     = 30 * time.Second
+)
+
+func (f *finder) brokerWait() *cobra.Command {
+	return &cobra.Command{
+		Use: "wait ID", Short: "Wait until a broker is active and back in its ISRs", Args: oneArg,
+		Long: `Wait until a broker is active and in the ISR of all its partitions. Run it after you have restarted
+a broker, before you restart the next one.
+
+Partitions without a leader do not count, nor do replicas that a reassignment is still adding.
+The command exits with 10 if --timeout passes first. Here the default of --timeout is 10m.`,
+		Example: "  systemctl restart skiff-brokerd && skiff broker wait 2",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := parseBroker(args[0])
+			if err != nil {
+				return err
+			}
+			if !cmd.Flags().Changed("timeout") {
+				f.timeout = brokerWaitTimeout
+			}
+			ctx, cancel := f.withTimeout(cmd)
+			defer cancel()
+			img, err := f.awaitBroker(ctx, id)
+			if err != nil {
+				return err
+			}
+			b, _ := img.Broker(id)
+			s := summariseBroker(img, b)
+			table := output.Rows{Head: []string{"id", "state", "replicas", "out of isr"}}
+			table.Add(s.ID, s.State, s.Replicas, s.OutOfISR)
+			return output.Print(cmd.OutOrStdout(), f.format, s, table)
+		},
+	}
+}
+
+// awaitBroker returns the first metadata in which the broker is in sync. It prints each new obstacle. An error of the
+// first read ends the command, because the address or the credentials are probably wrong.
+func (f *finder) awaitBroker(ctx context.Context, id int32) (*fsm.Image, error) {
+	obstacle := ""
+	for {
+		img, err := f.confirmedImage(ctx)
+		if err != nil && obstacle == "" && !errors.Is(err, errNoController) {
+			return nil, err
+		}
+		if err == nil {
+			if err = brokerd.CheckInSync(img, id); err == nil {
+				return img, nil
+			}
+		}
+		if err.Error() != obstacle && (ctx.Err() == nil || obstacle == "") {
+			obstacle = err.Error()
+			fmt.Fprintln(f.stderr, "waiting:", obstacle)
+		}
+		select {
+		case <-time.After(brokerWaitInterval):
+		case <-ctx.Done():
+			return nil, &config.ExitError{
+				Code: config.ExitUnhealthy, Cause: fmt.Sprintf("broker %d is not in sync after %s: %s", id, f.timeout, obstacle),
+				Fix: "do not restart another broker; run `skiff doctor` to find the cause",
+			}
+		}
+	}
+}
+
+var errNoController = errors.New("no controller is active, so the metadata may be stale")
+
+// confirmedImage returns metadata that is as new as the active controller's. Without a controller a dead broker is
+// never fenced, so older metadata proves nothing.
+func (f *finder) confirmedImage(ctx context.Context) (*fsm.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, brokerWaitRead)
+	defer cancel()
+	c, _, err := f.quorum(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	statusCtx, cancelStatus := f.withCatchUpTimeout(ctx)
+	defer cancelStatus()
+	status, err := c.ActiveStatus(statusCtx)
+	if err != nil && statusCtx.Err() != nil {
+		return nil, errNoController
+	} else if err != nil {
+		return nil, quorumError("read the metadata", err)
+	}
+	img, err := followUntil(ctx, c, status.GetNextMetadataOffset())
+	if img == nil || img.NextOffset() < status.GetNextMetadataOffset() {
+		return nil, quorumError("read the metadata", errors.Join(err, ctx.Err()))
+	}
+	return img, nil
+}
