@@ -172,10 +172,12 @@ SECONDS ?= 900
 OUT ?=
 # SECURE=1 turns on TLS, SASL and ACLs, renews all certificates every 10 s and replaces the CA once.
 SECURE ?= 0
-TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) * 7 / 6 + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
+# DURABLE=1 sets flush.messages=1, and also cuts the power of several brokers at once.
+DURABLE ?= 0
+TORTURE = go test -tags '$(TAGS)' -count=1 -v -timeout $$(($(1) * 7 / 6 + 1800))s -run TestNothingAcknowledgedIsLostUnderTorture ./cmd/test/torture -args -seconds '$(1)' -secure='$(SECURE)' -durable='$(DURABLE)' -seed '$(SEED)' -out '$(abspath $(OUT))' $(ARGS)
 
 .PHONY: verify
-verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42 SECURE=1)
+verify: ## kill, pause and starve real nodes for a minute while records flow, then check every acknowledged one (SEED=42 SECURE=1 DURABLE=1)
 	$(call TORTURE,60)
 
 .PHONY: torture

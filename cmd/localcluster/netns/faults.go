@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// Host stands for the machine itself, with its clients, as the receiver in Drop and Pass.
+const Host = "the host"
+
 // Unplug takes the link of a node down.
 func (n Network) Unplug(node string) error { return ip("link set " + n.link(node) + " down") }
 
@@ -32,7 +35,7 @@ func (n Network) Pass(from, to string) error {
 
 // Heal removes all faults of a node, in both directions.
 func (n Network) Heal(node string) error {
-	errs := []error{n.Plug(node)}
+	errs := []error{n.Plug(node), n.Pass(node, Host)}
 	for _, other := range n.nodes {
 		if other.Name != node {
 			errs = append(errs, n.Pass(node, other.Name), n.Pass(other.Name, node))
@@ -42,6 +45,9 @@ func (n Network) Heal(node string) error {
 }
 
 func (n Network) addressOf(node string) (string, error) {
+	if node == Host {
+		return n.Address(hostID), nil
+	}
 	i := slices.IndexFunc(n.nodes, func(m Node) bool { return m.Name == node })
 	if i < 0 {
 		return "", fmt.Errorf("unknown node %s", node)

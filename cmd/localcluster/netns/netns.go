@@ -78,18 +78,22 @@ func Create(owner string, nodes []Node) (Network, error) {
 // Recreate creates the network again, after removing leftovers of the same owner. It fails if another owner uses the
 // number.
 func (n Network) Recreate(owner string) error {
-	before, taken, err := n.owner()
-	switch {
-	case err != nil:
+	if err := n.RemoveLeftovers(owner); err != nil {
 		return err
-	case taken && before != owner:
-		return fmt.Errorf("network %d belongs to %s", n.number, before)
-	case taken:
-		if err := n.Remove(); err != nil {
-			return err
-		}
 	}
 	return n.build(owner)
+}
+
+// RemoveLeftovers removes the network if it exists. It fails if another owner uses the number.
+func (n Network) RemoveLeftovers(owner string) error {
+	before, taken, err := n.owner()
+	switch {
+	case err != nil || !taken:
+		return err
+	case before != owner:
+		return fmt.Errorf("network %d belongs to %s", n.number, before)
+	}
+	return n.Remove()
 }
 
 // Number returns the network number, which is the third byte of its addresses.

@@ -22,6 +22,13 @@ var run struct {
 
 // Main runs the tests of a package and returns their exit code: func TestMain(m *testing.M) { os.Exit(harness.Main(m)) }.
 func Main(m *testing.M) int {
+	if dir := os.Getenv(janitorVariable); dir != "" {
+		if err := runJanitor(dir); err != nil {
+			fmt.Fprintln(os.Stderr, "harness:", err)
+			return 1
+		}
+		return 0
+	}
 	dir, err := os.MkdirTemp("", "skiff-harness-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "harness:", err)

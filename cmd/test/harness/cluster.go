@@ -77,6 +77,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	if c.client, err = localcluster.NewClient(c.dir); err != nil {
 		t.Fatal(err)
 	}
+	if o.Namespaces {
+		startJanitor(t, c.dir)
+	}
 	t.Cleanup(c.close)
 	c.Start()
 	if o.Secure {
@@ -249,7 +252,9 @@ func (c *Cluster) close() {
 	}
 	if c.t.Failed() {
 		c.kill()
-		c.unwire()
+		if err := removeNetwork(c.dir); err != nil {
+			c.t.Log(err)
+		}
 		c.t.Logf("output of skiff up:\n%s", c.output.String())
 		return
 	}

@@ -65,14 +65,3 @@ func (c *Cluster) Sever(name string, others ...string) {
 		}
 	}
 }
-
-// unwire removes the network namespaces that a killed `skiff up` has left behind.
-func (c *Cluster) unwire() {
-	if state, err := localcluster.ReadState(c.dir); err == nil {
-		if wires, ok := state.Wires(); ok {
-			if err := wires.Remove(); err != nil {
-				c.t.Log(err)
-			}
-		}
-	}
-}

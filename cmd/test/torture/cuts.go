@@ -7,13 +7,13 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 )
 
-// cut injects one of networkKinds at a node, and then heals it.
+// cut injects a network fault at a node, and then heals it.
 func (n *nemesis) cut(ctx context.Context, name string, f Fault) error {
 	var err error
 	if f.Kind == Isolate {
 		err = n.system.do(ctx, name, localcluster.Isolate)
 	} else {
-		err = n.drop(name, n.ends(name, f), f.Way)
+		err = n.system.drop(name, n.ends(name, f), f.Way)
 	}
 	if err == nil {
 		rest(ctx, f.For)
@@ -39,15 +39,15 @@ func (n *nemesis) ends(name string, f Fault) []string {
 }
 
 // drop discards packets between a node and the given others.
-func (n *nemesis) drop(name string, others []string, way Way) error {
+func (s *system) drop(name string, others []string, way Way) error {
 	for _, other := range others {
 		if way != Inbound {
-			if err := n.system.wires.Drop(name, other); err != nil {
+			if err := s.wires.Drop(name, other); err != nil {
 				return err
 			}
 		}
 		if way != Outbound {
-			if err := n.system.wires.Drop(other, name); err != nil {
+			if err := s.wires.Drop(other, name); err != nil {
 				return err
 			}
 		}

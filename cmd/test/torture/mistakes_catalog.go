@@ -140,9 +140,9 @@ func (s scene) removeDirectory() func() {
 }
 
 func (s scene) fillDisk() func() {
-	free, err := s.disks.fill(s.node.name)
-	s.must(err)
-	return func() { s.must(free()) }
+	disk := s.disks[s.node.name]
+	s.must(disk.Fill())
+	return func() { s.must(disk.Free()) }
 }
 
 // suspend pauses the process. It sees both of its clocks jump when it resumes.

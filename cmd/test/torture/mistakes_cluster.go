@@ -28,16 +28,16 @@ type operatedCluster struct {
 	dir, binary     string
 	voters, brokers []*service
 	// disks is nil if the test may not mount file systems.
-	disks *disks
+	disks map[string]*harness.Disk
 }
 
 func startOperatedCluster(t testing.TB) *operatedCluster {
 	t.Helper()
 	c := &operatedCluster{t: t, dir: harness.NewDir(t), binary: harness.Binary(t)}
-	if disks, err := mountDisks(t, c.dir, []string{"c1", "c2", "c3", "b1", "b2", "b3"}, operatedDiskBytes); err != nil {
+	if err := harness.DisksPossible(harness.Ext4); err != nil {
 		t.Logf("disks cannot be filled: %v", err)
 	} else {
-		c.disks = disks
+		c.disks = harness.MountDisks(t, c.dir, harness.Ext4, operatedDiskBytes, everyNode...)
 	}
 	starter := localcluster.NewStarter()
 	t.Cleanup(starter.Close)

@@ -15,7 +15,6 @@ import (
 type nemesis struct {
 	system *system
 	work   *workload
-	disks  *disks
 	log    func(format string, args ...any)
 
 	// mu guards what follows.
@@ -25,8 +24,8 @@ type nemesis struct {
 	slowest time.Duration
 }
 
-func newNemesis(s *system, w *workload, d *disks, log func(string, ...any)) *nemesis {
-	return &nemesis{system: s, work: w, disks: d, log: log, counts: map[string]int{}}
+func newNemesis(s *system, w *workload, log func(string, ...any)) *nemesis {
+	return &nemesis{system: s, work: w, log: log, counts: map[string]int{}}
 }
 
 // count notes that something was done.
@@ -125,6 +124,10 @@ func (n *nemesis) apply(ctx context.Context, f Fault) error {
 		err = n.strand(ctx, name, f)
 	case FillDisk:
 		err = n.fillDisk(ctx, name, f.For)
+	case PowerCut:
+		err = n.cutPower(ctx, []string{name}, f)
+	case Blackout:
+		err = n.cutPower(ctx, n.blackedOut(name, f), f)
 	case Isolate, Blackhole, CutLink:
 		err = n.cut(ctx, name, f)
 	}
@@ -225,12 +228,12 @@ func (n *nemesis) followers(ctx context.Context, leader string, partition int32)
 
 // fillDisk fills a node's disk for a while, and then restarts the node. The node may exit meanwhile.
 func (n *nemesis) fillDisk(ctx context.Context, name string, full time.Duration) error {
-	free, err := n.disks.fill(name)
-	if err != nil {
-		return err
+	disk := n.system.disks[name]
+	err := disk.Fill()
+	if err == nil {
+		rest(ctx, full)
 	}
-	rest(ctx, full)
-	if err := free(); err != nil {
+	if err := errors.Join(err, disk.Free()); err != nil {
 		return err
 	}
 	return n.restart(ctx, name)

@@ -75,6 +75,9 @@ func newReport(o Options) *Report {
 	if o.Secure {
 		asked += " SECURE=1"
 	}
+	if o.Durable {
+		asked += " DURABLE=1"
+	}
 	return &Report{
 		asked: asked, Seed: o.Seed, CPUs: runtime.NumCPU(), Seconds: o.For.Seconds(), began: time.Now(),
 		TopicOps: map[records.Outcome]int{}, Violations: map[records.Kind]int{}, shown: map[records.Kind][]records.Violation{},

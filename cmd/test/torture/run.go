@@ -47,6 +47,8 @@ type Options struct {
 	StepsMax int
 	// Secure turns on TLS, SASL and ACLs, renews all certificates every 10 s, and replaces the CA once.
 	Secure bool
+	// Durable gives the topic flush.messages=1, so that it must also survive a Blackout.
+	Durable bool
 	// Binary and Set are for the cluster, see harness.Options.
 	Binary string
 	Set    []string
@@ -86,7 +88,12 @@ func (r *run) prepare() {
 		}
 	}
 	dir := harness.NewDir(r.t)
-	kinds, disks := r.possible(dir)
+	kinds := r.possible()
+	var disks map[string]*harness.Disk
+	if slices.ContainsFunc(kinds, func(k Kind) bool { return slices.Contains(diskKinds, k) }) {
+		size := diskLeast + int64((r.options.For+r.options.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
+		disks = harness.MountDisks(r.t, dir, harness.Ext4, size, everyNode...)
+	}
 	r.report.Kinds = kinds
 	wired := slices.ContainsFunc(kinds, func(k Kind) bool { return slices.Contains(networkKinds, k) })
 	set := r.options.Set
@@ -98,25 +105,25 @@ func (r *run) prepare() {
 		level = previousLevel
 	}
 	cluster := harness.Start(r.t, harness.Options{Dir: dir, Binary: r.options.Binary, Set: set, Namespaces: wired, Secure: r.options.Secure, Level: level})
-	must(createTopic(r.t.Context(), cluster.BootstrapServers(), cluster.KafkaOptions()...))
+	must(createTopic(r.t.Context(), cluster.BootstrapServers(), r.options.Durable, cluster.KafkaOptions()...))
 	var err error
-	r.system, err = newSystem(r.t.Context(), cluster, topicName)
+	r.system, err = newSystem(r.t.Context(), cluster, topicName, disks)
 	must(err)
 	r.work, err = newWorkload(cluster.BootstrapServers(), topicName, partitions, perSecond, r.workloadLogin(cluster)...)
 	must(err)
 	r.churn, err = newChurn(cluster.Controllers(), cluster.AdminTLS())
 	must(err)
 	r.watch = newObserver(r.system)
-	r.nemesis = newNemesis(r.system, r.work, disks, r.report.note(r.t.Logf))
+	r.nemesis = newNemesis(r.system, r.work, r.report.note(r.t.Logf))
 }
 
-// possible returns the fault kinds that this machine supports, and mounts disks if it can. It logs skipped kinds. In CI
-// a missing strace or ip is an error, because both can be installed.
-func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
+// possible returns the fault kinds that this machine supports. It logs skipped kinds. In CI a missing tool is an error,
+// because it can be installed.
+func (r *run) possible() []Kind {
 	r.t.Helper()
-	kinds = r.options.Kinds
+	kinds := r.options.Kinds
 	if len(kinds) == 0 {
-		kinds = everyKind
+		kinds = slices.DeleteFunc(slices.Clone(everyKind), func(k Kind) bool { return k == Blackout && !r.options.Durable })
 	}
 	for _, k := range kinds {
 		if !slices.Contains(everyKind, k) {
@@ -130,24 +137,21 @@ func (r *run) possible(dir string) (kinds []Kind, disks *disks) {
 			kinds = r.without(kinds, KillAtSyscall, err)
 		}
 	}
-	for _, kind := range networkKinds {
-		if !slices.Contains(kinds, kind) {
-			continue
+	for _, kind := range slices.Clone(kinds) {
+		var err error
+		if slices.Contains(networkKinds, kind) {
+			err = netns.Possible()
 		}
-		if err := netns.Possible(); err != nil && strict() && os.Geteuid() == 0 {
+		if err == nil && slices.Contains(diskKinds, kind) {
+			err = harness.DisksPossible(harness.Ext4)
+		}
+		if err != nil && strict() && os.Geteuid() == 0 {
 			r.t.Fatalf("cannot inject faults of kind %q: %v", kind, err)
 		} else if err != nil {
 			kinds = r.without(kinds, kind, err)
 		}
 	}
-	if slices.Contains(kinds, FillDisk) {
-		var err error
-		size := diskLeast + int64((r.options.For+r.options.PreviousLevelFor).Seconds())*perSecond*recordBytesMost
-		if disks, err = mountDisks(r.t, dir, []string{"c1", "c2", "c3", "b1", "b2", "b3"}, size); err != nil {
-			kinds = r.without(kinds, FillDisk, err)
-		}
-	}
-	return kinds, disks
+	return kinds
 }
 
 // without disables a fault kind and logs that.
@@ -264,7 +268,7 @@ func (r *run) checkTails(ctx context.Context, read []records.Read) {
 }
 
 // createTopic creates the topic of the run.
-func createTopic(ctx context.Context, seeds []string, options ...kgo.Opt) error {
+func createTopic(ctx context.Context, seeds []string, durable bool, options ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(seeds...))...)
@@ -272,7 +276,10 @@ func createTopic(ctx context.Context, seeds []string, options ...kgo.Opt) error 
 		return err
 	}
 	defer cl.Close()
-	minISR := "2"
-	_, err = kadm.NewClient(cl).CreateTopic(ctx, partitions, replicas, map[string]*string{"min.insync.replicas": &minISR}, topicName)
+	configs := map[string]*string{"min.insync.replicas": kadm.StringPtr("2")}
+	if durable {
+		configs["flush.messages"] = kadm.StringPtr("1")
+	}
+	_, err = kadm.NewClient(cl).CreateTopic(ctx, partitions, replicas, configs, topicName)
 	return err
 }

@@ -27,6 +27,10 @@ const (
 	Strand Kind = "strand"
 	// FillDisk fills the node's file system for a while.
 	FillDisk Kind = "fill disk"
+	// PowerCut ends a node and discards what it has not synced. The node starts again later.
+	PowerCut Kind = "power cut"
+	// Blackout is a PowerCut of two or all brokers at once. It needs Options.Durable.
+	Blackout Kind = "blackout"
 	// Isolate disconnects the node from all nodes and clients for a while.
 	Isolate Kind = "isolate"
 	// Blackhole drops packets between the node and all other nodes, in one or both directions. Clients still reach it.
@@ -36,10 +40,13 @@ const (
 )
 
 // everyKind lists all kinds of fault.
-var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, FillDisk, Isolate, Blackhole, CutLink}
+var everyKind = []Kind{Kill, Stop, Pause, KillAtSyscall, Strand, FillDisk, PowerCut, Blackout, Isolate, Blackhole, CutLink}
+
+// diskKinds lists the faults that need a disk for each node.
+var diskKinds = []Kind{FillDisk, PowerCut, Blackout}
 
 // networkKinds lists the faults that need network namespaces.
-var networkKinds = []Kind{Isolate, Blackhole, CutLink}
+var networkKinds = []Kind{PowerCut, Blackout, Isolate, Blackhole, CutLink}
 
 // Way is the direction in which packets are dropped.
 type Way string
@@ -71,6 +78,8 @@ type Fault struct {
 	// Way applies to Blackhole and CutLink. Other is the index of the peer of a CutLink.
 	Way   Way
 	Other int
+	// Brokers is the number of brokers in a Blackout.
+	Brokers int
 }
 
 // String returns the fault in words.
@@ -94,7 +103,9 @@ func (f Fault) String() string {
 		fmt.Fprintf(&b, " %s", f.Way)
 	case CutLink:
 		fmt.Fprintf(&b, " to node #%d of the others, %s,", f.Other, f.Way)
-	case Kill, Stop, Pause, Strand, FillDisk, Isolate:
+	case Blackout:
+		fmt.Fprintf(&b, " and %d more", f.Brokers-1)
+	case Kill, Stop, Pause, Strand, FillDisk, PowerCut, Isolate:
 	}
 	fmt.Fprintf(&b, " for %v", f.For)
 	return b.String()
@@ -164,6 +175,7 @@ var allCards = []card{
 	{localcluster.Quorum, Kill}, {localcluster.Quorum, Pause}, {localcluster.Quorum, Stop}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, KillAtSyscall}, {localcluster.Quorum, FillDisk},
 	{localcluster.Broker, Kill}, {localcluster.Broker, Pause}, {localcluster.Broker, Stop}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, KillAtSyscall}, {localcluster.Broker, FillDisk},
 	{localcluster.Broker, Strand},
+	{localcluster.Quorum, PowerCut}, {localcluster.Broker, PowerCut}, {localcluster.Broker, Blackout}, {localcluster.Broker, Blackout},
 	{localcluster.Quorum, Isolate}, {localcluster.Quorum, Blackhole}, {localcluster.Quorum, CutLink},
 	{localcluster.Broker, Isolate}, {localcluster.Broker, Blackhole}, {localcluster.Broker, CutLink},
 }
@@ -238,7 +250,10 @@ func (s *Schedule) fault(c card) Fault {
 		f.For = s.upTo(200*time.Millisecond, cutMost)
 		f.Way = everyWay[s.rng.IntN(len(everyWay))]
 		f.Other = s.rng.IntN(othersMax)
-	case Kill, Stop, FillDisk:
+	case Blackout:
+		f.Brokers = min(2+s.rng.IntN(3), pickMax) // mostly all, because only then no log is complete
+		f.For = s.upTo(0, downMost)
+	case Kill, Stop, FillDisk, PowerCut:
 		f.For = s.upTo(0, downMost)
 	}
 	return f

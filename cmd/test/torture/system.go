@@ -25,6 +25,9 @@ const (
 	lull = 500 * time.Millisecond
 )
 
+// everyNode names the nodes of a cluster of the default size.
+var everyNode = []string{"c1", "c2", "c3", "b1", "b2", "b3"}
+
 // system is the cluster under test. It is safe for concurrent use.
 type system struct {
 	cluster *harness.Cluster
@@ -34,10 +37,12 @@ type system struct {
 	topic   string
 	wires   netns.Network // if wired
 	wired   bool          // nodes have namespaces of their own
+	// disks has the nodes with a disk of their own.
+	disks map[string]*harness.Disk
 }
 
-func newSystem(ctx context.Context, cluster *harness.Cluster, topic string) (*system, error) {
-	s := &system{cluster: cluster, topic: topic, views: map[string]*bench.View{}}
+func newSystem(ctx context.Context, cluster *harness.Cluster, topic string, disks map[string]*harness.Disk) (*system, error) {
+	s := &system{cluster: cluster, topic: topic, disks: disks, views: map[string]*bench.View{}}
 	var err error
 	if s.control, err = localcluster.NewClient(cluster.Dir()); err != nil {
 		return nil, err

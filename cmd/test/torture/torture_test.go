@@ -17,6 +17,7 @@ var (
 	seed    = flag.Uint64("seed", 0, "seed of the schedule and the workload; 0 picks a random one")
 	kinds   = flag.String("kinds", "", "comma-separated fault kinds, for example \"kill at syscall\"; empty means all that this machine supports")
 	secure  = flag.Bool("secure", false, "turn on TLS, SASL and ACLs, and rotate the certificates")
+	durable = flag.Bool("durable", false, "set flush.messages=1, and also cut the power of several brokers at once")
 	out     = flag.String("out", "", "file for the report in Markdown")
 )
 
@@ -54,8 +55,8 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	if *seed == 0 {
 		*seed = rand.Uint64N(1_000_000) + 1
 	}
-	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t", *seed, duration(), *seed, duration().Seconds(), *secure)
-	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure})
+	t.Logf("seed %d, %v of faults; again: make torture SEED=%d SECONDS=%.0f SECURE=%t DURABLE=%t", *seed, duration(), *seed, duration().Seconds(), *secure, *durable)
+	report := torture.Run(t, torture.Options{Seed: *seed, For: duration(), PreviousLevelFor: duration() / 6, AckedLeast: 20_000, Kinds: asked(), Secure: *secure, Durable: *durable})
 	t.Logf("summary: %s", report.Summary())
 	if *out != "" {
 		if err := report.WriteMarkdown(*out); err != nil {
