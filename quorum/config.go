@@ -99,7 +99,7 @@ type Config struct {
 	// RecoveryWait is how long an operator should wait for missing brokers after a restore.
 	RecoveryWait time.Duration
 	// UncleanRecoveryTimeout is how long a partition waits for missing in-sync replicas after a power failure. Zero
-	// selects the default, and a negative value means forever.
+	// or a negative value means forever.
 	UncleanRecoveryTimeout time.Duration
 	// Defaults supplies the values that requests omit.
 	Defaults controller.Defaults

@@ -100,6 +100,9 @@ func (d *PartitionDriver) ApplyFetchResult(leaderEpoch int32, res FetchResult) (
 	return !t.none() && t.belowHigh(), err
 }
 
+// Inventory describes the log of a leaderless partition to the controller.
+func (d *PartitionDriver) Inventory() *controllerv1.ReplicaInventory { return d.p.electionInventory() }
+
 // ISRProposal is an ISR change that a leader requests from the controller.
 type ISRProposal struct{ proposal isrProposal }
 

@@ -184,6 +184,8 @@ func (m *Manager) Inventory(also func(fsm.PartitionID) bool) ([]*controllerv1.Re
 		late := also(p.id)
 		if r := m.inventory.savedLate(p.id, late); r != nil {
 			list = append(list, r)
+		} else if m.comparesLogs(p) {
+			add(p.id, p.electionInventory())
 		} else if waiting > 0 || late || p.leaderless() {
 			add(p.id, p.inventory())
 		}
@@ -220,6 +222,16 @@ func (m *Manager) withoutLeader(id fsm.PartitionID) bool {
 	return ok && p.Leader == noLeader
 }
 
+// comparesLogs reports whether the partition may need an unclean election. Partitions that wait after a restore do not
+// count: they can be millions, and their election does not use the earlier leader epochs.
+func (m *Manager) comparesLogs(p *Partition) bool {
+	if !p.leaderless() {
+		return false
+	}
+	part, ok := m.image.Load().Partition(p.id)
+	return ok && !part.AwaitingInventory
+}
+
 // maybeSaveLate handles a leader that was elected before this broker sent its inventory. It saves the log's offsets
 // before the follower truncates, so that the controller can show how many records were lost.
 func (m *Manager) maybeSaveLate(p *Partition, img *fsm.Image) {
@@ -252,6 +264,23 @@ func (p *Partition) inventory() *controllerv1.ReplicaInventory {
 		TopicId: p.id.Topic.Bytes(), PartitionId: p.id.Partition, LastLeaderEpoch: p.log.LastRecordEpoch(), GreatestLeaderEpoch: greatest,
 		LogStartOffset: p.log.StartOffset(), LogEndOffset: p.log.EndOffset(), Clean: !p.log.Recovered().Unclean,
 	}
+}
+
+// reportedEpochsMax bounds the earlier leader epochs that are reported for one log (I20). An election needs only those
+// since the last flush of the other replicas.
+const reportedEpochsMax = 16
+
+// electionInventory is like inventory, and adds the earlier leader epochs that unclean recovery compares.
+func (p *Partition) electionInventory() *controllerv1.ReplicaInventory {
+	r := p.inventory()
+	for epoch := r.GetLastLeaderEpoch(); epoch > 0 && len(r.GetEarlierEpochs()) < reportedEpochsMax; {
+		var end int64
+		if epoch, end = p.log.EndOffsetForEpoch(epoch - 1); end <= r.GetLogStartOffset() {
+			break
+		}
+		r.EarlierEpochs = append(r.EarlierEpochs, &controllerv1.LeaderEpochEnd{LeaderEpoch: epoch, EndOffset: end})
+	}
+	return r
 }
 
 // strayInventory describes a stray, or returns nil if it was just purged. If its log is unreadable, the result has the

@@ -48,6 +48,8 @@ type checker struct {
 	settings *settings
 	// registered are the brokers that ever registered.
 	registered map[int32]bool
+	// active holds the brokers that are unfenced and not shutting down. stopping holds those that are shutting down.
+	active, stopping map[int32]bool
 	// brokerDirs are the directories in the registrations.
 	brokerDirs map[int32][]fsm.UUID
 	// running holds the reassignments at every metadata offset so far. rerouted is set if they may have changed.
@@ -59,6 +61,7 @@ func newChecker(s *Sim, genesis *fsm.Image) *checker {
 	c := &checker{
 		s: s, head: genesis, digests: map[int64]fsm.Digest{genesis.NextOffset(): genesis.Digest()},
 		topicNames: map[fsm.UUID]string{}, topics: map[string]fsm.UUID{}, parts: map[fsm.PartitionID]*partitionModel{}, requests: map[fsm.UUID]*requestState{}, settings: newSettings(genesis), registered: map[int32]bool{}, brokerDirs: map[int32][]fsm.UUID{},
+		active: map[int32]bool{}, stopping: map[int32]bool{},
 	}
 	return c
 }
@@ -164,10 +167,28 @@ func (c *checker) batch(b *metadatav1.Batch) {
 	c.moved(b)
 	for _, r := range b.GetRecords() {
 		c.record(r, b)
+		c.noteActive(r)
 	}
 	after()
 	for _, fate := range c.open {
 		c.look(fate)
+	}
+}
+
+// noteActive tracks which brokers are active.
+func (c *checker) noteActive(r *metadatav1.Record) {
+	if b := r.GetRegisterBroker(); b != nil {
+		c.active[b.GetBrokerId()], c.stopping[b.GetBrokerId()] = !b.GetFenced() && !b.GetInControlledShutdown(), b.GetInControlledShutdown()
+	}
+	if ch := r.GetBrokerRegistrationChange(); ch != nil {
+		id := ch.GetBrokerId()
+		if ch.InControlledShutdown != nil {
+			c.stopping[id] = ch.GetInControlledShutdown()
+		}
+		if ch.Fenced != nil {
+			c.active[id] = !ch.GetFenced()
+		}
+		c.active[id] = c.active[id] && !c.stopping[id]
 	}
 }
 

@@ -108,6 +108,15 @@ func (c *checker) minISR(h *hosted, t *partitionModel, st replica.DriverState) i
 	return max(1, min(n, t.factorAt[st.PartitionEpoch]))
 }
 
+// controllerMinISR returns min.insync.replicas of a topic as the controller sees it.
+func (c *checker) controllerMinISR(topic string) int {
+	n, err := strconv.Atoi(c.settings.now.value(topic, 0, keyMinISR, staticMinISR))
+	if err != nil {
+		c.s.fail(0, "min.insync.replicas of %s is not a number: %v", topic, err)
+	}
+	return n
+}
+
 // configured compares the configs of an image with the model (I1).
 func (c *checker) configured(who string, img *fsm.Image) {
 	want := c.settings.at(img.NextOffset())

@@ -44,6 +44,12 @@ func (c *checker) registeredDirs(broker int32, dirs []fsm.UUID, failed bool) {
 	}
 }
 
+// available reports whether a replica is on an active broker and in an online directory.
+func (c *checker) available(t *partitionModel, broker int32) bool {
+	dir := t.dirOf(broker)
+	return c.active[broker] && (dir == fsm.UnassignedDirectory || slices.Contains(c.brokerDirs[broker], dir))
+}
+
 // hasFailed reports whether a directory of a broker really failed.
 func (c *checker) hasFailed(broker int32, id fsm.UUID) bool {
 	for _, d := range c.s.brokerByID(broker).dirs {

@@ -53,12 +53,15 @@ func (t *partitionModel) String() string {
 // moving reports whether a reassignment is running.
 func (t *partitionModel) moving() bool { return len(t.adding)+len(t.removing) > 0 }
 
-// complete reports whether a reassignment may finish. All added replicas must be in the ISR, and the ISR must not
-// become empty. If the replication factor shrinks, all remaining replicas must be in the ISR.
-func complete(replicas, isr, adding, removing []int32) bool {
-	stay, inSync := minus(replicas, removing), minus(isr, removing)
-	if len(adding) >= len(removing) {
-		stay = adding
+// complete reports whether a reassignment may finish. All added replicas must be in the ISR, and the ISR must keep
+// minISR members. If the replication factor shrinks, all remaining replicas must be in the ISR.
+func (a aim) complete(minISR int) bool {
+	stay, inSync := minus(a.replicas, a.removing), minus(a.isr, a.removing)
+	if len(inSync) < min(minISR, len(stay)) {
+		return false
+	}
+	if len(a.adding) >= len(a.removing) {
+		stay = a.adding
 	}
 	return len(inSync) > 0 && len(minus(stay, inSync)) == 0
 }
@@ -85,7 +88,7 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 // electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. It
 // is allowed if the topic config enables it, or if no replica is known to have all records (KIP-966).
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
-	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(was.lastKnown, []int32{t.leader})
+	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
 	longest := c.settings.elr && len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
 	if !lastKnown && !longest && !c.settings.now.unclean(c.topicNames[id.Topic]) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
@@ -96,11 +99,12 @@ func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 // moves checks a change during a reassignment. The reassignment must finish with its target replicas, exactly when they
 // are in sync, and a removed replica must not lead. As in Kafka, an election from outside the ISR does not finish it.
 func (c *checker) moves(id fsm.PartitionID, was, t *partitionModel, asked bool) {
+	minISR := c.controllerMinISR(c.topicNames[id.Topic])
 	switch {
 	case t.leader >= 0 && !slices.Contains(t.replicas, t.leader):
 		c.s.fail(8, "%s is led by broker %d, which is not a replica: %s", c.name(id), t.leader, t)
 	case t.moving() && !slices.Contains(was.isr, t.leader) && slices.Equal(t.isr, []int32{t.leader}): // the next change ends the move
-	case t.moving() && !t.recovering && complete(t.replicas, t.isr, t.adding, t.removing):
+	case t.moving() && !t.recovering && aim{t.replicas, t.isr, t.adding, t.removing}.complete(minISR):
 		c.s.fail(8, "%s has reached its target replicas, but the reassignment has not completed: %s", c.name(id), t)
 	case !was.moving() || asked: // move.plan has checked this request
 	case t.moving():
@@ -109,7 +113,7 @@ func (c *checker) moves(id fsm.PartitionID, was, t *partitionModel, asked bool) 
 		}
 	case !slices.Equal(t.replicas, minus(was.replicas, was.removing)):
 		c.s.fail(8, "the reassignment of %s started as %s and ended in the wrong state %s", c.name(id), was, t)
-	case !complete(was.replicas, t.isr, was.adding, was.removing):
+	case !aim{was.replicas, t.isr, was.adding, was.removing}.complete(minISR):
 		c.s.fail(17, "%s completed its reassignment without all replicas: %s; was %s", c.name(id), t, was)
 	}
 }

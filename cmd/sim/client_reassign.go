@@ -101,7 +101,7 @@ func (m *move) expect(c *checker) (answer string, writes bool) {
 		code := m.expectedCode(c, item)
 		answer += word(code) + " "
 		t := c.partOf(item)
-		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && (item.Replicas == nil || t.aim(item.GetReplicas().GetIds()).differs(t))
+		writes = writes || code == controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED && (item.Replicas == nil || t.aim(item.GetReplicas().GetIds(), c.controllerMinISR(item.GetTopic())).differs(t))
 	}
 	return answer, writes
 }
@@ -129,7 +129,7 @@ func (m *move) expectedCode(c *checker, item *controllerv1.Reassignment) control
 	case item.Replicas == nil && len(t.isr) == 0 && len(t.adding) > 0:
 		return bad
 	case item.Replicas == nil:
-		if len(t.isr) > 0 && len(minus(t.isr, t.adding)) == 0 && !c.settings.now.unclean(item.GetTopic()) {
+		if !c.mayCancel(item.GetTopic(), t) {
 			return bad
 		}
 		return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
@@ -152,24 +152,34 @@ type aim struct{ replicas, isr, adding, removing []int32 }
 
 // aim starts a reassignment, and completes it if possible. Replicas that an earlier reassignment is still adding must
 // catch up too.
-func (t *partitionModel) aim(target []int32) aim {
+func (t *partitionModel) aim(target []int32, minISR int) aim {
 	a := aim{isr: t.isr, adding: minus(target, minus(t.replicas, t.adding)), removing: minus(t.replicas, target)}
 	slices.Sort(a.adding)
 	slices.Sort(a.removing)
 	a.replicas = append(slices.Clone(target), a.removing...)
-	if complete(a.replicas, a.isr, a.adding, a.removing) {
+	if a.complete(minISR) {
 		return aim{replicas: target, isr: minus(t.isr, a.removing)}
 	}
 	return a
 }
 
-// back returns the state after a cancellation.
-func (t *partitionModel) back() aim {
-	a := aim{replicas: minus(t.replicas, t.adding), isr: minus(t.isr, t.adding)}
-	if len(a.isr) == 0 && len(t.isr) > 0 {
-		a.isr = a.replicas[:1]
+// mayCancel reports whether a cancellation leaves enough replicas with all acknowledged records. If unclean elections
+// are allowed, one available replica is enough.
+func (c *checker) mayCancel(topic string, t *partitionModel) bool {
+	back, complete := t.back(), slices.Concat(t.isr, t.elr)
+	staying := minus(complete, t.adding)
+	switch {
+	case len(t.adding) == 0:
+		return true
+	case c.settings.now.unclean(topic):
+		return len(back.isr) > 0 || slices.ContainsFunc(back.replicas, func(id int32) bool { return c.available(t, id) })
 	}
-	return a
+	return len(back.isr) > 0 && len(staying) >= min(len(complete), len(back.replicas), c.controllerMinISR(topic))
+}
+
+// back returns the state after a cancellation, before any election.
+func (t *partitionModel) back() aim {
+	return aim{replicas: minus(t.replicas, t.adding), isr: minus(t.isr, t.adding)}
 }
 
 func (a aim) differs(t *partitionModel) bool {
@@ -192,7 +202,7 @@ func (m *move) plan(c *checker) func() string {
 		t := c.partOf(item)
 		g := goal{t, fmt.Sprintf("%s-%d, which was %s", item.GetTopic(), item.GetPartitionId(), t), t.back()}
 		if item.Replicas != nil {
-			g.aim = t.aim(item.GetReplicas().GetIds())
+			g.aim = t.aim(item.GetReplicas().GetIds(), c.controllerMinISR(item.GetTopic()))
 		}
 		goals = append(goals, g)
 	}

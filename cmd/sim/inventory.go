@@ -22,9 +22,7 @@ func (b *broker) reportLogs() {
 		if h := b.replicas[id]; h != nil {
 			p, _ := b.img.Partition(id)
 			state += fmt.Sprint(id, p.LeaderEpoch)
-			logs = append(logs, &controllerv1.ReplicaInventory{
-				TopicId: id.Topic.Bytes(), PartitionId: id.Partition, LastLeaderEpoch: h.log.LastRecordEpoch(), LogEndOffset: h.log.EndOffset(),
-			})
+			logs = append(logs, h.solo.Inventory())
 		}
 	}
 	if len(logs) == 0 || state == b.reported {

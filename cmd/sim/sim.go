@@ -156,7 +156,6 @@ func New(opt Options) *Sim {
 		stats: Stats{petitions: map[bool]int{}, adminOps: map[result]int{}, dropped: map[string]int{}, fencings: map[string]int{}},
 	}
 	s.agenda.now = epochStart
-	s.limits.UncleanRecoveryTimeout = -1 // wait forever: every broker returns, and the checker requires elections to wait for all
 	s.trace.hash = fnv.New64a()
 	if opt.BatchRecords > 0 {
 		s.limits.MaxRecordsPerBatch = opt.BatchRecords

@@ -27,7 +27,7 @@ func (e *Env) describeLeaderless(img *fsm.Image, topic *fsm.Topic) []*controller
 		if l == nil {
 			continue
 		}
-		item := &controllerv1.LeaderlessPartition{PartitionId: n}
+		item := &controllerv1.LeaderlessPartition{PartitionId: n, StartingBrokers: l.starting}
 		for _, r := range l.reported {
 			item.Logs = append(item.Logs, r.held.toProto(r.broker, true))
 		}

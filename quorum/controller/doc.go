@@ -63,8 +63,8 @@
 //	state                    waits for                                  elected by
 //	ISR [1], ELR off         broker 1                                   unfence
 //	ISR [], ELR [1 2]        broker 1 or 2, with a complete log         unfence
-//	only last known ELR [1]  broker 1                                   unfence (unclean)
-//	last known ELR [1 2]     the logs of both, or of one and a timeout  ElectLongestLogs (unclean)
+//	last known ELR [1 2]     their logs, and those of running replicas  ElectLongestLogs (unclean)
+//	the same, one replica    that replica                               unfence (unclean)
 //	awaiting inventories     the logs of all replicas                   ElectFromInventories
 //
 // An operator can end the last wait with [ElectAwaiting], and the others with an unclean [ElectLeaders].

@@ -235,7 +235,7 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 		}
 	}
 	lines = append(lines, e.pendingUncleanElections(before, after)...)
-	lines = append(lines, lostELRs(before, records)...)
+	lines = append(lines, lostELRs(delta, records)...)
 	if after.Level() > before.Level() {
 		lines = append(lines, fmt.Sprintf("%s cannot be downgraded, and builds that do not support level %d will refuse to start", FeatureName, after.Level()))
 	}
@@ -298,14 +298,21 @@ func (e *Env) newlyCompacted(before, after *fsm.Image, records []*metadatav1.Rec
 	return lines
 }
 
-// lostELRs warns if the records clear the eligible leader replicas.
-func lostELRs(before *fsm.Image, records []*metadatav1.Record) []string {
-	for _, r := range records {
-		if r.GetClearElr() != nil && before.FeatureLevel(fsm.FeatureELR) > 0 {
-			return []string{"the eligible leader replicas are cleared: a partition that is below min.insync.replicas needs an unclean election if it loses its ISR"}
+// lostELRs warns of the partitions whose eligible leader replicas are cleared. A partition without an ISR keeps them.
+func lostELRs(delta *fsm.Delta, records []*metadatav1.Record) []string {
+	if !slices.ContainsFunc(records, func(r *metadatav1.Record) bool { return r.GetClearElr() != nil }) {
+		return nil
+	}
+	var lines []string
+	for _, t := range delta.Topics {
+		for _, p := range t.Partitions {
+			if p.Old != nil && p.New != nil && len(p.Old.ELR) > 0 && len(p.New.ELR) == 0 {
+				lines = append(lines, fmt.Sprintf("%s-%d: the eligible leader replicas %v are cleared; they can lead without an unclean election only after they rejoin the ISR",
+					t.Name, p.Partition, p.Old.ELR))
+			}
 		}
 	}
-	return nil
+	return lines
 }
 
 // raisedELR warns of the lasting effects of turning ELR on.

@@ -86,7 +86,6 @@ func TestDryRunsShowValuesBeforeAndAfter(t *testing.T) {
 		}},
 		{feature(0, controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_SAFE_DOWNGRADE), []string{
 			"feature eligible.leader.replicas.version: level 1 -> level 0",
-			"the eligible leader replicas are cleared: a partition that is below min.insync.replicas needs an unclean election if it loses its ISR",
 		}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_DRAINED), []string{"hold of broker 1: none -> drained"}},
 		{hold(metadatav1.BrokerHold_BROKER_HOLD_FENCED), []string{"hold of broker 1: drained -> fenced"}},
@@ -140,5 +139,32 @@ func TestDryRunOfUnregisterNamesTheRecords(t *testing.T) {
 	said := valuesOf(w, UnregisterBroker, &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
 	if want := "alone-0: only broker 1 has all records; they are lost if it starts again with an empty disk"; len(said) != 2 || said[1] != want {
 		t.Errorf("got %q, want %q", said, want)
+	}
+}
+
+// A partition without an ISR keeps its ELR when min.insync.replicas changes.
+func TestDryRunWarnsOnlyOfELRsThatAreCleared(t *testing.T) {
+	w := newModelWorld(t)
+	h := &moves{world: w}
+	for id := range int32(3) {
+		w.up(id + 1)
+	}
+	on := &controllerv1.FeatureUpdate{Name: fsm.FeatureELR, Level: 1, Type: controllerv1.FeatureUpdateType_FEATURE_UPDATE_TYPE_UPGRADE}
+	commit(w, UpdateFeatures(w.img, w.env, &controllerv1.UpdateFeaturesRequest{Updates: []*controllerv1.FeatureUpdate{on}}), nil)
+	w.create("led", []int32{1, 2})
+	w.create("leaderless", []int32{2, 3})
+	h.configure("led", "min.insync.replicas", "2")
+	h.configure("leaderless", "min.insync.replicas", "2")
+	w.env.Now = w.env.Now.Add(2 * w.liveness.SessionTimeout())
+	w.beatAll([]int32{2, 3})
+	commit(w, ExpireSessions(w.img, w.env), nil)
+	for topic, want := range map[string]int{"led": 1, "leaderless": 0} {
+		change := &controllerv1.ConfigChange{Key: "min.insync.replicas", Operation: controllerv1.ConfigOperation_CONFIG_OPERATION_SET, Value: proto.String("1")}
+		d := WithDryRun(AlterConfigs)(w.img, w.env, &controllerv1.AlterConfigsRequest{
+			ValidateOnly: true, Resources: []*controllerv1.AlterConfigsResource{{Type: resourceTopic, Name: topic, Changes: []*controllerv1.ConfigChange{change}}},
+		})
+		if got := d.Reply.GetRehearsal().GetIrreversible(); len(got) != want {
+			t.Errorf("topic %s: got the warnings %q, want %d", topic, got, want)
+		}
 	}
 }

@@ -25,6 +25,10 @@ import (
 // about a second; the timeout is for brokers of older versions, which report only when they start.
 const logReportTimeout = 5 * time.Second
 
+// lateBrokerWait is how long unclean recovery waits for out-of-sync replicas on brokers that are down. Such a replica
+// may have more than the in-sync ones have kept, and brokers that start together do not register at the same moment.
+const lateBrokerWait = 5 * time.Second
+
 // electionWait holds the timers of one leaderless partition.
 type electionWait struct {
 	// leaderEpoch identifies the outage. A partition that loses its leader again starts new timers.
@@ -35,6 +39,8 @@ type electionWait struct {
 	// unreportedSince is when this controller began to wait for a live replica's report. It is zero if all have
 	// reported.
 	unreportedSince time.Time
+	// completeSince is when this controller first had the logs of all last in-sync replicas. It is zero before.
+	completeSince time.Time
 }
 
 // liveLogs describes the live replicas of a leaderless partition.
@@ -45,7 +51,9 @@ type liveLogs struct {
 	reported []reportedReplica
 	// unreported and unreadable are the other live replicas.
 	unreported, unreadable []int32
-	wait                   electionWait
+	// starting are the replicas whose brokers run, but are not unfenced yet.
+	starting []int32
+	wait     electionWait
 }
 
 // liveLogs collects the reports for a partition. It returns nil if an unclean election has no one to choose from.
@@ -64,6 +72,8 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 	for _, broker := range p.Replicas {
 		log, ok := e.Inventories.currentLog(img, broker, id, p.LeaderEpoch)
 		switch {
+		case e.isStarting(img, broker):
+			l.starting = append(l.starting, broker)
 		case !isLive(broker):
 		case !ok:
 			l.unreported = append(l.unreported, broker)
@@ -79,7 +89,18 @@ func (e *Env) liveLogs(img *fsm.Image, id fsm.PartitionID, p fsm.Partition) *liv
 	} else {
 		l.wait.unreportedSince = cmp.Or(l.wait.unreportedSince, e.Now)
 	}
+	if len(l.missing()) == 0 {
+		l.wait.completeSince = cmp.Or(l.wait.completeSince, e.Now)
+	} else {
+		l.wait.completeSince = time.Time{}
+	}
 	return l
+}
+
+// isStarting reports whether a broker sends heartbeats and is still fenced, for example while it recovers its logs.
+func (e *Env) isStarting(img *fsm.Image, id int32) bool {
+	b, ok := img.Broker(id)
+	return ok && b.Fenced && !b.HeldFenced() && !b.InControlledShutdown && e.Liveness.Alive(id, b.Epoch, e.Now)
 }
 
 // awaitsReports reports whether a report that could change the result may still arrive.
@@ -97,15 +118,31 @@ func (l *liveLogs) winner() int32 {
 	return slices.Concat(l.unreported, l.unreadable)[0]
 }
 
-// recoveryWinner returns the last in-sync replica with the longest log, or noLeader if none has reported. Any other
-// replica may lack committed records even if its log ranks higher, for example a former leader with a diverged log.
+// recoveryWinner returns the replica that unclean recovery elects, or noLeader if no last in-sync replica has reported.
+//
+// It starts with the longest log of the last in-sync replicas, and then prefers any log that extends it. A replica that
+// left the ISR shortly before a power failure may have records that the others had not flushed. A higher rank is not
+// enough: a former leader with a diverged log can rank highest and lack committed records.
 func (l *liveLogs) recoveryWinner() int32 {
+	var inSync, others []reportedReplica
 	for _, r := range l.reported {
 		if slices.Contains(l.p.LastKnownELR, r.broker) {
-			return r.broker
+			inSync = append(inSync, r)
+		} else {
+			others = append(others, r)
 		}
 	}
-	return noLeader
+	if len(inSync) == 0 {
+		return noLeader
+	}
+	best, all := inSync[0], slices.Concat(inSync, others)
+	for {
+		i := slices.IndexFunc(all, func(r reportedReplica) bool { return r.held.extends(&best.held) })
+		if i < 0 {
+			return best.broker
+		}
+		best = all[i]
+	}
 }
 
 func (l *liveLogs) hasReported(broker int32) bool {
@@ -139,21 +176,24 @@ func (l *liveLogs) missing() []int32 {
 //
 //	event                           ELR       last known ELR   result
 //	all are fenced                  [1 2 3]   [1]              wait
-//	2 returns, its log ends at 90   [1 3]     [1 2]            the timeout starts
+//	2 returns, its log ends at 90   [1 3]     [1 2]            wait for brokers 1 and 3
 //	3 returns, its log ends at 95   [1]       [1 2 3]          wait for broker 1
 //	1 returns, its log ends at 80   []        [1 2 3]          elect broker 3
 //
-// Electing the last leader would lose 15 more records. If broker 1 stays away, broker 3 is elected at the timeout. If
-// broker 1 was only disconnected, it returns as an ELR member and is elected cleanly.
+// Electing the last leader would lose 15 more records. If broker 1 did not lose power, it returns as an ELR member and
+// is elected cleanly. If it stays away, the partition waits, unless unclean.recovery.timeout.ms is set.
 //
-// The timer is soft state, so a controller failover restarts it (ADR 0047).
+// The timers are soft state, so a controller failover restarts them (ADR 0047).
 func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
-	if len(l.p.ISR) > 0 || l.recoveryWinner() == noLeader {
+	if len(l.p.ISR) > 0 || l.recoveryWinner() == noLeader || len(l.starting) > 0 {
 		return 0, false
+	}
+	if len(l.reported) == len(l.p.Replicas) {
+		return 0, true
 	}
 	missing := l.missing()
 	if len(missing) == 0 {
-		return 0, true
+		return max(0, lateBrokerWait-e.Now.Sub(l.wait.completeSince)), true
 	}
 	expected := func(id int32) bool { return e.isExpectedBack(img, l.p, id) }
 	if e.Limits.UncleanRecoveryTimeout < 0 || slices.ContainsFunc(missing, expected) {
@@ -162,16 +202,15 @@ func (e *Env) recoveryIn(img *fsm.Image, l *liveLogs) (time.Duration, bool) {
 	return max(0, e.Limits.UncleanRecoveryTimeout-e.Now.Sub(l.wait.since)), true
 }
 
-// isExpectedBack reports whether a missing replica will probably return: its broker is still starting, was taken out of
-// service on purpose, or has the complete log in an offline directory. Unclean recovery waits for such a replica
-// without a timeout.
+// isExpectedBack reports whether a missing replica will probably return: its broker was taken out of service on
+// purpose, or has the complete log in an offline directory. Unclean recovery waits for such a replica without a timeout.
 func (e *Env) isExpectedBack(img *fsm.Image, p fsm.Partition, id int32) bool {
 	b, ok := img.Broker(id)
 	if !ok {
 		return false
 	}
 	running := e.Liveness.Alive(id, b.Epoch, e.Now)
-	return b.InControlledShutdown || b.HeldFenced() || running && (b.Fenced || slices.Contains(p.ELR, id))
+	return b.InControlledShutdown || b.HeldFenced() || running && slices.Contains(p.ELR, id)
 }
 
 // ElectLongestLogs holds the unclean elections that need no operator. The active controller runs it after every

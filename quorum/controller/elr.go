@@ -55,14 +55,11 @@ func (l *logLoss) empties(p *fsm.Partition) bool {
 }
 
 func (e *Env) eligibility(img *fsm.Image, topic fsm.UUID) eligibility {
-	if img.FeatureLevel(fsm.FeatureELR) == 0 {
-		return eligibility{}
-	}
 	minISR := 1
 	if t, ok := img.Topic(topic); ok {
 		minISR = int(topicconfig.Of(img, e.Defaults.Topics, t.Name()).MinInSyncReplicas)
 	}
-	return eligibility{elr: true, minISR: minISR}
+	return eligibility{elr: img.FeatureLevel(fsm.FeatureELR) > 0, minISR: minISR}
 }
 
 // change returns a builder for a partition. It narrows mayLead to replicas in online directories.
@@ -132,15 +129,14 @@ func (c *change) sameOrder(elr []int32) []int32 {
 	return c.was.ELR
 }
 
-// lastKnownLeader returns the only member of the last known ELR, if it is available and the partition has no leader,
-// ISR or ELR. It may have lost unflushed records, but there is no better replica to wait for. With several members,
-// [ElectLongestLogs] decides.
+// lastKnownLeader returns the only replica of a partition, if it is available again after an unclean restart. It may
+// have lost unflushed records, but there is no other log to compare. With several replicas, [ElectLongestLogs] decides.
 func (c *change) lastKnownLeader(elr, lastKnown []int32) (int32, bool) {
-	if !c.elr || c.was.Leader != noLeader || len(c.isr) > 0 || len(elr) > 0 || len(lastKnown) != 1 {
+	if !c.elr || c.was.Leader != noLeader || len(c.isr) > 0 || len(elr) > 0 || len(c.replicas) != 1 {
 		return noLeader, false
 	}
-	id := lastKnown[0]
-	return id, slices.Contains(c.replicas, id) && c.mayLead(id)
+	id := c.replicas[0]
+	return id, slices.Contains(lastKnown, id) && c.mayLead(id)
 }
 
 // keepLastMember keeps one member in the ISR when ELR is off. Nothing else would record which replica can be elected

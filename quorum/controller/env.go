@@ -74,7 +74,7 @@ func DefaultLimits() Limits {
 		MaxElectionsPerRun:      1_000,
 		MaxRecoveriesPerRun:     10_000,
 		RecoveryElectionWait:    DefaultRecoveryElectionWait,
-		UncleanRecoveryTimeout:  5 * time.Minute,
+		UncleanRecoveryTimeout:  -1,
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 const (
 	maxReportReplicas = 2_000_000
 	maxReportStrays   = 200_000
+	// maxReportEpochs bounds the earlier leader epochs of one log. Further ones are ignored.
+	maxReportEpochs = 16
 )
 
 // Inventories holds the logs that each broker has reported. Elections use it when the metadata does not identify a
@@ -149,6 +151,8 @@ type replicaLog struct {
 	// higher one (I9).
 	greatestEpoch int32
 	start, end    int64
+	// earlierEpochs holds the ends of the newest leader epochs before lastLeaderEpoch. It may be incomplete.
+	earlierEpochs []*controllerv1.LeaderEpochEnd
 	// unreadable is true if the log could not be opened. It may be the longest, so it must not count as empty.
 	unreadable bool
 	// stray is nil if the replica is assigned to the broker.
@@ -206,7 +210,21 @@ func replicaLogFromProto(p *controllerv1.ReplicaInventory) (replicaLog, error) {
 		return replicaLog{}, fmt.Errorf("invalid log of %s-%d: start offset %d, end offset %d, leader epoch %d", topic, h.id.Partition, h.start, h.end, h.lastLeaderEpoch)
 	}
 	h.greatestEpoch = max(h.lastLeaderEpoch, p.GetGreatestLeaderEpoch())
+	h.earlierEpochs = slices.Clone(p.GetEarlierEpochs()[:min(len(p.GetEarlierEpochs()), maxReportEpochs)])
 	return h, nil
+}
+
+// extends reports whether h is certain to have every record of o, and more. Records below the start of h do not count,
+// because they were deleted on purpose.
+//
+// One leader writes all records of a leader epoch. So two logs that have the same epoch at an offset are equal up to
+// that offset, as in Raft (section 5.3).
+func (h *replicaLog) extends(o *replicaLog) bool {
+	covers := func(e *controllerv1.LeaderEpochEnd) bool {
+		return e.GetLeaderEpoch() == o.lastLeaderEpoch && e.GetEndOffset() >= o.end
+	}
+	return h.end > o.end &&
+		(o.start == o.end || h.start >= o.end || h.lastLeaderEpoch == o.lastLeaderEpoch || slices.ContainsFunc(h.earlierEpochs, covers))
 }
 
 // Seal sorts the report and keeps one log per partition: the assigned replica, or else the most recent stray. That is

@@ -195,7 +195,7 @@ func (c *change) elect() (leader int32, unclean bool) {
 // electAmong picks the leader. In order of preference:
 //
 //  1. An ISR member, or an ELR member if the ISR is empty. Drained brokers come last.
-//  2. The only member of the last known ELR, if the ISR and the ELR are empty. This is unclean.
+//  2. The only replica, if it is in the last known ELR. This is unclean.
 //  3. With electUnclean, the live replica with the longest log.
 //
 // A clean election does not compare logs, because every candidate has all committed records.

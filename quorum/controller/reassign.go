@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -135,12 +136,10 @@ func (m *moving) checkTarget(was fsm.Partition, target []int32) *controllerv1.Er
 	return nil
 }
 
-// cancel drops the replicas that are being added, like Kafka's PartitionReassignmentRevert. If no original replica is
-// in the ISR, the first one becomes the ISR. That can lose records, so it requires unclean.leader.election.enable.
+// cancel drops the replicas that are being added, like Kafka's PartitionReassignmentRevert.
 //
-// While the ISR is empty, any replica may turn out to have the best log, so none is dropped. Even an ELR member can
-// return from a power failure without its newest records. A reassignment to the original replicas is safe then,
-// because it removes nothing until they are in sync.
+// It is refused if acknowledged records would depend on too few replicas afterwards. A reassignment to the original
+// replicas is always safe, because it removes nothing until they are in sync.
 //
 // The original order is not stored. Cancelling [1 2 3] -> [2 3 4] leaves [2 3 1], so the preferred leader is now 2.
 func (m *moving) cancel(c *change) *controllerv1.Error {
@@ -153,17 +152,38 @@ func (m *moving) cancel(c *change) *controllerv1.Error {
 	if len(c.replicas) == 0 {
 		return badAssignment("cannot cancel the reassignment: no original replica is left")
 	}
-	if len(c.was.ISR) == 0 && len(c.was.Adding) > 0 {
-		return badAssignment("cannot cancel the reassignment: the ISR is empty, and the new replicas %v may have records that the others lack; "+
-			"wait until the partition has a leader, or reassign it to %v", c.was.Adding, c.replicas)
+	if why := c.whyNotCancel(); why != "" {
+		return badAssignment("cannot cancel the reassignment: %s; reassign the partition to %v instead", why, c.replicas)
 	}
-	if len(c.isr) == 0 && len(c.was.ISR) > 0 {
-		if c.election != electUnclean {
-			return badAssignment("cannot cancel the reassignment: none of the original replicas %v is in the ISR %v, and unclean.leader.election.enable is false",
-				c.replicas, c.was.ISR)
-		}
-		c.isr, c.recovering = c.replicas[:1], true
+	if i := slices.IndexFunc(c.replicas, c.mayLead); i >= 0 && len(c.isr) == 0 && len(c.was.ISR) > 0 {
+		c.longestLog = c.replicas[i] // no logs were reported; a live ELR member still comes first
 	}
 	m.cancelled++
 	return nil
+}
+
+// whyNotCancel returns why the added replicas must not be dropped, or "" if they may.
+//
+// While the ISR is empty, any replica may turn out to have the best log. And a member of the ISR or the ELR may have
+// lost power without being fenced yet, so min.insync.replicas of them must stay. unclean.leader.election.enable waives
+// that, as long as an original replica can lead.
+func (c *change) whyNotCancel() string {
+	complete := slices.Concat(c.was.ISR, c.was.ELR)
+	staying := without(complete, c.was.Adding...)
+	switch {
+	case len(c.was.Adding) == 0:
+		return ""
+	case len(c.was.ISR) == 0:
+		return fmt.Sprintf("the ISR is empty, and the new replicas %v may have records that the others lack", c.was.Adding)
+	case len(c.isr) == 0 && !slices.ContainsFunc(c.replicas, c.mayLead):
+		return fmt.Sprintf("none of the original replicas %v is available", c.replicas)
+	case c.election == electUnclean:
+		return ""
+	case len(c.isr) == 0:
+		return fmt.Sprintf("none of the original replicas %v is in the ISR %v, and unclean.leader.election.enable is false", c.replicas, c.was.ISR)
+	case len(staying) < len(complete) && !c.enough(staying):
+		return fmt.Sprintf("it would drop the replicas %v, which have all acknowledged records, and leave only %v; min.insync.replicas is %d",
+			without(complete, staying...), staying, c.minISR)
+	}
+	return ""
 }

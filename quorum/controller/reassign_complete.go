@@ -8,6 +8,9 @@ import "slices"
 // If the replication factor shrinks, all remaining replicas must be in the ISR. For example, [1 2 3] -> [1 2] with ISR
 // [1 3] waits for broker 2. Finishing earlier would leave a single copy of the newest records.
 //
+// The remaining ISR must also have min.insync.replicas members. For example, [1 2 3] -> [1 2 4] with ISR [3 4] waits
+// for broker 1 or 2. Otherwise a power failure of broker 4 alone would lose acknowledged records.
+//
 // A partition that awaits inventories has an empty ISR, so it never completes here. rejoin relies on that to keep its
 // extra replicas until the election.
 func (c *change) maybeCompleteReassignment() {
@@ -18,6 +21,9 @@ func (c *change) maybeCompleteReassignment() {
 	required := c.adding
 	if len(c.adding) < len(c.removing) {
 		required = replicas
+	}
+	if len(isr) < min(c.minISR, len(replicas)) {
+		return
 	}
 	if len(isr) == 0 || !containsAll(isr, required) {
 		return

@@ -64,7 +64,7 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 	}
 	for _, word := range words[2:] {
 		key, value, _ := strings.Cut(word, "=")
-		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen"}, key) {
+		if p.Stray == nil && !slices.Contains([]string{"from", "moved", "seen", "after"}, key) {
 			p.Stray = &controllerv1.StrayReplica{}
 		}
 		switch key {
@@ -72,6 +72,9 @@ func (w *world) inventory(words []string) *controllerv1.ReplicaInventory {
 			p.LogStartOffset = int64(toInt(w.t, value))
 		case "seen":
 			p.GreatestLeaderEpoch = toID(w.t, value)
+		case "after":
+			epoch, end, _ := strings.Cut(value, "/")
+			p.EarlierEpochs = append(p.EarlierEpochs, &controllerv1.LeaderEpochEnd{LeaderEpoch: toID(w.t, epoch), EndOffset: int64(toInt(w.t, end))})
 		case "moved":
 			p.MovedTo = toIDs(w.t, strings.Split(value, ","))
 		case "name":
@@ -250,6 +253,7 @@ func (w *world) cmdDiagnose(d *datadriven.TestData) string {
 			for _, log := range p.GetLogs() {
 				text += ", " + reportText(log)
 			}
+			text += when(len(p.GetStartingBrokers()) > 0, fmt.Sprint(", starting ", p.GetStartingBrokers()))
 			text += when(p.ElectionInMs != nil, fmt.Sprintf(", election in %d ms", p.GetElectionInMs())) + "\n"
 		}
 		return text

@@ -18,7 +18,9 @@ var moveEdits = []Edit{
 		New: "c.isr, c.replicas = without(c.was.ISR, c.was.Adding...), without(c.was.Replicas, c.was.Adding...)\n" +
 			"\tif mutated(\"a cancelled move goes back\") {\n\t\tc.isr, c.replicas = without(c.was.ISR, c.was.Removing...), without(c.was.Replicas, c.was.Removing...)\n\t}",
 	},
-	unless(moveFile, "if %s {\n\t\t\treturn badAssignment(\"cannot cancel the reassignment: none", "c.election != electUnclean", "a move is cancelled uncleanly where that is allowed"),
+	either(moveFile, "case %s:", "c.election == electUnclean", "a move is cancelled uncleanly where that is allowed"),
+	unless(moveFile, "case %s:", "len(staying) < len(complete) && !c.enough(staying)", "a cancel leaves enough complete replicas"),
+	unless(completeFile, "if %s {", "len(isr) < min(c.minISR, len(replicas))", "a move leaves enough complete replicas"),
 	{
 		File: moveFile,
 		Old:  "adding := without(target, without(c.was.Replicas, c.was.Adding...)...)",

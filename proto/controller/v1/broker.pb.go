@@ -184,8 +184,11 @@ type ReplicaInventory struct {
 	MovedTo []int32 `protobuf:"varint,9,rep,packed,name=moved_to,json=movedTo,proto3" json:"moved_to,omitempty"`
 	// greatest_leader_epoch that the log knows of. It is above last_leader_epoch when later leaders wrote nothing.
 	GreatestLeaderEpoch int32 `protobuf:"varint,10,opt,name=greatest_leader_epoch,json=greatestLeaderEpoch,proto3" json:"greatest_leader_epoch,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// earlier_epochs are up to 16 leader epochs before last_leader_epoch, newest first. They show whether this log
+	// contains a shorter one. Older brokers do not send them.
+	EarlierEpochs []*LeaderEpochEnd `protobuf:"bytes,11,rep,name=earlier_epochs,json=earlierEpochs,proto3" json:"earlier_epochs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaInventory) Reset() {
@@ -288,6 +291,68 @@ func (x *ReplicaInventory) GetGreatestLeaderEpoch() int32 {
 	return 0
 }
 
+func (x *ReplicaInventory) GetEarlierEpochs() []*LeaderEpochEnd {
+	if x != nil {
+		return x.EarlierEpochs
+	}
+	return nil
+}
+
+// LeaderEpochEnd is the end of a leader epoch in one log.
+type LeaderEpochEnd struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// leader_epoch is 0 or greater.
+	LeaderEpoch int32 `protobuf:"varint,1,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// end_offset is the first offset of the next epoch.
+	EndOffset     int64 `protobuf:"varint,2,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaderEpochEnd) Reset() {
+	*x = LeaderEpochEnd{}
+	mi := &file_controller_v1_broker_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaderEpochEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaderEpochEnd) ProtoMessage() {}
+
+func (x *LeaderEpochEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_controller_v1_broker_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaderEpochEnd.ProtoReflect.Descriptor instead.
+func (*LeaderEpochEnd) Descriptor() ([]byte, []int) {
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LeaderEpochEnd) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *LeaderEpochEnd) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
 // StrayReplica holds the saved topic information of a stray replica.
 type StrayReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -309,7 +374,7 @@ type StrayReplica struct {
 
 func (x *StrayReplica) Reset() {
 	*x = StrayReplica{}
-	mi := &file_controller_v1_broker_proto_msgTypes[2]
+	mi := &file_controller_v1_broker_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +386,7 @@ func (x *StrayReplica) String() string {
 func (*StrayReplica) ProtoMessage() {}
 
 func (x *StrayReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[2]
+	mi := &file_controller_v1_broker_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +399,7 @@ func (x *StrayReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrayReplica.ProtoReflect.Descriptor instead.
 func (*StrayReplica) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{2}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StrayReplica) GetTopicName() string {
@@ -392,7 +457,7 @@ type StrayConfig struct {
 
 func (x *StrayConfig) Reset() {
 	*x = StrayConfig{}
-	mi := &file_controller_v1_broker_proto_msgTypes[3]
+	mi := &file_controller_v1_broker_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +469,7 @@ func (x *StrayConfig) String() string {
 func (*StrayConfig) ProtoMessage() {}
 
 func (x *StrayConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[3]
+	mi := &file_controller_v1_broker_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +482,7 @@ func (x *StrayConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StrayConfig.ProtoReflect.Descriptor instead.
 func (*StrayConfig) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{3}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StrayConfig) GetKey() string {
@@ -451,7 +516,7 @@ type ReportInventoryRequest struct {
 
 func (x *ReportInventoryRequest) Reset() {
 	*x = ReportInventoryRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[4]
+	mi := &file_controller_v1_broker_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +528,7 @@ func (x *ReportInventoryRequest) String() string {
 func (*ReportInventoryRequest) ProtoMessage() {}
 
 func (x *ReportInventoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[4]
+	mi := &file_controller_v1_broker_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +541,7 @@ func (x *ReportInventoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportInventoryRequest.ProtoReflect.Descriptor instead.
 func (*ReportInventoryRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{4}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReportInventoryRequest) GetBrokerId() int32 {
@@ -518,7 +583,7 @@ type ReportInventoryResponse struct {
 
 func (x *ReportInventoryResponse) Reset() {
 	*x = ReportInventoryResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[5]
+	mi := &file_controller_v1_broker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +595,7 @@ func (x *ReportInventoryResponse) String() string {
 func (*ReportInventoryResponse) ProtoMessage() {}
 
 func (x *ReportInventoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[5]
+	mi := &file_controller_v1_broker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +608,7 @@ func (x *ReportInventoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportInventoryResponse.ProtoReflect.Descriptor instead.
 func (*ReportInventoryResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{5}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportInventoryResponse) GetReplicas() int32 {
@@ -570,7 +635,7 @@ type RegisterResponse struct {
 
 func (x *RegisterResponse) Reset() {
 	*x = RegisterResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[6]
+	mi := &file_controller_v1_broker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +647,7 @@ func (x *RegisterResponse) String() string {
 func (*RegisterResponse) ProtoMessage() {}
 
 func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[6]
+	mi := &file_controller_v1_broker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +660,7 @@ func (x *RegisterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterResponse.ProtoReflect.Descriptor instead.
 func (*RegisterResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{6}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RegisterResponse) GetBrokerEpoch() int64 {
@@ -657,7 +722,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[7]
+	mi := &file_controller_v1_broker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +734,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[7]
+	mi := &file_controller_v1_broker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +747,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{7}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SessionRequest) GetBrokerId() int32 {
@@ -780,7 +845,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[8]
+	mi := &file_controller_v1_broker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +857,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[8]
+	mi := &file_controller_v1_broker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +870,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{8}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SessionResponse) GetSequence() int64 {
@@ -879,7 +944,7 @@ type AlterPartitionsRequest struct {
 
 func (x *AlterPartitionsRequest) Reset() {
 	*x = AlterPartitionsRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[9]
+	mi := &file_controller_v1_broker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +956,7 @@ func (x *AlterPartitionsRequest) String() string {
 func (*AlterPartitionsRequest) ProtoMessage() {}
 
 func (x *AlterPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[9]
+	mi := &file_controller_v1_broker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +969,7 @@ func (x *AlterPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AlterPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{9}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AlterPartitionsRequest) GetBrokerId() int32 {
@@ -949,7 +1014,7 @@ type AlterPartition struct {
 
 func (x *AlterPartition) Reset() {
 	*x = AlterPartition{}
-	mi := &file_controller_v1_broker_proto_msgTypes[10]
+	mi := &file_controller_v1_broker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1026,7 @@ func (x *AlterPartition) String() string {
 func (*AlterPartition) ProtoMessage() {}
 
 func (x *AlterPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[10]
+	mi := &file_controller_v1_broker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1039,7 @@ func (x *AlterPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartition.ProtoReflect.Descriptor instead.
 func (*AlterPartition) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{10}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AlterPartition) GetTopicId() []byte {
@@ -1032,7 +1097,7 @@ type ISRMember struct {
 
 func (x *ISRMember) Reset() {
 	*x = ISRMember{}
-	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	mi := &file_controller_v1_broker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1109,7 @@ func (x *ISRMember) String() string {
 func (*ISRMember) ProtoMessage() {}
 
 func (x *ISRMember) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[11]
+	mi := &file_controller_v1_broker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1122,7 @@ func (x *ISRMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ISRMember.ProtoReflect.Descriptor instead.
 func (*ISRMember) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{11}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ISRMember) GetBrokerId() int32 {
@@ -1087,7 +1152,7 @@ type AlterPartitionsResponse struct {
 
 func (x *AlterPartitionsResponse) Reset() {
 	*x = AlterPartitionsResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[12]
+	mi := &file_controller_v1_broker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1099,7 +1164,7 @@ func (x *AlterPartitionsResponse) String() string {
 func (*AlterPartitionsResponse) ProtoMessage() {}
 
 func (x *AlterPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[12]
+	mi := &file_controller_v1_broker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1112,7 +1177,7 @@ func (x *AlterPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AlterPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{12}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AlterPartitionsResponse) GetPartitions() []*AlterPartitionResult {
@@ -1154,7 +1219,7 @@ type AlterPartitionResult struct {
 
 func (x *AlterPartitionResult) Reset() {
 	*x = AlterPartitionResult{}
-	mi := &file_controller_v1_broker_proto_msgTypes[13]
+	mi := &file_controller_v1_broker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1231,7 @@ func (x *AlterPartitionResult) String() string {
 func (*AlterPartitionResult) ProtoMessage() {}
 
 func (x *AlterPartitionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[13]
+	mi := &file_controller_v1_broker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1244,7 @@ func (x *AlterPartitionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterPartitionResult.ProtoReflect.Descriptor instead.
 func (*AlterPartitionResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{13}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AlterPartitionResult) GetTopicId() []byte {
@@ -1251,7 +1316,7 @@ type ReserveProducerIDsRequest struct {
 
 func (x *ReserveProducerIDsRequest) Reset() {
 	*x = ReserveProducerIDsRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[14]
+	mi := &file_controller_v1_broker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1328,7 @@ func (x *ReserveProducerIDsRequest) String() string {
 func (*ReserveProducerIDsRequest) ProtoMessage() {}
 
 func (x *ReserveProducerIDsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[14]
+	mi := &file_controller_v1_broker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1341,7 @@ func (x *ReserveProducerIDsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveProducerIDsRequest.ProtoReflect.Descriptor instead.
 func (*ReserveProducerIDsRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{14}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReserveProducerIDsRequest) GetBrokerId() int32 {
@@ -1308,7 +1373,7 @@ type ReserveProducerIDsResponse struct {
 
 func (x *ReserveProducerIDsResponse) Reset() {
 	*x = ReserveProducerIDsResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[15]
+	mi := &file_controller_v1_broker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1385,7 @@ func (x *ReserveProducerIDsResponse) String() string {
 func (*ReserveProducerIDsResponse) ProtoMessage() {}
 
 func (x *ReserveProducerIDsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[15]
+	mi := &file_controller_v1_broker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1398,7 @@ func (x *ReserveProducerIDsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveProducerIDsResponse.ProtoReflect.Descriptor instead.
 func (*ReserveProducerIDsResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{15}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReserveProducerIDsResponse) GetFirstProducerId() int64 {
@@ -1372,7 +1437,7 @@ type AssignReplicasRequest struct {
 
 func (x *AssignReplicasRequest) Reset() {
 	*x = AssignReplicasRequest{}
-	mi := &file_controller_v1_broker_proto_msgTypes[16]
+	mi := &file_controller_v1_broker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1449,7 @@ func (x *AssignReplicasRequest) String() string {
 func (*AssignReplicasRequest) ProtoMessage() {}
 
 func (x *AssignReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[16]
+	mi := &file_controller_v1_broker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1462,7 @@ func (x *AssignReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasRequest.ProtoReflect.Descriptor instead.
 func (*AssignReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{16}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AssignReplicasRequest) GetBrokerId() int32 {
@@ -1436,7 +1501,7 @@ type ReplicaAssignmentToDirectory struct {
 
 func (x *ReplicaAssignmentToDirectory) Reset() {
 	*x = ReplicaAssignmentToDirectory{}
-	mi := &file_controller_v1_broker_proto_msgTypes[17]
+	mi := &file_controller_v1_broker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1448,7 +1513,7 @@ func (x *ReplicaAssignmentToDirectory) String() string {
 func (*ReplicaAssignmentToDirectory) ProtoMessage() {}
 
 func (x *ReplicaAssignmentToDirectory) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[17]
+	mi := &file_controller_v1_broker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1461,7 +1526,7 @@ func (x *ReplicaAssignmentToDirectory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaAssignmentToDirectory.ProtoReflect.Descriptor instead.
 func (*ReplicaAssignmentToDirectory) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{17}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReplicaAssignmentToDirectory) GetTopicId() []byte {
@@ -1498,7 +1563,7 @@ type AssignReplicasResponse struct {
 
 func (x *AssignReplicasResponse) Reset() {
 	*x = AssignReplicasResponse{}
-	mi := &file_controller_v1_broker_proto_msgTypes[18]
+	mi := &file_controller_v1_broker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1575,7 @@ func (x *AssignReplicasResponse) String() string {
 func (*AssignReplicasResponse) ProtoMessage() {}
 
 func (x *AssignReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[18]
+	mi := &file_controller_v1_broker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1588,7 @@ func (x *AssignReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicasResponse.ProtoReflect.Descriptor instead.
 func (*AssignReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{18}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AssignReplicasResponse) GetReplicas() []*AssignReplicaResult {
@@ -1555,7 +1620,7 @@ type AssignReplicaResult struct {
 
 func (x *AssignReplicaResult) Reset() {
 	*x = AssignReplicaResult{}
-	mi := &file_controller_v1_broker_proto_msgTypes[19]
+	mi := &file_controller_v1_broker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1632,7 @@ func (x *AssignReplicaResult) String() string {
 func (*AssignReplicaResult) ProtoMessage() {}
 
 func (x *AssignReplicaResult) ProtoReflect() protoreflect.Message {
-	mi := &file_controller_v1_broker_proto_msgTypes[19]
+	mi := &file_controller_v1_broker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1645,7 @@ func (x *AssignReplicaResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignReplicaResult.ProtoReflect.Descriptor instead.
 func (*AssignReplicaResult) Descriptor() ([]byte, []int) {
-	return file_controller_v1_broker_proto_rawDescGZIP(), []int{19}
+	return file_controller_v1_broker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AssignReplicaResult) GetTopicId() []byte {
@@ -1624,7 +1689,7 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	" \x01(\x03H\x01R\x16intactSinceBrokerEpoch\x88\x01\x01\x12.\n" +
 	"\x13min_insync_replicas\x18\v \x01(\x05R\x11minInsyncReplicasB\a\n" +
 	"\x05_rackB\x1c\n" +
-	"\x1a_intact_since_broker_epoch\"\x84\x03\n" +
+	"\x1a_intact_since_broker_epoch\"\xca\x03\n" +
 	"\x10ReplicaInventory\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12*\n" +
@@ -1638,7 +1703,12 @@ const file_controller_v1_broker_proto_rawDesc = "" +
 	"unreadable\x12\x19\n" +
 	"\bmoved_to\x18\t \x03(\x05R\amovedTo\x122\n" +
 	"\x15greatest_leader_epoch\x18\n" +
-	" \x01(\x05R\x13greatestLeaderEpoch\"\xf3\x01\n" +
+	" \x01(\x05R\x13greatestLeaderEpoch\x12D\n" +
+	"\x0eearlier_epochs\x18\v \x03(\v2\x1d.controller.v1.LeaderEpochEndR\rearlierEpochs\"R\n" +
+	"\x0eLeaderEpochEnd\x12!\n" +
+	"\fleader_epoch\x18\x01 \x01(\x05R\vleaderEpoch\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x02 \x01(\x03R\tendOffset\"\xf3\x01\n" +
 	"\fStrayReplica\x12\x1d\n" +
 	"\n" +
 	"topic_name\x18\x01 \x01(\tR\ttopicName\x12%\n" +
@@ -1763,63 +1833,65 @@ func file_controller_v1_broker_proto_rawDescGZIP() []byte {
 	return file_controller_v1_broker_proto_rawDescData
 }
 
-var file_controller_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_controller_v1_broker_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_controller_v1_broker_proto_goTypes = []any{
 	(*RegisterRequest)(nil),              // 0: controller.v1.RegisterRequest
 	(*ReplicaInventory)(nil),             // 1: controller.v1.ReplicaInventory
-	(*StrayReplica)(nil),                 // 2: controller.v1.StrayReplica
-	(*StrayConfig)(nil),                  // 3: controller.v1.StrayConfig
-	(*ReportInventoryRequest)(nil),       // 4: controller.v1.ReportInventoryRequest
-	(*ReportInventoryResponse)(nil),      // 5: controller.v1.ReportInventoryResponse
-	(*RegisterResponse)(nil),             // 6: controller.v1.RegisterResponse
-	(*SessionRequest)(nil),               // 7: controller.v1.SessionRequest
-	(*SessionResponse)(nil),              // 8: controller.v1.SessionResponse
-	(*AlterPartitionsRequest)(nil),       // 9: controller.v1.AlterPartitionsRequest
-	(*AlterPartition)(nil),               // 10: controller.v1.AlterPartition
-	(*ISRMember)(nil),                    // 11: controller.v1.ISRMember
-	(*AlterPartitionsResponse)(nil),      // 12: controller.v1.AlterPartitionsResponse
-	(*AlterPartitionResult)(nil),         // 13: controller.v1.AlterPartitionResult
-	(*ReserveProducerIDsRequest)(nil),    // 14: controller.v1.ReserveProducerIDsRequest
-	(*ReserveProducerIDsResponse)(nil),   // 15: controller.v1.ReserveProducerIDsResponse
-	(*AssignReplicasRequest)(nil),        // 16: controller.v1.AssignReplicasRequest
-	(*ReplicaAssignmentToDirectory)(nil), // 17: controller.v1.ReplicaAssignmentToDirectory
-	(*AssignReplicasResponse)(nil),       // 18: controller.v1.AssignReplicasResponse
-	(*AssignReplicaResult)(nil),          // 19: controller.v1.AssignReplicaResult
-	(*v1.Listener)(nil),                  // 20: metadata.v1.Listener
-	(*v1.Feature)(nil),                   // 21: metadata.v1.Feature
-	(*Error)(nil),                        // 22: controller.v1.Error
+	(*LeaderEpochEnd)(nil),               // 2: controller.v1.LeaderEpochEnd
+	(*StrayReplica)(nil),                 // 3: controller.v1.StrayReplica
+	(*StrayConfig)(nil),                  // 4: controller.v1.StrayConfig
+	(*ReportInventoryRequest)(nil),       // 5: controller.v1.ReportInventoryRequest
+	(*ReportInventoryResponse)(nil),      // 6: controller.v1.ReportInventoryResponse
+	(*RegisterResponse)(nil),             // 7: controller.v1.RegisterResponse
+	(*SessionRequest)(nil),               // 8: controller.v1.SessionRequest
+	(*SessionResponse)(nil),              // 9: controller.v1.SessionResponse
+	(*AlterPartitionsRequest)(nil),       // 10: controller.v1.AlterPartitionsRequest
+	(*AlterPartition)(nil),               // 11: controller.v1.AlterPartition
+	(*ISRMember)(nil),                    // 12: controller.v1.ISRMember
+	(*AlterPartitionsResponse)(nil),      // 13: controller.v1.AlterPartitionsResponse
+	(*AlterPartitionResult)(nil),         // 14: controller.v1.AlterPartitionResult
+	(*ReserveProducerIDsRequest)(nil),    // 15: controller.v1.ReserveProducerIDsRequest
+	(*ReserveProducerIDsResponse)(nil),   // 16: controller.v1.ReserveProducerIDsResponse
+	(*AssignReplicasRequest)(nil),        // 17: controller.v1.AssignReplicasRequest
+	(*ReplicaAssignmentToDirectory)(nil), // 18: controller.v1.ReplicaAssignmentToDirectory
+	(*AssignReplicasResponse)(nil),       // 19: controller.v1.AssignReplicasResponse
+	(*AssignReplicaResult)(nil),          // 20: controller.v1.AssignReplicaResult
+	(*v1.Listener)(nil),                  // 21: metadata.v1.Listener
+	(*v1.Feature)(nil),                   // 22: metadata.v1.Feature
+	(*Error)(nil),                        // 23: controller.v1.Error
 }
 var file_controller_v1_broker_proto_depIdxs = []int32{
-	20, // 0: controller.v1.RegisterRequest.listeners:type_name -> metadata.v1.Listener
-	21, // 1: controller.v1.RegisterRequest.features:type_name -> metadata.v1.Feature
-	2,  // 2: controller.v1.ReplicaInventory.stray:type_name -> controller.v1.StrayReplica
-	3,  // 3: controller.v1.StrayReplica.configs:type_name -> controller.v1.StrayConfig
-	1,  // 4: controller.v1.ReportInventoryRequest.replicas:type_name -> controller.v1.ReplicaInventory
-	22, // 5: controller.v1.SessionResponse.error:type_name -> controller.v1.Error
-	10, // 6: controller.v1.AlterPartitionsRequest.partitions:type_name -> controller.v1.AlterPartition
-	11, // 7: controller.v1.AlterPartition.new_isr:type_name -> controller.v1.ISRMember
-	13, // 8: controller.v1.AlterPartitionsResponse.partitions:type_name -> controller.v1.AlterPartitionResult
-	22, // 9: controller.v1.AlterPartitionResult.error:type_name -> controller.v1.Error
-	17, // 10: controller.v1.AssignReplicasRequest.replicas:type_name -> controller.v1.ReplicaAssignmentToDirectory
-	19, // 11: controller.v1.AssignReplicasResponse.replicas:type_name -> controller.v1.AssignReplicaResult
-	22, // 12: controller.v1.AssignReplicaResult.error:type_name -> controller.v1.Error
-	0,  // 13: controller.v1.BrokerService.Register:input_type -> controller.v1.RegisterRequest
-	7,  // 14: controller.v1.BrokerService.Session:input_type -> controller.v1.SessionRequest
-	9,  // 15: controller.v1.BrokerService.AlterPartitions:input_type -> controller.v1.AlterPartitionsRequest
-	14, // 16: controller.v1.BrokerService.ReserveProducerIDs:input_type -> controller.v1.ReserveProducerIDsRequest
-	4,  // 17: controller.v1.BrokerService.ReportInventory:input_type -> controller.v1.ReportInventoryRequest
-	16, // 18: controller.v1.BrokerService.AssignReplicas:input_type -> controller.v1.AssignReplicasRequest
-	6,  // 19: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
-	8,  // 20: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
-	12, // 21: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
-	15, // 22: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
-	5,  // 23: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
-	18, // 24: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	21, // 0: controller.v1.RegisterRequest.listeners:type_name -> metadata.v1.Listener
+	22, // 1: controller.v1.RegisterRequest.features:type_name -> metadata.v1.Feature
+	3,  // 2: controller.v1.ReplicaInventory.stray:type_name -> controller.v1.StrayReplica
+	2,  // 3: controller.v1.ReplicaInventory.earlier_epochs:type_name -> controller.v1.LeaderEpochEnd
+	4,  // 4: controller.v1.StrayReplica.configs:type_name -> controller.v1.StrayConfig
+	1,  // 5: controller.v1.ReportInventoryRequest.replicas:type_name -> controller.v1.ReplicaInventory
+	23, // 6: controller.v1.SessionResponse.error:type_name -> controller.v1.Error
+	11, // 7: controller.v1.AlterPartitionsRequest.partitions:type_name -> controller.v1.AlterPartition
+	12, // 8: controller.v1.AlterPartition.new_isr:type_name -> controller.v1.ISRMember
+	14, // 9: controller.v1.AlterPartitionsResponse.partitions:type_name -> controller.v1.AlterPartitionResult
+	23, // 10: controller.v1.AlterPartitionResult.error:type_name -> controller.v1.Error
+	18, // 11: controller.v1.AssignReplicasRequest.replicas:type_name -> controller.v1.ReplicaAssignmentToDirectory
+	20, // 12: controller.v1.AssignReplicasResponse.replicas:type_name -> controller.v1.AssignReplicaResult
+	23, // 13: controller.v1.AssignReplicaResult.error:type_name -> controller.v1.Error
+	0,  // 14: controller.v1.BrokerService.Register:input_type -> controller.v1.RegisterRequest
+	8,  // 15: controller.v1.BrokerService.Session:input_type -> controller.v1.SessionRequest
+	10, // 16: controller.v1.BrokerService.AlterPartitions:input_type -> controller.v1.AlterPartitionsRequest
+	15, // 17: controller.v1.BrokerService.ReserveProducerIDs:input_type -> controller.v1.ReserveProducerIDsRequest
+	5,  // 18: controller.v1.BrokerService.ReportInventory:input_type -> controller.v1.ReportInventoryRequest
+	17, // 19: controller.v1.BrokerService.AssignReplicas:input_type -> controller.v1.AssignReplicasRequest
+	7,  // 20: controller.v1.BrokerService.Register:output_type -> controller.v1.RegisterResponse
+	9,  // 21: controller.v1.BrokerService.Session:output_type -> controller.v1.SessionResponse
+	13, // 22: controller.v1.BrokerService.AlterPartitions:output_type -> controller.v1.AlterPartitionsResponse
+	16, // 23: controller.v1.BrokerService.ReserveProducerIDs:output_type -> controller.v1.ReserveProducerIDsResponse
+	6,  // 24: controller.v1.BrokerService.ReportInventory:output_type -> controller.v1.ReportInventoryResponse
+	19, // 25: controller.v1.BrokerService.AssignReplicas:output_type -> controller.v1.AssignReplicasResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_controller_v1_broker_proto_init() }
@@ -1835,7 +1907,7 @@ func file_controller_v1_broker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_controller_v1_broker_proto_rawDesc), len(file_controller_v1_broker_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
