@@ -26,6 +26,8 @@ const awaitedFix = "partitions have no leader until it returns; if it is gone fo
 type brokerSurvey struct {
 	image   *fsm.Image
 	brokers []*probedBroker
+	// waiting is the result of waitingPartition.
+	waiting *problem
 }
 
 // probedBroker is a registered broker with the result of one connection to it.
@@ -91,6 +93,7 @@ func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus, local local
 	if !node.Active {
 		return s, nil
 	}
+	s.waiting = waitingPartition(ctx, c, img)
 	return s, s.findSilent(ctx, c, node.Address, deadline)
 }
 
@@ -143,7 +146,7 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 			active++
 		}
 	}
-	if problems = byCause(problems); len(problems) == 0 {
+	if problems = byCause(append(problems, s.waiting)); len(problems) == 0 {
 		problems = byCause([]*problem{s.leaderless()})
 	}
 	for _, b := range s.brokers {

@@ -35,10 +35,11 @@ type itemOutcome struct {
 	Done  bool   `json:"done"`
 	Error string `json:"error,omitempty"`
 	fix   string // next step after the error, if known
+	code  controllerv1.ErrorCode
 }
 
 func item(name string, err *controllerv1.Error) itemOutcome {
-	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: fixForCode(err.GetCode())}
+	return itemOutcome{Item: name, Done: err == nil, Error: err.GetMessage(), fix: fixForCode(err.GetCode()), code: err.GetCode()}
 }
 
 // mutate sends a mutation, or its dry run, and prints the result.

@@ -1,17 +1,27 @@
 package command
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 func (f *finder) reassignCancel() *cobra.Command {
 	dryRun, all := false, false
 	cmd := &cobra.Command{
 		Use: "cancel TOPIC-PARTITION...", Short: "Cancel running reassignments", Args: partitionNames,
+		Long: `Cancel running reassignments, and drop the replicas that they were adding.
+
+A cancel is refused if it would drop in-sync or eligible replicas and leave fewer than
+min.insync.replicas of them. Reassign the partition to its original replicas instead.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (len(args) > 0) {
 				return config.Usage("pass either partition names or --all", "missing or conflicting selection of partitions")
@@ -31,11 +41,57 @@ func (f *finder) reassignCancel() *cobra.Command {
 				}
 				moves = allMoving(img)
 			}
-			return f.mutate(cmd, dryRun, alterReassignments("cancel", moves))
+			return f.mutate(cmd, dryRun, f.cancelReassignments(cmd, moves))
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "cancel all running reassignments")
 	return dryRunFlag(cmd, &dryRun)
+}
+
+// cancelReassignments returns the mutation. For a partition that cannot be cancelled safely, the next step is the
+// reassignment to its original replicas.
+func (f *finder) cancelReassignments(cmd *cobra.Command, moves []*controllerv1.Reassignment) mutation {
+	plain := alterReassignments("cancel", moves)
+	return mutation{verb: plain.verb, send: func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error) {
+		out, err := plain.send(ctx, c, dryRun)
+		isUnsafe := func(i itemOutcome) bool {
+			return i.code == controllerv1.ErrorCode_ERROR_CODE_INVALID_REPLICA_ASSIGNMENT
+		}
+		if err != nil || !slices.ContainsFunc(out.items, isUnsafe) {
+			return out, err
+		}
+		img, err := f.image(cmd)
+		if err != nil {
+			out.notes = append(out.notes, fmt.Sprintf("cannot look up the original replicas: %v", err))
+		}
+		for i, result := range out.items {
+			if isUnsafe(result) {
+				out.items[i].fix = moveBackFix(img, moves[i])
+			}
+		}
+		return out, nil
+	}}
+}
+
+// moveBackFix returns the command that reassigns a partition to its original replicas. img may be nil.
+func moveBackFix(img *fsm.Image, move *controllerv1.Reassignment) string {
+	const fallback = "reassign the partition to its original replicas with `skiff reassign apply`"
+	if img == nil {
+		return fallback
+	}
+	topic, ok := img.TopicByName(move.GetTopic())
+	if !ok {
+		return fallback
+	}
+	p, _ := topic.Partition(move.GetPartitionId())
+	var original []string
+	for _, id := range p.Replicas {
+		if !slices.Contains(p.Adding, id) {
+			original = append(original, fmt.Sprint(id))
+		}
+	}
+	return fmt.Sprintf(`move it back, which drops no replica until the original ones are in sync: echo '[{"topic":%q,"partition":%d,"to":[%s]}]' | skiff reassign apply -`,
+		move.GetTopic(), move.GetPartitionId(), strings.Join(original, ","))
 }
 
 func allMoving(img *fsm.Image) []*controllerv1.Reassignment {

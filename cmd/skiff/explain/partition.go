@@ -3,7 +3,6 @@ package explain
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
@@ -21,8 +20,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	case p.AwaitingInventory:
 		e.awaiting(f, p)
 	case p.Leader == noLeader:
-		e.leaderless(f, p)
-		e.logEnds(f, number)
+		e.leaderless(f, number, p)
 	}
 	if leader, ok := f.Image.Broker(p.Leader); ok {
 		e.sharedAddress(f, leader)
@@ -55,44 +53,6 @@ func (e *Explanation) awaiting(f Facts, p fsm.Partition) {
 		}
 	}
 	e.needs("or elect a leader without the missing brokers: check skiff quorum awaiting, then run skiff elect --awaiting %s", e.Subject)
-}
-
-// leaderless lists the replicas that could lead, and why each is unavailable.
-func (e *Explanation) leaderless(f Facts, p fsm.Partition) {
-	may := p.ISR
-	if len(may) == 0 {
-		may = p.ELR
-	}
-	if len(may) > 0 {
-		e.because("it has no leader: only replicas %v can lead without losing records, and none of them is available", may)
-	} else {
-		may = p.LastKnownELR
-		e.because("it has no leader: the last in-sync replicas %v restarted and may have lost unflushed records, so all their logs must be compared", may)
-	}
-	for _, id := range may {
-		if why := whyReplicaUnavailable(f, p, id); why != "" {
-			e.needs("broker %d must come back: %s", id, why)
-		}
-	}
-	if lives := alive(f.Image, p); len(lives) > 0 {
-		e.needs("or elect the longest log of brokers %v, and lose the records that it lacks: skiff elect --unclean %s", lives, e.Subject)
-	}
-}
-
-// logEnds shows what an unclean election would choose from, and when the controller will hold one by itself.
-func (e *Explanation) logEnds(f Facts, partition int32) {
-	for _, p := range f.Live.GetLeaderless() {
-		if p.GetPartitionId() != partition {
-			continue
-		}
-		for _, log := range p.GetLogs() {
-			e.because("the log on broker %d ends at offset %d, in leader epoch %d", log.GetBrokerId(), log.GetLogEndOffset(), log.GetLastLeaderEpoch())
-		}
-		if p.ElectionInMs != nil {
-			left := (time.Duration(p.GetElectionInMs()) * time.Millisecond).Round(time.Second)
-			e.needs("or wait %s: the controller then elects the longest log that was in sync (unclean.recovery.timeout.ms)", left)
-		}
-	}
 }
 
 // fewOffsetsReplicas reports a __consumer_offsets that was created before the other brokers had joined.

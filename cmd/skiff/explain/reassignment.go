@@ -31,14 +31,16 @@ func Waits(f Facts, p fsm.Partition) []string {
 
 func moving(p fsm.Partition) bool { return len(p.Adding)+len(p.Removing) > 0 }
 
-// awaited returns the replicas that must join the ISR to complete a reassignment. These are the added replicas, or all
-// target replicas if the replication factor shrinks. The controller applies the same rule.
+// awaited returns the replicas that a reassignment waits for. These are the added replicas. They are all target
+// replicas if the replication factor shrinks, or if the added ones are in sync but fewer than min.insync.replicas. The
+// controller applies the same rule.
 func awaited(p fsm.Partition) []int32 {
-	required := p.Adding
-	if len(p.Adding) < len(p.Removing) {
-		required = slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return slices.Contains(p.Removing, id) })
+	inSync := func(id int32) bool { return slices.Contains(p.ISR, id) }
+	added := slices.DeleteFunc(slices.Clone(p.Adding), inSync)
+	if !moving(p) || len(added) > 0 && len(p.Adding) >= len(p.Removing) {
+		return added
 	}
-	return slices.DeleteFunc(slices.Clone(required), func(id int32) bool { return slices.Contains(p.ISR, id) })
+	return slices.DeleteFunc(slices.Clone(p.Replicas), func(id int32) bool { return inSync(id) || slices.Contains(p.Removing, id) })
 }
 
 // reassigned explains a running reassignment.
