@@ -3,6 +3,7 @@ package brokerd
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -34,6 +35,10 @@ func counter(name, help string, value func(Status) int64) metric {
 	return metric{prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, func(s Status) float64 { return float64(value(s)) }}
 }
 
+func secondsCounter(name, help string, value func(Status) time.Duration) metric {
+	return metric{prometheus.NewDesc(name, help, nil, nil), prometheus.CounterValue, func(s Status) float64 { return value(s).Seconds() }}
+}
+
 var metrics = []metric{
 	gauge("kafka_server_kafkaserver_brokerstate", "Broker state, numbered as in Kafka: 1 starting, 2 recovery, 3 running, 6 pending controlled shutdown, 7 shutting down.",
 		func(s Status) float64 { return stateNumber(s.State) }),
@@ -52,6 +57,8 @@ var metrics = []metric{
 	counter("kafka_server_brokertopicmetrics_replicationbytesin_total", "Record bytes appended as follower.", func(s Status) int64 { return s.Replicas.BytesCopied }),
 	counter("kafka_server_brokertopicmetrics_failedproducerequests_total", "Record batches that could not be appended.", func(s Status) int64 { return s.Replicas.AppendErrors }),
 	counter("skiff_broker_batches_appended_total", "Record batches appended as leader.", func(s Status) int64 { return s.Replicas.Batches }),
+	counter("skiff_broker_log_flushes_total", "Log flushes for flush.messages, flush.ms and partitions with one replica.", func(s Status) int64 { return s.Replicas.Flushes }),
+	secondsCounter("skiff_broker_log_flush_seconds_total", "Total duration of the flushes in skiff_broker_log_flushes_total.", func(s Status) time.Duration { return s.Replicas.FlushTime }),
 	counter("skiff_broker_log_compactions_total", "Completed log compactions.", func(s Status) int64 { return s.Replicas.Cleanings }),
 	counter("skiff_broker_log_compacted_bytes_total", "Bytes removed by log compaction.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
 	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),

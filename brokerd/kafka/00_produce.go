@@ -63,7 +63,7 @@ type produced struct {
 	idempotent bool
 }
 
-// produce appends the records, and waits for the ISR if acks=-1.
+// produce appends the records, and waits for the disk in durable partitions and for the ISR if acks=-1.
 func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) (kmsg.Response, error) {
 	find := c.finder()
 	resp := newResponse[*kmsg.ProduceResponse](req)
@@ -85,6 +85,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 		return nil, firstFailure(partitions)
 	}
 	complete := func(ctx context.Context) {
+		s.awaitFlushed(ctx, partitions)
 		if acks == replica.AcksAll {
 			s.awaitReplicated(ctx, partitions, timeoutMillis)
 		}
@@ -92,7 +93,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 			s.hintProducers(c.listener, partitions, resp)
 		}
 	}
-	if acks == replica.AcksAll && mayPipeline(partitions, resp) {
+	if mayPipeline(acks, partitions, resp) {
 		c.conn.complete = complete
 		return resp, nil
 	}
@@ -101,14 +102,17 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 	return resp, nil
 }
 
-// mayPipeline reports whether the next request may be appended before this one is replicated.
+// mayPipeline reports whether the next request may be appended while this one waits.
 //
-// Every batch must be idempotent. A leader change can fail all pending requests and still keep their records, and the
-// retries of a plain producer would then write A B C A B C. The response must also be small, and one with errors or empty
-// topics can hold any number of long names.
-func mayPipeline(partitions []*produced, resp *kmsg.ProduceResponse) bool {
-	return len(partitions) <= pipelinePartitionsMax &&
-		!slices.ContainsFunc(partitions, func(p *produced) bool { return !p.idempotent }) &&
+// With acks=all, every batch must be idempotent. A leader change can fail all pending requests and still keep their
+// records, and the retries of a plain producer would then write A B C A B C. With acks=1, a request waits only for the
+// disk, and a leader change does not fail it.
+//
+// The response must also be small, and one with errors or empty topics can hold any number of long names.
+func mayPipeline(acks int16, partitions []*produced, resp *kmsg.ProduceResponse) bool {
+	all := acks == replica.AcksAll
+	return (all || slices.ContainsFunc(partitions, (*produced).durable)) && len(partitions) <= pipelinePartitionsMax &&
+		!slices.ContainsFunc(partitions, func(p *produced) bool { return p.appended == nil || all && !p.idempotent }) &&
 		!slices.ContainsFunc(resp.Topics, func(t kmsg.ProduceResponseTopic) bool { return len(t.Partitions) == 0 })
 }
 
@@ -225,12 +229,29 @@ const (
 	topicIDProduceVersion = 13
 )
 
+// durable reports whether the records were appended to a durable partition.
+func (p *produced) durable() bool { return p.appended != nil && p.appended.Durable }
+
+// awaitFlushed waits until the records of durable partitions are on this broker's disk. As in Kafka, the request's
+// timeout does not apply to that.
+func (s *Server) awaitFlushed(ctx context.Context, partitions []*produced) {
+	if slices.ContainsFunc(partitions, (*produced).durable) {
+		s.awaitAppends(ctx, partitions, produceWaitMax, s.config.Replicas.AwaitFlushed)
+	}
+}
+
 // awaitReplicated waits until the ISR has the appended records or the request times out.
 func (s *Server) awaitReplicated(ctx context.Context, partitions []*produced, timeoutMillis int32) {
+	timeout := min(time.Duration(max(timeoutMillis, 0))*time.Millisecond, produceWaitMax)
+	s.awaitAppends(ctx, partitions, timeout, s.config.Replicas.AwaitReplicated)
+}
+
+// awaitAppends calls await with the appends that have not failed, and puts its errors into the response.
+func (s *Server) awaitAppends(ctx context.Context, partitions []*produced, timeout time.Duration, await func(context.Context, []replica.Appended) []error) {
 	var waiting []*produced
 	var appended []replica.Appended
 	for _, p := range partitions {
-		if p.appended != nil {
+		if p.appended != nil && p.out.ErrorCode == 0 {
 			waiting = append(waiting, p)
 			appended = append(appended, *p.appended)
 		}
@@ -238,9 +259,9 @@ func (s *Server) awaitReplicated(ctx context.Context, partitions []*produced, ti
 	if len(waiting) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(time.Duration(max(timeoutMillis, 0))*time.Millisecond, produceWaitMax))
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for i, err := range s.config.Replicas.AwaitReplicated(ctx, appended) {
+	for i, err := range await(ctx, appended) {
 		if err != nil { // as in Kafka, keep the offsets in the response: the records are in the log
 			waiting[i].out.ErrorCode, waiting[i].out.ErrorMessage = s.code(err), messageOf(clientMessage(err))
 		}

@@ -57,6 +57,9 @@ type Config struct {
 type Replicas interface {
 	// Append appends one record batch to a partition that this broker leads. It must not retain records.
 	Append(id fsm.PartitionID, records []byte, opts replica.AppendOptions) (replica.Appended, error)
+	// AwaitFlushed waits until the batches of durable partitions are on this broker's disk or ctx is done. It returns one
+	// result per batch.
+	AwaitFlushed(ctx context.Context, appended []replica.Appended) []error
 	// AwaitReplicated waits until the ISR has the batches or ctx is done. It returns one result per batch.
 	AwaitReplicated(ctx context.Context, appended []replica.Appended) []error
 	// Fetch reads partitions and returns one result for each, in order. It stops waiting for records when ctx is done.

@@ -1,6 +1,7 @@
 package partlog
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -10,7 +11,11 @@ import (
 // of recovery.
 const checkpointBytes = 64 << 20
 
-// Flush makes all earlier appends durable. Concurrent calls share one fsync.
+// errTruncated is returned when a truncation removed the records that a caller wanted to flush.
+var errTruncated = errors.New("truncated before the flush")
+
+// Flush makes all earlier appends durable, except those that a truncation removes meanwhile. Concurrent calls share one
+// fsync.
 //
 // A failed fsync fails the log with ErrStorage and is never retried. Linux may drop the dirty pages after the error, so
 // a second fsync could succeed although the data is lost.
@@ -21,7 +26,10 @@ func (l *Log) Flush() error {
 	if err != nil {
 		return err
 	}
-	return l.flushTo(next)
+	if err := l.flushTo(next); !errors.Is(err, errTruncated) {
+		return err
+	}
+	return nil
 }
 
 // flushTo returns once all offsets below target are on disk. It checks again after acquiring l.disk, because the
@@ -48,7 +56,7 @@ func (l *Log) flushTo(target int64) error {
 		return err
 	}
 	if l.flushed.Load() < target {
-		return fmt.Errorf("%w: %s was truncated below %d before it was flushed", ErrStorage, l.dir, target)
+		return fmt.Errorf("%w: %s below offset %d: %w", ErrStorage, l.dir, target, errTruncated)
 	}
 	return nil
 }

@@ -18,7 +18,8 @@ import (
 // records, so the caller must not use the slice concurrently. It returns errors of this package, partlog and
 // recordbatch.
 //
-// Append does not wait for followers. For acks=all, pass the result to AwaitReplicated.
+// Append waits neither for the disk nor for followers. Pass the result to AwaitFlushed for acks=1, and to
+// AwaitReplicated for acks=all.
 func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (Appended, error) {
 	p, err := m.partition(id)
 	if err != nil {
@@ -48,11 +49,7 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 			return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
 		}
 	}
-	a, err := p.write(records, o)
-	if err != nil {
-		return a, err
-	}
-	return a, p.syncIfOnlyReplica(a)
+	return p.write(records, o)
 }
 
 // appendContext is the partition state that validation needs. It is copied so that validation can run without mu.
@@ -139,34 +136,17 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 	p.logEndAdvanced()
 	return Appended{
 		ID: p.id, LeaderEpoch: p.leaderEpoch, BaseOffset: info.BaseOffset, LastOffset: info.LastOffset,
-		LogAppendTimeMs: stamp, LogStartOffset: info.LogStartOffset,
+		LogAppendTimeMs: stamp, LogStartOffset: info.LogStartOffset, Durable: p.durable(),
 	}, nil
 }
 
 // logEndAdvanced passes the new log end offset to the leader state and wakes waiting followers. mu must be held, and
 // this broker must be the leader.
 func (p *Partition) logEndAdvanced() {
-	p.leader.setLocalEnd(p.countedEnd())
+	p.leader.setLocalEnd(p.log.EndOffset())
+	p.scheduleFlush()
 	p.waiters.wake(logChanged)
 	p.advance()
-}
-
-// syncIfOnlyReplica syncs an append to disk if the partition has no other replica (ADR 0008).
-func (p *Partition) syncIfOnlyReplica(a Appended) error {
-	if _, only := p.flusher.durable(); !only {
-		return nil
-	}
-	err := p.flusher.flush(a.LastOffset + 1)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err != nil {
-		p.fail(err)
-		return fmt.Errorf("append to %s: %w", p.name(), err)
-	}
-	if p.leader != nil {
-		p.logEndAdvanced()
-	}
-	return nil
 }
 
 func (a Appended) partition() fsm.PartitionID { return a.ID }

@@ -225,7 +225,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p := newPartition(id, topic, log, m.checkpointed[id])
 	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
 	p.isolated = m.isolated
-	p.plainBytesMax = m.cfg.PlainBytesMax
+	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

@@ -39,12 +39,10 @@ func (s *testManager) versions(id fsm.PartitionID, n int) {
 	s.t.Helper()
 	for i := range n {
 		b, err := recordbatch.Build([]recordbatch.Record{{Key: []byte("key"), Value: fmt.Append(nil, i), TimestampMs: epochZero.UnixMilli()}}, recordbatch.BuildOptions{})
-		if err == nil {
-			_, err = s.Append(id, b, AppendOptions{Acks: AcksAll, LeaderEpoch: -1})
-		}
 		if err != nil {
 			s.t.Fatal(err)
 		}
+		s.appendBatch(id, b)
 	}
 }
 
@@ -103,6 +101,7 @@ func TestTruncatingCompactedRecordsRestartsTheLog(t *testing.T) {
 	s.versions(p.id, 40)
 	s.cleanDirty(context.Background())
 	end := p.log.EndOffset()
+	p.resetEpochs() // a leader never truncates
 	cut, err := p.truncate(EpochEnd{Epoch: 0, EndOffset: 10}, end)
 	if err != nil || cut.from != end || p.log.EndOffset() != 0 || p.log.StartOffset() != 0 || !cut.belowHigh() {
 		t.Fatalf("%+v, %v: log has %d to %d", cut, err, p.log.StartOffset(), p.log.EndOffset())

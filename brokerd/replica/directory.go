@@ -45,6 +45,8 @@ type directory struct {
 	// broken receives the directory when it fails. It has one slot for each directory, so a send never blocks.
 	broken chan<- *directory
 	logger hclog.Logger
+	// committer flushes the logs of this directory.
+	committer committer
 	// space caches the result of diskSpace, which returns the free and total bytes of the disk.
 	space     space
 	diskSpace func(dir string) (free, total int64, err error)
@@ -88,6 +90,7 @@ func (m *Manager) openDirectories() error {
 	m.broken = broken
 	for _, c := range m.cfg.Directories {
 		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space}
+		d.committer.counters = &m.counters
 		m.dirs = append(m.dirs, d)
 		if c.Failed != nil {
 			err := fmt.Errorf("log directory %s is offline: %w: %w", c.Path, ErrStorage, c.Failed)

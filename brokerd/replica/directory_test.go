@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +25,8 @@ var errDisk = errors.New("input/output error")
 // badDisk is the real file system, except that breakBelow makes one directory fail.
 type badDisk struct {
 	partlog.OSFS
+	// beforeSync, if set, runs before each sync of a file, and can fail it.
+	beforeSync atomic.Pointer[func(name string) error]
 
 	mu sync.Mutex
 	// mu guards the following. Operations on files below bad return err, or errDisk if err is nil.
@@ -85,6 +88,11 @@ func (f badFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 func (f badFile) Sync() error {
+	if hook := f.disk.beforeSync.Load(); hook != nil {
+		if err := (*hook)(f.name); err != nil {
+			return err
+		}
+	}
 	if err := f.disk.check(f.name); err != nil {
 		return err
 	}
@@ -401,7 +409,7 @@ func TestAReopenedFollowerWakesItsFetcher(t *testing.T) {
 	s.change(s.replicated(1), &metadatav1.PartitionChange{Leader: new(int32(2))})
 	s.disk.breakBelow("")
 	s.Reopen()
-	if f := s.fetchers.byLeader[2]; f == nil || f.generation == 0 {
+	if f := s.fetchers.bySource[source{leader: 2}]; f == nil || f.generation == 0 {
 		t.Fatal("the fetcher was not notified of the partition")
 	}
 }

@@ -14,18 +14,20 @@
 //  3. Each follower appends it and fetches again at the next offset (fetcher.go, follower.go).
 //  4. Those fetches raise the high watermark (watermark.go), which completes the request.
 //
+// In a durable partition, each replica counts only with the records that it has flushed (flush.go, committer.go).
+//
 // No request calls the controller. ISR changes are proposed in the background (isr_proposer.go), so partitions keep
 // working while the quorum is unavailable.
 //
 // # Concurrency
 //
 // Manager.Apply and Manager.Reopen must be called from one goroutine. The other methods are safe for concurrent use. The
-// manager runs one fetcher for each leader, and one goroutine each for ISR proposals, maintenance, compaction and
-// directory failures.
+// manager runs up to two fetchers for each leader, up to 16 flushes for each directory, and one goroutine each for ISR
+// proposals, maintenance, compaction and directory failures.
 //
 // Manager.mu guards the map of partitions. Partition.mu guards the role, the high watermark and the waiters, and is held
 // during the leader's append. The two never nest, and neither is held during an fsync or a network call. The log's own
-// lock and FetchSession.mu are acquired after Partition.mu.
+// lock, committer.mu and FetchSession.mu are acquired after Partition.mu.
 //
 // # Invariants
 //
@@ -36,6 +38,7 @@
 //	I14  Only the leader of the current epoch appends. A follower truncates a diverging log before it appends.
 //	I15  A joining replica counts from its proposal on. A leaving replica counts until its removal is committed.
 //	I16  Log start offset <= high watermark <= log end offset.
-//	I17  No record below the high watermark changes as long as one ISR member keeps its data.
+//	I17  No record below the high watermark changes as long as one ISR member keeps its data. In a durable
+//	     partition, every ISR member has those records on disk.
 //	I22  No data is deleted because of metadata that is invalid or unconfirmed.
 package replica

@@ -68,6 +68,16 @@ func (d *PartitionDriver) Append(records []byte, o AppendOptions) (Appended, err
 	return d.p.append(records, o)
 }
 
+// FlushQueued reports whether the partition has asked its directory's committer for a flush.
+func (d *PartitionDriver) FlushQueued() bool {
+	d.p.mu.Lock()
+	defer d.p.mu.Unlock()
+	return d.p.flushing.queued
+}
+
+// Flush runs the queued flush, as the committer does.
+func (d *PartitionDriver) Flush() { d.p.flush() }
+
 // Replicated reports whether the result of an append is known. The error is nil if the ISR has the records (I13).
 func (d *PartitionDriver) Replicated(a Appended) (decided bool, err error) { return d.p.replicated(a) }
 
@@ -81,7 +91,8 @@ func (d *PartitionDriver) Read(f FetchPartition, replicaID int32, epoch int64, f
 	return res, &ISRProposal{*ip}
 }
 
-// Position returns the follower's next fetch position in a leader epoch.
+// Position returns the follower's next fetch position in a leader epoch. It fails while a durable partition waits for
+// Flush.
 func (d *PartitionDriver) Position(leaderEpoch int32) (FetchPartition, error) {
 	return d.p.position(leaderEpoch)
 }

@@ -31,6 +31,11 @@ const (
 	// partitionBackoff is the delay for one partition after the leader returned an error for it. Kafka waits 1 s
 	// (replica.fetch.backoff.ms), but usually the leader is only milliseconds behind in applying the metadata.
 	partitionBackoff = 50 * time.Millisecond
+	// flushWaitMax is how long the next fetch waits until the records of the last one are on disk. After that it leaves
+	// out the partitions that still wait, so that a slow directory does not stop the others. They are checked again every
+	// flushPoll.
+	flushWaitMax = 100 * time.Millisecond
+	flushPoll    = 10 * time.Millisecond
 )
 
 // errInterrupted is returned when a fetch was cancelled because partitions were added. Otherwise the new partitions
@@ -42,7 +47,9 @@ var errInterrupted = errors.New("fetch interrupted: the set of partitions to fet
 type fetcher struct {
 	m      *Manager
 	leader int32
-	cancel context.CancelFunc // set by fetchers
+	// durable is true if the fetcher is for durable partitions. fetchers sets it, and cancel.
+	durable bool
+	cancel  context.CancelFunc
 
 	// wake signals that partitions were added.
 	wake chan struct{}
@@ -64,6 +71,8 @@ type fetcher struct {
 	conn    *wire.Conn
 	session followerSession
 	backoff time.Duration
+	// flushes lists the durable partitions that got records in the last response.
+	flushes []flushWait
 	// lastWarning is when a failure was last logged.
 	lastWarning time.Time
 }
@@ -94,6 +103,13 @@ func (f *fetcher) remove(id fsm.PartitionID) {
 	f.changed = append(f.changed, id)
 }
 
+// holds reports whether a is still one of the fetcher's partitions.
+func (f *fetcher) holds(a *assignment) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.set[a.p.id] == a
+}
+
 // update interrupts the fetcher if partitions were added, and returns the number of its partitions.
 func (f *fetcher) update() int {
 	f.mu.Lock()
@@ -121,7 +137,11 @@ func (f *fetcher) run(ctx context.Context) {
 			pause(ctx, registrationPoll)
 			continue
 		}
+		f.awaitFlushes(ctx)
 		round := f.nextRound(time.Now())
+		if len(round.leaving) > 0 {
+			f.m.fetchers.handOver(f, round.leaving)
+		}
 		if len(f.session.partitions) == 0 {
 			f.session = followerSession{} // the round is not sent, so the leader's session is out of date
 			f.status.succeeded()
@@ -139,6 +159,18 @@ func (f *fetcher) run(ctx context.Context) {
 			f.backOff(ctx, err)
 		}
 	}
+}
+
+// awaitFlushes waits until the records of the last response are on disk, so that the next fetch can acknowledge them
+// all. The wait is only for speed: Partition.position leaves out a partition that is not flushed or has failed.
+func (f *fetcher) awaitFlushes(ctx context.Context) {
+	if len(f.flushes) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushWaitMax)
+	defer cancel()
+	f.m.awaitFlushes(ctx, f.flushes)
+	f.flushes = f.flushes[:0]
 }
 
 // backOff waits after a connection error. The delay doubles with each consecutive error.

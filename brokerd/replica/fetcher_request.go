@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -29,6 +30,8 @@ type round struct {
 	items []fetchItem
 	// forgotten are the partitions that leave the session.
 	forgotten []fsm.PartitionID
+	// leaving are the partitions that belong to the leader's other fetcher, because they became durable or no longer are.
+	leaving []*assignment
 	// next is when the first delayed partition may be fetched again, or zero if no partition is delayed.
 	next time.Time
 	// generation is the value of fetcher.generation when the round was built.
@@ -99,6 +102,14 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 	if a == nil {
 		return fetchItem{}, false
 	}
+	if a.p.isDurable() != f.durable {
+		r.leaving = append(r.leaving, a)
+		return fetchItem{}, false
+	}
+	position, err := a.p.position(a.leaderEpoch)
+	if errors.Is(err, errNotFlushed) {
+		a.notBefore = later(a.notBefore, now.Add(flushPoll))
+	}
 	if wait := f.m.receiving.delay(now); wait > 0 && f.m.throttledHere(a.p) {
 		a.notBefore = now.Add(wait)
 	}
@@ -109,7 +120,6 @@ func (f *fetcher) itemFor(a *assignment, now time.Time, r *round) (fetchItem, bo
 		f.session.recheck = append(f.session.recheck, a.p.id)
 		return fetchItem{}, false
 	}
-	position, err := a.p.position(a.leaderEpoch)
 	return fetchItem{assignment: a, sent: position}, err == nil // an error means that the follower role has ended
 }
 

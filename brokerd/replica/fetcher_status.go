@@ -143,7 +143,7 @@ func (f *fetcher) failure(now time.Time) (FetchFailure, bool) {
 // FetchFailures returns at most one failure for each leader, the longest first. It never waits for a disk.
 func (m *Manager) FetchFailures() []FetchFailure {
 	m.fetchers.mu.Lock()
-	all := slices.Collect(maps.Values(m.fetchers.byLeader))
+	all := slices.Collect(maps.Values(m.fetchers.bySource))
 	m.fetchers.mu.Unlock()
 	var list []FetchFailure
 	now := time.Now()
@@ -153,7 +153,15 @@ func (m *Manager) FetchFailures() []FetchFailure {
 		}
 	}
 	slices.SortFunc(list, func(a, b FetchFailure) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Leader, b.Leader)) })
-	return list
+	var merged []FetchFailure
+	for _, failure := range list { // a leader can have two fetchers
+		if i := slices.IndexFunc(merged, func(f FetchFailure) bool { return f.Leader == failure.Leader }); i >= 0 {
+			merged[i].Partitions += failure.Partitions
+		} else {
+			merged = append(merged, failure)
+		}
+	}
+	return merged
 }
 
 // Lag returns how far a follower's log ends below the high watermark in its latest fetch response. It never waits for a

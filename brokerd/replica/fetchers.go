@@ -7,7 +7,14 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// fetchers manages one fetcher for each broker that this broker replicates from.
+// source identifies a fetcher. Durable partitions have their own, so that the other partitions of the same leader do not
+// wait for their syncs.
+type source struct {
+	leader  int32
+	durable bool
+}
+
+// fetchers manages one or two fetchers for each broker that this broker replicates from.
 type fetchers struct {
 	m       *Manager
 	ctx     context.Context //nolint:containedctx // it controls the lifetime of the fetchers
@@ -15,29 +22,52 @@ type fetchers struct {
 
 	mu sync.Mutex
 	// mu guards the following.
-	byLeader    map[int32]*fetcher
+	bySource    map[source]*fetcher
 	byPartition map[fsm.PartitionID]*fetcher
 }
 
 func newFetchers(ctx context.Context, m *Manager) *fetchers {
-	return &fetchers{m: m, ctx: ctx, byLeader: map[int32]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
+	return &fetchers{m: m, ctx: ctx, bySource: map[source]*fetcher{}, byPartition: map[fsm.PartitionID]*fetcher{}}
 }
 
 // assign adds a partition to the leader's fetcher, and starts the fetcher if necessary. Call notify after the last
 // assign, so that a large delta interrupts each fetcher only once.
 func (fs *fetchers) assign(p *Partition, leader, leaderEpoch int32) {
+	from := source{leader: leader, durable: p.isDurable()}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	f, ok := fs.byLeader[leader]
+	fs.add(p, from, leaderEpoch)
+}
+
+// add implements assign. mu must be held.
+func (fs *fetchers) add(p *Partition, from source, leaderEpoch int32) {
+	f, ok := fs.bySource[from]
 	if !ok {
-		f = newFetcher(fs.m, leader)
-		fs.byLeader[leader] = f
+		f = newFetcher(fs.m, from.leader)
+		f.durable = from.durable
+		fs.bySource[from] = f
 		ctx, cancel := context.WithCancel(fs.ctx)
 		f.cancel = cancel
 		fs.running.Go(func() { f.run(ctx) })
 	}
 	f.add(p, leaderEpoch)
 	fs.byPartition[p.id] = f
+}
+
+// handOver moves partitions from f to the other fetcher of the same leader, unless they were released meanwhile.
+//
+// Only f calls it, between two requests. With a fetch of each fetcher in flight, a late response could truncate records
+// that the other one has already acknowledged.
+func (fs *fetchers) handOver(f *fetcher, list []*assignment) {
+	fs.mu.Lock()
+	for _, a := range list {
+		if f.holds(a) {
+			f.remove(a.p.id)
+			fs.add(a.p, source{leader: f.leader, durable: !f.durable}, a.leaderEpoch)
+		}
+	}
+	fs.mu.Unlock()
+	fs.notify()
 }
 
 // release stops replicating a partition. It does not wait for a fetch in flight: applyFetch discards the response if
@@ -55,10 +85,10 @@ func (fs *fetchers) release(id fsm.PartitionID) {
 func (fs *fetchers) notify() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	for leader, f := range fs.byLeader {
+	for from, f := range fs.bySource {
 		if f.update() == 0 {
 			f.cancel()
-			delete(fs.byLeader, leader)
+			delete(fs.bySource, from)
 		}
 	}
 }
@@ -73,5 +103,5 @@ func (fs *fetchers) responseBytesMax() int32 {
 	}
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	return int32(min(fetchBytesMax, fs.m.cfg.FetchMemory/int64(max(len(fs.byLeader), 1))))
+	return int32(min(fetchBytesMax, fs.m.cfg.FetchMemory/int64(max(len(fs.bySource), 1))))
 }

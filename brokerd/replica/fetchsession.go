@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// sessionsPerFollowerMax limits the open sessions of one follower (I20). A follower uses one, but it may reconnect
-	// before the leader notices that the old connection is closed.
-	sessionsPerFollowerMax = 4
+	// sessionsPerFollowerMax limits the open sessions of one follower (I20). A follower uses up to two, but it may
+	// reconnect before the leader notices that the old connection is closed.
+	sessionsPerFollowerMax = 8
 	// sweepsPerLagMax is the number of sweeps per replica.lag.time.max.ms. A sweep checks every partition of a session.
 	sweepsPerLagMax = 10
 )

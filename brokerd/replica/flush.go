@@ -1,93 +1,166 @@
 package replica
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"sync"
+	"math"
+	"slices"
+	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm"
 )
 
-// flusher syncs each append before it is acknowledged, if this broker has the partition's only replica. Kafka relies on
-// replication for durability, so with one replica a power cut loses acknowledged records there (ADR 0008).
+// flushState decides when a partition's log is flushed (ADR 0008). Partition.mu guards it.
 //
-// Concurrent appends share one fsync (group commit). The high watermark stops at the synced offset, so consumers never
-// read a record that a power cut could remove.
-type flusher struct {
-	mu sync.Mutex
-	// mu guards the following.
-	log     *partlog.Log
-	batches bool          // whether each append is synced before it is acknowledged
-	end     int64         // all offsets below it are on disk; valid only if batches is true
-	running chan struct{} // closed when the current sync ends; nil if there is no sync in progress
-	err     error         // the error of a failed sync
-}
-
-// reset starts a leader epoch. If batches is true, it syncs the log, so that the existing records become readable.
-func (f *flusher) reset(log *partlog.Log, batches bool) error {
-	end := log.EndOffset()
-	if batches {
-		if err := log.Flush(); err != nil {
-			return fmt.Errorf("flush before leading: %w", err)
-		}
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.log, f.batches, f.end, f.err = log, batches, end, nil
-	return nil
-}
-
-// stop turns off syncing, because the partition now has other replicas.
-func (f *flusher) stop() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.batches = false
-}
-
-// durable returns the synced end offset, and whether that offset limits the high watermark.
-func (f *flusher) durable() (end int64, only bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.end, f.batches
-}
-
-// flush waits until all offsets below end are on disk. It returns immediately if syncing is off. A sync that is already
-// running may have started before the caller's append, so flush checks again afterwards.
-func (f *flusher) flush(end int64) error {
-	for {
-		f.mu.Lock()
-		if !f.batches || f.end >= end || f.err != nil {
-			err := f.err
-			f.mu.Unlock()
-			return err
-		}
-		running := f.running
-		if running == nil {
-			f.running = make(chan struct{})
-		}
-		log := f.log
-		f.mu.Unlock()
-		if running != nil {
-			<-running
-			continue
-		}
-		f.run(log)
-	}
-}
-
-// run syncs once for all waiting appends. A failed fsync is not retried: the kernel may have dropped the dirty pages,
-// and a second fsync would then report success.
+// A replica of a durable partition counts only with its flushed offset (I17). The three syncs of an append overlap:
 //
-// run reads the end offset before the sync. An append that arrives during the sync may not be covered by it.
-func (f *flusher) run(log *partlog.Log) {
-	end := log.EndOffset()
-	err := log.Flush()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if err != nil {
-		f.err = fmt.Errorf("flush: %w: %w", ErrStorage, err)
-	} else {
-		f.end = max(f.end, end)
+//	leader     append, fsync ................ high watermark may rise
+//	follower        fetch, append, fsync ................ next fetch: the acknowledgement
+//	follower        fetch, append, fsync ................ next fetch
+type flushState struct {
+	// onlyReplica is true if no other replica protects the records. Replicas that a reassignment is still adding do not
+	// count, because they may be far behind.
+	onlyReplica bool
+	// queued is true from a request to the committer until the end of that flush. Invariant: it is true while a durable
+	// partition that has not failed has unflushed records.
+	queued bool
+	// timer runs from the first unflushed append until flush.ms has passed. It then sets overdue.
+	timer   *time.Timer
+	overdue bool
+}
+
+// stopTimer cancels the wait for flush.ms.
+func (s *flushState) stopTimer() {
+	if s.timer != nil {
+		s.timer.Stop()
+		s.timer = nil
 	}
-	close(f.running)
-	f.running = nil
+}
+
+// durable reports whether records count only once they are on disk. mu must be held.
+func (p *Partition) durable() bool { return p.settings.Durable || p.flushing.onlyReplica }
+
+// isDurable is durable for callers that do not hold mu.
+func (p *Partition) isDurable() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.durable()
+}
+
+// countedEnd returns the highest offset that this replica may confirm. mu must be held.
+func (p *Partition) countedEnd() int64 {
+	if p.durable() {
+		return p.log.FlushedOffset()
+	}
+	return math.MaxInt64
+}
+
+// setFlushRules applies the configs and the replicas of r. mu must be held.
+func (p *Partition) setFlushRules(r registration) {
+	p.flushing.onlyReplica = len(r.Replicas)-len(r.Adding) == 1
+	p.setSettings(r.settings)
+}
+
+// scheduleFlush queues a flush if one is due, and otherwise starts the wait for flush.ms. Call it whenever the log or
+// the rules have changed. mu must be held.
+func (p *Partition) scheduleFlush() {
+	s := &p.flushing
+	unflushed, limit := p.log.EndOffset()-p.log.FlushedOffset(), p.settings.FlushMessages
+	switch {
+	case unflushed <= 0 || p.failed != nil:
+	case p.durable() || s.overdue || limit > 0 && unflushed >= limit:
+		if !s.queued {
+			s.queued = true
+			p.requestFlush(p)
+		}
+	case s.timer == nil && p.settings.FlushInterval > 0 && p.dir != nil: // a PartitionDriver has no timers
+		s.timer = time.AfterFunc(p.settings.FlushInterval, p.flushOverdue)
+	}
+}
+
+// flushOverdue runs when flush.ms has passed.
+func (p *Partition) flushOverdue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flushing.stopTimer()
+	p.flushing.overdue = p.log.FlushedOffset() < p.log.EndOffset()
+	p.scheduleFlush()
+}
+
+// flush runs a queued flush. Appends continue meanwhile, and may queue the next one.
+//
+// A failed fsync takes the directory offline and is not retried. The kernel may have dropped the dirty pages, and a
+// second fsync would then report success.
+func (p *Partition) flush() {
+	p.mu.Lock()
+	p.flushing.stopTimer()
+	p.flushing.overdue = false
+	p.mu.Unlock()
+
+	err := p.log.Flush()
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.flushing.queued = false
+	switch {
+	case errors.Is(err, partlog.ErrClosed): // the partition has failed its waiting requests
+	case err != nil:
+		p.fail(fmt.Errorf("flush %s: %w: %w", p.name(), ErrStorage, err))
+	default:
+		p.scheduleFlush()
+		p.waiters.wake(logFlushed)
+		if p.leader != nil {
+			p.advance()
+		}
+	}
+}
+
+// AwaitFlushed waits until each append to a durable partition is on this broker's disk. It returns one error for each
+// append, nil for success. When ctx ends, the remaining appends get ErrRequestTimedOut.
+//
+// A leader change does not fail the wait. As in Kafka, acks=1 promises nothing about the next leader.
+func (m *Manager) AwaitFlushed(ctx context.Context, appends []Appended) []error {
+	waits := make([]flushWait, len(appends))
+	for i, a := range appends {
+		waits[i] = flushWait{id: a.ID, end: a.LastOffset + 1}
+	}
+	return m.awaitFlushes(ctx, waits)
+}
+
+// awaitFlushes waits for one log at a time, and begins with the one that was queued last. The others have usually
+// finished by then, so a request for a thousand logs does not wake a thousand times.
+func (m *Manager) awaitFlushes(ctx context.Context, waits []flushWait) []error {
+	errs := make([]error, len(waits))
+	for i := range slices.Backward(waits) {
+		errs[i] = await(ctx, m, waits[i:i+1])[0]
+	}
+	return errs
+}
+
+// flushWait completes when a replica may confirm the offsets below end, or has truncated them.
+type flushWait struct {
+	id  fsm.PartitionID
+	end int64
+}
+
+func (w flushWait) partition() fsm.PartitionID { return w.id }
+
+func (flushWait) event() event { return logFlushed }
+
+func (w flushWait) done(p *Partition) (done bool, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case errors.Is(p.failed, ErrStorage):
+		return true, p.failed
+	case p.failed != nil:
+		return true, fmt.Errorf("%s: the replica has stopped: %w", p.name(), ErrNotLeaderOrFollower)
+	case p.countedEnd() < min(w.end, p.log.EndOffset()):
+		return false, nil
+	case p.leader != nil:
+		p.advance() // flush may not have done so yet, and the producer may read its records next
+	}
+	return true, nil
 }

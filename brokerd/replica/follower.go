@@ -12,7 +12,13 @@ import (
 // errNotFollowing is returned when the role changed while a fetch was in flight. The response is discarded.
 var errNotFollowing = errors.New("no longer a follower in the fetch's leader epoch")
 
+// errNotFlushed is returned when a follower of a durable partition must wait for its disk before it fetches.
+var errNotFlushed = errors.New("the end of the log is not flushed yet")
+
 // position returns the next fetch position, if this replica is still a follower in leaderEpoch.
+//
+// A fetch acknowledges all records below its offset. So in a durable partition, position returns errNotFlushed until
+// they are on disk (I17). That includes the first fetch after a restart, when they may be only in the page cache.
 func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	if err := p.checkFollower(leaderEpoch); err != nil {
 		return FetchPartition{}, err
@@ -20,6 +26,11 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	f := FetchPartition{
 		ID: p.id, Offset: p.log.EndOffset(), LogStartOffset: p.log.StartOffset(),
 		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log),
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if f.Offset > p.countedEnd() {
+		return FetchPartition{}, errNotFlushed
 	}
 	return f, nil
 }
@@ -72,11 +83,12 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 		return truncation{}, err
 	}
 	t, err := p.updateLog(c)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if errors.Is(err, ErrStorage) {
-		p.mu.Lock()
 		p.fail(err)
-		p.mu.Unlock()
 	}
+	p.scheduleFlush()
 	return t, err
 }
 

@@ -37,6 +37,12 @@ func TestAssertionsFire(t *testing.T) {
 		14: func(p *Partition) { p.leaderEpoch++ },
 		15: func(p *Partition) { p.leader.isr = p.leader.isr.expand(3) },
 		16: func(p *Partition) { p.leader.high = 11 },
+		17: func(p *Partition) {
+			if _, err := p.log.AppendAsFollower(records(t, 10, 1, 1), 1); err != nil {
+				t.Fatal(err)
+			}
+			p.settings.Durable, p.leader.high, p.leader.followers[2].end = true, 11, 11
+		},
 		19: func(p *Partition) { p.partitionEpoch++ },
 	} {
 		p := leaderAtOffset10(t)

@@ -16,9 +16,7 @@ func TestAnUndecodableBatchDoesNotFailTheDirectory(t *testing.T) {
 		id, batch := s.create(1), records(t, 0, -1, 1)
 		damage(batch)
 		recordbatch.Seal(batch)
-		if _, err := s.Append(id, batch, AppendOptions{LeaderEpoch: -1}); err != nil {
-			t.Fatal(err)
-		}
+		s.appendBatch(id, batch)
 		for _, timestamp := range []int64{0, TimestampMax} {
 			if got, err := s.ListOffset(id, ListOffsetQuery{CurrentLeaderEpoch: -1, Timestamp: timestamp}); err != nil || got.Offset != 0 {
 				t.Errorf("%s: got %+v, %v; want the start of the batch", name, got, err)

@@ -222,9 +222,7 @@ func (m *Manager) Close() error {
 	}
 	m.closed = true
 	m.mu.Unlock()
-	m.stop()
-	m.fetchers.wait()
-	m.running.Wait()
+	m.stopGoroutines()
 	held := m.openPartitions()
 	err := m.checkpoint()
 	return errors.Join(err, closeAll(held))
@@ -261,9 +259,16 @@ func (m *Manager) Abandon() {
 	m.mu.Lock()
 	m.closed = true
 	m.mu.Unlock()
+	m.stopGoroutines()
+}
+
+func (m *Manager) stopGoroutines() {
 	m.stop()
 	m.fetchers.wait()
 	m.running.Wait()
+	for _, d := range m.dirs {
+		d.committer.stop()
+	}
 }
 
 // openPartitions returns a copy of the partition list, so that callers can iterate without holding mu.

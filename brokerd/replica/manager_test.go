@@ -137,7 +137,17 @@ func (s *testManager) remove(id fsm.PartitionID) {
 
 func (s *testManager) append(id fsm.PartitionID) {
 	s.t.Helper()
-	if _, err := s.Append(id, records(s.t, 0, -1, 3), AppendOptions{Acks: AcksAll, LeaderEpoch: -1}); err != nil {
+	s.appendBatch(id, records(s.t, 0, -1, 3))
+}
+
+// appendBatch appends a record batch, and waits for the disk if the partition is durable.
+func (s *testManager) appendBatch(id fsm.PartitionID, batch []byte) {
+	s.t.Helper()
+	a, err := s.Append(id, batch, AppendOptions{Acks: AcksAll, LeaderEpoch: -1})
+	if err == nil {
+		err = s.AwaitFlushed(s.t.Context(), []Appended{a})[0]
+	}
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }

@@ -39,8 +39,8 @@ type Partition struct {
 	directoryOnline func(broker int32, directory fsm.UUID) bool
 	// isolated is Manager.isolated. If it is nil, the leader never is.
 	isolated func(*Partition) bool
-	// flusher syncs each append if there is no other replica.
-	flusher flusher
+	// requestFlush asks the directory's committer to call flush. It does not block.
+	requestFlush func(*Partition)
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
 
@@ -66,6 +66,7 @@ type Partition struct {
 	high     int64
 	settings topicconfig.Settings
 	waiters  waitList
+	flushing flushState
 	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
 	// failed is the error for requests after the log failed, the role was rejected or the partition was closed.
@@ -78,7 +79,7 @@ func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64
 	high = min(max(high, log.StartOffset()), log.EndOffset())
 	p := &Partition{
 		id: id, topic: topic, log: log, high: high, roleLock: make(chan struct{}, 1),
-		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch,
+		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, requestFlush: func(*Partition) {},
 	}
 	p.roleLock <- struct{}{}
 	return p
@@ -129,9 +130,6 @@ func (p *Partition) becomeLeader(r registration) error {
 	if err := p.log.AssignEpoch(r.LeaderEpoch, end); err != nil {
 		return p.rejectRole(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
 	}
-	if err := p.flusher.reset(p.log, flushesBatches(r)); err != nil {
-		return p.rejectRole(fmt.Errorf("lead %s: %w: %w", p.name(), ErrStorage, err))
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.dir.err(); err != nil {
@@ -141,6 +139,7 @@ func (p *Partition) becomeLeader(r registration) error {
 	p.failed = nil
 	p.failure.Store(nil)
 	p.leader = newLeader(r.self, r.LeaderEpoch, r.committed(), end, p.high, p.view().now)
+	p.scheduleFlush()
 	p.advance()
 	p.waiters.wakeAll()
 	return nil
@@ -171,6 +170,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	p.failed = nil
 	p.failure.Store(nil)
 	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high}
+	p.scheduleFlush()
 	p.waiters.wakeAll()
 	return true, nil
 }
@@ -184,7 +184,8 @@ func (p *Partition) maybeStartEpoch(r registration) bool {
 		return false
 	}
 	p.stopRole()
-	p.leaderID, p.leaderEpoch, p.partitionEpoch, p.settings = r.Leader, r.LeaderEpoch, r.PartitionEpoch, r.settings
+	p.leaderID, p.leaderEpoch, p.partitionEpoch = r.Leader, r.LeaderEpoch, r.PartitionEpoch
+	p.setFlushRules(r)
 	p.waiters.wakeAll()
 	return true
 }
@@ -219,7 +220,8 @@ func (p *Partition) updateRegistration(r registration) {
 		return
 	}
 	newer := r.PartitionEpoch > p.partitionEpoch
-	p.partitionEpoch, p.settings = r.PartitionEpoch, r.settings
+	p.partitionEpoch = r.PartitionEpoch
+	p.setFlushRules(r)
 	if p.leader == nil {
 		return
 	}
@@ -227,10 +229,6 @@ func (p *Partition) updateRegistration(r registration) {
 		p.leader.commit(r.committed(), p.view().now)
 		p.waiters.wake(followersChanged)
 	}
-	if !flushesBatches(r) {
-		p.flusher.stop()
-	}
-	p.leader.setLocalEnd(p.countedEnd())
 	p.advance()
 }
 
@@ -251,6 +249,7 @@ func (p *Partition) fail(err error) {
 	p.stopRole()
 	p.failed = err
 	p.failure.Store(&err)
+	p.flushing.stopTimer()
 	p.waiters.wakeAll()
 }
 
@@ -277,6 +276,7 @@ func (p *Partition) advance() {
 	if invariants.Enabled {
 		defer p.assertLeader(p.leader.high)
 	}
+	p.leader.counted = p.countedEnd()
 	if p.leader.advance(p.view()) {
 		p.waiters.wake(highWatermarkMoved)
 	}
@@ -334,9 +334,20 @@ func (p *Partition) configure(s topicconfig.Settings) {
 	p.log.SetSegmentBytes(int64(s.SegmentBytes))
 	p.log.SetSegmentAge(segmentAge(s))
 	p.mu.Lock()
-	p.settings = s
+	p.setSettings(s)
 	p.mu.Unlock()
 	p.recheckHighWatermark()
+}
+
+// setSettings stores the topic's configs. If the partition has become durable, it flushes the existing records; if it
+// no longer is, requests stop waiting for that. mu must be held.
+func (p *Partition) setSettings(s topicconfig.Settings) {
+	if s.FlushInterval != p.settings.FlushInterval {
+		p.flushing.stopTimer()
+	}
+	p.settings = s
+	p.scheduleFlush()
+	p.waiters.wake(logFlushed)
 }
 
 // shrink returns a proposal that removes lagging followers from the ISR, if there are any.
@@ -346,17 +357,7 @@ func (p *Partition) shrink() (isrProposal, bool) {
 	if p.leader == nil {
 		return isrProposal{}, false
 	}
-	p.leader.setLocalEnd(p.countedEnd())
 	return p.leader.maybeShrink(p.view())
-}
-
-// countedEnd returns the local offset that limits the high watermark: the synced offset if this is the only replica,
-// and otherwise the log end offset. mu must be held.
-func (p *Partition) countedEnd() int64 {
-	if durable, only := p.flusher.durable(); only {
-		return durable
-	}
-	return p.log.EndOffset()
 }
 
 // proposalPending reports whether the partition is still waiting for the result of proposal.
@@ -402,7 +403,3 @@ func (p *Partition) view() view {
 }
 
 func (p *Partition) name() string { return fmt.Sprintf("%s-%d", p.topic, p.id.Partition) }
-
-// flushesBatches reports whether appends must be synced because the partition has only one replica. Replicas that a
-// reassignment is still adding do not count, because they may be far behind.
-func flushesBatches(r registration) bool { return len(r.Replicas)-len(r.Adding) == 1 }

@@ -124,6 +124,7 @@ func TestTheLogHasTheTimesOfTheRecords(t *testing.T) {
 	if _, err := b.append(batch, AppendOptions{Acks: AcksAll, LeaderEpoch: -1}); err != nil {
 		t.Fatal(err)
 	}
+	b.runFlush()
 	h, err := recordbatch.Parse(b.fetchAs(ConsumerReplicaID, 0).Records)
 	if err != nil || h.MaxTimestamp != epochZero.UnixMilli() {
 		t.Errorf("the newest time is %d, want %d: %v", h.MaxTimestamp, epochZero.UnixMilli(), err)
@@ -250,36 +251,6 @@ func TestConsumersReadToTheHighWatermarkFollowersToTheEnd(t *testing.T) {
 	}
 	if res := b.fetchAs(4, 0); !errors.Is(res.Err, ErrNotLeaderOrFollower) {
 		t.Fatalf("a stranger's fetch: %v", res.Err)
-	}
-}
-
-func TestTheOnlyReplicaCountsWhatIsFlushed(t *testing.T) {
-	b := newTestReplica(t)
-	b.lead(5)
-	if _, only := b.flusher.durable(); !only {
-		t.Fatal("the only replica does not flush its batches")
-	}
-	for _, acks := range []int16{AcksNone, AcksLeader, AcksAll} {
-		a, err := b.append(records(t, 0, -1, 1), AppendOptions{Acks: acks, LeaderEpoch: -1})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if durable, _ := b.flusher.durable(); durable != a.LastOffset+1 {
-			t.Fatalf("acks %d: durable to %d after an append of %d", acks, durable, a.LastOffset)
-		}
-		if decided, err := b.replicated(a); !decided || err != nil {
-			t.Fatalf("acks %d: %v, %v", acks, decided, err)
-		}
-	}
-	moving := b.registration(1, 5, 1)
-	moving.Replicas, moving.ISR, moving.Adding = []int32{2, 1}, []int32{1}, []int32{2}
-	b.updateRegistration(moving)
-	if _, only := b.flusher.durable(); !only {
-		t.Fatal("syncing stopped before another replica had the records")
-	}
-	b.updateRegistration(b.registration(1, 5, 1))
-	if _, only := b.flusher.durable(); only {
-		t.Fatal("batches are still synced although there are other replicas")
 	}
 }
 

@@ -125,7 +125,6 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 // past a follower that has just reached it.
 func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
-	p.leader.setLocalEnd(p.countedEnd())
 	fetch := followerFetch{broker: caller.replicaID, brokerEpoch: caller.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
 	started := p.leader.startOf(caller.replicaID)
 	if err := p.leader.recordFetch(fetch, v); err != nil {

@@ -37,6 +37,8 @@ type Appended struct {
 	// LogAppendTimeMs is the broker's timestamp if the topic uses LogAppendTime, and otherwise -1.
 	LogAppendTimeMs int64
 	LogStartOffset  int64
+	// Durable is true if the records must be on disk before they are acknowledged; see Manager.AwaitFlushed.
+	Durable bool
 }
 
 // FetchRequest is the fetch of a consumer or a follower.

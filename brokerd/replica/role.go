@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -87,8 +88,10 @@ type leader struct {
 	isr         isrState
 	// followers has an entry for every replica except this broker.
 	followers map[int32]*progress
-	// end is the leader's own limit for the high watermark; see Partition.countedEnd.
+	// end is the leader's log end offset.
 	end int64
+	// counted also limits the high watermark; see Partition.countedEnd.
+	counted int64
 	// high is the high watermark. Invariant (I12): it never decreases, and every member of the maximal ISR has reached
 	// it.
 	high int64
@@ -97,7 +100,7 @@ type leader struct {
 // newLeader starts a leader epoch at the log end offset end. The followers' offsets are unknown until they fetch. ISR
 // members get the full lag time to do so before they can be removed.
 func newLeader(self, leaderEpoch int32, c committed, end, high int64, now time.Time) *leader {
-	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, end: end, high: high, followers: map[int32]*progress{}}
+	l := &leader{self: self, leaderEpoch: leaderEpoch, epochStart: end, end: end, counted: math.MaxInt64, high: high, followers: map[int32]*progress{}}
 	l.commit(c, now)
 	return l
 }

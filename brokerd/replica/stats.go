@@ -1,12 +1,16 @@
 package replica
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // counters holds the totals since the process started.
 type counters struct {
 	batches, bytesIn, appendErrors    atomic.Int64
 	bytesCopied, truncations          atomic.Int64
 	isrExpands, isrShrinks, fetchFail atomic.Int64
+	flushes, flushNanos               atomic.Int64
 	cleanings, bytesCleaned           atomic.Int64
 }
 
@@ -46,6 +50,10 @@ type Stats struct {
 	Batches, BytesIn, BytesCopied int64
 	// AppendErrors, Truncations, FetchErrors, ISRExpands and ISRShrinks count events.
 	AppendErrors, Truncations, FetchErrors, ISRExpands, ISRShrinks int64
+	// Flushes counts the flushes for flush.messages, flush.ms and partitions with one replica. FlushTime is their total
+	// duration.
+	Flushes   int64
+	FlushTime time.Duration
 	// Cleanings counts compactions, and BytesCleaned the bytes they removed. Uncleanable is the number of logs that
 	// cannot be compacted.
 	Cleanings, BytesCleaned int64
@@ -60,6 +68,7 @@ func (m *Manager) Stats() Stats {
 		AppendErrors: c.appendErrors.Load(), Truncations: c.truncations.Load(), FetchErrors: c.fetchFail.Load(),
 		ISRExpands: c.isrExpands.Load(), ISRShrinks: c.isrShrinks.Load(),
 		Cleanings: c.cleanings.Load(), BytesCleaned: c.bytesCleaned.Load(), Isolated: m.contacts.isolated.Load(),
+		Flushes: c.flushes.Load(), FlushTime: time.Duration(c.flushNanos.Load()),
 	}
 	s.DirectoriesOffline, s.Failed = len(m.dirs)-len(m.online()), len(m.unopenedIDs())
 	for _, f := range m.FetchFailures() {

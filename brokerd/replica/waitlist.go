@@ -26,6 +26,7 @@ const (
 	highWatermarkMoved event = iota // wakes consumers and producers with acks=all
 	logChanged                      // the log start or end offset moved; wakes followers
 	followersChanged                // a follower's start offset or status changed; wakes DeleteRecords
+	logFlushed                      // the flushed offset or the flush rules changed; wakes producers and fetchers
 )
 
 // waitList holds the waiters of one partition; Partition.mu guards it.

@@ -11,6 +11,8 @@ func (l *leader) underMinISR(v view) bool { return len(l.isr.committed) < l.effe
 // advance raises the high watermark to the smallest log end offset in the maximal ISR (I12, I15), and reports whether
 // it moved. See Kafka's Partition.maybeIncrementLeaderHW.
 //
+// In a durable partition, the leader counts with its flushed offset, and followers fetch only at theirs.
+//
 // It also waits for an eligible follower outside the ISR that was recently caught up. Such a follower must reach the
 // high watermark to join, and under steady writes it would otherwise always be one fetch behind.
 //
@@ -31,7 +33,7 @@ func (l *leader) advance(v view) bool {
 	if l.underMinISR(v) {
 		return false
 	}
-	high := l.end
+	high := min(l.end, l.counted)
 	maximal := l.isr.maximal()
 	for id, p := range l.followers {
 		if p.end >= high {
@@ -48,5 +50,5 @@ func (l *leader) advance(v view) bool {
 	return true
 }
 
-// setLocalEnd sets the leader's own limit for the high watermark.
+// setLocalEnd records the leader's log end offset.
 func (l *leader) setLocalEnd(end int64) { l.end = end }

@@ -37,7 +37,7 @@ var unusedKeys = []string{
 	"log.cleaner.enable", "log.cleaner.hash.algorithm", "log.cleaner.io.buffer.load.factor",
 	"log.cleaner.io.buffer.size",
 	"log.cleaner.threads",
-	"log.flush.interval.messages", "log.flush.interval.ms", "log.flush.offset.checkpoint.interval.ms",
+	"log.flush.offset.checkpoint.interval.ms",
 	"log.flush.scheduler.interval.ms", "log.flush.start.offset.checkpoint.interval.ms", "log.index.interval.bytes",
 	"log.index.size.max.bytes", "log.initial.task.delay.ms", "log.local.retention.bytes", "log.local.retention.ms",
 	"log.remote.copy.lag.bytes", "log.remote.copy.lag.ms",

@@ -32,6 +32,8 @@ type hosted struct {
 	// known holds the broker epoch of each follower's last fetch. It is valid in the leader epoch knownIn.
 	known   map[int32]int64
 	knownIn int32
+	// flushing is set while a flush is on the agenda.
+	flushing bool
 }
 
 // settings returns the settings of a topic on this broker. The segment size comes from Options.
@@ -177,6 +179,7 @@ func (h *hosted) changed() {
 		return
 	}
 	h.b.s.check.partition(h)
+	h.flushSoon()
 	h.completeParked()
 }
 

@@ -42,6 +42,8 @@ type Options struct {
 	Unclean bool
 	// ELR enables eligible leader replicas from the start, as in a new cluster.
 	ELR bool
+	// Durable sets log.flush.interval.messages=1 on all brokers.
+	Durable bool
 	// Directories is how many log directories a broker has.
 	Directories int
 	// Disk is the longest duration of one Raft replication round.
@@ -161,6 +163,9 @@ func New(opt Options) *Sim {
 		s.limits.MaxRecordsPerBatch = opt.BatchRecords
 	}
 	s.defaults.Topics = topicconfig.Static{"min.insync.replicas": "2", "unclean.leader.election.enable": s.plant.unclean()}
+	if opt.Durable {
+		s.defaults.Topics["log.flush.interval.messages"] = "1"
+	}
 	s.defaults.ReplicationFactor = int32(min(3, opt.Brokers))
 	s.empty = genesis()
 	s.check = newChecker(s, s.empty)

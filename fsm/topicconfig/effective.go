@@ -135,6 +135,12 @@ type Settings struct {
 	TimestampAfterMax, TimestampBeforeMax time.Duration
 	// MinInSyncReplicas is how many members the ISR must have for a write with acks=all.
 	MinInSyncReplicas int32
+	// Durable is set by flush.messages=1 or flush.ms=0: a replica counts only with the records that it has flushed.
+	Durable bool
+	// FlushMessages and FlushInterval start a flush in the background, by the number and by the age of the unflushed
+	// records. They apply only if they are positive.
+	FlushMessages int64
+	FlushInterval time.Duration
 	// RetentionBytes limits the size of a partition. -1 means no limit.
 	RetentionBytes int64
 	// Retention is how long records are kept. A negative value means forever.
@@ -171,6 +177,8 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		TimestampAfterMax:     milliseconds(number(MessageTimestampAfterMaxMs)),
 		TimestampBeforeMax:    milliseconds(number(MessageTimestampBeforeMaxMs)),
 		MinInSyncReplicas:     int32(number(MinInSyncReplicas)), //nolint:gosec // the schema bounds it
+		FlushMessages:         number(FlushMessages),
+		FlushInterval:         milliseconds(number(FlushMs)),
 		RetentionBytes:        number(RetentionBytes),
 		Retention:             milliseconds(number(RetentionMs)),
 		SegmentBytes:          int32(number(SegmentBytes)), //nolint:gosec // the schema bounds it
@@ -183,6 +191,7 @@ func Of(img *fsm.Image, static Static, topic string) Settings {
 		FollowerThrottled:     replicaList(img, static, topic, FollowerThrottledReplicas),
 		UncleanLeaderElection: UncleanLeaderElection(img, static, topic),
 	}
+	s.Durable = s.FlushMessages == 1 || s.FlushInterval == 0
 	cleanup, _ := Effective(img, static, topic, CleanupPolicy)
 	for policy := range strings.SplitSeq(cleanup.Value, ",") {
 		s.Compact = s.Compact || strings.TrimSpace(policy) == "compact"

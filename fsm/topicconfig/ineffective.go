@@ -4,10 +4,9 @@ import "math"
 
 // Values of Key.NoEffect.
 const (
-	storedAsSent  = "record batches are stored as the producer compressed them"
-	flushedByRule = "brokers flush a partition with one replica before each response, and others in the background"
-	ownIndexes    = "brokers choose the size of their index files"
-	notTiered     = "there is no tiered storage"
+	storedAsSent = "record batches are stored as the producer compressed them"
+	ownIndexes   = "brokers choose the size of their index files"
+	notTiered    = "there is no tiered storage"
 )
 
 // ineffective lists the Kafka topic configs that have no effect in Skiff. They are still validated, stored and
@@ -36,16 +35,6 @@ var ineffective = []Key{
 	{
 		Name: "file.delete.delay.ms", ServerName: "log.segment.delete.delay.ms", Type: TypeLong, Default: "60000",
 		Doc: "How long a deleted segment stays on disk, in milliseconds.", NoEffect: "deleted segments leave the disk at once",
-		min: 0, max: math.MaxInt64,
-	},
-	{
-		Name: "flush.messages", ServerName: "log.flush.interval.messages", Type: TypeLong, Default: "9223372036854775807",
-		Doc: "How many records are written between two flushes.", NoEffect: flushedByRule,
-		min: 1, max: math.MaxInt64,
-	},
-	{
-		Name: "flush.ms", ServerName: "log.flush.interval.ms", Type: TypeLong, Default: "9223372036854775807",
-		Doc: "How long a record may wait to be flushed, in milliseconds.", NoEffect: flushedByRule,
 		min: 0, max: math.MaxInt64,
 	},
 	{

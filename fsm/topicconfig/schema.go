@@ -13,6 +13,8 @@ const (
 	CleanupPolicy               = "cleanup.policy"
 	CompressionType             = "compression.type"
 	DeleteRetentionMs           = "delete.retention.ms"
+	FlushMessages               = "flush.messages"
+	FlushMs                     = "flush.ms"
 	MaxCompactionLagMs          = "max.compaction.lag.ms"
 	MaxMessageBytes             = "max.message.bytes"
 	MessageTimestampAfterMaxMs  = "message.timestamp.after.max.ms"
@@ -78,6 +80,16 @@ var effective = []Key{
 	{
 		Name: DeleteRetentionMs, ServerName: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000",
 		Doc: "How long a compacted topic keeps the tombstone of a deleted key after its first compaction, in milliseconds.",
+		min: 0, max: math.MaxInt64,
+	},
+	{
+		Name: FlushMessages, ServerName: "log.flush.interval.messages", Type: TypeLong, Default: "9223372036854775807",
+		Doc: "How many unflushed records start a flush on each replica. With 1, a record is on disk before it is acknowledged.",
+		min: 1, max: math.MaxInt64,
+	},
+	{
+		Name: FlushMs, ServerName: "log.flush.interval.ms", Type: TypeLong, Default: "9223372036854775807",
+		Doc: "How long a record may wait for a flush on each replica, in milliseconds. With 0, it is on disk before it is acknowledged.",
 		min: 0, max: math.MaxInt64,
 	},
 	{

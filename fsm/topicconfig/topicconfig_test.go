@@ -199,7 +199,7 @@ func TestSettingsAreTheValuesInForce(t *testing.T) {
 		MaxMessageBytes: 17, LogAppendTime: true, MinInSyncReplicas: 2, RetentionBytes: -1, Retention: time.Minute,
 		SegmentBytes: 2097152, UncleanLeaderElection: true, SegmentAge: time.Minute, Compact: true, Delete: true,
 		DeleteRetention: 24 * time.Hour, DirtyRatioMin: .25, CompactionLagMax: time.Minute,
-		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1,
+		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1, FlushMessages: math.MaxInt64, FlushInterval: -1,
 	}
 	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
@@ -208,7 +208,7 @@ func TestSettingsAreTheValuesInForce(t *testing.T) {
 	want = Settings{
 		MaxMessageBytes: 1048588, MinInSyncReplicas: 1, RetentionBytes: -1, Retention: 7 * 24 * time.Hour, SegmentBytes: 1 << 30,
 		SegmentAge: 7 * 24 * time.Hour, Delete: true, DeleteRetention: 24 * time.Hour, DirtyRatioMin: .5, CompactionLagMax: -1,
-		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1,
+		TimestampAfterMax: time.Hour, TimestampBeforeMax: -1, FlushMessages: math.MaxInt64, FlushInterval: -1,
 	}
 	if got != want {
 		t.Errorf("%+v, want %+v", got, want)
