@@ -85,6 +85,7 @@ type Config struct {
 	Access access.Settings
 	// AutoCreateTopics lets clients create topics by asking for their metadata.
 	AutoCreateTopics bool
+	AutoCreated      kafka.TopicDefaults
 	// Groups, OffsetsTopic and CommitTimeout configure the group coordinator; see group.Config.
 	Groups        state.Limits
 	OffsetsTopic  kafka.OffsetsTopic

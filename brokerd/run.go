@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/metadata"
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -183,6 +184,7 @@ func (b *Broker) openServer(img *fsm.Image) {
 	}
 	b.serving = true
 	b.server.Open()
+	b.warnOfOverriddenMinISR(img)
 	b.logger.Info("ready for clients", "metadata_offset", img.AppliedOffset())
 }
 
@@ -251,5 +253,16 @@ func (b *Broker) refuseMetadata(err error) error {
 		return fmt.Errorf("the metadata log failed: %w: %w", replica.ErrStorage, err)
 	default:
 		return err
+	}
+}
+
+// warnOfOverriddenMinISR warns if min.insync.replicas in this broker's configuration has no effect. The controller
+// stores a value for the cluster when the first broker registers (KIP-966), and that one takes precedence.
+func (b *Broker) warnOfOverriddenMinISR(img *fsm.Image) {
+	const key = topicconfig.MinInSyncReplicas
+	configured, effective := b.cfg.Topics.MinInSyncReplicas(), topicconfig.ServerNumber(img, b.cfg.Topics, key)
+	if _, given := b.cfg.Topics[key]; given && int64(configured) != effective {
+		b.logger.Warn("min.insync.replicas in the configuration has no effect, because the metadata overrides it",
+			"configured", configured, "effective", effective, "fix", fmt.Sprintf("skiff config set cluster %s=%d", key, configured))
 	}
 }

@@ -72,6 +72,7 @@ var layers = []string{
 	"brokerd/brokerdtest",
 
 	"cmd/config",
+	"cmd/config/configtest",
 	"cmd/daemon",
 	"cmd/daemon/quorumcmd",
 	"cmd/daemon/brokercmd",

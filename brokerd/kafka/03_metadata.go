@@ -73,6 +73,7 @@ func (s *Server) describeMetadata(c *call, req *kmsg.MetadataRequest) (resp *kms
 		resp.AuthorizedOperations = c.clusterOperations()
 	}
 	d := topicDescriber{img: img, call: c, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
+	d.defaults = s.config.AutoCreated
 	d.autoCreate = s.config.AutoCreateTopics && (req.Version < 4 || req.AllowAutoTopicCreation)
 	if wantsAllTopics(req) {
 		resp.Topics = d.all()
@@ -115,6 +116,7 @@ type topicDescriber struct {
 	operations bool
 	// autoCreate is set if both the broker and the request allow auto-creation.
 	autoCreate bool
+	defaults   TopicDefaults
 	// leads is set once a partition has named this broker as its leader.
 	leads bool
 	// reachable caches the result of offeredBrokers, because it is needed for every replica.
@@ -155,7 +157,7 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 		m, creatable := d.byName(k.name)
 		topics = append(topics, m)
 		if creatable {
-			unknown = append(unknown, defaultTopic(k.name))
+			unknown = append(unknown, d.defaults.creatable(k.name))
 		}
 	}
 	return topics, unknown

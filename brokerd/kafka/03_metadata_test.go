@@ -251,9 +251,9 @@ func TestAutoCreateIsBounded(t *testing.T) {
 	ts := newTestServer(t, nil)
 	topics := make([]*controllerv1.CreatableTopic, autoCreateNamesMax+10)
 	for i := range topics {
-		topics[i] = defaultTopic(string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)))
+		topics[i] = TopicDefaults{}.creatable(string(rune('a'+i%26)) + string(rune('a'+i/26%26)) + string(rune('a'+i/676)))
 	}
-	oneMore := []*controllerv1.CreatableTopic{defaultTopic("one-more")}
+	oneMore := []*controllerv1.CreatableTopic{TopicDefaults{}.creatable("one-more")}
 	taken := ts.autoCreate.acquire(topics)
 	if len(taken) != autoCreateNamesMax {
 		t.Fatalf("%d names taken", len(taken))

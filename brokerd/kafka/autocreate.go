@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
@@ -39,9 +40,13 @@ func newAutoCreator(s *Server) *autoCreator {
 	return &autoCreator{server: s, creating: map[string]chan struct{}{}}
 }
 
-// defaultTopic describes a topic with the default partition count and replication factor.
-func defaultTopic(name string) *controllerv1.CreatableTopic {
-	return &controllerv1.CreatableTopic{Name: name, NumPartitions: -1, ReplicationFactor: -1}
+// TopicDefaults configures the topics that this broker creates automatically: num.partitions and
+// default.replication.factor. A zero field selects the controller's default, as in Kafka.
+type TopicDefaults struct{ NumPartitions, ReplicationFactor int32 }
+
+// creatable describes a topic with these defaults.
+func (d TopicDefaults) creatable(name string) *controllerv1.CreatableTopic {
+	return &controllerv1.CreatableTopic{Name: name, NumPartitions: cmp.Or(d.NumPartitions, -1), ReplicationFactor: cmp.Or(d.ReplicationFactor, -1)}
 }
 
 // start begins creating topics and returns those that it started. It skips names that are already in flight or exceed

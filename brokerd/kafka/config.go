@@ -46,6 +46,7 @@ type Config struct {
 	Authorizer *access.Checker
 	// AutoCreateTopics lets clients create topics by asking for their metadata (Kafka's auto.create.topics.enable).
 	AutoCreateTopics bool
+	AutoCreated      TopicDefaults
 	// Static holds the topic config defaults from the broker's configuration.
 	Static topicconfig.Static
 	// Limits bounds the connections and memory that clients can use.

@@ -171,6 +171,9 @@ func (l *containerLoader) loadRoles() (err error) {
 // input returns the settings of one of the container's processes.
 func (l *containerLoader) input(role Role) Input {
 	var in Input
+	if l.roles == roleBoth {
+		in.Env = []string{CombinedVariable + "=1"}
+	}
 	for _, name := range slices.Sorted(maps.Keys(l.settings)) {
 		s := l.settings[name]
 		if key, ok := lookupKey(strings.TrimSuffix(name, secretFileSuffix)); ok && l.roles == roleBoth && key.roles&role == 0 {

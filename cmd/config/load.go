@@ -82,10 +82,27 @@ func Load(role Role, in Input) (*Values, error) {
 		return nil, err
 	}
 	v.warnings = l.warnings()
+	if !slices.Contains(in.Env, CombinedVariable+"=1") { // both processes of a container get the same settings
+		v.warnings = append(v.warnings, v.misplaced()...)
+	}
 	v.deriveRetention()
 	v.deriveRoll()
 	v.deriveBootstrap()
 	return v, nil
+}
+
+// misplaced returns a warning about the given keys that only the other role applies.
+func (v *Values) misplaced() []string {
+	var settings []Setting
+	for _, k := range Keys(v.role) {
+		if k.appliedBy == v.role.other() && v.given(k.Name) {
+			settings = append(settings, Setting{Key: k.Name, Source: v.Source(k.Name)})
+		}
+	}
+	if settings == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("these settings take effect only in the configuration of %s: %s", v.role.other(), formatSettings(settings))}
 }
 
 // deriveBootstrap uses the addresses in controller.quorum.voters if no bootstrap servers are set.

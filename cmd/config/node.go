@@ -44,24 +44,11 @@ type Node struct {
 	Values *Values
 }
 
-// TopicDefaults apply to topics that do not override them.
+// TopicDefaults apply to new topics that do not override them. On a broker, a field is 0 unless its key is set, and the
+// quorum's value then applies.
 type TopicDefaults struct {
 	NumPartitions     int32
-	ReplicationFactor int16
-	// MinInsyncReplicas is the smallest ISR that accepts writes with acks=all.
-	MinInsyncReplicas int32
-	// UncleanLeaderElection allows a leader from outside the ISR.
-	UncleanLeaderElection bool
-	// MessageBytesMax is the maximum size of a record batch.
-	MessageBytesMax int32
-	// SegmentBytes is the size at which a new segment starts.
-	SegmentBytes int64
-	// Retention is how long records are kept. A negative value means forever.
-	Retention time.Duration
-	// RetentionBytes limits the size of a partition. A negative value means no limit.
-	RetentionBytes int64
-	// LogAppendTime replaces record timestamps with the broker's time.
-	LogAppendTime bool
+	ReplicationFactor int32
 }
 
 // Logging configures the log of the process.
@@ -146,17 +133,13 @@ func (v *Values) checkRoles() error {
 }
 
 func (v *Values) topicDefaults() TopicDefaults {
-	return TopicDefaults{
-		NumPartitions:         v.int32("num.partitions"),
-		ReplicationFactor:     int16(v.int64("default.replication.factor")),
-		MinInsyncReplicas:     v.int32("min.insync.replicas"),
-		UncleanLeaderElection: v.flag("unclean.leader.election.enable"),
-		MessageBytesMax:       v.int32("message.max.bytes"),
-		SegmentBytes:          v.int64("log.segment.bytes"),
-		Retention:             v.millis("log.retention.ms"),
-		RetentionBytes:        v.int64("log.retention.bytes"),
-		LogAppendTime:         v.word("log.message.timestamp.type") == "logappendtime",
+	number := func(key string) int32 {
+		if v.role == RoleBroker && !v.given(key) {
+			return 0
+		}
+		return v.int32(key)
 	}
+	return TopicDefaults{NumPartitions: number("num.partitions"), ReplicationFactor: number("default.replication.factor")}
 }
 
 // directories returns log.dirs as absolute paths.

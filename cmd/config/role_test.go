@@ -30,7 +30,7 @@ func TestDefaultsAreKafkasAndLoopback(t *testing.T) {
 	if b.SessionTimeout != 9*time.Second || b.HeartbeatInterval != 1500*time.Millisecond || b.ReplicaLagMax != 30*time.Second {
 		t.Errorf("session %v, heartbeat %v, lag %v", b.SessionTimeout, b.HeartbeatInterval, b.ReplicaLagMax)
 	}
-	if b.Topic.Retention != 7*24*time.Hour || b.Topic.SegmentBytes != 1<<30 || b.Topic.MessageBytesMax != 1048588 || b.InterBroker != "PLAINTEXT" {
+	if b.Topic != (TopicDefaults{}) || b.InterBroker != "PLAINTEXT" {
 		t.Errorf("got %+v, inter broker %q", b.Topic, b.InterBroker)
 	}
 	q, err := LoadQuorum(quorumFlags())
@@ -60,8 +60,8 @@ func TestRetentionTakesTheFinestUnit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b.Topic.Retention != c.want {
-			t.Errorf("%v: retention %v, want %v", c.settings, b.Topic.Retention, c.want)
+		if got := b.Values.millis("log.retention.ms"); got != c.want {
+			t.Errorf("%v: retention %v, want %v", c.settings, got, c.want)
 		}
 	}
 }

@@ -163,9 +163,11 @@ func (l layout) properties(s Spec, all []Spec, extra []string) string {
 		"controller.quorum.bootstrap.servers=" + strings.Join(addresses(ofRole(all, Quorum)), ","),
 		"log.dirs=" + escapeProperty(l.data(s.Name)),
 		"admin.listeners=" + s.Admin(),
-		"broker.session.timeout.ms=3000",
 		fmt.Sprintf("default.replication.factor=%d", replicas),
 		fmt.Sprintf("min.insync.replicas=%d", inSync),
+	}
+	if s.Role == Quorum {
+		lines = append(lines, "broker.session.timeout.ms=3000")
 	}
 	if s.Role == Quorum && s.Host != "" { // in a network namespace, which no other machine can reach
 		lines = append(lines, "listener.security.protocol.map=CONTROLLER:PLAINTEXT")

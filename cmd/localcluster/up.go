@@ -109,6 +109,9 @@ func (o *Options) open() (layout, *lock, error) {
 	if err != nil {
 		return layout{}, nil, config.Failed("", "%v", err)
 	}
+	if err := config.RefuseKafkaDirectory(dir, "--data"); err != nil {
+		return layout{}, nil, err
+	}
 	o.Data = dir
 	where := layout{dir: dir}
 	if err := where.makeDirectories(); err != nil {

@@ -60,6 +60,9 @@ func Command() *cobra.Command {
 
 // run starts the broker and its admin server, and returns when both have stopped.
 func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
+	if err := cfg.RefuseKafkaDirectories(); err != nil {
+		return err
+	}
 	tuneGC()
 	daemon.LogWarnings(ctx, logger, slices.Concat(cfg.Warnings, cfg.SecurityWarnings()))
 	// These checks use the network and must not delay the start.
@@ -113,7 +116,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
 		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg),
-		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, Access: cfg.Access,
+		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.OffsetsTopic{
 			Partitions: cfg.Groups.TopicPartitions, Replicas: int16(cfg.Groups.TopicReplicas), SegmentBytes: cfg.Groups.TopicSegmentBytes, //nolint:gosec // the key's range bounds it

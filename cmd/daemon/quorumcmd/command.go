@@ -63,6 +63,9 @@ func Command() *cobra.Command {
 // run starts the quorum node and its admin server, and returns when both have stopped. It binds the ports first, so
 // that a port conflict leaves the disk untouched.
 func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
+	if err := cfg.RefuseKafkaDirectories(); err != nil {
+		return err
+	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(garbagePercent)
 	}
@@ -155,7 +158,7 @@ func nodeConfig(cfg *config.Quorum, logger hclog.Logger, registry *prometheus.Re
 func defaults(cfg *config.Quorum) controller.Defaults {
 	d := controller.KafkaDefaults()
 	d.NumPartitions = cfg.Topic.NumPartitions
-	d.ReplicationFactor = int32(cfg.Topic.ReplicationFactor)
+	d.ReplicationFactor = cfg.Topic.ReplicationFactor
 	d.AutoLeaderRebalance = cfg.AutoLeaderRebalance
 	d.TopicDeletion = cfg.TopicDeletion
 	d.MutationWindow = controller.MutationWindow{Samples: cfg.MutationWindows, Length: cfg.MutationWindow}

@@ -1,6 +1,7 @@
 package quorumcmd
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/cmd/config"
+	"github.com/skiffmq/skiff/cmd/config/configtest"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
 
 // The leader rebalance keys reach the node. The default of 30 s evens out leadership soon after a rolling restart.
@@ -51,4 +54,18 @@ func TestTopicDeletionCanBeDisabled(t *testing.T) {
 			t.Errorf("%q: TopicDeletion = %t, want %t", line, got, want)
 		}
 	}
+}
+
+func TestEveryKeyOfTheBrokersTakesEffectOrIsNamedInAWarning(t *testing.T) {
+	configtest.KeysOfOtherRole(t, config.RoleBroker, func(in config.Input) (any, []string, error) {
+		cfg, err := config.LoadQuorum(in)
+		if err != nil {
+			return nil, nil, err
+		}
+		node := nodeConfig(cfg, nil, nil)
+		maps.DeleteFunc(node.Defaults.Topics, func(key, _ string) bool { // the controller only describes the other defaults
+			return key != topicconfig.MinInSyncReplicas && key != topicconfig.UncleanLeaderElectionEnable
+		})
+		return []any{node, cfg.Listener, cfg.ControllerTLS, cfg.AdminListeners, cfg.AdminAccess, cfg.Logging, cfg.RefusalStay}, cfg.Warnings, nil
+	})
 }
