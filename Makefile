@@ -265,7 +265,7 @@ bench-kafka: ## run Kafka's own metadata code and ours side by side for ten minu
 	cmd/skiff/bench/metadata-vs-kafka.sh $(ROUNDS)
 
 .PHONY: bench-brokers
-bench-brokers: ## compare produce, consume and latency with Apache Kafka, six minutes a round (ROUNDS=3; needs java and mvn)
+bench-brokers: ## compare produce, consume and latency with Apache Kafka, six minutes a round (ROUNDS=3, DURABLE=1, SHORT=1; needs java and mvn)
 	cmd/skiff/bench/brokers-vs-kafka.sh $(ROUNDS)
 
 .PHONY: bench-tls

@@ -5,6 +5,8 @@
 #
 # Needs Linux, Go, Maven, Java 17 or later, 6 GB of memory and 15 GB of disk. A round takes about six minutes.
 #
+#   DURABLE=1        compare Skiff with flush.messages=1 to Kafka without it. As root, each broker gets its own XFS
+#   SHORT=1          shorter warm-up and runs: a round takes less than five minutes
 #   WARM_SECONDS=90  load on Kafka before measuring, so that the JVM compiles its code; Skiff gets a third of it
 #   RUN_SECONDS=5    maximum duration of one run
 #   RUN_MB=600       maximum megabytes that one run produces
@@ -15,14 +17,17 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 rounds=${1:-2} port=${PORT:-29192}
-workloads=(produce consume latency partitions)
+workloads=(produce consume latency partitions) table=compare
+if [[ -n ${DURABLE:-} ]]; then workloads=(batches-16k producers-48 partitions-1k batches-256k) table=compare-durable; fi
+if [[ -n ${SHORT:-} ]]; then : "${WARM_SECONDS:=45}" "${RUN_SECONDS:=3}" "${RUN_MB:=400}" "${RUNS:=2}"; fi
 work=$(mktemp -d)
 bin=${BIN:-$work/bin} libs=${KAFKA_LIBS:-$work/libs}
-pids=() target=() signal=TERM
+pids=() mounts=() target=() signal=TERM
 
 stop_cluster() {
 	if ((${#pids[@]})); then { kill "-$signal" "${pids[@]}" && wait "${pids[@]}"; } 2>/dev/null || true; fi
-	pids=()
+	if ((${#mounts[@]})); then umount "${mounts[@]}"; fi
+	pids=() mounts=()
 	rm -rf "$work/data"
 }
 trap 'stop_cluster; rm -rf "$work"' EXIT
@@ -33,7 +38,41 @@ fail() {
 	exit 1
 }
 
+# make_disks gives each directory its own file system, so that a broker's syncs do not wait for the others' data.
+make_disks() { # make_disks DIRECTORY...
+	[[ -n ${DURABLE:-} ]] || return 0
+	mkdir -p "$@"
+	if ((EUID != 0)) || ! command -v mkfs.xfs >/dev/null; then
+		echo "the brokers share one file system; run as root, with mkfs.xfs, to give each its own" >&2
+		return
+	fi
+	for dir; do
+		truncate -s 64G "$dir.xfs"
+		mkfs.xfs -q "$dir.xfs"
+		mount -o loop "$dir.xfs" "$dir"
+		mounts+=("$dir")
+	done
+}
+
+# probe_disks prints the time of a small sync, and the rate at which all directories together take synced copies.
+probe_disks() { # probe_disks DIRECTORY...
+	local began synced writers=()
+	began=$(date +%s%N)
+	dd if=/dev/zero of="$1/probe" bs=1k count=500 oflag=dsync status=none
+	synced=$(date +%s%N)
+	for dir; do
+		dd if=/dev/zero of="$dir/probe" bs=1M count=400 conv=fdatasync status=none &
+		writers+=($!)
+	done
+	wait "${writers[@]}"
+	echo "disks: a sync takes $(((synced - began) / 500000)) microseconds; $# copies at $((419 * 10 ** 9 / ($(date +%s%N) - synced))) MB/s each" |
+		tee -a "$work/disks" >&2
+	rm "${@/%//probe}"
+}
+
 start_skiff() {
+	make_disks "$work"/data/skiff/b{1,2,3}
+	[[ -z ${DURABLE:-} ]] || probe_disks "$work"/data/skiff/b{1,2,3}
 	"$bin/skiff" up --port 0 --data "$work/data/skiff" --ready-file "$work/data/ready" >"$work/data/skiff.log" 2>&1 &
 	pids=($!) signal=TERM target=(-data "$work/data/skiff")
 	until [[ -s $work/data/ready ]]; do
@@ -63,9 +102,15 @@ start_kafka_node() { # start_kafka_node ID ROLE LISTENER HEAP
 
 start_kafka() {
 	signal=KILL # a broker whose controller has exited takes minutes to shut down
+	make_disks "$work"/data/{1,2,3}
 	start_kafka_node 0 controller CONTROLLER 512m
 	for id in 1 2 3; do start_kafka_node "$id" broker PLAINTEXT 1g; done
 	target=(-brokers "127.0.0.1:$((port + 1))" -pids "$(IFS=,; echo "${pids[*]}")")
+}
+
+load() { # load LABEL WARM_SECONDS ARGUMENT...
+	"$bin/load" "${target[@]}" -label "$1" -warm "$2s" -seconds "${RUN_SECONDS:-5}" -mb "${RUN_MB:-600}" \
+		-rounds "${RUNS:-3}" "${@:3}" | tee -a "$work/results" || fail "the workloads failed on $1"
 }
 
 measure() { # measure kafka|skiff
@@ -74,8 +119,13 @@ measure() { # measure kafka|skiff
 	mkdir "$work/data"
 	"start_$1"
 	echo "$1: warming up" >&2
-	"$bin/load" "${target[@]}" -label "$1" -warm "${warm}s" -seconds "${RUN_SECONDS:-5}" -mb "${RUN_MB:-600}" \
-		-rounds "${RUNS:-3}" "${workloads[@]}" | tee -a "$work/results" || fail "the workloads failed on $1"
+	if [[ $1 == skiff && -n ${DURABLE:-} ]]; then
+		load skiff 0 producers-1 beside
+		load durable 0 -durable producers-1 beside
+		load durable "$warm" -durable "${workloads[@]}"
+	else
+		load "$1" "$warm" "${workloads[@]}"
+	fi
 	stop_cluster
 }
 
@@ -87,4 +137,5 @@ echo "$(basename "$libs"/kafka_2.*.jar .jar), Skiff $(git describe --tags --alwa
 for ((round = 0; round < rounds; round++)); do
 	if ((round % 2 == 0)); then measure kafka; measure skiff; else measure skiff; measure kafka; fi
 done
-"$bin/load" compare <"$work/results"
+"$bin/load" "$table" <"$work/results"
+[[ -z ${DURABLE:-} ]] || cat "$work/disks"

@@ -8,25 +8,48 @@ import (
 	"text/tabwriter"
 )
 
-// comparisons are the rows that compare prints.
-var comparisons = []struct {
+// comparison is one row of the table: a value of the runs with the label of, against that of the label base.
+type comparison struct {
 	workload, unit string
-	value          func(result) float64
-}{
-	{"produce", "MB/s", func(f result) float64 { return f.MBPerSecond }},
-	{"produce", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
-	{"consume", "MB/s", func(f result) float64 { return f.MBPerSecond }},
-	{"consume", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
-	{"latency", "p50 ms", func(f result) float64 { return f.P50Ms }},
-	{"latency", "p99 ms", func(f result) float64 { return f.P99Ms }},
-	{"partitions", "records/s", func(f result) float64 { return f.RecordsPerSecond }},
-	{"partitions", "CPU s/GB", func(f result) float64 { return f.CPUSecondsPerGB }},
-	{"partitions", "resident MB", func(f result) float64 { return f.ServerResidentMB }},
+	base, of, goal string
 }
 
-// compare reads the JSON lines of runs labelled kafka and skiff, and prints their medians and ratios. It rejects runs with
-// failed records, because their throughput means nothing.
-func compare(in io.Reader, out io.Writer) error {
+// units maps each unit to its value in a result.
+var units = map[string]func(result) float64{
+	"MB/s":        func(f result) float64 { return f.MBPerSecond },
+	"records/s":   func(f result) float64 { return f.RecordsPerSecond },
+	"CPU s/GB":    func(f result) float64 { return f.CPUSecondsPerGB },
+	"p50 ms":      func(f result) float64 { return f.P50Ms },
+	"p99 ms":      func(f result) float64 { return f.P99Ms },
+	"resident MB": func(f result) float64 { return f.ServerResidentMB },
+}
+
+// comparisons are the rows of `load compare`.
+var comparisons = []comparison{
+	{"produce", "MB/s", "kafka", "skiff", ""},
+	{"produce", "CPU s/GB", "kafka", "skiff", "at most 0.6"},
+	{"consume", "MB/s", "kafka", "skiff", "at least 1"},
+	{"consume", "CPU s/GB", "kafka", "skiff", "at most 0.9"},
+	{"latency", "p50 ms", "kafka", "skiff", ""},
+	{"latency", "p99 ms", "kafka", "skiff", ""},
+	{"partitions", "records/s", "kafka", "skiff", "at least 4"},
+	{"partitions", "CPU s/GB", "kafka", "skiff", ""},
+	{"partitions", "resident MB", "kafka", "skiff", ""},
+}
+
+// durableComparisons are the rows of `load compare-durable`. Only the runs with the label durable wait for the disk.
+var durableComparisons = []comparison{
+	{"batches-16k", "MB/s", "kafka", "durable", "at least 0.5"},
+	{"producers-48", "records/s", "kafka", "durable", "at least 0.5"},
+	{"partitions-1k", "MB/s", "kafka", "durable", "at least 1"},
+	{"batches-256k", "MB/s", "kafka", "durable", "at least 0.8, or 0.8 of the disks' rate"},
+	{"producers-1", "p50 ms", "skiff", "durable", "at most three disk syncs more"},
+	{"beside", "p99 ms", "skiff", "durable", "at most 1.5"},
+}
+
+// compare reads the JSON lines of runs, and prints the medians and the ratio of each row. It rejects runs with failed
+// records, because their throughput means nothing.
+func compare(in io.Reader, out io.Writer, rows []comparison) error {
 	runs := map[[2]string][]result{}
 	for lines := json.NewDecoder(in); lines.More(); {
 		var f result
@@ -40,14 +63,14 @@ func compare(in io.Reader, out io.Writer) error {
 		runs[key] = append(runs[key], f)
 	}
 	table := tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(table, "WORKLOAD\tUNIT\tKAFKA: MEDIAN (RANGE)\tSKIFF: MEDIAN (RANGE)\tSKIFF/KAFKA")
-	for _, c := range comparisons {
+	fmt.Fprintln(table, "WORKLOAD\tUNIT\tBASE: MEDIAN (RANGE)\tMEASURED: MEDIAN (RANGE)\tRATIO\tGOAL")
+	for _, c := range rows {
 		fmt.Fprintf(table, "%s\t%s\t", c.workload, c.unit)
 		var medians []float64
-		for _, label := range []string{"kafka", "skiff"} {
+		for _, label := range []string{c.base, c.of} {
 			var values []float64
 			for _, f := range runs[[2]string{label, c.workload}] {
-				values = append(values, c.value(f))
+				values = append(values, units[c.unit](f))
 			}
 			n := len(values)
 			if n == 0 {
@@ -56,9 +79,9 @@ func compare(in io.Reader, out io.Writer) error {
 			slices.Sort(values)
 			median := (values[(n-1)/2] + values[n/2]) / 2
 			medians = append(medians, median)
-			fmt.Fprintf(table, "%.2f (%.2f to %.2f)\t", median, values[0], values[n-1])
+			fmt.Fprintf(table, "%s: %.2f (%.2f to %.2f)\t", label, median, values[0], values[n-1])
 		}
-		fmt.Fprintf(table, "%.2f\n", medians[1]/medians[0])
+		fmt.Fprintf(table, "%.2f\t%s\n", medians[1]/medians[0], c.goal)
 	}
 	return table.Flush()
 }

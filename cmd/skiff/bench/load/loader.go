@@ -48,8 +48,8 @@ type result struct {
 	// ServerResidentMB is the memory of all server processes when the run ended.
 	ServerResidentMB float64 `json:"server_resident_mb"`
 
-	// P50Ms, P99Ms and P999Ms measure from a record's scheduled send time to its acknowledgement. Only the latency
-	// workload sets them.
+	// P50Ms, P99Ms and P999Ms measure from a record's scheduled send time to its acknowledgement. Only the workloads
+	// that time each record set them.
 	P50Ms  float64 `json:"p50_ms,omitempty"`
 	P99Ms  float64 `json:"p99_ms,omitempty"`
 	P999Ms float64 `json:"p999_ms,omitempty"`
@@ -68,7 +68,14 @@ var workloads = map[string]workload{
 	"produce":    produce,
 	"consume":    consume,
 	"latency":    latency,
-	"partitions": partitions,
+	"partitions": partitions(smallRecordBytes),
+
+	"batches-16k":   withBatches(16<<10, produce),
+	"batches-256k":  withBatches(256<<10, produce),
+	"partitions-1k": withBatches(oneRecordBatchBytes, partitions(1<<10)),
+	"producers-1":   waitingProducers(1),
+	"producers-48":  waitingProducers(48),
+	"beside":        beside,
 }
 
 // loader runs workloads on one cluster.
@@ -90,9 +97,9 @@ func newLoader(ctx context.Context, o options) (*loader, error) {
 		client.Close()
 		return nil, fmt.Errorf("wait for the cluster at %v: %w", o.brokers, err)
 	}
-	value := make([]byte, max(o.recordBytes, smallRecordBytes))
+	value := make([]byte, max(o.recordBytes, 1<<10))
 	random := rand.New(rand.NewPCG(1, 2))
-	for i := range value[:len(value)/2] {
+	for i := range value[:max(o.recordBytes, smallRecordBytes)/2] {
 		value[i] = byte(random.Uint32())
 	}
 	return &loader{options: o, admin: kadm.NewClient(client), value: value, created: map[string]bool{}}, nil
@@ -134,7 +141,11 @@ func (l *loader) ensureTopic(ctx context.Context, name string, partitions int) e
 	if l.created[name] {
 		return nil
 	}
-	_, err := l.admin.CreateTopic(ctx, int32(partitions), int16(l.replicas), nil, name)
+	configs := map[string]*string{}
+	if l.durable {
+		configs["flush.messages"] = new("1")
+	}
+	_, err := l.admin.CreateTopic(ctx, int32(partitions), int16(l.replicas), configs, name)
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("create topic %s: %w", name, err)
 	}

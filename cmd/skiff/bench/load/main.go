@@ -2,10 +2,14 @@
 //
 // It runs the named workloads in order, -rounds times, and prints one line of JSON for each run:
 //
-//	produce     writes records of -record bytes to -partitions partitions, idempotent and with acks=all
-//	consume     repeatedly reads the produced records from the beginning
-//	latency     writes 2,000 records a second without lingering, and times each one
-//	partitions  writes records of 100 bytes round-robin to 1,000 partitions
+//	produce        writes records of -record bytes to -partitions partitions, idempotent and with acks=all
+//	consume        repeatedly reads the produced records from the beginning
+//	latency        writes 2,000 records a second without lingering, and times each one
+//	partitions     writes records of 100 bytes round-robin to 1,000 partitions
+//	batches-16k    is produce with batches of 16 KiB; batches-256k has 256 KiB
+//	partitions-1k  is partitions with one record of 1 KiB in each batch
+//	producers-1    waits for each record before it writes the next; producers-48 has 48 such clients
+//	beside         is latency on a topic that is never durable, while the same load goes to the topic of produce
 //
 // Examples:
 //
@@ -23,8 +27,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,7 +49,10 @@ func main() {
 
 // options are the flags.
 type options struct {
-	label     string
+	label string
+	// prefix begins the names of the topics. durable gives them flush.messages=1.
+	prefix    string
+	durable   bool
 	brokers   []string
 	processes []bench.Process
 
@@ -62,7 +71,10 @@ type options struct {
 // run runs the named workloads.
 func run(ctx context.Context, args []string) error {
 	if len(args) == 1 && args[0] == "compare" {
-		return compare(os.Stdin, os.Stdout)
+		return compare(os.Stdin, os.Stdout, comparisons)
+	}
+	if len(args) == 1 && args[0] == "compare-durable" {
+		return compare(os.Stdin, os.Stdout, durableComparisons)
 	}
 	o, names, err := parse(ctx, args)
 	if err != nil {
@@ -99,6 +111,7 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 	var seconds, megabytes int
 	flags := flag.NewFlagSet("load", flag.ContinueOnError)
 	flags.StringVar(&o.label, "label", "skiff", "name of the cluster in the output")
+	flags.BoolVar(&o.durable, "durable", false, "use separate topics with flush.messages=1")
 	flags.StringVar(&data, "data", "", "data directory of a running 'skiff up'; replaces -brokers and -pids")
 	flags.StringVar(&brokers, "brokers", "", "addresses of brokers, host:port,...")
 	flags.StringVar(&pids, "pids", "", "process ids of all servers, 1,2,...; their CPU time is counted")
@@ -116,13 +129,16 @@ func parse(ctx context.Context, args []string) (options, []string, error) {
 		return o, nil, err
 	}
 	o.span, o.bytesMax = time.Duration(seconds)*time.Second, int64(megabytes)*1e6
-	names := flags.Args()
+	if o.prefix = "load"; o.durable {
+		o.prefix = "durable"
+	}
+	names, known := flags.Args(), strings.Join(slices.Sorted(maps.Keys(workloads)), ", ")
 	if len(names) == 0 {
-		return o, nil, errors.New("no workload: name one or more of produce, consume, latency, partitions")
+		return o, nil, fmt.Errorf("no workload: name one or more of %s", known)
 	}
 	for _, name := range names {
 		if workloads[name] == nil {
-			return o, nil, fmt.Errorf("unknown workload %q: expected produce, consume, latency or partitions", name)
+			return o, nil, fmt.Errorf("unknown workload %q: expected one of %s", name, known)
 		}
 	}
 	if seconds < 1 || megabytes < 1 || o.rounds < 1 || o.recordBytes < 1 {

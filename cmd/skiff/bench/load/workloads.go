@@ -22,7 +22,7 @@ const (
 
 // mainTopic creates the topic for the produce, consume and latency workloads, and returns its name.
 func (l *loader) mainTopic(ctx context.Context) (string, error) {
-	name := fmt.Sprintf("load-%d-%d-%s", l.partitions, l.recordBytes, l.compression)
+	name := fmt.Sprintf("%s-%d-%d-%s", l.prefix, l.partitions, l.recordBytes, l.compression)
 	return name, l.ensureTopic(ctx, name, l.partitions)
 }
 
@@ -55,17 +55,34 @@ func produce(ctx context.Context, l *loader) (func(context.Context) (totals, err
 	return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:l.recordBytes]) }, nil
 }
 
-// partitions sends small records to many partitions in turn, so that every batch is small.
-func partitions(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
-	const topic = "load-many"
-	if err := l.ensureTopic(ctx, topic, manyPartitions); err != nil {
-		return nil, err
+// partitions returns a workload that sends records of the given size to many partitions in turn, so that every batch is
+// small.
+func partitions(recordBytes int) workload {
+	return func(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
+		topic := l.prefix + "-many"
+		if err := l.ensureTopic(ctx, topic, manyPartitions); err != nil {
+			return nil, err
+		}
+		client, err := l.producer(topic, l.linger, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		if err != nil {
+			return nil, err
+		}
+		return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:recordBytes]) }, nil
 	}
-	client, err := l.producer(topic, l.linger, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+}
+
+// connectedProducer returns a producer that does not linger. An unmeasured first record has loaded the metadata and
+// opened a connection.
+func (l *loader) connectedProducer(ctx context.Context, topic string, opts ...kgo.Opt) (*kgo.Client, error) {
+	client, err := l.producer(topic, 0, opts...)
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) (totals, error) { return l.send(ctx, client, l.value[:smallRecordBytes]) }, nil
+	if err := client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr(); err != nil {
+		client.Close()
+		return nil, err
+	}
+	return client, nil
 }
 
 // send produces value until the run ends, waits for the acknowledgements and closes the client.
@@ -100,13 +117,8 @@ func latency(ctx context.Context, l *loader) (func(context.Context) (totals, err
 	if err != nil {
 		return nil, err
 	}
-	client, err := l.producer(topic, 0)
+	client, err := l.connectedProducer(ctx, topic)
 	if err != nil {
-		return nil, err
-	}
-	// An unmeasured first record loads the metadata and opens a connection.
-	if err := client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr(); err != nil {
-		client.Close()
 		return nil, err
 	}
 	return func(ctx context.Context) (totals, error) {

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// The workloads in this file measure what a durable topic costs (docs/performance.md).
+
+// oneRecordBatchBytes is a batch size that holds one record of 1 KiB, and not two.
+const oneRecordBatchBytes = 1500
+
+// withBatches returns w with another value of -batch.
+func withBatches(bytes int, w workload) workload {
+	return func(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
+		changed := *l
+		changed.batchBytes = bytes
+		return w(ctx, &changed)
+	}
+}
+
+// waitingProducers returns a workload of n clients, each of which waits for every record before it sends the next.
+func waitingProducers(n int) workload {
+	return func(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
+		topic, err := l.mainTopic(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var clients []*kgo.Client
+		for range n {
+			client, err := l.connectedProducer(ctx, topic, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+			if err != nil {
+				return nil, err
+			}
+			clients = append(clients, client)
+		}
+		return func(ctx context.Context) (totals, error) {
+			var running sync.WaitGroup
+			latencies, errs := make([][]time.Duration, n), make([]error, n)
+			for i, client := range clients {
+				running.Go(func() { latencies[i], errs[i] = l.sendOneByOne(ctx, client) })
+			}
+			running.Wait()
+			var m totals
+			for _, list := range latencies {
+				m.latencies = append(m.latencies, list...)
+			}
+			m.records = int64(len(m.latencies))
+			m.bytes = m.records * int64(l.recordBytes)
+			return m, errors.Join(errs...)
+		}, nil
+	}
+}
+
+// sendOneByOne produces until the run ends, closes the client and returns the latency of each record.
+func (l *loader) sendOneByOne(ctx context.Context, client *kgo.Client) (latencies []time.Duration, err error) {
+	defer client.Close()
+	for began := time.Now(); time.Since(began) < l.span && err == nil; {
+		sent := time.Now()
+		err = client.ProduceSync(ctx, &kgo.Record{Value: l.value[:l.recordBytes]}).FirstErr()
+		latencies = append(latencies, time.Since(sent))
+	}
+	return latencies, err
+}
+
+// beside measures the latency workload on a topic that is never durable, while the same load goes to the main topic.
+func beside(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
+	neighbour, err := latency(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	other := *l
+	other.prefix, other.durable = "other", false
+	measured, err := latency(ctx, &other)
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) (totals, error) {
+		type outcome struct {
+			totals
+			err error
+		}
+		done := make(chan outcome, 1)
+		go func() {
+			m, err := neighbour(ctx)
+			done <- outcome{m, err}
+		}()
+		m, err := measured(ctx)
+		n := <-done
+		m.errors += n.errors
+		return m, errors.Join(err, n.err)
+	}, nil
+}
