@@ -312,3 +312,8 @@ func waitFor(tb testing.TB, ok func() bool) {
 		<-time.After(time.Millisecond)
 	}
 }
+
+// AwaitFlushed returns at once, because no fake partition is durable.
+func (f *fakeReplicas) AwaitFlushed(_ context.Context, appended []replica.Appended) []error {
+	return make([]error, len(appended))
+}

@@ -189,10 +189,6 @@ func (f *fakeReplicas) Append(id fsm.PartitionID, records []byte, o replica.Appe
 	return a, nil
 }
 
-func (f *fakeReplicas) AwaitFlushed(_ context.Context, appended []replica.Appended) []error {
-	return make([]error, len(appended))
-}
-
 func (f *fakeReplicas) AwaitReplicated(ctx context.Context, appended []replica.Appended) []error {
 	if f.await != nil {
 		return f.await(ctx, appended)

@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -70,6 +71,9 @@ func TestConfigurationIsReadBack(t *testing.T) {
 					t.Fatal(err)
 				}
 				node = q.Node
+				if node.SessionTimeout != 3*time.Second {
+					t.Errorf("%s has the session timeout %s", s.Name, node.SessionTimeout)
+				}
 			} else {
 				b, err := config.LoadBroker(in)
 				if err != nil {
@@ -80,8 +84,9 @@ func TestConfigurationIsReadBack(t *testing.T) {
 					t.Errorf("%s is in rack %q, want %q", s.Name, b.Rack, want)
 				}
 			}
-			if len(node.Warnings) > 0 || node.NodeID != s.ID || node.SessionTimeout != 3*time.Second || node.Logging.Level != "debug" ||
-				int32(node.Topic.ReplicationFactor) != want[0] || node.Topic.MinInsyncReplicas != want[1] || len(node.BootstrapServers) != 3 {
+			minISR := slices.Contains(node.Values.Environ(), fmt.Sprint("SKIFF_MIN_INSYNC_REPLICAS=", want[1]))
+			if len(node.Warnings) > 0 || node.NodeID != s.ID || node.Logging.Level != "debug" ||
+				node.Topic.ReplicationFactor != want[0] || !minISR || len(node.BootstrapServers) != 3 {
 				t.Errorf("%d brokers, %s: %+v", brokers, s.Name, node)
 			}
 		}
