@@ -54,8 +54,8 @@ var configEdits = []Edit{
 	either("quorum/controller/features.go", "if %s {\n\t\t\tcontinue", "!ok || len(p.ISR) > 0 || p.AwaitingInventory", "a downgrade waits for empty ISRs"),
 	{
 		File: partFile,
-		Old:  "\tp.settings = s\n\tp.mu.Unlock()\n\tp.recheckHighWatermark()",
-		New:  "\tif !mutated(\"a leader hears of new configs\") {\n\t\tp.settings = s\n\t}\n\tp.mu.Unlock()\n\tp.recheckHighWatermark()",
+		Old:  "\tp.setSettings(s)\n\tp.mu.Unlock()\n\tp.recheckHighWatermark()",
+		New:  "\tif !mutated(\"a leader hears of new configs\") {\n\t\tp.setSettings(s)\n\t}\n\tp.mu.Unlock()\n\tp.recheckHighWatermark()",
 	},
 }
 
