@@ -184,6 +184,10 @@ verify: ## kill, pause and starve real nodes for a minute while records flow, th
 torture: ## run `make verify` for SECONDS=900 (SEED=42 OUT=report.md)
 	$(call TORTURE,$(SECONDS))
 
+.PHONY: power-cuts
+power-cuts: ## cut the power of brokers on ext4 and XFS, and keep the only complete copy away for over five minutes (needs root)
+	go test -tags '$(TAGS)' -count=1 -v -timeout $(TIMEOUT) -run 'PowerCut|LostPower|OnlyCompleteLog' ./cmd/test/torture -args -outage 310s
+
 MISTAKES ?= 200
 
 .PHONY: mistakes

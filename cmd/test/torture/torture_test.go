@@ -1,6 +1,7 @@
 package torture_test
 
 import (
+	"cmp"
 	"flag"
 	"math/rand/v2"
 	"os"
@@ -65,6 +66,19 @@ func TestNothingAcknowledgedIsLostUnderTorture(t *testing.T) {
 	}
 	if !report.OK() {
 		t.Errorf("seed %d:\n%s", *seed, report.Shown())
+	}
+}
+
+func TestADurableTopicLosesNothingInAnyPowerCut(t *testing.T) {
+	harness.NeedNamespaces(t)
+	harness.NeedDisks(t, harness.Ext4)
+	t.Parallel()
+	seed := cmp.Or(*seed, rand.Uint64N(1_000_000)+1)
+	// Four steps deal every card once. The test of all faults is longer: make torture DURABLE=1.
+	report := torture.Run(t, torture.Options{Seed: seed, For: time.Minute, StepsMax: 4, Durable: true, Kinds: []torture.Kind{torture.PowerCut, torture.Blackout}})
+	t.Logf("summary: %s", report.Summary())
+	if !report.OK() {
+		t.Errorf("seed %d:\n%s", seed, report.Shown())
 	}
 }
 
