@@ -49,6 +49,7 @@ var errorCodes = []errorCode{
 	{partlog.ErrNonContiguous, kerr.UnknownServerError}, // occurs only in follower appends
 	{partlog.ErrLeaderEpoch, kerr.NotLeaderForPartition},
 	{partlog.ErrStorage, kerr.KafkaStorageError},
+	{partlog.ErrNoSpace, kerr.KafkaStorageError},
 	{partlog.ErrClosed, kerr.KafkaStorageError},
 	{partlog.ErrIdentity, kerr.KafkaStorageError},
 	{partlog.ErrUnsupportedVersion, kerr.KafkaStorageError},

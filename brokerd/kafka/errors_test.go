@@ -69,7 +69,7 @@ var sentinelValues = map[string][]error{
 	},
 	"partlog": {
 		partlog.ErrCorruptBatch, partlog.ErrBatchTooLarge, partlog.ErrOutOfOrderSequence, partlog.ErrInvalidProducerEpoch,
-		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch, partlog.ErrStorage, partlog.ErrClosed,
+		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch, partlog.ErrStorage, partlog.ErrNoSpace, partlog.ErrClosed,
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion,
 	},
 	"client": {client.ErrClosed, client.ErrChangeOverridden},

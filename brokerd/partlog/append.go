@@ -15,8 +15,8 @@ import (
 // Duplicate.
 //
 // The errors are ErrCorruptBatch, ErrBatchTooLarge, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrLeaderEpoch,
-// ErrClosed and ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the others
-// nothing was written.
+// ErrNoSpace, ErrClosed and ErrStorage. After ErrStorage the batch may still appear when the log is reopened. After the
+// others nothing was written.
 func (l *Log) Append(batch []byte, leaderEpoch int32, opts AppendOptions) (AppendInfo, error) {
 	parse := parseWhole
 	if opts.ChecksumVerified {
@@ -202,7 +202,7 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 			if undo := file.Truncate(position); undo != nil {
 				return l.fail("append to", errors.Join(err, undo))
 			}
-			return fmt.Errorf("%w: append to %s: %w", ErrStorage, l.dir, err)
+			return noSpace(err)
 		}
 		return nil
 	})
@@ -210,7 +210,7 @@ func (l *Log) write(batches []byte, headers []recordbatch.Header) error {
 	case errors.Is(err, ErrStorage):
 		return err
 	case err != nil:
-		return fmt.Errorf("%w: append to %s: %w", ErrStorage, l.dir, err)
+		return l.writeError("append to", err)
 	}
 	l.commit(active, headers)
 	return nil

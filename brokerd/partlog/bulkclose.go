@@ -1,6 +1,7 @@
 package partlog
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -51,6 +52,8 @@ type closingLog struct {
 	syncer BulkSyncer
 	// staged lists the files, except partition.meta, that were written under their temporary names.
 	staged []string
+	// skipped is true if the disk had no space for those files. Close then does the work.
+	skipped bool
 }
 
 // prepareDevice marks the logs of one file system clean. A power cut can keep any subset of the writes since the last
@@ -78,16 +81,18 @@ func prepareDevice(logs []*closingLog) {
 	forEachWritable(logs, (*closingLog).finish)
 }
 
-// forEachWritable runs step on the logs that are open and have not failed. An error fails the log.
+// forEachWritable runs step on the logs that are open and have not failed. An error other than ErrNoSpace fails the
+// log.
 func forEachWritable(logs []*closingLog, step func(*closingLog) error) {
 	var workers sync.WaitGroup
 	for share := range slices.Chunk(logs, len(logs)/bulkWorkers+1) {
 		workers.Go(func() {
 			for _, l := range share {
-				if l.writable() != nil {
+				if l.skipped || l.writable() != nil {
 					continue
 				}
-				if err := step(l); err != nil {
+				err := step(l)
+				if l.skipped = errors.Is(err, ErrNoSpace); err != nil && !l.skipped {
 					_ = l.fail("close", err) // Close returns it
 				}
 			}
@@ -135,7 +140,7 @@ func (l *closingLog) renameFiles() error {
 	}
 	for _, name := range l.staged {
 		if err := l.opts.FS.Rename(name+tmpSuffix, name); err != nil {
-			return err
+			return noSpace(err)
 		}
 	}
 	return nil
@@ -145,7 +150,7 @@ func (l *closingLog) renameFiles() error {
 func (l *closingLog) renameMeta() error {
 	name := filepath.Join(l.dir, metaName)
 	if err := l.opts.FS.Rename(name+tmpSuffix, name); err != nil {
-		return err
+		return noSpace(err)
 	}
 	return l.pruneSnapshots()
 }
@@ -154,7 +159,7 @@ func (l *closingLog) renameMeta() error {
 func (l *closingLog) finish() error {
 	v := l.view.Load()
 	for _, s := range v.segments {
-		s.synced, s.fresh = s.size.Load(), false
+		s.synced, s.fresh = s.size.Load(), s.log.missing()
 	}
 	l.flushed.Store(l.next)
 	l.end.Store(l.next)

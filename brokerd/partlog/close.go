@@ -84,11 +84,11 @@ func (l *Log) flushAndMarkClean() error {
 func (l *Log) saveAll() error {
 	v := l.view.Load()
 	for _, s := range v.segments {
-		if err := s.saveIndex(true); err != nil {
+		if err := unlessNoSpace(s.saveIndex(true)); err != nil {
 			return err
 		}
 	}
-	if err := l.saveSnapshot(&pendingSnapshot{l.next, l.producers.encode(l.next)}); err != nil {
+	if err := unlessNoSpace(l.saveSnapshot(&pendingSnapshot{l.next, l.producers.encode(l.next)})); err != nil {
 		return err
 	}
 	return l.writeMeta(l.currentMeta(true), v.epochs)

@@ -47,8 +47,12 @@ func (m cleanedMark) encode() []byte {
 	return out
 }
 
+// write stores the mark. A commit point is never written in place, so after ErrNoSpace it has certainly not passed.
 func (m cleanedMark) write(fsys FS, dir string) error {
-	return writeSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic, m.encode(), true)
+	if m.replaces() {
+		return writeSmallFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic, m.encode(), true)
+	}
+	return writeFixedFile(fsys, filepath.Join(dir, cleanedName), cleanedMagic, m.encode())
 }
 
 // syncAndWrite syncs the directory and then writes the mark. Without the sync, a power cut could keep the mark but lose
@@ -90,7 +94,7 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	}
 	m := cleanedMark{upTo: l.cleaned.Load(), base: group[0].base, end: c.endOf(group[len(group)-1])}
 	if err := m.syncAndWrite(l.opts.FS, l.dir); err != nil {
-		return l.fail("compact", err)
+		return l.failUnlessNoSpace("compact", err)
 	}
 	s := newSegment(l, m.base, false)
 	s.size.Store(r.position)
@@ -102,7 +106,7 @@ func (l *Log) replace(c *compaction, group []*segment, r *segmentWriter) error {
 	if err := l.endReplacing(m, group); err != nil {
 		return l.fail("compact", err)
 	}
-	return s.saveIndex(false)
+	return unlessNoSpace(s.saveIndex(false))
 }
 
 // swap renames the new segment and publishes it. It changes the generation so that concurrent reads retry: a reader of
@@ -157,7 +161,7 @@ func (l *Log) markCleaned(upTo int64, generation uint64) error {
 		return errLogChanged
 	}
 	if err := (cleanedMark{upTo: upTo}).write(l.opts.FS, l.dir); err != nil {
-		return l.fail("compact", err)
+		return l.failUnlessNoSpace("compact", err)
 	}
 	l.cleaned.Store(upTo)
 	return nil

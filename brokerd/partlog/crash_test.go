@@ -30,6 +30,8 @@ type story struct {
 	l    *partlog.Log
 	h    history
 	seq  int32
+	// full is true if the disk has no space for small files. A closed log may then need recovery.
+	full bool
 }
 
 func (s *story) finishStep() {
@@ -134,7 +136,7 @@ func (s *story) reopen() error {
 		return err
 	}
 	s.l = l
-	if got := l.Recovered(); got.Unclean {
+	if got := l.Recovered(); got.Unclean && !s.full {
 		return fmt.Errorf("closed cleanly, found: %s", got)
 	}
 	s.finishStep()

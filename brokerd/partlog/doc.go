@@ -23,6 +23,8 @@
 //
 // Batches cover the offsets from start to end without gaps, even after compaction (I16).
 //
+// A full disk does not fail a log. Appends return ErrNoSpace, and everything that frees space still works (nospace.go).
+//
 // # Concurrency
 //
 // A Log is safe for concurrent use. Readers normally take no lock: they use an immutable list of segments and

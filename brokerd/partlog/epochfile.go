@@ -2,6 +2,7 @@ package partlog
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"path/filepath"
 )
@@ -48,4 +49,21 @@ func readEpochs(fsys FS, dir string) (epochHistory, error) {
 
 func writeEpochs(fsys FS, dir string, history epochHistory) error {
 	return writeSmallFile(fsys, filepath.Join(dir, epochsName), epochsMagic, history.encode(), true)
+}
+
+// saveEpochs writes leader-epochs. If the disk is full, it durably removes the outdated file instead, so that recovery
+// rebuilds the history from the batches. l.disk must be held.
+func (l *Log) saveEpochs(epochs epochHistory) error {
+	err := writeEpochs(l.opts.FS, l.dir, epochs)
+	if err == nil {
+		l.epochsSaved, l.epochsUnsaved = epochs, false
+	}
+	if !errors.Is(err, ErrNoSpace) {
+		return err
+	}
+	l.epochsUnsaved = true
+	if err := removeFile(l.opts.FS, filepath.Join(l.dir, epochsName)); err != nil {
+		return err
+	}
+	return l.opts.FS.SyncDir(l.dir)
 }

@@ -24,6 +24,9 @@ var (
 	// ErrStorage is returned for an I/O error. The log stays usable if the operation could be undone. Otherwise, and
 	// after any failed fsync, all writes return ErrStorage until the log is reopened.
 	ErrStorage = errors.New("partlog: storage failed")
+	// ErrNoSpace is returned when a write did not fit on the disk. The log stays usable, and the caller may try again.
+	// If the error is also ErrStorage, the log has failed.
+	ErrNoSpace = errors.New("partlog: the disk is full")
 	// ErrClosed is returned by every call on a closed or deleted log.
 	ErrClosed = errors.New("partlog: log is closed")
 	// ErrIdentity is returned by Open when the directory belongs to a different partition.

@@ -114,11 +114,13 @@ func (l *Log) syncSegments(segments []*segment, sizes []int64) error {
 
 // syncNames syncs the log's directory and, the first time, its parent.
 func (l *Log) syncNames(segments []*segment) error {
+	active := segments[len(segments)-1]
+	missing := active.log.missing() // an append may create the file during the sync
 	if err := l.opts.FS.SyncDir(l.dir); err != nil {
 		return err
 	}
 	for _, s := range segments {
-		s.fresh = false
+		s.fresh = s == active && missing
 	}
 	if l.foundSynced {
 		return nil
@@ -152,10 +154,9 @@ func (l *Log) currentMeta(clean bool) meta {
 // the epochs below the recovery point. l.disk must be held.
 func (l *Log) writeMeta(m meta, epochs epochHistory) error {
 	if l.epochsUnsaved || !slices.Equal(epochs, l.epochsSaved) {
-		if err := writeEpochs(l.opts.FS, l.dir, epochs); err != nil {
+		if err := l.saveEpochs(epochs); err != nil {
 			return err
 		}
-		l.epochsSaved, l.epochsUnsaved = epochs, false
 	}
 	if err := writeMeta(l.opts.FS, l.dir, m, true); err != nil {
 		return err

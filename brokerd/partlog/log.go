@@ -57,7 +57,7 @@ type Log struct {
 	snapshot *pendingSnapshot
 	// savedPoint is the recovery point in partition.meta. disk guards it and the following fields.
 	savedPoint int64
-	// epochsSaved is the content of leader-epochs. epochsUnsaved is true if that file is damaged.
+	// epochsSaved is the content of leader-epochs. epochsUnsaved is true if that file is damaged or was removed.
 	epochsSaved   epochHistory
 	epochsUnsaved bool
 	// foundSynced is true once the directory and its parent have been synced. The previous process may have crashed

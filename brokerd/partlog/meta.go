@@ -78,5 +78,8 @@ func readMeta(fsys FS, dir string) (meta, error) {
 }
 
 func writeMeta(fsys FS, dir string, m meta, durable bool) error {
-	return writeSmallFile(fsys, filepath.Join(dir, metaName), metaMagic, m.encode(), durable)
+	if durable {
+		return writeFixedFile(fsys, filepath.Join(dir, metaName), metaMagic, m.encode())
+	}
+	return writeSmallFile(fsys, filepath.Join(dir, metaName), metaMagic, m.encode(), false)
 }

@@ -13,6 +13,7 @@ import (
 // recovery point and truncates at the first invalid one. Log.Recovered reports the result.
 //
 // It returns ErrIdentity if dir belongs to a different partition, and ErrUnsupportedVersion if a newer build wrote it.
+// It returns ErrNoSpace if the disk has no space for a new log.
 func Open(dir string, opts Options) (*Log, error) {
 	l := &Log{dir: dir, opts: opts.withDefaults(), disk: newGate(), writer: newGate(), cleaner: newGate()}
 	l.recovered = Recovered{CutAt: NoOffset, LostTo: NoOffset}
@@ -34,7 +35,7 @@ func (l *Log) prepareDir() ([]string, error) {
 	fsys := l.opts.FS
 	names, err := fsys.ReadDir(l.dir)
 	if isNotExist(err) {
-		err = fsys.MkdirAll(l.dir)
+		err = noSpace(fsys.MkdirAll(l.dir))
 	}
 	if err != nil {
 		return nil, err

@@ -136,6 +136,13 @@ func newHandle(fsys FS, budget *FileBudget, name string, create bool) *handle {
 	return &handle{fs: fsys, budget: budget, name: name, create: create, slot: -1}
 }
 
+// missing reports whether the file has not been created yet.
+func (h *handle) missing() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.create
+}
+
 // acquire returns the open file; release must follow.
 func (h *handle) acquire() (File, error) {
 	h.mu.Lock()

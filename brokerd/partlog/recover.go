@@ -284,7 +284,7 @@ func (r *recovery) finishEmpty(start int64) error {
 		return err
 	}
 	empty := newSegment(l, start, true)
-	if err := empty.withFile(func(file File) error { return file.Truncate(0) }); err != nil {
+	if err := unlessNoSpace(empty.create()); err != nil {
 		return err
 	}
 	if err := l.install(&view{segments: []*segment{empty}, start: start}, start); err != nil {

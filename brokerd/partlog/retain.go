@@ -31,13 +31,17 @@ func (l *Log) moveStart(offset int64) error {
 		l.writer.unlock()
 		return fmt.Errorf("%w: start offset %d is beyond the log end offset %d", ErrOffsetOutOfRange, offset, l.next)
 	}
-	l.view.Store(&view{segments: v.segments, start: offset, epochs: v.epochs.truncateStart(offset)})
 	m := l.currentMeta(false)
 	l.writer.unlock()
+	m.start = offset
 	// Save the untrimmed history, because a crash may bring the old start offset back. Recovery trims it.
 	if err := l.writeMeta(m, v.epochs); err != nil {
-		return l.fail("move the start of", err)
+		return l.failUnlessNoSpace("move the start of", err)
 	}
+	l.writer.lock()
+	defer l.writer.unlock()
+	v = l.view.Load()
+	l.view.Store(&view{segments: v.segments, start: offset, epochs: v.epochs.truncateStart(offset)})
 	return nil
 }
 
@@ -45,10 +49,12 @@ func (l *Log) moveStart(offset int64) error {
 //
 // It also writes a checkpoint: it flushes sealed segments, saves indexes and producer state, and advances the recovery
 // point. It must therefore be called periodically even if nothing is to be deleted.
+//
+// On a full disk it deletes first, and writes the rest of the checkpoint afterwards.
 func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err error) {
 	l.disk.lock()
 	defer l.disk.unlock()
-	if err := l.checkpoint(now); err != nil {
+	if err := unlessNoSpace(l.checkpoint(now)); err != nil {
 		return 0, err
 	}
 	v, end := l.view.Load(), l.end.Load()
@@ -65,13 +71,17 @@ func (l *Log) Retain(policy RetentionPolicy, now time.Time) (deleted int, err er
 		return 0, nil
 	}
 	// The log may have rolled since the checkpoint above. Save the producer state before its batches are deleted.
-	if err := l.checkpoint(now); err != nil {
+	full := l.checkpoint(now)
+	if err := unlessNoSpace(full); err != nil {
 		return 0, err
 	}
 	if invariants.Enabled {
 		l.assertDeletable(n, policy)
 	}
-	return l.deleteOldest(n)
+	if deleted, err = l.deleteOldest(n); err != nil || full == nil {
+		return deleted, err
+	}
+	return deleted, unlessNoSpace(l.checkpoint(now))
 }
 
 // expired returns how many of the oldest segments can be deleted. If that includes the active segment, the caller must
@@ -102,7 +112,7 @@ func (l *Log) expired(v *view, policy RetentionPolicy, now time.Time) (int, erro
 		}
 		tooMuch := policy.Bytes >= 0 && excess >= size
 		switch {
-		case old, tooMuch, end <= v.start && !active:
+		case old, tooMuch, end <= v.start:
 			gone = i + 1
 		case !vacant:
 			return gone, nil
@@ -167,6 +177,9 @@ func (l *Log) checkpoint(now time.Time) error {
 	err := l.writable()
 	l.producers.expire(now, l.opts.ProducerExpiration)
 	v, pending := l.view.Load(), l.snapshot
+	if err == nil {
+		err = unlessNoSpace(v.active().create())
+	}
 	l.writer.unlock()
 	if err != nil {
 		return err
@@ -179,7 +192,7 @@ func (l *Log) checkpoint(now time.Time) error {
 	if err := l.saveSealed(v, pending); err != nil {
 		return fmt.Errorf("checkpoint %s: %w", l.dir, err)
 	}
-	if l.flushed.Load() == l.savedPoint {
+	if l.flushed.Load() == l.savedPoint && !l.epochsUnsaved {
 		return nil
 	}
 	if err := l.saveMeta(false); err != nil {

@@ -50,7 +50,8 @@ type indexFiles struct {
 	entries        int
 }
 
-// newSegment returns the segment at base without opening it. If create is true, the first use creates the file.
+// newSegment returns the segment at base without opening it. If create is true, the segment is empty and has no file
+// until segment.create.
 func newSegment(l *Log, base int64, create bool) *segment {
 	s := &segment{opts: &l.opts, dir: l.dir, base: base, fresh: create, loading: newGate()}
 	s.log = newHandle(l.opts.FS, l.opts.Files, segmentFile(l.dir, base, logSuffix), create)
@@ -104,8 +105,25 @@ func (s *segment) walker(file File, window []byte, position int64) walker {
 	return walker{file: file, position: position, limit: s.size.Load(), window: window}
 }
 
-// withFile runs use on the open log file.
+// create creates the file of a new segment, unless it has done so before. Log.writer must be held.
+func (s *segment) create() error {
+	if !s.log.missing() {
+		return nil
+	}
+	file, err := s.log.acquire()
+	if err != nil {
+		return noSpace(err)
+	}
+	defer s.log.release()
+	return file.Truncate(0)
+}
+
+// withFile runs use on the open log file. It does nothing if the segment has no file yet, because such a segment has
+// nothing to read or sync.
 func (s *segment) withFile(use func(File) error) error {
+	if s.size.Load() == 0 && s.log.missing() {
+		return nil
+	}
 	file, err := s.log.acquire()
 	if err != nil {
 		return err

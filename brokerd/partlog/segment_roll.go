@@ -2,7 +2,6 @@ package partlog
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/skiffmq/skiff/brokerd/recordbatch"
 )
@@ -10,10 +9,16 @@ import (
 // rollFor returns the segment to write a batch to, and rolls if the active one is full. l.writer must be held.
 func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 	active := l.view.Load().active()
-	if !active.full(h, 0, l.opts.Now().UnixMilli()) {
-		return active, nil
+	if active.full(h, 0, l.opts.Now().UnixMilli()) {
+		var err error
+		if active, err = l.roll(); err != nil {
+			return nil, err
+		}
 	}
-	return l.roll()
+	if err := active.create(); err != nil {
+		return nil, l.writeError("new segment in", err)
+	}
+	return active, nil
 }
 
 // roll seals the active segment and starts a new one. It leaves the fsync and the index files to the next Retain, so
@@ -24,8 +29,8 @@ func (l *Log) rollFor(h recordbatch.Header) (*segment, error) {
 func (l *Log) roll() (*segment, error) {
 	v := l.view.Load()
 	active := newSegment(l, l.next, true)
-	if err := active.withFile(func(file File) error { return file.Truncate(0) }); err != nil {
-		return nil, fmt.Errorf("%w: new segment in %s: %w", ErrStorage, l.dir, errors.Join(err, active.close()))
+	if err := unlessNoSpace(active.create()); err != nil {
+		return nil, l.writeError("new segment in", errors.Join(err, active.close()))
 	}
 	l.untouched.Store(false)
 	l.snapshotProducers(l.next)

@@ -13,7 +13,7 @@ import (
 //
 //	magic 4 | version 4 | body length 4 | CRC-32C 4 | body
 //
-// The checksum covers all other bytes. A file is never modified in place: it is written as NAME.tmp and renamed.
+// The checksum covers all other bytes. A file is written as NAME.tmp and renamed; see also writeFixedFile.
 const (
 	envelopeBytes = 16
 	// smallFileBytesMax bounds a file that is read whole.
@@ -106,12 +106,14 @@ func readWhole(fsys FS, name string) (raw []byte, err error) {
 //
 // A durable write needs two fsyncs. The first, before the rename, keeps the name from pointing to unwritten data. The
 // second, on the directory, keeps the old file from coming back.
+//
+// After ErrNoSpace the old file is unchanged.
 func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) error {
 	if err := writeTmp(fsys, name+tmpSuffix, sealEnvelope(magic, body), durable); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
 	if err := fsys.Rename(name+tmpSuffix, name); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
+		return fmt.Errorf("write %s: %w", name, noSpace(err))
 	}
 	if !durable {
 		return nil
@@ -122,7 +124,16 @@ func writeSmallFile(fsys FS, name, magic string, body []byte, durable bool) erro
 	return nil
 }
 
-func writeTmp(fsys FS, name string, raw []byte, durable bool) (err error) {
+// writeTmp writes a temporary file. If the disk is full, it removes the file again and returns ErrNoSpace.
+func writeTmp(fsys FS, name string, raw []byte, durable bool) error {
+	err := noSpace(writeWhole(fsys, name, raw, durable))
+	if errors.Is(err, ErrNoSpace) {
+		return errors.Join(err, removeFile(fsys, name))
+	}
+	return err
+}
+
+func writeWhole(fsys FS, name string, raw []byte, durable bool) (err error) {
 	f, err := fsys.Open(name, true)
 	if err != nil {
 		return err

@@ -218,7 +218,10 @@ func (l *Log) startOver(v *view, offset int64) error {
 			return err
 		}
 	}
-	if err := empty.withFile(func(file File) error { return errors.Join(file.Truncate(0), file.Sync()) }); err != nil {
+	if err := unlessNoSpace(empty.create()); err != nil {
+		return err
+	}
+	if err := empty.withFile(File.Sync); err != nil {
 		return err
 	}
 	l.flushed.Store(offset)

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // tempSuffix marks a file that is being written. If a crash leaves one behind, the next write overwrites it.
@@ -97,3 +98,6 @@ func ReadFile(path string, maxBytes int64) ([]byte, error) {
 	}
 	return data, nil
 }
+
+// IsFull reports whether err means that a file system has no free blocks or inodes, or that a quota is used up.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

@@ -1,0 +1,74 @@
+package partlog
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+)
+
+// A log on a full disk must still open, delete records, truncate and close, because deleting is the only way to get
+// space back. None of these operations needs a free block or inode:
+//
+//	file                         without space
+//	partition.meta, cleaned      is overwritten in place
+//	leader-epochs                is removed, and recovery rebuilds it from the batches
+//	indexes, producer snapshot   stay in memory until a later checkpoint
+//	an empty active segment      has no file until its first append
+
+// noSpace adds ErrNoSpace to err if the disk is full. The failed operation must have left the log unchanged. That is
+// never true for the fsync of a segment, after which the kernel may have dropped records.
+func noSpace(err error) error {
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
+	return err
+}
+
+// unlessNoSpace returns nil for ErrNoSpace, and any other error unchanged. It is for writes that can wait.
+func unlessNoSpace(err error) error {
+	if errors.Is(err, ErrNoSpace) {
+		return nil
+	}
+	return err
+}
+
+// writeError describes a write that failed and left the log usable.
+func (l *Log) writeError(action string, err error) error {
+	if errors.Is(err, ErrNoSpace) {
+		return fmt.Errorf("%s %s: %w", action, l.dir, err)
+	}
+	return fmt.Errorf("%w: %s %s: %w", ErrStorage, action, l.dir, err)
+}
+
+// failUnlessNoSpace is like fail, but leaves the log usable after ErrNoSpace.
+func (l *Log) failUnlessNoSpace(action string, err error) error {
+	if errors.Is(err, ErrNoSpace) {
+		return l.writeError(action, err)
+	}
+	return l.fail(action, err)
+}
+
+// writeFixedFile durably replaces a small file whose size never changes. If there is no space for a second copy, it
+// overwrites the file. The file fits in one sector, which a disk writes completely or not at all. If a disk does tear
+// it, the checksum fails and Open rebuilds the file.
+func writeFixedFile(fsys FS, name, magic string, body []byte) error {
+	full := writeSmallFile(fsys, name, magic, body, true)
+	if !errors.Is(full, ErrNoSpace) {
+		return full
+	}
+	f, err := fsys.Open(name, false)
+	if isNotExist(err) {
+		return full
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(sealEnvelope(magic, body), 0); err != nil {
+		return errors.Join(noSpace(err), f.Close())
+	}
+	if err := errors.Join(f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return fsys.SyncDir(filepath.Dir(name))
+}
