@@ -77,11 +77,15 @@ func (d *directory) checkBootMark(bootID string) error {
 			d.intactSince, d.markedNs = m.BrokerEpoch, changed
 			return nil
 		}
+		since := readCleanStop(d.path)
 		if d.fresh {
-			return d.markBoot(bootID, 0)
+			since = 0
 		}
-		if epoch := readCleanStop(d.path); epoch >= 0 {
-			return d.markBoot(bootID, epoch)
+		if since >= 0 {
+			// On a full disk the broker starts without a mark, so a crash counts as a power failure.
+			if err := d.markBoot(bootID, since); !disk.IsFull(err) {
+				return err
+			}
 		}
 	}
 	if err := os.Remove(path); errors.Is(err, fs.ErrNotExist) {
@@ -129,11 +133,7 @@ func (d *directory) markBoot(bootID string, brokerEpoch int64) error {
 }
 
 // unmarkBoot removes the mark of a failed directory, because the kernel may have dropped pages that it could not write.
-// A full disk keeps its mark, since it only rejects new writes.
 func unmarkBoot(f replica.DirectoryFailure) error {
-	if errors.Is(f.Err, unix.ENOSPC) || errors.Is(f.Err, unix.EDQUOT) {
-		return nil
-	}
 	if err := os.Remove(filepath.Join(f.Path, bootFile)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -76,13 +76,16 @@ func (ds *directories) consumeCleanStops() (int64, error) {
 	return epoch, nil
 }
 
-// writeCleanStops writes the clean-stop marker to every online directory.
+// writeCleanStops writes the clean-stop marker to every online directory. Without a marker the next start still
+// finds the boot mark, so a full disk is not an error.
 func (b *Broker) writeCleanStops(epoch int64) error {
 	for _, d := range b.replicas.Directories() {
 		if d.Err != nil {
 			continue
 		}
-		if err := writeCleanStop(d.Path, epoch); err != nil {
+		if err := writeCleanStop(d.Path, epoch); disk.IsFull(err) {
+			b.logger.Warn("no space for the clean stop marker; a reboot will be treated as a power failure", "dir", d.Path)
+		} else if err != nil {
 			return err
 		}
 	}

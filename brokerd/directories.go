@@ -130,9 +130,10 @@ func (ds *directories) check() error {
 }
 
 // cannotStart returns the error for a required directory that is unusable. Missing permissions and a read-only file
-// system stay a *RefusedError, because a restart cannot fix them. Other disk errors may be temporary.
+// system stay a *RefusedError, because a restart cannot fix them. Other disk errors may be temporary. A full disk
+// keeps its error too, so that the caller of Open can wait for space.
 func (d *directory) cannotStart(why string) error {
-	if errors.Is(d.failed, fs.ErrPermission) || errors.Is(d.failed, syscall.ENOTDIR) || errors.Is(d.failed, syscall.EROFS) {
+	if errors.Is(d.failed, fs.ErrPermission) || errors.Is(d.failed, syscall.ENOTDIR) || errors.Is(d.failed, syscall.EROFS) || disk.IsFull(d.failed) {
 		return d.failed
 	}
 	// Do not wrap d.failed: it is a *RefusedError, which would prevent a restart.

@@ -150,7 +150,11 @@ func (m *meta) pin(clusterID string) error {
 		return m.otherCluster(clusterID)
 	}
 	m.ClusterID = clusterID
-	return m.save()
+	err := m.save()
+	if err != nil {
+		m.ClusterID = "" // so that the next attempt writes again
+	}
+	return err
 }
 
 func (m *meta) otherCluster(clusterID string) error {

@@ -46,7 +46,9 @@ func (b *Broker) rememberDirectories() error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
-	if err := disk.WriteSealed(path, knownMagic, knownFormat, append(payload, '\n')); err != nil {
+	if err := disk.WriteSealed(path, knownMagic, knownFormat, append(payload, '\n')); disk.IsFull(err) {
+		b.logger.Warn("no space for the list of log directories; the next start writes it", "error", err)
+	} else if err != nil {
 		return fmt.Errorf("write the list of log directories: %w", err)
 	}
 	return nil

@@ -102,6 +102,8 @@ var (
 	enforcing       = prometheus.NewDesc("skiff_broker_acls_enforced", "1 if this broker rejects the requests that the ACLs deny.", nil, nil)
 	logSize         = prometheus.NewDesc("kafka_log_log_size", "Size of a replica's log in bytes, by topic and partition.", []string{"topic", "partition"}, nil)
 	dirFree         = prometheus.NewDesc("skiff_broker_log_dir_free_bytes", "Free space on the file system of a log directory, by dir.", []string{"dir"}, nil)
+	dirReserve      = prometheus.NewDesc("skiff_broker_log_dir_reserve_bytes", "Free space below which a log directory refuses records, by dir.", []string{"dir"}, nil)
+	dirFull         = prometheus.NewDesc("skiff_broker_log_dir_full", "1 while a log directory refuses records for lack of space, by dir.", []string{"dir"}, nil)
 	dirCapacity     = prometheus.NewDesc("skiff_broker_log_dir_capacity_bytes", "Size of the file system of a log directory, by dir.", []string{"dir"}, nil)
 )
 
@@ -136,7 +138,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- m.desc
 	}
 	for _, desc := range []*prometheus.Desc{
-		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, denials, enforcing, logSize, dirFree, dirCapacity,
+		requestCount, requestTime, requestLatency, topicBytesIn, topicMessagesIn, topicBytesOut, denials, enforcing, logSize, dirFree, dirCapacity, dirReserve, dirFull,
 		listenerUnprotected, authSucceeded, authRenewed, authFailed, sessionsExpired, sessionsRevoked,
 	} {
 		out <- desc
@@ -166,6 +168,11 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	}
 	c.collectAuthorization(out)
 	collectLogDirs(out, c.broker.replicas.LogDirs())
+	for _, dir := range c.broker.replicas.DirectoryHealth() {
+		path := strings.ToValidUTF8(dir.Path, "?")
+		out <- prometheus.MustNewConstMetric(dirReserve, prometheus.GaugeValue, float64(dir.ReserveBytes), path)
+		out <- prometheus.MustNewConstMetric(dirFull, prometheus.GaugeValue, flag(dir.Full), path)
+	}
 }
 
 func (c *Collector) collectAuthorization(out chan<- prometheus.Metric) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
 	"github.com/skiffmq/skiff/brokerd/replica"
+	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/loglimit"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -229,7 +230,7 @@ func (s *session) classifyError(err error, deadline time.Time) (final error, ret
 	var refused *RefusedError
 	switch code := client.CodeOf(err); {
 	case errors.As(err, &refused):
-		return err, false
+		return err, disk.IsFull(err)
 	case code == controllerv1.ErrorCode_ERROR_CODE_DUPLICATE_BROKER_REGISTRATION:
 		if time.Now().Before(deadline) {
 			return nil, true

@@ -92,6 +92,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }} has less than 10% free space."
+      - alert: SkiffLogDirFull
+        expr: skiff_broker_log_dir_full > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} is full and refuses records. Lower retention.ms or delete a topic."
       - alert: SkiffUncleanablePartitions
         expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
         for: 5m

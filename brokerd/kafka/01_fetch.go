@@ -203,7 +203,7 @@ func (s *Server) fetchRequest(find finder, req *kmsg.FetchRequest, slots []fetch
 			LogStartOffset:     slot.in.LogStartOffset,
 			CurrentLeaderEpoch: slot.in.CurrentLeaderEpoch,
 			LastFetchedEpoch:   slot.in.LastFetchedEpoch,
-			MaxBytes:           clamp(slot.in.PartitionMaxBytes, maxBytes),
+			MaxBytes:           clamp(slot.in.PartitionMaxBytes, math.MaxInt32), // exact, because a follower reports its free space in it
 		})
 	}
 	if find.img != nil && len(asked) > find.img.NumPartitions() {

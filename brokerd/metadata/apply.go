@@ -3,6 +3,7 @@ package metadata
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/invariants"
@@ -50,6 +51,7 @@ func (f *Follower) Entry(e *controllerv1.EntryApplied) error {
 func (f *Follower) write(e *controllerv1.EntryApplied) error {
 	f.storeMu.Lock()
 	defer f.storeMu.Unlock()
+	defer f.writes.End(f.writes.Begin())
 	return f.store.append(e)
 }
 
@@ -79,7 +81,7 @@ func (f *Follower) Snapshot(img *fsm.Image) error {
 		}
 		return err
 	}
-	if err := f.replace(img); err != nil {
+	if err := f.store.skipIfFull(f.replace(img)); err != nil {
 		f.fatal(err)
 		return err
 	}
@@ -110,7 +112,25 @@ func (f *Follower) replace(img *fsm.Image) error {
 	f.storeMu.Lock()
 	defer f.storeMu.Unlock()
 	f.store.sinceImage = 0
-	return f.store.roll(img)
+	if err := f.store.roll(img); err != nil {
+		return err
+	}
+	if f.store.behind.Swap(false) {
+		f.cfg.Logger.Info("the metadata log is complete again", "metadata_offset", img.AppliedOffset())
+	}
+	return nil
+}
+
+// maybeCatchUp tries to write the current image if a full disk has interrupted the log. Like maybeWriteImage, it writes
+// none after a digest mismatch.
+func (f *Follower) maybeCatchUp() {
+	if !f.store.behind.Load() || f.Alarm() != nil || time.Since(f.caughtUpTried) < catchUpInterval {
+		return
+	}
+	f.caughtUpTried = time.Now()
+	if err := f.store.skipIfFull(f.replace(f.Image())); err != nil {
+		f.fatal(err)
+	}
 }
 
 // checkSnapshot checks that img may replace old (I6).
@@ -137,7 +157,7 @@ func (f *Follower) checkSnapshot(old, img *fsm.Image) error {
 // maybeWriteImage writes an image in the background once the log has grown by Config.ImageBytes. It writes none after a
 // digest mismatch, so that a restart does not load the bad state.
 func (f *Follower) maybeWriteImage(img *fsm.Image) {
-	if f.store.sinceImage < f.cfg.ImageBytes || f.Alarm() != nil || !f.writing.CompareAndSwap(false, true) {
+	if f.store.sinceImage < f.cfg.ImageBytes || f.store.behind.Load() || f.Alarm() != nil || !f.writing.CompareAndSwap(false, true) {
 		return
 	}
 	f.storeMu.Lock()
@@ -146,7 +166,9 @@ func (f *Follower) maybeWriteImage(img *fsm.Image) {
 	f.storeMu.Unlock()
 	if err != nil {
 		f.writing.Store(false)
-		f.fatal(err)
+		if err := f.store.skipIfFull(err); err != nil {
+			f.fatal(err)
+		}
 		return
 	}
 	f.images.Go(func() {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/fsm/invariants"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
@@ -24,6 +25,8 @@ const (
 	// syncInterval is the time between fsyncs of the log. Entries need no fsync of their own, because the quorum sends
 	// them again after a power cut (ADR 0014).
 	syncInterval = time.Second
+	// catchUpInterval is the time between attempts to write an image after the disk was full.
+	catchUpInterval = 5 * time.Second
 )
 
 // Config configures a Follower.
@@ -61,9 +64,13 @@ type Follower struct {
 	// storeMu guards the store's log file. It is not held during the periodic fsync.
 	storeMu sync.Mutex
 	store   *store
+	// writes tracks the appends and syncs that have not returned.
+	writes disk.Pending
 	// images and writing track the goroutine that writes an image. At most one runs.
 	images  sync.WaitGroup
 	writing atomic.Bool
+	// caughtUpTried is the time of the last attempt of maybeCatchUp. The source's goroutine owns it.
+	caughtUpTried time.Time
 }
 
 // Open loads the local metadata log. If the directory is empty, Image returns nil until the first snapshot arrives.
@@ -128,6 +135,9 @@ func (f *Follower) Frozen() error { return load(&f.frozen) }
 // Alarm returns an error if the image's digest did not match the controller's.
 func (f *Follower) Alarm() error { return load(&f.alarm) }
 
+// Waiting returns for how long the oldest write or sync of the log has not returned. It does not wait for the disk.
+func (f *Follower) Waiting() time.Duration { return f.writes.Longest() }
+
 // Trusted reports whether the image is reliable enough to delete data because of it (I22).
 func (f *Follower) Trusted() bool {
 	return f.Confirmed() && f.Frozen() == nil && f.Alarm() == nil
@@ -160,7 +170,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	syncing.Wait()
 	f.images.Wait()
 	f.storeMu.Lock()
-	closed := f.store.close()
+	closed := f.store.skipIfFull(f.store.close())
 	f.storeMu.Unlock()
 	if cause := context.Cause(ctx); cause != nil && !errors.Is(cause, context.Canceled) {
 		return errors.Join(cause, closed)
@@ -194,7 +204,7 @@ func (f *Follower) keepSynced(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if err := f.syncLog(); err != nil {
+			if err := f.store.skipIfFull(f.syncLog()); err != nil {
 				f.fatal(err)
 				return
 			}
@@ -210,6 +220,7 @@ func (f *Follower) syncLog() error {
 	if file == nil || !dirty {
 		return nil
 	}
+	defer f.writes.End(f.writes.Begin())
 	if err := file.Sync(); err != nil && !errors.Is(err, fs.ErrClosed) && !errors.Is(err, os.ErrClosed) {
 		return fmt.Errorf("sync metadata log: %w", err)
 	}
@@ -245,4 +256,5 @@ func (f *Follower) Beat(b *controllerv1.Beat) {
 	if epoch := b.GetControllerEpoch(); epoch > f.beatEpoch.Load() {
 		f.beatEpoch.Store(epoch)
 	}
+	f.maybeCatchUp()
 }

@@ -73,7 +73,7 @@ func (s *store) replay(img *fsm.Image, logs []name) (*fsm.Image, error) {
 		}
 	}
 	if s.file == nil {
-		return img, s.roll(img)
+		return img, s.skipIfFull(s.roll(img))
 	}
 	return img, nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -36,6 +37,9 @@ type store struct {
 	// unsynced is true if file was written since its last fsync.
 	unsynced bool
 	buf      []byte
+	// behind is true if the files lack entries because the disk was full. Nothing is appended until a new image is on
+	// disk. The quorum sends the missing entries again after a restart, as it does after a power cut.
+	behind atomic.Bool
 }
 
 // name is a parsed file name.
@@ -78,15 +82,29 @@ func (s *store) removeUnfinished() error {
 
 func (s *store) path(file string) string { return filepath.Join(s.dir, file) }
 
+// skipIfFull returns nil and sets s.behind if err means that the disk is full. It returns other errors unchanged.
+func (s *store) skipIfFull(err error) error {
+	if !disk.IsFull(err) {
+		return err
+	}
+	if !s.behind.Swap(true) {
+		s.logger.Warn("no space for the metadata log; keeping the metadata in memory until space is freed", "dir", s.dir, "error", err)
+	}
+	return nil
+}
+
 // append writes an entry. It survives a process crash immediately, and a power cut after the next sync.
 func (s *store) append(e *controllerv1.EntryApplied) error {
+	if s.behind.Load() {
+		return nil
+	}
 	b, err := appendFrame(s.buf[:0], e)
 	if err != nil {
 		return err
 	}
 	s.buf = b
 	if _, err := s.file.WriteAt(b, s.size); err != nil {
-		return fmt.Errorf("append to metadata log: %w", err)
+		return s.skipIfFull(fmt.Errorf("append to metadata log: %w", err)) // Open cuts off a partial frame
 	}
 	s.size += int64(len(b))
 	s.sinceImage += int64(len(b))
@@ -107,11 +125,8 @@ func (s *store) sync() error {
 
 // roll starts a new log file for the entries after img.
 func (s *store) roll(img *fsm.Image) error {
-	if s.file != nil {
-		if err := errors.Join(s.sync(), s.file.Close()); err != nil {
-			return err
-		}
-		s.file = nil
+	if err := s.close(); err != nil {
+		return err
 	}
 	h := logHeader{lineage: img.Lineage().ID, first: img.NextOffset()}
 	path := s.path(name{h.lineage.Number, h.first, logSuffix}.String())

@@ -34,8 +34,8 @@ func (m *Manager) Append(id fsm.PartitionID, records []byte, o AppendOptions) (A
 // append appends one record batch as the leader. It acquires mu twice: first to reject the request early, and then to
 // write. The expensive validation runs in between, so producers of the same partition validate in parallel.
 //
-// The free space check is an estimate and also runs without mu. A duplicate batch takes the same path and returns the
-// original offsets, so with acks=all it waits until the original is replicated.
+// A duplicate batch takes the same path and returns the original offsets, so with acks=all it waits until the original
+// is replicated.
 func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	ac, err := p.prepareAppend(o)
 	if err != nil {
@@ -44,11 +44,6 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 	if err := p.validate(records, ac); err != nil {
 		return Appended{}, err
 	}
-	if ac.alone {
-		if err := p.dir.reserveSpace(len(records), o.Urgent, ac.now); err != nil {
-			return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
-		}
-	}
 	return p.write(records, o)
 }
 
@@ -56,8 +51,6 @@ func (p *Partition) append(records []byte, o AppendOptions) (Appended, error) {
 type appendContext struct {
 	settings topicconfig.Settings
 	now      time.Time
-	// alone is true if this broker is the only member of the maximal ISR.
-	alone bool
 }
 
 // prepareAppend rejects an append that cannot succeed, before any time is spent on validating it.
@@ -68,13 +61,16 @@ func (p *Partition) prepareAppend(o AppendOptions) (appendContext, error) {
 	if err := p.checkAppend(o, v); err != nil {
 		return appendContext{}, err
 	}
-	return appendContext{settings: p.settings, now: v.now, alone: len(p.leader.isr.maximal()) == 1}, nil
+	return appendContext{settings: p.settings, now: v.now}, nil
 }
 
-// checkAppend checks the leadership and, for acks=all, min.insync.replicas. mu must be held.
+// checkAppend checks the leadership, the free space and, for acks=all, min.insync.replicas. mu must be held.
 func (p *Partition) checkAppend(o AppendOptions, v view) error {
 	if err := p.checkLeader(o.LeaderEpoch); err != nil {
 		return err
+	}
+	if err := p.checkSpace(o.Urgent); err != nil {
+		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}
 	if o.Acks == AcksAll && p.leader.underMinISR(v) {
 		return fmt.Errorf("append to %s: ISR is %v, %d replicas are required: %w", p.name(), p.leader.isr.committed, p.leader.effectiveMinISR(v), ErrNotEnoughReplicas)
@@ -125,14 +121,17 @@ func (p *Partition) write(records []byte, o AppendOptions) (Appended, error) {
 	if p.settings.LogAppendTime {
 		stamp = v.now.UnixMilli()
 	}
+	began := p.dir.pending().Begin()
 	info, err := p.log.Append(records, p.leaderEpoch, partlog.AppendOptions{LogAppendTimeMs: stamp, ChecksumVerified: true})
+	p.dir.pending().End(began)
 	if err != nil {
 		if errors.Is(err, partlog.ErrStorage) {
 			err = fmt.Errorf("%w: %w", ErrStorage, err)
 			p.fail(err)
 		}
-		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), err)
+		return Appended{}, fmt.Errorf("append to %s: %w", p.name(), p.dir.noteFull(err))
 	}
+	p.dir.spend(len(records))
 	p.logEndAdvanced()
 	return Appended{
 		ID: p.id, LeaderEpoch: p.leaderEpoch, BaseOffset: info.BaseOffset, LastOffset: info.LastOffset,

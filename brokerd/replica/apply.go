@@ -28,8 +28,12 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 		m.readThrottles(img)
 	}
 	if begins {
+		starting := past == nil
 		past = m.startLineage(past, img)
 		m.openAll(local.Led, local.Followed)
+		if starting {
+			m.retainAtStart(img)
+		}
 	}
 	m.inventory.note(local)
 	for _, c := range local.Deleted {
@@ -54,7 +58,10 @@ func (m *Manager) Apply(d *fsm.Delta, img *fsm.Image) {
 	m.applyBrokersAndConfigs(d, img)
 	m.applied.Store(img)
 	if begins {
-		m.purgeSoon() // the previous process may have exited because the disk was full
+		m.purgeSoon() // the disk may be full
+	}
+	if len(d.Configs) > 0 {
+		signal(m.retainWake)
 	}
 	m.inventory.noteLeaderless(local.Followed)
 	m.notifyInventory(d)
@@ -217,7 +224,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	dir := d.strays.PartitionDir(id)
 	opts := m.logOptions(id)
 	s := topicconfig.Of(m.image.Load(), m.cfg.Static, topic)
-	opts.SegmentBytes, opts.SegmentAge = int64(s.SegmentBytes), segmentAge(s)
+	opts.SegmentBytes, opts.SegmentAge = d.segmentBytes(s.SegmentBytes), segmentAge(s)
 	log, err := partlog.Open(dir, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
@@ -226,6 +233,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p.newView, p.directoryOnline, p.dir = m.newView, m.directoryOnline, d
 	p.isolated = m.isolated
 	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
+	p.settings, p.retained = s, limitsOf(s)
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

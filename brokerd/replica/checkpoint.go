@@ -29,7 +29,7 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // checkpoint writes the high watermarks to each online directory. As in Kafka, a write error takes the directory
-// offline.
+// offline. On a full disk the old file stays.
 func (m *Manager) checkpoint() error {
 	highs := map[*directory]map[fsm.PartitionID]int64{}
 	for _, p := range m.openPartitions() {
@@ -42,7 +42,9 @@ func (m *Manager) checkpoint() error {
 	}
 	var failed error
 	for _, d := range m.online() {
-		if err := d.checkpoint(highs[d]); err != nil {
+		if err := d.checkpoint(highs[d]); disk.IsFull(err) {
+			d.writeRejected()
+		} else if err != nil {
 			d.fail(err)
 			failed = errors.Join(failed, err)
 		}
@@ -55,6 +57,7 @@ func (d *directory) checkpoint(highs map[fsm.PartitionID]int64) error {
 	if maps.Equal(highs, d.written) {
 		return nil
 	}
+	defer d.writes.End(d.writes.Begin())
 	byName := make(map[string]int64, len(highs))
 	for id, high := range highs {
 		byName[stray.PartitionName(id)] = high

@@ -72,7 +72,12 @@ func (m *Manager) cleanDirty(ctx context.Context) {
 			return
 		}
 		before := p.log.CleanedOffset()
-		policy.Pace = pace
+		policy.Pace = func(bytes int64) error {
+			if p.dir.space.exhausted() {
+				return ErrNoSpace // the new segment would take the last free bytes
+			}
+			return pace(bytes)
+		}
 		policy.MaxKeys = int(max(m.cfg.CleanMemory/partlog.LatestOffsetBytes, 1))
 		done, err := p.log.Clean(policy)
 		skipped[p] = err != nil || done.UpTo <= before

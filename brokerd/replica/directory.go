@@ -50,6 +50,10 @@ type directory struct {
 	// space caches the result of diskSpace, which returns the free and total bytes of the disk.
 	space     space
 	diskSpace func(dir string) (free, total int64, err error)
+	// writes tracks the writes and syncs that have not returned.
+	writes disk.Pending
+	// fs is Config.Log.FS.
+	fs partlog.FS
 
 	// written is the content of the checkpoint file. runMaintenance owns it, and Close after that has returned.
 	written map[fsm.PartitionID]int64
@@ -66,6 +70,14 @@ func (d *directory) err() error {
 		return *e
 	}
 	return nil
+}
+
+// pending returns d.writes, or nil if d is nil.
+func (d *directory) pending() *disk.Pending {
+	if d == nil {
+		return nil
+	}
+	return &d.writes
 }
 
 // fail takes the directory offline and keeps the first error. It does not block, so the caller may hold any lock.
@@ -89,7 +101,8 @@ func (m *Manager) openDirectories() error {
 	broken := make(chan *directory, len(m.cfg.Directories))
 	m.broken = broken
 	for _, c := range m.cfg.Directories {
-		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space}
+		d := &directory{Directory: c, broken: broken, logger: m.logger, diskSpace: m.cfg.Space, fs: m.cfg.Log.FS}
+		d.space.changes = &m.spaceChanges
 		d.committer.counters = &m.counters
 		m.dirs = append(m.dirs, d)
 		if c.Failed != nil {
@@ -103,6 +116,7 @@ func (m *Manager) openDirectories() error {
 			continue
 		}
 		d.strays = strays
+		d.measure()
 		if d.pathWatch, err = disk.WatchPath(filepath.Join(c.Path, stray.PartitionsDir)); err != nil {
 			d.fail(err)
 		}
@@ -164,8 +178,13 @@ func (m *Manager) checkpointedHighs() map[fsm.PartitionID]int64 {
 }
 
 // openFailed classifies an error from opening a replica. A disk error takes the whole directory offline. A corrupt log,
-// a permission error or a lack of file descriptors affects only that replica.
+// a permission error or a lack of file descriptors affects only that replica. So does a full disk, and then the replica
+// is not reported as lost, because Reopen tries again.
 func openFailed(d *directory, err error) error {
+	if disk.IsFull(err) && !errors.Is(err, partlog.ErrStorage) {
+		d.writeRejected()
+		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+	}
 	if unreadable(err) {
 		return &openError{at: fsm.LostDirectory, err: fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))}
 	}

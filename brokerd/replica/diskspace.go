@@ -1,66 +1,236 @@
 package replica
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
+// Each log directory keeps a reserve of free space, and gives it up in steps (ADR 0086):
+//
+//	free space         the broker
+//	below 2 reserves   applies retention every reclaimInterval
+//	below 1 reserve    refuses producers, and makes its leaders refuse them
+//	below 1/2          stops copying records, except committed offsets
+//	below 1/4          also refuses committed offsets, and stops compacting
+//
+// The second step comes before the third, so that a follower can still copy what its leader has already accepted.
 const (
-	// spaceInterval is how long a measurement of the free space is reused. Appends are subtracted from it in between.
+	// reserveShare and reserveBytesMax define the reserve: 1/8 of the disk, at most 256 MiB.
+	reserveShare    = 8
+	reserveBytesMax = 256 << 20
+	// segmentShare limits a segment to 1/16 of the disk. Retention deletes whole segments, so it could free nothing if
+	// one segment filled the disk.
+	segmentShare = 16
+	// spaceInterval is how often the free space is measured. Appends are subtracted from it in between.
 	spaceInterval = time.Second
-	// reserveShare and reserveBytesMax define the space that a leader without in-sync followers leaves free: 1/32 of
-	// the disk, at most 64 MiB. The broker needs it to write metadata and committed offsets, and to delete topics.
-	reserveShare    = 32
-	reserveBytesMax = 64 << 20
+	// probeFile and probeBytes are the test write that shows whether a disk accepts writes again. The size is that of a
+	// large record batch.
+	probeFile  = "space-probe.tmp"
+	probeBytes = 1 << 20
 )
 
-// space is an estimate of the free space in a log directory.
+// offsetsTopic holds the committed offsets of consumer groups. Its appends are urgent.
+const offsetsTopic = "__consumer_offsets"
+
+// A follower reports its free space in the partition's byte limit of each Fetch request, like a TCP receive window.
+// A leader of an older release treats these values as ordinary limits.
+const (
+	// fetchBytesLow asks the leader to refuse producers.
+	fetchBytesLow = fetchPartitionBytesMax - 1
+	// fetchBytesPaused also asks it to send no records. The fetch still reports the follower's position, and returns
+	// the high watermark and the log start offset, which the follower needs to delete records.
+	fetchBytesPaused = 0
+)
+
+// space is an estimate of the free space in a log directory. Reading it never waits for the disk.
 type space struct {
-	// checkedAt is the time of the last measurement, in Unix nanoseconds.
-	checkedAt atomic.Int64
-	// free is the measured free space minus later appends. reserve is the space that must stay free.
-	free, reserve atomic.Int64
-	// low is true while appends are rejected, so that only changes are logged.
-	low atomic.Bool
+	// free is the measured free space minus later appends. total is the size of the disk, or 0 if it is unknown.
+	free, total atomic.Int64
+	// rejected is true from a write that failed for lack of space until a test write succeeds. It covers the limits that
+	// free does not show: quotas and inodes.
+	rejected atomic.Bool
+	// full is true while producers are refused. It changes only under mu.
+	full atomic.Bool
+	mu   sync.Mutex
+	// changes counts the changes that followers must report to their leaders. All directories share it.
+	changes *atomic.Int64
 }
 
-// freeBytes measures the free space on the directory's disk.
+func (s *space) reserve() int64 { return min(s.total.Load()/reserveShare, reserveBytesMax) }
+
+// resumeAt is the free space at which producers are accepted again. It is above the reserve, so that the state does not
+// change with every small file.
+func (s *space) resumeAt() int64 { return s.reserve() + s.reserve()/8 }
+
+// short reports whether the directory is full, or soon will be.
+func (s *space) short() bool { return s.full.Load() || s.free.Load() < 2*s.reserve() }
+
+// exhausted reports whether the space is too low even for urgent appends.
+func (s *space) exhausted() bool { return s.free.Load() < s.reserve()/4 }
+
+// watchSpace measures a directory until ctx ends. Each directory has its own goroutine, because its disk may hang.
+func (d *directory) watchSpace(ctx context.Context) {
+	tick := time.NewTicker(spaceInterval)
+	defer tick.Stop()
+	for d.err() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			d.measure()
+		}
+	}
+}
+
+// measure updates the estimate from the disk. After an error it keeps the old one: checkPaths or the next write finds
+// out whether the directory has failed.
+func (d *directory) measure() {
+	defer d.writes.End(d.writes.Begin())
+	if d.space.rejected.Load() && d.acceptsWrites() {
+		d.space.rejected.Store(false)
+	}
+	free, total, err := d.diskSpace(d.Path)
+	if err != nil {
+		d.logger.Debug("cannot measure the free space", "dir", d.Path, "error", err)
+		return
+	}
+	d.space.total.Store(total)
+	d.space.free.Store(free)
+	if d.updateFull(); d.space.full.Load() {
+		d.space.changes.Add(1) // a paused follower may be able to continue
+	}
+}
+
+// acceptsWrites writes and removes a test file. It returns false if there was no space for it.
+func (d *directory) acceptsWrites() bool {
+	fsys, name := cmp.Or[partlog.FS](d.fs, partlog.OSFS{}), filepath.Join(d.Path, probeFile)
+	f, err := fsys.Open(name, true)
+	if err == nil {
+		_, err = f.WriteAt(make([]byte, probeBytes), 0)
+		err = errors.Join(err, f.Close(), fsys.Remove(name))
+	}
+	return !disk.IsFull(err)
+}
+
+// updateFull derives space.full from the estimate, and logs a change.
+func (d *directory) updateFull() {
+	s := &d.space
+	s.mu.Lock()
+	free, was := s.free.Load(), s.full.Load()
+	full := s.rejected.Load() || free < s.reserve() || was && free < s.resumeAt()
+	s.full.Store(full)
+	s.mu.Unlock()
+	if full == was {
+		return
+	}
+	s.changes.Add(1)
+	if full {
+		d.logger.Warn("log directory is full; refusing records until space is freed", "dir", d.Path, "free_bytes", max(free, 0),
+			"reserved_bytes", s.reserve(), "write_rejected", s.rejected.Load())
+		return
+	}
+	d.logger.Info("log directory has free space again", "dir", d.Path, "free_bytes", free)
+}
+
+// freeBytes measures the space that the broker can use. That is 0 while a quota or a lack of inodes rejects writes.
 func (d *directory) freeBytes() (int64, error) {
+	if d.space.rejected.Load() && !d.acceptsWrites() {
+		return 0, nil
+	}
 	free, _, err := d.diskSpace(d.Path)
 	return free, err
 }
 
-// reserveSpace accounts for an append, or returns ErrNoSpace. An urgent append may use half of the reserve.
-//
-// Only a leader that is alone in the ISR calls it. Other leaders write until the disk is full and the directory fails,
-// because a replica with free space then takes over (ADR 0035).
-func (d *directory) reserveSpace(bytes int, urgent bool, now time.Time) error {
-	if d == nil {
+// spend subtracts an append from the estimate. Like the methods below, it accepts a nil d.
+func (d *directory) spend(bytes int) {
+	if d != nil && d.space.free.Add(-int64(bytes)) < d.space.reserve() && !d.space.full.Load() && d.space.total.Load() > 0 {
+		d.updateFull()
+	}
+}
+
+// noteFull marks the directory as full and adds ErrNoSpace to err, if err is a write that did not fit and did no harm.
+// It returns other errors unchanged.
+func (d *directory) noteFull(err error) error {
+	if !errors.Is(err, partlog.ErrNoSpace) || errors.Is(err, partlog.ErrStorage) {
+		return err
+	}
+	d.writeRejected()
+	return fmt.Errorf("%w: %w", ErrNoSpace, err)
+}
+
+// writeRejected records that a write failed for lack of space.
+func (d *directory) writeRejected() {
+	if d != nil {
+		d.space.rejected.Store(true)
+		d.updateFull()
+	}
+}
+
+// checkSpace returns ErrNoSpace if a leader must refuse an append.
+func (d *directory) checkSpace(urgent bool) error {
+	if d == nil || !d.space.full.Load() || urgent && !d.space.exhausted() {
 		return nil
 	}
-	s := &d.space
-	if last := s.checkedAt.Load(); now.UnixNano()-last >= int64(spaceInterval) && s.checkedAt.CompareAndSwap(last, now.UnixNano()) {
-		free, total, err := d.diskSpace(d.Path)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+	return fmt.Errorf("%w: %s has %d bytes free and reserves %d; lower retention.ms, or delete topics or records",
+		ErrNoSpace, d.Path, max(d.space.free.Load(), 0), d.space.reserve())
+}
+
+// segmentBytes returns segment.bytes, or less on a small disk.
+func (d *directory) segmentBytes(configured int32) int64 {
+	if d == nil || d.space.total.Load() == 0 {
+		return int64(configured)
+	}
+	return min(int64(configured), d.space.total.Load()/segmentShare)
+}
+
+// fetchBytes returns the byte limit for this follower's next fetch.
+func (p *Partition) fetchBytes() int {
+	if p.dir == nil || !p.dir.space.full.Load() {
+		return fetchPartitionBytesMax
+	}
+	s := &p.dir.space
+	if s.exhausted() || p.topic != offsetsTopic && (s.rejected.Load() || s.free.Load() < s.reserve()/2) {
+		return fetchBytesPaused
+	}
+	return fetchBytesLow
+}
+
+// checkSpace returns ErrNoSpace if this leader's disk or that of an in-sync follower is full. A full follower outside
+// the ISR does not stop the partition. mu must be held.
+func (p *Partition) checkSpace(urgent bool) error {
+	if err := p.dir.checkSpace(urgent); err != nil || urgent {
+		return err
+	}
+	for _, id := range p.leader.isr.maximal() {
+		if f := p.leader.followers[id]; f != nil && f.full {
+			return fmt.Errorf("%w: broker %d, which is in the ISR, has reached its reserve; lower retention.ms, or delete topics or records", ErrNoSpace, id)
 		}
-		s.reserve.Store(min(total/reserveShare, reserveBytesMax))
-		s.free.Store(free)
-	}
-	kept := s.reserve.Load()
-	if urgent {
-		kept /= 2
-	}
-	if left := s.free.Add(-int64(bytes)); left < kept {
-		s.free.Add(int64(bytes))
-		if !s.low.Swap(true) {
-			d.logger.Warn("log directory nearly full; rejecting writes to partitions with no other in-sync replica", "dir", d.Path, "free_bytes", left, "reserved_bytes", kept)
-		}
-		return fmt.Errorf("%w: %d bytes would be left and %d are reserved; free disk space, or delete topics or records", ErrNoSpace, max(left, 0), kept)
-	}
-	if !urgent && s.low.Swap(false) {
-		d.logger.Info("log directory has free space again", "dir", d.Path)
 	}
 	return nil
+}
+
+// copyRecords appends fetched batches as a follower. It returns ErrNoSpace if they must wait. The disk may have filled
+// up since the fetch was sent, and a leader of an older release sends one batch even to a paused follower.
+func (p *Partition) copyRecords(records []byte, leaderEpoch int32) error {
+	if len(records) == 0 {
+		return nil
+	}
+	if p.fetchBytes() == fetchBytesPaused {
+		return ErrNoSpace
+	}
+	defer p.dir.pending().End(p.dir.pending().Begin())
+	_, err := p.log.AppendAsFollower(records, leaderEpoch)
+	if err == nil {
+		p.dir.spend(len(records))
+	}
+	return p.dir.noteFull(err)
 }

@@ -2,45 +2,178 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/skiffmq/skiff/fsm"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
 
-// The last in-sync replica must stay online, so that the operator can still delete topics. A leader with in-sync
-// followers keeps writing, because one of them takes over when its disk is full.
-func TestTheLastReplicaRefusesRecordsBeforeItsDiskIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(time.Until(epochZero)) // the time of the records
-		s := newTestManager(t)
-		var free atomic.Int64
-		s.space = func(string) (int64, int64, error) { return free.Load(), 32_000, nil }
-		free.Store(1500)
-		s.restart()
-		alone, shared := s.create(1), s.replicated(2)
-		appends := func(urgent bool) (n int, err error) {
-			for ; err == nil && n < 100; n++ {
-				_, err = s.Append(alone, records(t, 0, -1, 3), AppendOptions{Acks: AcksAll, LeaderEpoch: -1, Urgent: urgent})
-			}
-			return n - 1, err
-		}
-		if n, err := appends(false); n == 0 || !errors.Is(err, ErrNoSpace) || errors.Is(err, ErrStorage) {
-			t.Errorf("%d appends with 1,500 bytes free and 1,000 kept: %v", n, err)
-		}
-		if n, err := appends(true); n == 0 || !errors.Is(err, ErrNoSpace) {
-			t.Errorf("%d urgent appends: %v", n, err)
-		}
-		s.append(shared)
-		s.change(shared, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
-		if _, err := s.Append(shared, records(t, 0, -1, 3), AppendOptions{LeaderEpoch: -1}); !errors.Is(err, ErrNoSpace) {
-			t.Errorf("the last in-sync replica of three: %v", err)
-		}
-		free.Store(30_000)
+// A disk of smallDiskBytes has a reserve of 8,000 bytes.
+const smallDiskBytes = 64_000
+
+// onSmallDisk returns a manager on an empty disk, and a function that changes the free space and waits until the
+// manager has noticed.
+func onSmallDisk(t *testing.T) (*testManager, func(free int64)) {
+	time.Sleep(time.Until(epochZero)) // the time of the records
+	s := newTestManager(t)
+	var free atomic.Int64
+	free.Store(smallDiskBytes)
+	s.space = func(string) (int64, int64, error) { return free.Load(), smallDiskBytes, nil }
+	s.restart()
+	return s, func(bytes int64) {
+		free.Store(bytes)
 		time.Sleep(spaceInterval)
-		s.append(alone)
+		synctest.Wait()
+	}
+}
+
+func (s *testManager) wantNoSpace(id fsm.PartitionID, urgent, want bool) {
+	s.t.Helper()
+	_, err := s.Append(id, records(s.t, 0, -1, 3), AppendOptions{LeaderEpoch: -1, Urgent: urgent})
+	if want != errors.Is(err, ErrNoSpace) || !want && err != nil || errors.Is(err, ErrStorage) {
+		s.t.Fatalf("append (urgent: %t) returned %v; want ErrNoSpace: %t", urgent, err, want)
+	}
+}
+
+func (s *testManager) open(id fsm.PartitionID) *Partition {
+	s.t.Helper()
+	p, err := s.partition(id)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return p
+}
+
+func TestTheReserveIsGivenUpInSteps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, setFree := onSmallDisk(t)
+		id := s.replicated(1)
+		for _, step := range []struct {
+			free              int64
+			producers, urgent bool // refused
+			fetchBytes        int
+		}{
+			{8900, false, false, fetchPartitionBytesMax}, {7900, true, false, fetchBytesLow}, {3900, true, false, fetchBytesPaused},
+			{1900, true, true, fetchBytesPaused}, {8900, true, false, fetchBytesLow}, {9900, false, false, fetchPartitionBytesMax},
+		} {
+			setFree(step.free)
+			s.wantNoSpace(id, false, step.producers)
+			s.wantNoSpace(id, true, step.urgent)
+			if got := s.open(id).fetchBytes(); got != step.fetchBytes {
+				t.Errorf("with %d free bytes a follower asks for %d, want %d", step.free, got, step.fetchBytes)
+			}
+		}
+	})
+}
+
+func TestAppendsCountBetweenMeasurements(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, setFree := onSmallDisk(t)
+		id := s.create(1)
+		setFree(8001)
+		s.wantNoSpace(id, false, false)
+		s.wantNoSpace(id, false, true)
+		h := s.DirectoryHealth()[0]
+		if want := []TopicSize{{"b", s.open(id).log.SizeBytes()}}; !h.Full || h.ReserveBytes != 8000 || !slices.Equal(h.Largest, want) {
+			t.Errorf("reported as %+v", h)
+		}
+	})
+}
+
+func TestALeaderRefusesRecordsForAFullFollower(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := onSmallDisk(t)
+		id := s.replicated(1)
+		s.append(id)
+		fetch := func(maxBytes int) (bytes int) {
+			b, _ := s.img.Broker(2)
+			f := FetchPartition{ID: id, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: maxBytes}
+			return len(s.Fetch(t.Context(), FetchRequest{ReplicaID: 2, ReplicaEpoch: b.Epoch, MaxBytes: 1 << 20, Partitions: []FetchPartition{f}})[0].Records)
+		}
+		for _, maxBytes := range []int{fetchBytesLow, fetchPartitionBytesMax, fetchBytesPaused} {
+			if got := fetch(maxBytes); (got == 0) != (maxBytes == fetchBytesPaused) {
+				t.Errorf("a follower that asks for %d bytes gets %d", maxBytes, got)
+			}
+			s.wantNoSpace(id, false, maxBytes != fetchPartitionBytesMax)
+			s.wantNoSpace(id, true, false)
+		}
+		s.change(id, &metadatav1.PartitionChange{Isr: &metadatav1.BrokerIDs{Ids: []int32{1}}})
+		s.wantNoSpace(id, false, false)
+	})
+}
+
+// A quota, like a lack of inodes, rejects writes although the file system reports free space.
+func TestARejectedWriteLeavesTheDirectoryOnline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := onSmallDisk(t)
+		old := s.create(1)
+		s.disk.err = syscall.EDQUOT
+		s.disk.breakBelow(s.dir)
+		s.wantNoSpace(old, false, true)
+		created := s.create(2)
+		time.Sleep(time.Minute)
+		s.Reopen()
+		s.wantNoSpace(created, false, true)
+		if h := s.DirectoryHealth()[0]; !h.Full || h.Err != nil || len(s.Misplaced()) > 0 {
+			t.Errorf("reported as %+v, with the lost replicas %v", h, s.Misplaced())
+		}
+		s.disk.breakBelow("")
+		time.Sleep(reopenInterval)
+		s.Reopen()
+		s.wantNoSpace(old, false, false)
+		s.wantNoSpace(created, false, false)
+		if slices.Contains(s.files("."), probeFile) {
+			t.Error("the test file was left behind")
+		}
+	})
+}
+
+func TestRetentionDoesNotWaitForItsInterval(t *testing.T) {
+	for _, trigger := range []string{"config", "space", "start"} {
+		synctest.Test(t, func(t *testing.T) {
+			s, setFree := onSmallDisk(t)
+			id := s.create(1)
+			s.set(fsm.TopicResource("b"), "retention.ms", "10000")
+			s.append(id)
+			time.Sleep(time.Minute)
+			if s.open(id).log.SizeBytes() == 0 {
+				t.Fatalf("%s: retention ran without a reason", trigger)
+			}
+			switch trigger {
+			case "config":
+				s.set(fsm.TopicResource("b"), "retention.ms", "20000")
+				synctest.Wait()
+			case "space":
+				setFree(15_000)
+				time.Sleep(reclaimInterval)
+				synctest.Wait()
+			case "start":
+				s.restart()
+			}
+			if size := s.open(id).log.SizeBytes(); size != 0 {
+				t.Errorf("%s: %d bytes are left", trigger, size)
+			}
+		})
+	}
+}
+
+// Without a limit, one segment would fill the disk, and retention.bytes could delete nothing.
+func TestSegmentsAreSmallOnASmallDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := onSmallDisk(t)
+		p := s.open(s.create(1))
+		for p.log.SizeBytes() < smallDiskBytes/4 {
+			s.append(p.id)
+		}
+		s.set(fsm.TopicResource("b"), "retention.bytes", "1000")
+		if synctest.Wait(); p.log.SizeBytes() > 1000+smallDiskBytes/segmentShare {
+			t.Errorf("%d bytes are left", p.log.SizeBytes())
+		}
 	})
 }
 

@@ -37,9 +37,9 @@ var (
 	// ErrStorage is returned after an I/O error has taken the partition's log directory offline. The directory stays
 	// offline until the broker restarts.
 	ErrStorage = errors.New("storage error")
-	// ErrNoSpace is returned by Append when the disk is nearly full and no other replica is in the ISR. Reads still
-	// work.
-	ErrNoSpace = errors.New("the broker's disk is nearly full")
+	// ErrNoSpace is returned when the disk of an in-sync replica is full. Reads and deletions still work, and writes
+	// resume when space is freed.
+	ErrNoSpace = errors.New("the disk of a replica is full")
 	// ErrUnreadable is returned when one log cannot be opened, for example because it is corrupt. The other logs in its
 	// directory stay online.
 	ErrUnreadable = errors.New("the partition's log cannot be opened")

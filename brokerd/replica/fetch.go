@@ -135,14 +135,14 @@ func (m *Manager) knowsBrokerEpoch(req FetchRequest) bool {
 	return ok && req.ReplicaEpoch <= b.Epoch
 }
 
-// readOne reads one partition. A throttled follower gets no records, but its position is still recorded.
+// readOne reads one partition. A throttled or paused follower gets no records, but its position is still recorded.
 func (m *Manager) readOne(f FetchPartition, caller reader, limit readLimit) FetchResult {
 	p, err := m.partition(f.ID)
 	if err != nil {
 		return FetchResult{ID: f.ID, Err: err, HighWatermark: -1, LastStableOffset: -1, LogStartOffset: -1, Records: []byte{}, LeaderID: noLeader, LeaderEpoch: noEpoch}
 	}
 	throttled := caller.isFollower() && p.throttledFor(caller.replicaID)
-	if throttled && m.sending.delay(time.Now()) > 0 {
+	if throttled && m.sending.delay(time.Now()) > 0 || caller.isFollower() && f.MaxBytes == fetchBytesPaused {
 		limit = readLimit{}
 	}
 	res, proposal := p.read(f, caller, limit)

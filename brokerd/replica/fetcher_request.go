@@ -22,6 +22,8 @@ type followerSession struct {
 	// recheck lists the partitions whose position may have changed: those in the last response and those that are delayed.
 	recheck   []fsm.PartitionID
 	nextSweep time.Time
+	// spaceChanges is Manager.spaceChanges at the last sweep.
+	spaceChanges int64
 }
 
 // round is the content of one fetch request.
@@ -78,13 +80,14 @@ func (f *fetcher) nextRound(now time.Time) round {
 
 // candidates returns the partitions whose position may have changed, with a nil assignment for those that were removed.
 // It periodically returns all partitions, because retention and disk failures change a log without involving the fetcher.
+// So it does when a disk fills up or has space again.
 func (f *fetcher) candidates(now time.Time) (_ map[fsm.PartitionID]*assignment, generation int) {
 	s := &f.session
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.recheck, f.changed = append(s.recheck, f.changed...), nil
-	if !now.Before(s.nextSweep) {
-		s.nextSweep = now.Add(f.m.cfg.LagMax / sweepsPerLagMax)
+	if changes := f.m.spaceChanges.Load(); changes != s.spaceChanges || !now.Before(s.nextSweep) {
+		s.nextSweep, s.spaceChanges = now.Add(f.m.cfg.LagMax/sweepsPerLagMax), changes
 		for id := range f.set {
 			s.recheck = append(s.recheck, id)
 		}
@@ -143,7 +146,7 @@ func (f *fetcher) request(r round, wait time.Duration) *kmsg.FetchRequest {
 		q := kmsg.NewFetchRequestTopicPartition()
 		q.Partition, q.CurrentLeaderEpoch = item.sent.ID.Partition, item.sent.CurrentLeaderEpoch
 		q.FetchOffset, q.LogStartOffset = item.sent.Offset, item.sent.LogStartOffset
-		q.LastFetchedEpoch, q.PartitionMaxBytes = item.sent.LastFetchedEpoch, fetchPartitionBytesMax
+		q.LastFetchedEpoch, q.PartitionMaxBytes = item.sent.LastFetchedEpoch, int32(item.sent.MaxBytes)
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, q)
 	}
 	for _, id := range r.forgotten {

@@ -25,7 +25,7 @@ func (p *Partition) position(leaderEpoch int32) (FetchPartition, error) {
 	}
 	f := FetchPartition{
 		ID: p.id, Offset: p.log.EndOffset(), LogStartOffset: p.log.StartOffset(),
-		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log),
+		CurrentLeaderEpoch: leaderEpoch, LastFetchedEpoch: lastRecordEpoch(p.log), MaxBytes: p.fetchBytes(),
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +95,8 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 // updateLog does the work of applyFetch. It appends before it updates the high watermark, which must not pass the local
 // log end offset (I16).
 //
-// The start offset moves last, and at most to the local high watermark, for the same reason.
+// The start offset moves last, and at most to the local high watermark, for the same reason. Both move even if
+// the records did not fit, because a full follower needs them to delete records.
 func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()
@@ -112,9 +113,10 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 				return truncation{}, err
 			}
 		}
-		if _, err := p.log.AppendAsFollower(c.records, c.leaderEpoch); err != nil {
-			return truncation{}, p.followerLogError(err)
-		}
+	}
+	full := p.copyRecords(c.records, c.leaderEpoch)
+	if full != nil && !errors.Is(full, ErrNoSpace) {
+		return truncation{}, p.followerLogError(full)
 	}
 	p.mu.Lock()
 	if p.follower == nil { // the log failed meanwhile
@@ -127,7 +129,7 @@ func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	}
 	start := min(c.logStart, p.follower.high)
 	p.mu.Unlock()
-	return truncation{}, p.followStart(start)
+	return truncation{}, errors.Join(p.followStart(start), full)
 }
 
 // startsInsideBatch returns the base offset of the first fetched batch, if the log must restart there because it ends

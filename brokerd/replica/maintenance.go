@@ -10,6 +10,9 @@ import (
 // be full.
 const strayInterval = 10 * time.Minute
 
+// reclaimInterval is how often retention runs in a directory that is short of space.
+const reclaimInterval = 2 * time.Second
+
 // runMaintenance runs the periodic tasks: shrinking ISRs, checkpointing high watermarks, and deleting expired segments
 // and strays.
 func (m *Manager) runMaintenance(ctx context.Context) {
@@ -21,6 +24,8 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 	defer retain.Stop()
 	purge := time.NewTicker(strayInterval)
 	defer purge.Stop()
+	reclaim := time.NewTicker(reclaimInterval)
+	defer reclaim.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -34,6 +39,12 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 			}
 		case now := <-retain.C:
 			m.retainAll(now)
+		case <-m.retainWake:
+			m.retainWhere(time.Now(), (*Partition).retentionChanged)
+		case <-reclaim.C:
+			if slices.ContainsFunc(m.online(), func(d *directory) bool { return d.space.short() }) {
+				m.retainWhere(time.Now(), func(p *Partition) bool { return p.dir.space.short() })
+			}
 		case <-purge.C:
 			m.purge()
 		case <-m.purgeWake:
@@ -63,13 +74,25 @@ func (m *Manager) purge() {
 // strayInterval has passed. If the measurement fails, the next regular purge reports the error.
 func (m *Manager) lowOnSpace(d *directory) bool {
 	free, err := d.freeBytes()
-	return err == nil && free < m.cfg.StrayFreeBytesMin
+	return err == nil && free < m.strayFreeBytesMin(d)
+}
+
+// strayFreeBytesMin returns the free space below which strays are deleted early. Unless that is turned off, they are
+// deleted before producers are refused.
+func (m *Manager) strayFreeBytesMin(d *directory) int64 {
+	if m.cfg.StrayFreeBytesMin < 0 {
+		return m.cfg.StrayFreeBytesMin
+	}
+	return max(m.cfg.StrayFreeBytesMin, d.space.resumeAt())
 }
 
 // purgeSoon makes runMaintenance check the strays now. It does not block.
-func (m *Manager) purgeSoon() {
+func (m *Manager) purgeSoon() { signal(m.purgeWake) }
+
+// signal wakes the reader of a channel with one slot. It does not block.
+func signal(wake chan<- struct{}) {
 	select {
-	case m.purgeWake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }
@@ -88,11 +111,5 @@ func (m *Manager) shrinkAll() {
 			m.logger.Info("followers are lagging; requesting a smaller ISR", "partition", p.name(), "new_isr_size", len(proposal.isr))
 			m.proposer.propose(p, proposal)
 		}
-	}
-}
-
-func (m *Manager) retainAll(now time.Time) {
-	for _, p := range m.openPartitions() {
-		m.logIfError("cannot delete expired segments", p.retain(now, m.mayDelete()))
 	}
 }

@@ -158,6 +158,10 @@ type Manager struct {
 	failures chan DirectoryFailure
 	// purgeWake signals runMaintenance to check the strays.
 	purgeWake chan struct{}
+	// retainWake signals runMaintenance to apply retention where its configs have changed.
+	retainWake chan struct{}
+	// spaceChanges is space.changes of all directories.
+	spaceChanges atomic.Int64
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -192,6 +196,7 @@ func Open(cfg Config) (*Manager, error) {
 	cfg = cfg.withDefaults()
 	m := &Manager{
 		cfg: cfg, logger: cfg.Logger, failures: make(chan DirectoryFailure, len(cfg.Directories)), purgeWake: make(chan struct{}, 1),
+		retainWake: make(chan struct{}, 1),
 		partitions: map[fsm.PartitionID]*Partition{}, unopened: map[fsm.PartitionID]error{}, sessions: map[int32]int{},
 	}
 	if err := m.openDirectories(); err != nil {
@@ -207,6 +212,9 @@ func Open(cfg Config) (*Manager, error) {
 	m.running.Go(func() { m.cleanLogs(ctx) })
 	m.running.Go(func() { m.watchIsolation(ctx) })
 	m.running.Go(func() { m.watchDirectories(ctx) })
+	for _, d := range m.online() {
+		m.running.Go(func() { d.watchSpace(ctx) })
+	}
 	return m, nil
 }
 

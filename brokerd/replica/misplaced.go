@@ -68,10 +68,10 @@ func (m *Manager) checkAssignment(p *Partition, assigned fsm.UUID) {
 }
 
 // recordOpenFailure arranges for an unopened replica to be reported as offline or lost. If the process ran out of file
-// descriptors, it also schedules a retry.
+// descriptors or disk space, it also schedules a retry.
 func (m *Manager) recordOpenFailure(c fsm.LocalPartition, err error) {
 	id := fsm.PartitionID{Topic: c.Topic, Partition: c.Partition}
-	if outOfFiles(err) && !slices.Contains(m.openRetries.ids, id) {
+	if (outOfFiles(err) || errors.Is(err, ErrNoSpace)) && !slices.Contains(m.openRetries.ids, id) {
 		m.openRetries.ids = append(m.openRetries.ids, id)
 	}
 	var failed *openError

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/disk"
 )
@@ -41,10 +43,13 @@ func (m *Manager) watchDirectories(ctx context.Context) {
 }
 
 // checkPaths fails the directories that were deleted, moved or unmounted. Writes to open files would still succeed
-// there, so the broker would acknowledge records that disappear when it exits.
+// there, so the broker would acknowledge records that disappear when it exits. It also fails a directory that has
+// become read-only, so that its leaderships move before the next write.
 func (m *Manager) checkPaths() {
 	for _, d := range m.online() {
 		if err := d.pathWatch.Check(); errors.Is(err, disk.ErrGone) {
+			d.fail(err)
+		} else if err := unix.Access(d.Path, unix.W_OK); errors.Is(err, unix.EROFS) {
 			d.fail(err)
 		}
 	}

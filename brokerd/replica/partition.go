@@ -67,6 +67,8 @@ type Partition struct {
 	settings topicconfig.Settings
 	waiters  waitList
 	flushing flushState
+	// retained is the last limits that retention has applied.
+	retained retentionLimits
 	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
 	// failed is the error for requests after the log failed, the role was rejected or the partition was closed.
@@ -331,7 +333,7 @@ func (p *Partition) recheckHighWatermark() {
 
 // configure applies new topic configs.
 func (p *Partition) configure(s topicconfig.Settings) {
-	p.log.SetSegmentBytes(int64(s.SegmentBytes))
+	p.log.SetSegmentBytes(p.dir.segmentBytes(s.SegmentBytes))
 	p.log.SetSegmentAge(segmentAge(s))
 	p.mu.Lock()
 	p.setSettings(s)

@@ -166,11 +166,14 @@ func (m *Manager) maybeOfflineError(n placement) error {
 }
 
 // leastLoaded returns the first directory with the fewest replicas, like Kafka's LogManager.nextLogDirs. It uses a
-// cordoned directory only if all directories are cordoned.
+// cordoned directory only if all directories are cordoned, and a full one only if all others are full too.
 func (m *Manager) leastLoaded(online []*directory) *directory {
 	open := slices.DeleteFunc(slices.Clone(online), func(d *directory) bool { return d.Cordoned })
 	if len(open) == 0 {
 		open = online
+	}
+	if roomy := slices.DeleteFunc(slices.Clone(open), func(d *directory) bool { return d.space.full.Load() }); len(roomy) > 0 {
+		open = roomy
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

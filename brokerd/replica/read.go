@@ -126,6 +126,7 @@ func (p *Partition) divergence(f FetchPartition) (*EpochEnd, error) {
 func (p *Partition) recordFollowerFetch(f FetchPartition, caller reader) (*isrProposal, error) {
 	v := p.view()
 	fetch := followerFetch{broker: caller.replicaID, brokerEpoch: caller.replicaEpoch, offset: f.Offset, logStart: f.LogStartOffset}
+	fetch.full = f.MaxBytes == fetchBytesLow || f.MaxBytes == fetchBytesPaused
 	started := p.leader.startOf(caller.replicaID)
 	if err := p.leader.recordFetch(fetch, v); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name(), err)

@@ -12,7 +12,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors.
+// reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors or space.
 const reopenInterval = 5 * time.Second
 
 // openRetries lists the replicas that Reopen retries. It is owned by the goroutine that calls Apply.
@@ -48,8 +48,8 @@ func notOpened(d *directory, id fsm.PartitionID, err error) error {
 	return openFailed(d, err)
 }
 
-// Reopen retries the logs that could not be opened for lack of file descriptors. Call it periodically from the
-// goroutine that calls Apply.
+// Reopen retries the logs that could not be opened for lack of file descriptors or disk space. Call it
+// periodically from the goroutine that calls Apply.
 func (m *Manager) Reopen() {
 	if len(m.openRetries.ids) == 0 || time.Since(m.openRetries.tried) < reopenInterval {
 		return
@@ -57,8 +57,8 @@ func (m *Manager) Reopen() {
 	img, ids := m.applied.Load(), m.openRetries.ids
 	m.openRetries = openRetries{tried: time.Now()}
 	for i, id := range ids {
-		if len(m.openRetries.ids) > 0 { // the last attempt failed too, so postpone the others
-			m.openRetries.ids = append(m.openRetries.ids, ids[i:]...)
+		if len(m.openRetries.ids) > 0 { // the last attempt failed too, so postpone the others, and try them first
+			m.openRetries.ids = slices.Concat(ids[i:], m.openRetries.ids)
 			break
 		}
 		m.reopen(id, img)

@@ -73,7 +73,7 @@ type FetchPartition struct {
 	// LastFetchedEpoch is the leader epoch of the record before Offset, or -1. The leader uses it to detect a diverging
 	// log (KIP-595).
 	LastFetchedEpoch int32
-	// MaxBytes limits the records from this partition.
+	// MaxBytes limits the records from this partition. From a follower, see also fetchBytesLow and fetchBytesPaused.
 	MaxBytes int
 }
 

@@ -6,7 +6,54 @@ import (
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
+
+// retentionLimits are the topic configs that decide what retention deletes. A negative value means no limit.
+type retentionLimits struct {
+	bytes int64
+	age   time.Duration
+}
+
+func limitsOf(s topicconfig.Settings) retentionLimits {
+	if !s.Delete {
+		return retentionLimits{bytes: -1, age: -1}
+	}
+	return retentionLimits{bytes: s.RetentionBytes, age: s.Retention}
+}
+
+func (m *Manager) retainAll(now time.Time) {
+	m.retainWhere(now, func(*Partition) bool { return true })
+}
+
+// retainWhere applies retention to the selected partitions.
+func (m *Manager) retainWhere(now time.Time, selected func(*Partition) bool) {
+	for _, p := range m.openPartitions() {
+		if selected(p) {
+			m.logIfError("cannot delete expired segments", p.retain(now, m.mayDelete()))
+		}
+	}
+}
+
+// retainAtStart applies retention before any replica has a role, so that expired segments make room for the first
+// fetch. It relies on the checkpointed high watermarks.
+func (m *Manager) retainAtStart(img *fsm.Image) {
+	now, trusted := time.Now(), img.Confirmed() && m.cfg.Trusted()
+	forEachParallel(openersMax, [][]*Partition{m.openPartitions()}, func(p *Partition) {
+		m.logIfError("cannot delete expired segments", p.retain(now, trusted))
+	})
+	for _, d := range m.online() {
+		d.measure()
+	}
+}
+
+// retentionChanged reports whether the topic's limits have changed since retention last ran.
+func (p *Partition) retentionChanged() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.retained != limitsOf(p.settings)
+}
 
 // retain deletes the segments that exceed retention.ms or retention.bytes, but never records at or above the high
 // watermark. If cleanup.policy does not include delete, it only deletes segments below the log start offset.
@@ -16,13 +63,17 @@ import (
 func (p *Partition) retain(now time.Time, trusted bool) error {
 	p.mu.Lock()
 	s, high, failed := p.settings, p.highWatermark(), p.failed
+	limits := limitsOf(s)
+	if trusted {
+		p.retained = limits
+	}
 	p.mu.Unlock()
 	if failed != nil {
 		return nil
 	}
 	policy := partlog.RetentionPolicy{Bytes: -1, Age: -1, AheadMax: s.TimestampAfterMax, UpTo: high}
-	if s.Delete && trusted {
-		policy.Bytes, policy.Age = s.RetentionBytes, s.Retention
+	if trusted {
+		policy.Bytes, policy.Age = limits.bytes, limits.age
 	}
 	start := p.log.StartOffset()
 	if _, err := p.log.Retain(policy, now); err != nil {

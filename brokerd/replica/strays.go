@@ -2,12 +2,14 @@ package replica
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // removeReplica closes a replica that is no longer assigned to this broker and moves it to stray/. Kafka deletes it
@@ -101,6 +103,12 @@ func (m *Manager) moveToStray(d *directory, id fsm.PartitionID, past, img *fsm.I
 		topic = stray.TopicOf(img, id)
 	}
 	to, err := d.strays.Put(id, stray.Removal{Lineage: img.Lineage().ID, Offset: img.AppliedOffset(), At: time.Now(), Topic: topic})
+	if disk.IsFull(err) && img.Confirmed() && m.cfg.StrayFreeBytesMin >= 0 {
+		// The next purge would delete the stray anyway.
+		m.logger.Warn("deleting an unassigned replica: the disk is too full to move it to stray/", "topic", topic.Name, "topic_id", id.Topic, "partition", id.Partition)
+		m.logIfError("cannot delete an unassigned replica", os.RemoveAll(d.strays.PartitionDir(id)))
+		return
+	}
 	if err != nil {
 		m.logError("cannot move replica to stray/", err)
 		return
@@ -117,7 +125,7 @@ func (m *Manager) purgeStrays(now time.Time) error {
 	}
 	var err error
 	for _, d := range m.online() {
-		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.cfg.StrayFreeBytesMin, Free: d.freeBytes}
+		policy := stray.Policy{Now: now, Age: m.cfg.StrayAge, FreeBytesMin: m.strayFreeBytesMin(d), Free: d.freeBytes}
 		if d.staleAges.Load() {
 			policy.Age = 0 // no limit
 		}

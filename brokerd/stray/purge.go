@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // purgeSuffix marks a stray that is being deleted, so that a partly deleted log is never moved back.
@@ -87,13 +89,17 @@ func Space(dir string) (free, total int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil //nolint:gosec,unconvert // the types differ between systems
 }
 
-// Remove deletes a stray permanently. It renames the directory first, so the deletion appears atomic. It returns nil if
-// the stray does not exist.
+// Remove deletes a stray permanently. It renames the directory first, so the deletion appears atomic, unless the disk
+// is too full for that. It returns nil if the stray does not exist.
 func (s *Store) Remove(n Name) error {
 	path := s.path(n.String())
 	err := s.do.rename(path, path+purgeSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	if disk.IsFull(err) { // even a rename can need a block
+		s.count(n.ID, -1)
+		return s.do.removeAll(path)
 	}
 	if err == nil {
 		s.count(n.ID, -1)

@@ -20,6 +20,7 @@ import (
 	"github.com/skiffmq/skiff/brokerd/replica"
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
+	"github.com/skiffmq/skiff/fsm/disk"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	"github.com/skiffmq/skiff/privatefiles"
 	"github.com/skiffmq/skiff/security/tlsfiles"
@@ -91,8 +92,8 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	if err != nil {
 		return config.Failed("stop the process that uses the port, or change admin.listeners", "%v", err)
 	}
-	broker, err := brokerd.Open(settings)
-	if err != nil {
+	broker, err := openWhenSpace(ctx, settings)
+	if broker == nil {
 		for _, l := range admins {
 			err = errors.Join(err, l.Close())
 		}
@@ -103,6 +104,24 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	logger.Info("brokerd starting", "version", daemon.Version(), "broker", cfg.NodeID, "address", broker.Addr(0), "admin", daemon.Addresses(admins), "dir", strings.Join(cfg.LogDirs, ","))
 	daemon.NotifyStarted(logger)
 	return broker.Run(ctx)
+}
+
+// openWhenSpace opens the broker. A directory that was used before opens on a full disk, but a new one needs a few
+// files, so it waits for space. It returns nil and no error if ctx ends first.
+func openWhenSpace(ctx context.Context, settings brokerd.Config) (*brokerd.Broker, error) {
+	const retry = 5 * time.Second
+	for {
+		broker, err := brokerd.Open(settings)
+		if !disk.IsFull(err) {
+			return broker, err
+		}
+		settings.Logger.Warn("no space to set up the log directory; retrying until space is freed", "error", err)
+		select {
+		case <-ctx.Done():
+			return nil, nil
+		case <-time.After(retry):
+		}
+	}
 }
 
 // brokerConfig converts the loaded configuration to a [brokerd.Config].
@@ -214,7 +233,7 @@ func exitError(err error) error {
 	case errors.As(err, &network) && network.Op == "listen":
 		return &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "stop the process that uses the port, or change listeners", Err: err}
 	case errors.Is(err, syscall.ENOSPC):
-		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
+		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "the file system had accepted data that it could not store; free disk space, then restart the broker; `skiff broker purge --data-dir DIR --yes` removes the data of deleted topics", Err: err}
 	case errors.Is(err, replica.ErrStorage):
 		return &config.ExitError{Code: config.ExitBroken, Cause: err.Error(), Fix: "check the disk, or remove the failed directory from log.dirs if there are others; then restart the broker", Err: err}
 	default:
