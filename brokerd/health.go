@@ -67,17 +67,6 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 	return h
 }
 
-func (b *Broker) directoryHealth() (list []*quorumv1.DirectoryHealth) {
-	for _, d := range b.replicas.Directories() {
-		out := &quorumv1.DirectoryHealth{Path: d.Path, DirectoryId: d.ID.Bytes(), State: quorumv1.DirectoryState_DIRECTORY_STATE_OK}
-		if d.Err != nil {
-			out.State, out.Error = quorumv1.DirectoryState_DIRECTORY_STATE_FAILED, healthText(d.Err)
-		}
-		list = append(list, out)
-	}
-	return list
-}
-
 func (b *Broker) fetchFailures(img *fsm.Image) (list []*quorumv1.FetchFailure) {
 	for _, f := range b.replicas.FetchFailures() {
 		out := &quorumv1.FetchFailure{

@@ -26,8 +26,8 @@ import (
 	"github.com/skiffmq/skiff/cmd/test/records"
 )
 
-// diskBytes is the size of the disk that fills up.
-const diskBytes = 32 << 20
+// diskBytes is the size of the disk that fails.
+const diskBytes = 300 << 20
 
 // diskID is the broker that has a disk of its own.
 const diskID int32 = 3
@@ -35,10 +35,11 @@ const diskID int32 = 3
 // quickly is the minimum metadata age of clients. Their default of 5 s would dominate the test's duration.
 const quickly = 50 * time.Millisecond
 
-// diskBroker is a broker whose second log directory is a small disk in a private mount namespace.
+// diskBroker is a broker whose second log directory is a disk of its own.
 type diskBroker struct {
-	cmd *exec.Cmd
-	// dirs are the log directories. The second is on the small disk.
+	cmd  *exec.Cmd
+	disk *harness.Disk
+	// dirs are the log directories. The second is on disk.
 	dirs []string
 	// admin is the address of its admin server, and log the path of its log file.
 	admin, log string
@@ -53,17 +54,14 @@ func startDiskBroker(t *testing.T, cluster *harness.Cluster) *diskBroker {
 	t.Helper()
 	base := t.TempDir()
 	b := &diskBroker{dirs: []string{filepath.Join(base, "one"), filepath.Join(base, "two")}, log: filepath.Join(base, "log"), ended: make(chan error, 1)}
-	if err := os.Mkdir(b.dirs[1], 0o750); err != nil {
-		t.Fatal(err)
-	}
-	script := fmt.Sprintf("mount -t tmpfs -o size=%d skiff-disk %s && exec \"$@\"", diskBytes, b.dirs[1])
-	args := []string{"--mount", "--propagation", "private", "sh", "-c", script, "sh", harness.Binary(t), "brokerd",
+	b.disk = harness.MountDisks(t, base, harness.Ext4, diskBytes, "two")["two"]
+	args := []string{"brokerd",
 		"--set", fmt.Sprintf("node.id=%d", diskID), "--set", "log.dirs=" + strings.Join(b.dirs, ","),
 		"--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "admin.listeners=127.0.0.1:0",
 		"--set", "broker.session.timeout.ms=3000",
 		"--set", "controller.quorum.bootstrap.servers=" + strings.Join(cluster.Controllers(), ","),
 	}
-	b.cmd = exec.Command("unshare", args...) // each command execs the next, so this pid is the broker's
+	b.cmd = exec.Command(harness.Binary(t), args...)
 	log, err := os.Create(b.log)
 	if err != nil {
 		t.Fatal(err)
@@ -110,24 +108,6 @@ func (b *diskBroker) get(path string) (string, error) {
 	return string(body), err
 }
 
-// fill fills the disk completely.
-func (b *diskBroker) fill(t *testing.T) {
-	t.Helper()
-	name := fmt.Sprintf("/proc/%d/root%s", b.cmd.Process.Pid, filepath.Join(b.dirs[1], "ballast"))
-	f, err := os.Create(name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	for block := make([]byte, 64<<10); len(block) > 0; {
-		if _, err := f.Write(block); errors.Is(err, syscall.ENOSPC) {
-			block = block[:len(block)/2]
-		} else if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // held returns the broker's partitions of a topic, by log directory.
 func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept, lost []int32, failure error) {
 	t.Helper()
@@ -145,10 +125,10 @@ func (b *diskBroker) held(t *testing.T, admin *kadm.Client, topic string) (kept,
 	return list(b.dirs[0]), list(b.dirs[1]), dirs[b.dirs[1]].Err
 }
 
-// One disk of a real broker process fills up while a producer writes with acks=all.
-func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
+// One disk of a real broker process becomes read-only while a producer writes with acks=all.
+func TestAFailedDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	t.Parallel()
-	harness.NeedMounts(t)
+	harness.NeedDisks(t, harness.Ext4)
 	const topic, partitions = "disks", 6
 	cluster := harness.Start(t, harness.Options{Controllers: 1, Brokers: 2})
 	b := startDiskBroker(t, cluster)
@@ -175,7 +155,9 @@ func TestAFullDiskCostsABrokerOnlyWhatIsOnIt(t *testing.T) {
 	go func() { produced <- producer.Run(span, drain) }()
 	awaitProgress(t, producer)
 	before := partitionsOf(t, view, topic)
-	b.fill(t)
+	if err := b.disk.MakeReadOnly(); err != nil {
+		t.Fatal(err)
+	}
 	awaitISRWithout(t, view, topic, lost, diskID)
 	awaitProgress(t, producer)
 	endSpan()
