@@ -202,7 +202,7 @@ func (l *Log) resumeCleaning(names []string) ([]string, error) {
 		var err error
 		switch {
 		case m.replaces() && name == fresh:
-			err = fsys.Rename(filepath.Join(l.dir, fresh), segmentFile(l.dir, m.base, logSuffix))
+			err = noSpace(fsys.Rename(filepath.Join(l.dir, fresh), segmentFile(l.dir, m.base, logSuffix)))
 		case strings.HasSuffix(name, cleanedSuffix), m.replaced(name):
 			err = removeFile(fsys, filepath.Join(l.dir, name))
 		default:

@@ -99,7 +99,9 @@ func (p *Partition) flush() {
 	p.flushing.overdue = false
 	p.mu.Unlock()
 
+	began := p.dir.pending().Begin()
 	err := p.log.Flush()
+	p.dir.pending().End(began)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,7 +9,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd/partlog"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/disk"
 )
 
 // reopenInterval is how often the broker retries logs that it could not open for lack of file descriptors or space.
@@ -40,6 +42,9 @@ func hintFiles(err error) error {
 // notOpened classifies an error from partlog.Open. If a new log could not be created for lack of file descriptors, the
 // replica is not reported as lost, because that would prevent a later attempt from creating it.
 func notOpened(d *directory, id fsm.PartitionID, err error) error {
+	if disk.IsFull(err) && !errors.Is(err, partlog.ErrNoSpace) {
+		err = fmt.Errorf("%w: %w", partlog.ErrStorage, err) // an fsync has failed, and must not be retried
+	}
 	if outOfFiles(err) {
 		if _, missing := os.Stat(d.strays.PartitionDir(id)); errors.Is(missing, fs.ErrNotExist) {
 			return fmt.Errorf("%w: %w", ErrUnreadable, hintFiles(err))
