@@ -84,6 +84,9 @@ func (p Partition) String() string {
 	if p.Recovering {
 		b.WriteString(" recovering")
 	}
+	if p.UncleanEpoch != 0 {
+		fmt.Fprintf(&b, " unclean epoch %d", p.UncleanEpoch)
+	}
 	if p.AwaitingInventory {
 		b.WriteString(" awaiting inventory")
 	}

@@ -244,7 +244,15 @@ func (p *Partition) words() words {
 		{"replicas", listWords(p.Replicas)}, {"isr", listWords(p.ISR)}, {"adding", listWords(p.Adding)}, {"removing", listWords(p.Removing)},
 		{"elr", listWords(p.ELR)}, {"last known elr", listWords(p.LastKnownELR)}, {"directories", listWords(p.Directories)},
 		{"recovering", flagWord(p.Recovering)}, {"awaiting inventory", flagWord(p.AwaitingInventory)},
+		{"unclean epoch", epochWord(p.UncleanEpoch)},
 	}
+}
+
+func epochWord(epoch int32) string {
+	if epoch == 0 {
+		return ""
+	}
+	return strconv.Itoa(int(epoch))
 }
 
 func leaderWord(id int32) string {

@@ -238,6 +238,9 @@ func (p *Partition) sum(id PartitionID, v DigestVersion) sum {
 	c = c.int32s(p.ELR)
 	c = c.int32s(p.LastKnownELR)
 	c = c.uuids(p.Directories)
+	if p.UncleanEpoch != 0 { // so that the digests of earlier levels stay the same
+		c = c.int32(p.UncleanEpoch)
+	}
 	return c.sumBy(v)
 }
 

@@ -105,6 +105,7 @@ func TestDigestTellsObjectsApart(t *testing.T) {
 	partition("leader", func(p *Partition) { p.Leader = NoLeader })
 	partition("leader epoch", func(p *Partition) { p.LeaderEpoch = 1 })
 	partition("partition epoch", func(p *Partition) { p.PartitionEpoch = 1 })
+	partition("unclean epoch", func(p *Partition) { p.UncleanEpoch = 1 })
 	partition("recovering", func(p *Partition) { p.Recovering = true })
 	partition("awaiting inventory", func(p *Partition) { p.AwaitingInventory = true })
 	partition("ELR", func(p *Partition) { p.ELR = []int32{1} })

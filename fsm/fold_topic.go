@@ -171,6 +171,9 @@ func (f *fold) partitionChange(r *metadatav1.PartitionChange) error {
 	if err != nil {
 		return violation(9, object.String(), "%v", err)
 	}
+	if p.electedUncleanly(&old) && f.img.Level() >= Level3 { // derived like the other epochs, so no decision can forget it
+		p.UncleanEpoch = p.LeaderEpoch
+	}
 	if b := p.check(object); b != nil {
 		return b
 	}

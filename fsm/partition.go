@@ -52,6 +52,9 @@ type Partition struct {
 	PartitionEpoch int32
 	// Recovering is true after an unclean election. It is Kafka's leader recovery state RECOVERING (KIP-704).
 	Recovering bool
+	// UncleanEpoch is the leader epoch of the latest unclean election, or 0. Unlike Recovering it stays, so a replica
+	// that returns much later can see that it may have records which the election gave up. It is 0 below Level3.
+	UncleanEpoch int32
 	// AwaitingInventory is true while the controller waits for the replicas to report their logs, for example after a
 	// restore. Invariant: the partition then has no leader and an empty ISR.
 	AwaitingInventory bool
@@ -76,6 +79,7 @@ func (p *Partition) Record(id PartitionID) *metadatav1.Partition {
 		LeaderEpoch:            p.LeaderEpoch,
 		PartitionEpoch:         p.PartitionEpoch,
 		Recovering:             p.Recovering,
+		UncleanLeaderEpoch:     p.UncleanEpoch,
 		AwaitingInventory:      p.AwaitingInventory,
 		EligibleLeaderReplicas: p.ELR,
 		LastKnownElr:           p.LastKnownELR,
@@ -97,6 +101,7 @@ func partitionFromRecord(r *metadatav1.Partition) (Partition, error) {
 		LeaderEpoch:       r.GetLeaderEpoch(),
 		PartitionEpoch:    r.GetPartitionEpoch(),
 		Recovering:        r.GetRecovering(),
+		UncleanEpoch:      r.GetUncleanLeaderEpoch(),
 		AwaitingInventory: r.GetAwaitingInventory(),
 		ELR:               slices.Clone(r.GetEligibleLeaderReplicas()),
 		LastKnownELR:      slices.Clone(r.GetLastKnownElr()),
@@ -119,7 +124,7 @@ func (p *Partition) equal(q *Partition) bool {
 	return slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.ISR, q.ISR) &&
 		slices.Equal(p.Adding, q.Adding) && slices.Equal(p.Removing, q.Removing) &&
 		p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch &&
-		p.Recovering == q.Recovering && p.AwaitingInventory == q.AwaitingInventory &&
+		p.Recovering == q.Recovering && p.UncleanEpoch == q.UncleanEpoch && p.AwaitingInventory == q.AwaitingInventory &&
 		slices.Equal(p.ELR, q.ELR) && slices.Equal(p.LastKnownELR, q.LastKnownELR) &&
 		slices.Equal(p.Directories, q.Directories)
 }
@@ -141,6 +146,9 @@ func (p *Partition) check(object partitionName) *Violation {
 func (p *Partition) checkEpochs(object partitionName) *Violation {
 	if p.LeaderEpoch < 0 || p.PartitionEpoch < 0 {
 		return violation(9, object.String(), "leader epoch %d or partition epoch %d is negative", p.LeaderEpoch, p.PartitionEpoch)
+	}
+	if p.UncleanEpoch < 0 || p.UncleanEpoch > p.LeaderEpoch {
+		return violation(9, object.String(), "the latest unclean election has leader epoch %d, want 0 to %d", p.UncleanEpoch, p.LeaderEpoch)
 	}
 	return nil
 }

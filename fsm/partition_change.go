@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 )
@@ -67,6 +68,11 @@ func (p *Partition) elect(old *Partition, r *metadatav1.PartitionChange) error {
 	}
 	p.LeaderEpoch++
 	return nil
+}
+
+// electedUncleanly reports whether p has a new leader that old did not list as having all committed records.
+func (p *Partition) electedUncleanly(old *Partition) bool {
+	return p.Recovering && p.Leader != NoLeader && !slices.Contains(old.ISR, p.Leader) && !slices.Contains(old.ELR, p.Leader)
 }
 
 // replaceLists copies the broker lists that r sets. It reports whether r sets any list.

@@ -200,6 +200,7 @@ func (m *repairer) topic(a *imageBuilder, img *Image, t *Topic) {
 func (m *repairer) partition(img *Image, p *Partition, object partitionName) {
 	if v := p.checkEpochs(object); v != nil && m.apply(RepairEpochs, v) {
 		p.LeaderEpoch, p.PartitionEpoch = max(p.LeaderEpoch, 0), max(p.PartitionEpoch, 0)
+		p.UncleanEpoch = min(max(p.UncleanEpoch, 0), p.LeaderEpoch)
 	}
 	if v := p.checkReplicaList(object); v != nil && len(p.Replicas) > 0 && m.apply(RepairReplicas, v) {
 		p.repairReplicas()

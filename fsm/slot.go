@@ -41,9 +41,9 @@ const (
 
 // packSlot packs p, or reports that it does not fit.
 //
-// A partition overflows if it has more than four replicas, a reassignment, an ELR, a last known ELR or recorded
-// directories. Most of these are temporary, and chunk.set packs the partition again afterwards. Directories are not,
-// so brokers with several log directories make the image larger.
+// A partition overflows if it has more than four replicas, a reassignment, an ELR, a last known ELR, recorded
+// directories or a past unclean election. Most of these are temporary, and chunk.set packs the partition again
+// afterwards. The last two are not, so brokers with several log directories make the image larger.
 //
 // An invalid partition, such as one with a leader that is not a replica, also overflows. It is stored unchanged, so
 // that Check can report it and Repair can fix it.
@@ -51,7 +51,7 @@ func packSlot(p *Partition) (slot, bool) {
 	if len(p.Replicas) > inlineReplicas || len(p.ISR) > inlineReplicas {
 		return slot{}, false
 	}
-	if len(p.Adding)+len(p.Removing)+len(p.ELR)+len(p.LastKnownELR)+len(p.Directories) != 0 {
+	if len(p.Adding)+len(p.Removing)+len(p.ELR)+len(p.LastKnownELR)+len(p.Directories) != 0 || p.UncleanEpoch != 0 {
 		return slot{}, false
 	}
 	s := slot{leaderEpoch: p.LeaderEpoch, partitionEpoch: p.PartitionEpoch, leader: -1}

@@ -26,6 +26,7 @@ const (
 	fieldELR
 	fieldLastKnownELR
 	fieldDirectories
+	fieldUncleanEpoch // rare, so only the library decodes it
 )
 
 // partitionKind is the field number of Record.partition.
@@ -56,7 +57,7 @@ func appendPartition(b []byte, id PartitionID, p *Partition) []byte {
 		b = protowire.AppendTag(b, fieldDirectories, protowire.BytesType)
 		b = protowire.AppendBytes(b, p.Directories[i][:])
 	}
-	return b
+	return appendInt32(b, fieldUncleanEpoch, p.UncleanEpoch)
 }
 
 // appendInt32 appends a number, which protobuf leaves out when it is 0.

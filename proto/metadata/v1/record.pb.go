@@ -1281,9 +1281,11 @@ type Partition struct {
 	// last_known_elr is KIP-966's last known leader list.
 	LastKnownElr []int32 `protobuf:"varint,13,rep,packed,name=last_known_elr,json=lastKnownElr,proto3" json:"last_known_elr,omitempty"`
 	// directories of the replicas (16 bytes each), in the order of replicas; empty when none is known.
-	Directories   [][]byte `protobuf:"bytes,14,rep,name=directories,proto3" json:"directories,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Directories [][]byte `protobuf:"bytes,14,rep,name=directories,proto3" json:"directories,omitempty"`
+	// unclean_leader_epoch is the leader epoch of the latest unclean election, or 0. The fold derives it from level 3 on.
+	UncleanLeaderEpoch int32 `protobuf:"varint,15,opt,name=unclean_leader_epoch,json=uncleanLeaderEpoch,proto3" json:"unclean_leader_epoch,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
@@ -1412,6 +1414,13 @@ func (x *Partition) GetDirectories() [][]byte {
 		return x.Directories
 	}
 	return nil
+}
+
+func (x *Partition) GetUncleanLeaderEpoch() int32 {
+	if x != nil {
+		return x.UncleanLeaderEpoch
+	}
+	return 0
 }
 
 // PartitionChange says what changed in a partition (Kafka's PartitionChangeRecord). An absent field did not change.
@@ -3644,7 +3653,7 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\"(\n" +
 	"\vRemoveTopic\x12\x19\n" +
-	"\btopic_id\x18\x01 \x01(\fR\atopicId\"\x82\x04\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\"\xb4\x04\n" +
 	"\tPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12\x1a\n" +
@@ -3662,7 +3671,8 @@ const file_metadata_v1_record_proto_rawDesc = "" +
 	"\x12awaiting_inventory\x18\v \x01(\bR\x11awaitingInventory\x128\n" +
 	"\x18eligible_leader_replicas\x18\f \x03(\x05R\x16eligibleLeaderReplicas\x12$\n" +
 	"\x0elast_known_elr\x18\r \x03(\x05R\flastKnownElr\x12 \n" +
-	"\vdirectories\x18\x0e \x03(\fR\vdirectories\"\x82\a\n" +
+	"\vdirectories\x18\x0e \x03(\fR\vdirectories\x120\n" +
+	"\x14unclean_leader_epoch\x18\x0f \x01(\x05R\x12uncleanLeaderEpoch\"\x82\a\n" +
 	"\x0fPartitionChange\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12!\n" +
 	"\fpartition_id\x18\x02 \x01(\x05R\vpartitionId\x12-\n" +
