@@ -81,6 +81,7 @@ func (b *Broker) reportPositions(ctx context.Context) {
 		if img := b.metadata.Image(); img != nil {
 			p := b.witness.position(img)
 			p.BrokerId, p.Faulty = b.cfg.NodeID, b.metadata.Alarm() != nil
+			p.Intact = b.intactSince != unknownEpoch || b.previousEpoch >= 0
 			b.client.ReportPosition(ctx, p, img)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/brokerdtest"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
@@ -91,4 +92,31 @@ func quietImage(c *brokerdtest.Cluster) *fsm.Image {
 	time.Sleep(3 * time.Second)
 	c.AwaitSame()
 	return c.Image()
+}
+
+// Brokers sync their metadata once a second. After a power failure they may have forgotten what they acknowledged.
+func TestTheRecoveryReportAdmitsWhatAPowerFailureMayHaveLost(t *testing.T) {
+	const excluded, admitted = "no broker has them", "these brokers may have lost power: 2\n"
+	for nextBoot, want := range map[string]string{"first boot": excluded, "second boot": admitted} {
+		t.Run(nextBoot, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				boot := "first boot"
+				c := brokerdtest.New(t, 1, 2, func(cfg *brokerd.Config) { cfg.BootID = boot })
+				quietImage(c)
+				c.DestroyQuorum()
+				c.Crash(c.Brokers[1])
+				boot = nextBoot
+				c.Start(c.Brokers[1])
+				c.Quorum.Start(c.Quorum.Nodes[0])
+				time.Sleep(20 * time.Second)
+				done, err := recoverQuorum(t, c, c.Quorum.Voters(), bootstrap.Recovery{DryRun: true})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if text := done.Report.String(); !strings.Contains(text, want) || strings.Contains(text, excluded) == strings.Contains(text, admitted) {
+					t.Fatalf("want only %q in:\n%s", want, text)
+				}
+			})
+		})
+	}
 }

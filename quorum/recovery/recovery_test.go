@@ -32,7 +32,10 @@ func disk(name string, committed Position, tail ...Position) Witness {
 
 func stopped(w Witness) Witness { w.Unusable = "it has stopped"; return w }
 
-func heard(w Witness, p Position) Witness { w.Announced, w.VerifiedMs = p, 1500; return w }
+func heard(w Witness, p Position) Witness {
+	w.Announced, w.VerifiedMs, w.Intact = p, 1500, true
+	return w
+}
 
 func inLineage(w Witness, number uint64, uuid byte) Witness {
 	w.Lineage = fsm.LineageID{Number: number, UUID: fsm.UUID{uuid}}

@@ -61,6 +61,9 @@ type Unknown struct {
 	AcknowledgedAfter time.Time `json:"acknowledged_after,omitzero"`
 	// AbsentBrokers lists the registered brokers whose copy was not available. They may have newer metadata.
 	AbsentBrokers []int32 `json:"absent_brokers"`
+	// UnprovenBrokers lists the available brokers that may have lost power. A broker syncs its metadata once a second,
+	// so such a broker may have acknowledged changes that its copy lacks.
+	UnprovenBrokers []int32 `json:"unproven_brokers"`
 }
 
 // Report returns the report for the choice. brokers holds the ids of the brokers that are registered in the copy.
@@ -91,7 +94,15 @@ func (c *Choice) Report(brokers []int32) *Report {
 			r.Unknown.AbsentBrokers = slices.DeleteFunc(r.Unknown.AbsentBrokers, func(id int32) bool { return id == w.BrokerID })
 		}
 	}
+	r.Unknown.UnprovenBrokers = c.unproven(brokers, r.Unknown.AbsentBrokers)
 	return r
+}
+
+// unproven returns the brokers that are not absent, but that cannot prove that they kept their unsynced metadata.
+func (c *Choice) unproven(brokers, absent []int32) []int32 {
+	return slices.DeleteFunc(append([]int32{}, brokers...), func(id int32) bool {
+		return slices.Contains(absent, id) || slices.ContainsFunc(c.Witnesses, func(w Witness) bool { return w.BrokerID == id && w.Intact })
+	})
 }
 
 // provedBy names the witnesses that prove that all records below next were committed.

@@ -59,8 +59,16 @@ func (r *Report) unknownLines() []string {
 	if at := r.Unknown.AcknowledgedAfter; !at.IsZero() {
 		lines = append(lines, "no such change was acknowledged before "+at.Format(timeLayout))
 	}
-	if absent := r.Unknown.AbsentBrokers; len(absent) > 0 {
-		return append(lines, "these brokers were not available and may have more: "+strings.Trim(fmt.Sprint(absent), "[]"))
+	absent, unproven := r.Unknown.AbsentBrokers, r.Unknown.UnprovenBrokers
+	if len(absent) > 0 {
+		lines = append(lines, "these brokers were not available and may have more: "+strings.Trim(fmt.Sprint(absent), "[]"))
+	}
+	if len(unproven) > 0 {
+		lines = append(lines, "these brokers may have lost power: "+strings.Trim(fmt.Sprint(unproven), "[]"),
+			"if so, changes that were acknowledged in the last second before that may be gone, and so may unsynced records")
+	}
+	if len(absent)+len(unproven) > 0 {
+		return lines
 	}
 	return append(lines, "no broker has them; only this tool, or a Kafka request that waited for its full timeout, may have reported them as done")
 }

@@ -27,6 +27,8 @@ type Witness struct {
 	Announced Position
 	// VerifiedMs is a time in Unix milliseconds, or 0. Announced includes every change acknowledged before that time.
 	VerifiedMs int64
+	// Intact is true for a broker that cannot have lost unsynced metadata: it kept running, or its machine did.
+	Intact bool
 	// Tail holds the batches of a quorum disk after Committed, oldest first.
 	Tail []Change
 	// Log is nil unless the witness is a quorum disk.
@@ -73,6 +75,7 @@ func FromBroker(b *quorumv1.BrokerPosition) (Witness, error) {
 	w := Witness{
 		Name: fmt.Sprintf("broker %d", b.GetBrokerId()), BrokerID: b.GetBrokerId(), ClusterID: b.GetClusterId(),
 		Committed: PositionFromProto(b.GetApplied()), Announced: PositionFromProto(b.GetAnnounced()), VerifiedMs: b.GetLeaderVerifiedMs(),
+		Intact: b.GetIntact() || b.GetLeaderVerifiedMs() > 0,
 	}
 	if b.GetFaulty() {
 		w.Unusable = digestMismatch

@@ -100,7 +100,10 @@ type BrokerPosition struct {
 	LastBatchTimeMs int64 `protobuf:"varint,9,opt,name=last_batch_time_ms,json=lastBatchTimeMs,proto3" json:"last_batch_time_ms,omitempty"`
 	// lost is true if the quorum lacks this position. It is set only in an InspectResponse. A node that has not detected
 	// a rollback sets it only for a recent report, and only if it has applied other records at the same offsets.
-	Lost          bool `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`
+	Lost bool `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`
+	// intact is true if the broker can prove that it has kept its unsynced writes: it stopped cleanly, or its machine has
+	// not restarted.
+	Intact        bool `protobuf:"varint,11,opt,name=intact,proto3" json:"intact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +204,13 @@ func (x *BrokerPosition) GetLastBatchTimeMs() int64 {
 func (x *BrokerPosition) GetLost() bool {
 	if x != nil {
 		return x.Lost
+	}
+	return false
+}
+
+func (x *BrokerPosition) GetIntact() bool {
+	if x != nil {
+		return x.Intact
 	}
 	return false
 }
@@ -1206,7 +1216,7 @@ const file_quorum_v1_recovery_proto_rawDesc = "" +
 	"\x18quorum/v1/recovery.proto\x12\tquorum.v1\x1a\x18metadata/v1/record.proto\x1a\x16quorum/v1/quorum.proto\"g\n" +
 	"\bPosition\x12)\n" +
 	"\x10controller_epoch\x18\x01 \x01(\x03R\x0fcontrollerEpoch\x120\n" +
-	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\"\xfe\x02\n" +
+	"\x14next_metadata_offset\x18\x02 \x01(\x03R\x12nextMetadataOffset\"\x96\x03\n" +
 	"\x0eBrokerPosition\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x1d\n" +
 	"\n" +
@@ -1219,7 +1229,8 @@ const file_quorum_v1_recovery_proto_rawDesc = "" +
 	"\x06age_ms\x18\b \x01(\x03R\x05ageMs\x12+\n" +
 	"\x12last_batch_time_ms\x18\t \x01(\x03R\x0flastBatchTimeMs\x12\x12\n" +
 	"\x04lost\x18\n" +
-	" \x01(\bR\x04lost\"N\n" +
+	" \x01(\bR\x04lost\x12\x16\n" +
+	"\x06intact\x18\v \x01(\bR\x06intact\"N\n" +
 	"\x15ReportPositionRequest\x125\n" +
 	"\bposition\x18\x01 \x01(\v2\x19.quorum.v1.BrokerPositionR\bposition\"Q\n" +
 	"\x16ReportPositionResponse\x12\x16\n" +
