@@ -61,6 +61,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		FailedReplicas: b.failedReplicas(img),
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
 	}
+	addGivenUp(h, b.replicas.GivenUp())
 	if cause := b.exitError.Load(); cause != nil {
 		h.ExitError = healthText(*cause)
 	}

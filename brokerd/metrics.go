@@ -63,6 +63,7 @@ var metrics = []metric{
 	counter("skiff_broker_log_compacted_bytes_total", "Bytes removed by log compaction.", func(s Status) int64 { return s.Replicas.BytesCleaned }),
 	gauge("kafka_log_logcleanermanager_uncleanable_partitions_count", "Partitions that are no longer compacted because their log is damaged.", func(s Status) float64 { return float64(s.Replicas.Uncleanable) }),
 	counter("skiff_broker_truncations_total", "Log truncations to match a leader.", func(s Status) int64 { return s.Replicas.Truncations }),
+	gauge("skiff_broker_given_up_tails", "Ranges of records that an election gave up and that may have been acknowledged. Each counts until its file in stray/ is purged.", func(s Status) float64 { return float64(s.Replicas.GivenUp) }),
 	counter("skiff_broker_fetch_failures_total", "Failed Fetch requests from this broker to a leader.", func(s Status) int64 { return s.Replicas.FetchErrors }),
 	gauge("skiff_broker_fetch_failing_partitions", "Partitions that this broker has failed to copy from their leader for 3 s or longer.", func(s Status) float64 { return float64(s.Replicas.FetchFailing) }),
 	gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed or were unusable at startup.", func(s Status) float64 { return float64(s.Replicas.DirectoriesOffline) }),

@@ -38,6 +38,25 @@ func (l *Log) TruncateTo(offset int64) error {
 	return l.runTruncation(func() error { return l.cut(v, slices.Clip(kept), end, position) })
 }
 
+// SizeFrom returns the base offset of the batch that contains offset, and the size of the log from that batch on. That
+// is what TruncateTo would remove.
+func (l *Log) SizeFrom(offset int64) (base, bytes int64, err error) {
+	err = l.readConsistent(func(v *view, end int64) (err error) {
+		if offset < v.start || offset >= end {
+			return fmt.Errorf("%w: requested offset %d, valid range is %d to %d", ErrOffsetOutOfRange, offset, v.start, end)
+		}
+		first := v.containing(offset)
+		var position int64
+		base, position, err = first.boundary(offset)
+		bytes = -position
+		for _, s := range v.segments[slices.Index(v.segments, first):] {
+			bytes += s.size.Load()
+		}
+		return err
+	})
+	return base, bytes, err
+}
+
 // TruncateFullyAndStartAt empties the log and restarts it at offset. A follower does this when its log ends before the
 // leader's log start offset.
 func (l *Log) TruncateFullyAndStartAt(offset int64) error {

@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
 
 	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/stray"
 	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 )
@@ -99,6 +102,7 @@ func (m *Manager) lead(c fsm.LocalPartition, img *fsm.Image) {
 		m.logRoleError(p, "cannot become leader", err)
 		return
 	}
+	m.noteLoss(p)
 	if c.NewLeaderEpoch {
 		m.logger.Info("became leader", "partition", p.name(), "leader_epoch", c.New.LeaderEpoch, "isr", c.New.ISR, "metadata_offset", img.AppliedOffset())
 	}
@@ -234,6 +238,7 @@ func (m *Manager) openIn(d *directory, id fsm.PartitionID, topic string) (*Parti
 	p.isolated = m.isolated
 	p.plainBytesMax, p.requestFlush = m.cfg.PlainBytesMax, d.committer.add
 	p.settings, p.retained = s, limitsOf(s)
+	p.tails = tailStore{fs: cmp.Or[partlog.FS](opts.FS, partlog.OSFS{}), dir: filepath.Join(d.Path, stray.Dir)}
 	if r := log.Recovered(); r.CutAt >= 0 {
 		m.logger.Warn("log truncated during recovery", "partition", p.name(), "reason", r.String())
 	}

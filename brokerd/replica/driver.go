@@ -44,6 +44,11 @@ func NewPartitionDriver(id fsm.PartitionID, topic string, log *partlog.Log, high
 	return &PartitionDriver{p: p}
 }
 
+// KeepTailsIn sets the directory for the records that the replica cuts off, which must exist.
+func (d *PartitionDriver) KeepTailsIn(fsys partlog.FS, dir string) {
+	d.p.tails = tailStore{fs: fsys, dir: dir}
+}
+
 // Lead makes the replica the leader, or updates its leader state. See Manager.Apply.
 func (d *PartitionDriver) Lead(part fsm.Partition, settings topicconfig.Settings, self int32) error {
 	return d.p.becomeLeader(registration{Partition: part, settings: settings, self: self})

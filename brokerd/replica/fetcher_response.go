@@ -87,17 +87,23 @@ func parseFetchedPartition(item fetchItem, q *kmsg.FetchResponseTopicPartition) 
 	return c, nil
 }
 
-// reportTruncation logs a truncation. Truncating below the high watermark loses committed records. That is expected
-// only after an unclean election, so it is a warning (I17).
+// reportTruncation logs a truncation. It is a warning if the records may have been acknowledged (I17).
 func (f *fetcher) reportTruncation(item fetchItem, t truncation) {
 	if t.none() {
 		return
 	}
 	f.m.counters.truncations.Add(1)
 	fields := []any{"partition", item.p.name(), "leader", f.leader, "leader_epoch", item.leaderEpoch, "from", t.from, "to", t.to, "high_watermark", t.high}
-	if t.belowHigh() {
-		f.m.logger.Warn("truncated below the high watermark to follow the leader", fields...)
-		return
+	if t.kept.Path != "" {
+		fields = append(fields, "first_offset", t.kept.First, "last_offset", t.kept.Last, "path", t.kept.Path)
 	}
-	f.m.logger.Info("truncated to follow the leader", fields...)
+	switch {
+	case t.kept.GivenUp:
+		f.m.logger.Warn("truncated records that may have been acknowledged; print them with `skiff log dump PATH`", fields...)
+		f.m.purgeSoon() // also lists the tail
+	case t.kept.skipped != nil:
+		f.m.logger.Warn("truncated uncommitted records without saving them", append(fields, "error", t.kept.skipped)...)
+	default:
+		f.m.logger.Info("truncated to follow the leader", fields...)
+	}
 }

@@ -77,12 +77,17 @@ type fetchedData struct {
 // applyFetch truncates the log or appends records, as the response demands (I14). It holds roleLock, so that a late
 // response cannot change the log after this broker has become the leader.
 func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
+	kept, err := p.keepTail(c)
+	if err != nil {
+		return truncation{}, err
+	}
 	<-p.roleLock
 	defer func() { p.roleLock <- struct{}{} }()
 	if err := p.checkFollower(c.leaderEpoch); err != nil {
 		return truncation{}, err
 	}
 	t, err := p.updateLog(c)
+	t.kept = kept
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if errors.Is(err, ErrStorage) {
@@ -100,6 +105,7 @@ func (p *Partition) applyFetch(c fetchedData) (truncation, error) {
 func (p *Partition) updateLog(c fetchedData) (truncation, error) {
 	p.mu.Lock()
 	high := p.highWatermark()
+	p.lostTo = 0 // another replica leads
 	p.mu.Unlock()
 	switch {
 	case c.diverging != nil:

@@ -34,6 +34,9 @@ func (m *Manager) runMaintenance(ctx context.Context) {
 			m.shrinkAll()
 		case <-checkpoint.C:
 			m.logIfError("cannot write the high watermark checkpoint", m.checkpoint())
+			if len(m.GivenUp()) > 0 {
+				m.listGivenUp()
+			}
 			if slices.ContainsFunc(m.online(), m.lowOnSpace) {
 				m.purge()
 			}
@@ -63,6 +66,8 @@ func (m *Manager) mayDelete() bool {
 
 // purge deletes strays, and requests a new inventory report if any were deleted.
 func (m *Manager) purge() {
+	m.recordLosses()
+	defer m.listGivenUp()
 	before := m.generation(0)
 	m.logIfError("cannot delete stray replicas", m.purgeStrays(time.Now()))
 	if m.generation(0) != before {

@@ -162,6 +162,8 @@ type Manager struct {
 	retainWake chan struct{}
 	// spaceChanges is space.changes of all directories.
 	spaceChanges atomic.Int64
+	// givenUp is the result of GivenUp. runMaintenance replaces it.
+	givenUp atomic.Pointer[[]stray.Tail]
 
 	stop    context.CancelFunc
 	running sync.WaitGroup
@@ -187,7 +189,9 @@ type Manager struct {
 	unopened map[fsm.PartitionID]error
 	// sessions counts the open fetch sessions of each follower.
 	sessions map[int32]int
-	closed   bool
+	// losses waits for recordLosses. A partition adds at most one while its log is open.
+	losses []loss
+	closed bool
 }
 
 // Open prepares the log directories and starts the manager's goroutines. Logs are opened by the first Apply. Open

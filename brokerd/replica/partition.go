@@ -43,6 +43,7 @@ type Partition struct {
 	requestFlush func(*Partition)
 	// plainBytesMax is Config.PlainBytesMax.
 	plainBytesMax int
+	tails         tailStore
 
 	// roleLock serializes role changes, a follower's writes and DeleteRecords. Receive from it to lock, and send to
 	// unlock. Unlike mu, it may be held during an fsync, and it is acquired before mu. The leader's appends need only
@@ -69,6 +70,8 @@ type Partition struct {
 	flushing flushState
 	// retained is the last limits that retention has applied.
 	retained retentionLimits
+	// lostTo is the checkpointed high watermark if the log was shorter when it was opened; see Manager.noteLoss.
+	lostTo int64
 	// uncleanable is true if compaction found corrupt data. The cleaner skips the log until the broker restarts.
 	uncleanable bool
 	// failed is the error for requests after the log failed, the role was rejected or the partition was closed.
@@ -78,10 +81,12 @@ type Partition struct {
 // newPartition wraps an open log. It clamps the checkpointed high watermark to the log's range, because a crash may
 // have shortened the log.
 func newPartition(id fsm.PartitionID, topic string, log *partlog.Log, high int64) *Partition {
-	high = min(max(high, log.StartOffset()), log.EndOffset())
 	p := &Partition{
-		id: id, topic: topic, log: log, high: high, roleLock: make(chan struct{}, 1),
+		id: id, topic: topic, log: log, high: min(max(high, log.StartOffset()), log.EndOffset()), roleLock: make(chan struct{}, 1),
 		leaderID: noLeader, leaderEpoch: noEpoch, partitionEpoch: noEpoch, requestFlush: func(*Partition) {},
+	}
+	if high > log.EndOffset() {
+		p.lostTo = high
 	}
 	p.roleLock <- struct{}{}
 	return p
@@ -96,6 +101,15 @@ type registration struct {
 
 func (r registration) committed() committed {
 	return committed{replicas: r.Replicas, isr: r.ISR, directories: r.Directories, partitionEpoch: r.PartitionEpoch}
+}
+
+// uncleanEpoch returns the leader epoch of the latest unclean election, or 0. Below level 3 the metadata shows such an
+// election only until a follower has joined the ISR.
+func (r registration) uncleanEpoch() int32 {
+	if r.UncleanEpoch == 0 && r.Recovering {
+		return r.LeaderEpoch
+	}
+	return r.UncleanEpoch
 }
 
 // stale reports whether r is older than the partition's state (I19). That happens when the response to an ISR proposal
@@ -171,7 +185,7 @@ func (p *Partition) becomeFollower(r registration) (newEpoch bool, err error) {
 	}
 	p.failed = nil
 	p.failure.Store(nil)
-	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high}
+	p.follower = &follower{leaderID: r.Leader, leaderEpoch: r.LeaderEpoch, high: p.high, uncleanEpoch: r.uncleanEpoch()}
 	p.scheduleFlush()
 	p.waiters.wakeAll()
 	return true, nil

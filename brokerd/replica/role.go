@@ -235,6 +235,8 @@ type follower struct {
 	// high is the leader's high watermark, limited to the local log end offset. Only truncation lowers it (I12, I17).
 	// It becomes the initial high watermark if this replica is elected.
 	high int64
+	// uncleanEpoch is the leader epoch of the partition's latest unclean election, or 0.
+	uncleanEpoch int32
 }
 
 // updateHigh applies the high watermark from a Fetch response, given the local log end offset. It reports whether the

@@ -58,6 +58,8 @@ type Stats struct {
 	// cannot be compacted.
 	Cleanings, BytesCleaned int64
 	Uncleanable             int
+	// GivenUp is the number of tails in stray/ that may hold acknowledged records.
+	GivenUp int
 }
 
 // Stats returns the current values. It briefly locks every partition.
@@ -74,6 +76,7 @@ func (m *Manager) Stats() Stats {
 	for _, f := range m.FetchFailures() {
 		s.FetchFailing += f.Partitions
 	}
+	s.GivenUp = len(m.GivenUp())
 	for _, p := range m.openPartitions() {
 		s.Partitions++
 		p.count(&s)

@@ -22,7 +22,7 @@ func truncationPoint(diverging EpochEnd, own func(leaderEpoch int32) (int32, int
 }
 
 // truncate removes the diverging end of a follower's log. It reaches below the high watermark only after an unclean
-// election, and the caller logs that (I17).
+// election (I17). keepTail has saved the records.
 func (p *Partition) truncate(diverging EpochEnd, high int64) (truncation, error) {
 	end := p.log.EndOffset()
 	to := truncationPoint(diverging, p.log.EndOffsetForEpoch, end)
@@ -60,7 +60,10 @@ func (p *Partition) restartAt(offset int64) error {
 }
 
 // truncation records the log end offset before and after a truncation, and the high watermark before it.
-type truncation struct{ from, to, high int64 }
+type truncation struct {
+	from, to, high int64
+	kept           keptTail
+}
 
 // none reports whether the log end offset is unchanged.
 func (t truncation) none() bool { return t.from == t.to }

@@ -44,5 +44,8 @@ func (s *Store) ResetAges(lineage fsm.LineageID, now time.Time) error {
 			}
 		}
 	}
+	if err := s.resetTailAges(now); err != nil {
+		return err
+	}
 	return s.do.writeFile(path, want, 0o600)
 }

@@ -28,7 +28,7 @@ type Policy struct {
 	Free func() (int64, error)
 }
 
-// Purge deletes the strays that p selects, oldest first. It also completes deletions that a crash interrupted.
+// Purge deletes the tails and the strays that p selects, oldest first. It also completes deletions that a crash interrupted.
 func (s *Store) Purge(p Policy) error {
 	if err := s.finishPurges(); err != nil {
 		return err
@@ -36,6 +36,10 @@ func (s *Store) Purge(p Policy) error {
 	if p.Free == nil {
 		p.Free = s.free
 	}
+	return errors.Join(s.purgeTails(p), s.purgeReplicas(p))
+}
+
+func (s *Store) purgeReplicas(p Policy) error {
 	list, err := s.List()
 	if err != nil {
 		return err

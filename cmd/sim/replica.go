@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +14,9 @@ import (
 	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 )
+
+// tailsDir is the directory on a replica's disk for the records that it cuts off.
+const tailsDir = "/stray"
 
 // hosted is an open replica: the real Partition and its parked requests.
 type hosted struct {
@@ -161,6 +165,11 @@ func (b *broker) hold(c fsm.LocalPartition) *hosted {
 	h.solo = replica.NewPartitionDriver(id, c.Name, log, d.high, func() replica.DriverEnv {
 		return replica.DriverEnv{Now: b.s.agenda.time(), LagMax: b.s.opt.Lag, Image: b.img}
 	})
+	if err := errors.Join(d.fs.MkdirAll(tailsDir), d.fs.SyncDir("/")); err != nil {
+		b.s.fail(17, "%s cannot create %s: %v", b.name, tailsDir, err)
+		return nil
+	}
+	h.solo.KeepTailsIn(d.fs, tailsDir)
 	b.replicas[id] = h
 	b.s.check.opened(h)
 	return h

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +24,8 @@ type strayReplica struct {
 	Bytes   int64  `json:"bytes"`
 	End     int64  `json:"log_end_offset"`
 	Removed bool   `json:"removed"`
+	// GivenUp marks a tail whose records may have been acknowledged.
+	GivenUp bool `json:"given_up,omitempty"`
 }
 
 // purging holds the flags of `skiff broker purge`.
@@ -32,6 +35,7 @@ type purging struct {
 	topic            string
 	olderThan        time.Duration
 	yes, force       bool
+	givenUp          bool
 }
 
 func (f *finder) brokerPurge() *cobra.Command {
@@ -45,6 +49,10 @@ A replica becomes a stray when its topic is deleted or it is moved to another br
 keeps it for log.stray.retention.ms, or until disk space is low. This command works directly on the
 data directory; the broker may be running.
 
+The records that a follower has truncated are kept in the same way, as files that end in .tail.
+Those that may have been acknowledged end in .given-up.tail. Print them with skiff log dump. Only
+--given-up deletes them, which also ends doctor's report of them.
+
 After a restore, strays may be the only copy of topics that are newer than the snapshot. Until the
 restore is confirmed, deleting them requires --force.`,
 		Example: "  skiff broker purge --data-dir /var/lib/skiff/b1\n  skiff broker purge --data-dir /var/lib/skiff/b1 --older-than 2h --yes",
@@ -56,6 +64,7 @@ restore is confirmed, deleting them requires --force.`,
 	flags.StringVar(&p.metadataDir, "metadata-dir", "", "`DIRECTORY` of the broker's metadata log, if it is not inside --data-dir")
 	flags.StringVar(&p.topic, "topic", "", "select only the topic with this `NAME` or id")
 	flags.DurationVar(&p.olderThan, "older-than", 0, "select only replicas that have been strays for at least this long")
+	flags.BoolVar(&p.givenUp, "given-up", false, "select only the truncated records that may have been acknowledged")
 	flags.BoolVar(&p.yes, "yes", false, "delete the selected replicas permanently")
 	flags.BoolVar(&p.force, "force", false, "delete even if a restore is not confirmed yet")
 	return cmd
@@ -81,6 +90,11 @@ func (p *purging) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	tails, err := p.purgeTails(store)
+	if err != nil {
+		return err
+	}
+	list = append(list, tails...)
 	table := output.Rows{Head: []string{"stray", "topic", "since", "bytes", "removed"}}
 	for _, r := range list {
 		table.Add(r.Stray, r.Topic, r.Since, r.Bytes, r.Removed)
@@ -90,6 +104,9 @@ func (p *purging) run(cmd *cobra.Command) error {
 	}
 	if !p.yes && len(list) > 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "nothing was removed; pass --yes to delete these replicas permanently")
+	}
+	if !p.givenUp && slices.ContainsFunc(tails, func(r strayReplica) bool { return r.GivenUp }) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "files that end in .given-up.tail may hold acknowledged records; print them with `skiff log dump FILE`, and delete them with --given-up --yes")
 	}
 	return nil
 }
@@ -111,6 +128,11 @@ func (p *purging) checkConfirmed() error {
 	return nil
 }
 
+// selects reports whether --older-than and --topic match.
+func (p *purging) selects(age time.Duration, topic, topicID string) bool {
+	return age >= p.olderThan && (p.topic == "" || p.topic == topic || p.topic == topicID)
+}
+
 // purge returns the strays that match the flags. With --yes it also deletes them.
 func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 	strays, err := store.List()
@@ -120,7 +142,7 @@ func (p *purging) purge(store *stray.Store) ([]strayReplica, error) {
 	list := []strayReplica{}
 	for _, st := range strays {
 		age := time.Since(st.Counted)
-		if age < p.olderThan || p.topic != "" && p.topic != st.Topic.Name && p.topic != st.ID.Topic.String() {
+		if p.givenUp || !p.selects(age, st.Topic.Name, st.ID.Topic.String()) {
 			continue
 		}
 		r := strayReplica{Stray: st.String(), Topic: st.Topic.Name, Since: st.Since.UTC().Format(time.RFC3339), AgeMs: age.Milliseconds()}

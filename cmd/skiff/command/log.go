@@ -5,7 +5,7 @@ import (
 )
 
 func logCommand() *cobra.Command {
-	cmd := parentCommand("log", "Inspect the metadata log on a node's disk")
+	cmd := parentCommand("log", "Inspect the metadata log or the records on a node's disk")
 	cmd.AddCommand(logDump())
 	return cmd
 }

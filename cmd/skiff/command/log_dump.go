@@ -42,16 +42,20 @@ func logDump() *cobra.Command {
 	d := &dump{}
 	var topic string
 	cmd := &cobra.Command{
-		Use:   "dump NODE|DIRECTORY",
-		Short: "Print the entries of a node's metadata log",
+		Use:   "dump NODE|DIRECTORY|FILE",
+		Short: "Print a node's metadata log, or the records of a replica",
 		Long: `Print the Raft log of a quorum node, or the metadata log of a broker. Pass a data directory, or the
 name of a node in a local cluster, such as c1 or b1.
 
 The command only reads, so the node may be running. The last entries of a Raft log may be
 uncommitted, and may be replaced later.
 
---topic finds a topic by name only if its creation is still in the log. Otherwise pass the topic id.`,
-		Example: "  skiff log dump c1 --from 20\n  skiff log dump b1 --topic orders\n  skiff log dump /var/lib/skiff/quorum -o json",
+--topic finds a topic by name only if its creation is still in the log. Otherwise pass the topic id.
+
+Pass a .tail file in a broker's stray/ directory to print the records that a replica has truncated,
+or the directory of a replica to print all its records. --from, --to and --limit then refer to
+records. JSON shows keys, values and header values in base64, so that no byte is lost.`,
+		Example: "  skiff log dump c1 --from 20\n  skiff log dump b1 --topic orders\n  skiff log dump /var/lib/skiff/quorum -o json\n  skiff log dump /var/lib/skiff/broker/stray/NAME.given-up.tail -o json",
 		Args:    oneArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d.w, d.json = cmd.OutOrStdout(), format == output.JSON
@@ -64,7 +68,7 @@ uncommitted, and may be replaced later.
 			if topic != "" {
 				d.topic = newTopicFilter(topic)
 			}
-			err := d.directory(nodeDirectory(args[0], data))
+			err := d.path(nodeDirectory(args[0], data), cmd.ErrOrStderr())
 			if errors.Is(err, errEnough) {
 				return nil
 			}
@@ -94,6 +98,22 @@ func nodeDirectory(arg, data string) string {
 func isDirectory(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
+}
+
+// path prints a tail, a replica or the log of a node.
+func (d *dump) path(path string, notes io.Writer) error {
+	_, err := os.Stat(filepath.Join(path, "partition.meta"))
+	isReplica, isTail := err == nil, strings.HasSuffix(path, ".tail")
+	switch {
+	case d.topic != nil && (isReplica || isTail):
+		return config.Usage("remove --topic", "--topic applies only to a metadata log, but %s holds the records of one partition", path)
+	case isTail:
+		return d.tail(path, notes)
+	case isReplica:
+		return d.replica(path)
+	default:
+		return d.directory(path)
+	}
 }
 
 // directory prints the log in the data directory of a quorum node or a broker.

@@ -1,0 +1,188 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/stray"
+)
+
+const (
+	// tailChunkBytes is how much of a tail is copied at a time.
+	tailChunkBytes = 1 << 20
+	// tailMarginBytesMax limits the free space that a copy must leave; see checkFits.
+	tailMarginBytesMax = 256 << 20
+)
+
+// tailStore is the place where a partition saves the records that it cuts off. Without a file system it saves none.
+type tailStore struct {
+	fs  partlog.FS
+	dir string
+}
+
+// keptTail is the result of keepTail. It is zero if the response removes no records that the leader lacks.
+type keptTail struct {
+	stray.Tail
+	// skipped is why records that were never committed could not be saved.
+	skipped error
+}
+
+// keepTail saves the records that applying c will remove (ADR 0085). It returns an error, and the log must stay as it
+// is, if it cannot save records that may have been acknowledged.
+//
+// It runs without roleLock, because a long copy must not delay a role change. Only the caller can truncate the log in
+// this leader epoch, and the copy stops when the epoch ends.
+func (p *Partition) keepTail(c fetchedData) (keptTail, error) {
+	if c.diverging == nil && !c.outOfRange || p.tails.fs == nil {
+		return keptTail{}, nil
+	}
+	t, ok := p.planTail(c)
+	if !ok {
+		return keptTail{}, nil
+	}
+	err := p.saveTail(&t, c.leaderEpoch)
+	switch {
+	case err == nil:
+		return keptTail{Tail: t}, nil
+	case errors.Is(err, errNotFollowing):
+		return keptTail{}, err
+	case t.GivenUp:
+		return keptTail{}, fmt.Errorf("%s is not truncated, because offsets %d to %d may have been acknowledged and cannot be saved: %w", p.name(), t.First, t.Last, err)
+	default:
+		return keptTail{Tail: t, skipped: err}, nil
+	}
+}
+
+// planTail returns the records to save, or false if the response removes none that the leader lacks.
+//
+// Only an unclean election can give up acknowledged records. A log whose last record is older than the latest such
+// election has not been compared with a leader since, however many elections have followed. The high watermark is a
+// second sign, but not a sufficient one: it lags on a follower, and a crash sets it back.
+func (p *Partition) planTail(c fetchedData) (stray.Tail, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.follower == nil || p.leaderEpoch != c.leaderEpoch {
+		return stray.Tail{}, false
+	}
+	start, end := p.log.StartOffset(), p.log.EndOffset()
+	from := end
+	if c.diverging != nil {
+		from = truncationPoint(*c.diverging, p.log.EndOffsetForEpoch, end)
+	}
+	t := stray.Tail{ID: p.id, Topic: p.topic, Last: end - 1, LeaderEpoch: c.leaderEpoch, GivenUp: from < p.follower.high, Since: p.view().now}
+	if lastRecordEpoch(p.log) < p.follower.uncleanEpoch {
+		t.GivenUp, t.LeaderEpoch = true, p.follower.uncleanEpoch
+		if from <= c.logStart {
+			from = start // the leader has deleted the part of its log that would show where the logs diverge
+		}
+	}
+	t.First = max(from, start)
+	return t, t.First < end
+}
+
+// saveTail copies the batches from t.First on. It moves t.First back to the start of its batch, which a truncation
+// removes whole, and sets t.Path.
+func (p *Partition) saveTail(t *stray.Tail, leaderEpoch int32) error {
+	base, size, err := p.log.SizeFrom(t.First)
+	if err != nil {
+		return err
+	}
+	t.First = max(base, p.log.StartOffset())
+	if err := p.dir.checkFits(size); err != nil {
+		return err
+	}
+	t.Path, err = stray.SaveTail(p.tails.fs, p.tails.dir, *t, lastRecordEpoch(p.log), func(w io.Writer) error {
+		for offset := t.First; offset <= t.Last; {
+			read, err := p.log.Read(offset, tailChunkBytes, t.Last+1, true)
+			if err := errors.Join(p.checkFollower(leaderEpoch), err); err != nil {
+				return err
+			}
+			if read.NextOffset <= offset {
+				return fmt.Errorf("no batch at offset %d", offset)
+			}
+			if _, err := w.Write(read.Records); err != nil {
+				return err
+			}
+			offset = read.NextOffset
+		}
+		return nil
+	})
+	return err
+}
+
+// checkFits returns an error unless a copy of that size leaves a margin of free space. The copy exists beside the
+// records until they are cut off, and must not fill the disk for the other partitions.
+func (d *directory) checkFits(bytes int64) error {
+	if d == nil {
+		return nil
+	}
+	free, err := d.freeBytes()
+	if want := bytes + min(bytes, tailMarginBytesMax); err == nil && free < want {
+		err = fmt.Errorf("%s has %d bytes free, want %d; free disk space", d.Path, free, want)
+	}
+	return err
+}
+
+// loss is a range of committed records that a leader has lost, and the place to record that.
+type loss struct {
+	stray.Tail
+	store tailStore
+}
+
+// noteLoss reports a new leader whose log ends below its checkpointed high watermark, for example after a power failure
+// of all replicas. No follower may have a tail to cut off then, so the loss would leave no trace.
+func (m *Manager) noteLoss(p *Partition) {
+	p.mu.Lock()
+	if p.leader == nil || p.lostTo <= p.leader.epochStart {
+		p.mu.Unlock()
+		return
+	}
+	t := stray.Tail{ID: p.id, Topic: p.topic, First: p.leader.epochStart, Last: p.lostTo - 1, LeaderEpoch: p.leaderEpoch, GivenUp: true, Since: time.Now()}
+	p.lostTo = 0
+	p.mu.Unlock()
+	m.logger.Warn("leading without committed records that this broker has lost",
+		"partition", p.name(), "leader_epoch", t.LeaderEpoch, "first_offset", t.First, "last_offset", t.Last)
+	m.mu.Lock()
+	m.losses = append(m.losses, loss{t, p.tails})
+	m.mu.Unlock()
+	m.purgeSoon()
+}
+
+// recordLosses writes a tail without records for each loss, so that it is reported like a tail that was cut off. The
+// maintenance goroutine does that, so that the syncs do not delay role changes.
+func (m *Manager) recordLosses() {
+	m.mu.Lock()
+	losses := m.losses
+	m.losses = nil
+	m.mu.Unlock()
+	for _, l := range losses {
+		_, err := stray.SaveTail(l.store.fs, l.store.dir, l.Tail, l.LeaderEpoch, func(io.Writer) error { return nil })
+		m.logIfError("cannot record the loss of records", err)
+	}
+}
+
+// listGivenUp refreshes the result of GivenUp.
+func (m *Manager) listGivenUp() {
+	var all []stray.Tail
+	for _, d := range m.online() {
+		tails, err := d.strays.GivenUp()
+		if err != nil {
+			m.logError("cannot list the records that were given up", err)
+			return
+		}
+		all = append(all, tails...)
+	}
+	m.givenUp.Store(&all)
+}
+
+// GivenUp returns the tails in stray/ that may hold acknowledged records. It does no I/O, and the result is read-only.
+// A tail that an operator has purged disappears at the next checkpoint of the high watermarks.
+func (m *Manager) GivenUp() []stray.Tail {
+	if tails := m.givenUp.Load(); tails != nil {
+		return *tails
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/skiffmq/skiff/brokerd/partlog"
+	"github.com/skiffmq/skiff/brokerd/partlog/partlogtest"
+	"github.com/skiffmq/skiff/brokerd/recordbatch"
+	"github.com/skiffmq/skiff/brokerd/stray"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
+)
+
+const testTailsDir = "/stray"
+
+// divergedFollower has offsets 0 to 29 of leader epoch 1, synced, in one segment for each batch of ten. It has heard of
+// the high watermark high. It follows in epoch 9, and the latest unclean election was in uncleanEpoch.
+func divergedFollower(t *testing.T, high int64, uncleanEpoch int32) (*testReplica, *partlogtest.CrashFS) {
+	t.Helper()
+	disk := partlogtest.New()
+	b := replicaOn(t, disk)
+	b.copyBatches(1, 10, 10, 10)
+	if _, err := b.applyFetch(fetchedData{leaderEpoch: 1, high: high}); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(b.log.Flush(), disk.MkdirAll(testTailsDir), disk.SyncDir("/")); err != nil {
+		t.Fatal(err)
+	}
+	b.followAfter(uncleanEpoch)
+	return b, disk
+}
+
+func replicaOn(t *testing.T, disk *partlogtest.CrashFS) *testReplica {
+	t.Helper()
+	log, err := partlog.Open("/p", partlog.Options{FS: disk, TopicID: testPartition.Topic, SegmentBytes: 200})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = log.Abandon() }) // fails after a power cut
+	b := &testReplica{Partition: newPartition(testPartition, "t", log, 0), t: t}
+	b.tails, b.newView = tailStore{fs: disk, dir: testTailsDir}, func(topicconfig.Settings) view { return view{now: epochZero} }
+	return b
+}
+
+func (b *testReplica) followAfter(uncleanEpoch int32) {
+	b.t.Helper()
+	r := b.registration(2, 9, 1, 2, 3)
+	r.UncleanEpoch = uncleanEpoch
+	if _, err := b.becomeFollower(r); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+func divergesAt(offset int64) fetchedData {
+	return fetchedData{leaderEpoch: 9, diverging: &EpochEnd{Epoch: 1, EndOffset: offset}}
+}
+
+// keptTails describes each tail by the records that it really has.
+func keptTails(t *testing.T, disk partlog.FS) []string {
+	t.Helper()
+	tails, err := stray.ListTails(disk, testTailsDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var list []string
+	for _, tail := range tails {
+		next := tail.First
+		_, err := stray.ReadTail(disk, tail.Path, func(batch []byte) error {
+			return recordbatch.Iterate(batch, 1<<20, func(r recordbatch.Record) bool {
+				if string(r.Value) == fmt.Sprintf("1/%d", next) {
+					next++
+				}
+				return true
+			})
+		})
+		if err != nil || next != tail.Last+1 {
+			t.Fatalf("%+v has the records below %d: %v", tail, next, err)
+		}
+		list = append(list, fmt.Sprintf("%d-%d given up: %t", tail.First, tail.Last, tail.GivenUp))
+	}
+	return list
+}
+
+func TestAFollowerKeepsWhatItCutsOff(t *testing.T) {
+	deletedBelow := func(c fetchedData, start int64) fetchedData { c.logStart = start; return c }
+	outOfRange := fetchedData{leaderEpoch: 9, outOfRange: true, logStart: 100}
+	for name, c := range map[string]struct {
+		high, start  int64
+		uncleanEpoch int32
+		response     fetchedData
+		want         string
+	}{
+		"an ordinary failover":                      {high: 10, response: divergesAt(10), want: "10-29 given up: false"},
+		"a failover long after an unclean election": {uncleanEpoch: 1, response: divergesAt(20), want: "20-29 given up: false"},
+		"an unclean election many epochs ago":       {uncleanEpoch: 2, response: divergesAt(10), want: "10-29 given up: true"},
+		"a clean election below the high watermark": {high: 20, response: divergesAt(10), want: "10-29 given up: true"},
+		"a cut inside a batch":                      {uncleanEpoch: 2, response: divergesAt(15), want: "10-29 given up: true"},
+		"a cut below the log start offset":          {high: 15, start: 15, response: divergesAt(5), want: "15-29 given up: true"},
+		"the leader has deleted the divergence":     {uncleanEpoch: 2, response: deletedBelow(divergesAt(20), 20), want: "0-29 given up: true"},
+		"the leader has deleted even more":          {uncleanEpoch: 2, response: outOfRange, want: "0-29 given up: true"},
+		"retention has passed the follower":         {high: 30, response: outOfRange},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, disk := divergedFollower(t, c.high, c.uncleanEpoch)
+			if err := b.followStart(c.start); err != nil {
+				t.Fatal(err)
+			}
+			if cut, err := b.applyFetch(c.response); err != nil || cut.none() {
+				t.Fatalf("%+v, %v", cut, err)
+			}
+			if got := strings.Join(keptTails(t, disk.PowerCut()), "; "); got != c.want {
+				t.Fatalf("kept %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// After a power cut at any step, the follower repeats the truncation. One tail must then have all records.
+func TestAPowerCutDuringATruncationLosesNoRecord(t *testing.T) {
+	for step, done := 0, false; !done; step++ {
+		for seed := range uint64(4) {
+			b, disk := divergedFollower(t, 0, 2)
+			disk.CutAfter(step)
+			_, err := b.applyFetch(divergesAt(10))
+			done = err == nil
+			disk = disk.TornPowerCut(rand.New(rand.NewPCG(seed, uint64(step))))
+			b = replicaOn(t, disk)
+			b.followAfter(2)
+			if _, err := b.applyFetch(divergesAt(10)); err != nil || b.log.EndOffset() != 10 {
+				t.Fatalf("step %d: the log ends at %d: %v", step, b.log.EndOffset(), err)
+			}
+			if got := keptTails(t, disk); !slices.Contains(got, "10-29 given up: true") {
+				t.Fatalf("step %d, seed %d: kept %q", step, seed, got)
+			}
+		}
+	}
+}
+
+func TestOnlyUncommittedRecordsAreCutOffWithoutACopy(t *testing.T) {
+	for uncleanEpoch, wantEnd := range map[int32]int64{0: 10, 2: 30} {
+		b, disk := divergedFollower(t, 0, uncleanEpoch)
+		disk.Hook(func(op partlogtest.Op) error {
+			if op.Kind == "write" && strings.HasPrefix(op.Name, testTailsDir) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		_, err := b.applyFetch(divergesAt(10))
+		left, _ := disk.ReadDir(testTailsDir)
+		if b.log.EndOffset() != wantEnd || (err == nil) != (wantEnd == 10) || errors.Is(err, ErrStorage) || len(left) > 0 {
+			t.Fatalf("unclean epoch %d: the log ends at %d, want %d; files %q, error %v", uncleanEpoch, b.log.EndOffset(), wantEnd, left, err)
+		}
+		disk.Hook(nil)
+		if _, err := b.applyFetch(divergesAt(10)); err != nil || b.log.EndOffset() != 10 {
+			t.Fatalf("with free space the log ends at %d: %v", b.log.EndOffset(), err)
+		}
+	}
+}
