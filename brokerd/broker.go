@@ -255,7 +255,7 @@ func (b *Broker) replicaConfig() replica.Config {
 		StrayAge: b.cfg.StrayAge, StrayFreeBytesMin: b.cfg.StrayFreeBytesMin, Past: b.releasePast, InventoryChanged: b.reports.nudge,
 		Security:  wire.Security{TLS: b.cfg.security()[b.cfg.InterBroker].TLS, SASL: b.cfg.InterBrokerSASL},
 		Misplaced: b.assigner.nudge,
-		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS},
+		Log:       partlog.Options{Timestamps: recordbatch.Timestamps(plainBytesMax), Files: b.cfg.Files, FS: b.cfg.LogFS, ProducerExpiration: b.cfg.ProducerExpiration},
 		Logger:    b.logger.Named("replica"),
 	}
 }

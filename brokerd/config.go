@@ -79,6 +79,8 @@ type Config struct {
 	// StrayAge and StrayFreeBytesMin: see replica.Config.
 	StrayAge          time.Duration
 	StrayFreeBytesMin int64
+	// ProducerExpiration is how long a partition remembers an idle idempotent producer. 0 selects the default.
+	ProducerExpiration time.Duration
 	// Topics holds this broker's defaults for topic configs.
 	Topics topicconfig.Static
 	// Access configures the authorization of Kafka requests.

@@ -10,7 +10,7 @@ const (
 	defaultSegmentBytes       = 1 << 30
 	defaultSegmentAge         = 7 * 24 * time.Hour
 	defaultIndexIntervalBytes = 4096
-	defaultMaxBatchBytes      = 64 << 20
+	defaultMaxBatchBytes      = 256 << 20 // the largest request that a broker accepts, so only max.message.bytes is lower
 	defaultProducerExpiration = 24 * time.Hour
 	defaultMaxProducers       = 1 << 16
 )

@@ -82,7 +82,7 @@ func (p *Partition) checkAppend(o AppendOptions, v view) error {
 // because retention depends on it and some clients leave it unset.
 func (p *Partition) validate(records []byte, ac appendContext) error {
 	s := ac.settings
-	h, err := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: int(s.MaxMessageBytes)})
+	h, err := recordbatch.Validate(records, recordbatch.Limits{MaxBytes: max(1, int(s.MaxMessageBytes))}) // 0 would mean no limit
 	if err != nil {
 		return fmt.Errorf("append to %s: %w", p.name(), err)
 	}

@@ -63,6 +63,8 @@ type Broker struct {
 	StrayRetention time.Duration
 	// StrayFreeBytesMin is the free space below which strays are deleted early. 0 disables that.
 	StrayFreeBytesMin int64
+	// ProducerExpiration is how long a partition remembers an idle idempotent producer.
+	ProducerExpiration time.Duration
 	// RequestBytesMax is the maximum size of a request.
 	RequestBytesMax int32
 	// ConnectionIdleMax is the idle timeout of client connections. A negative value disables it.
@@ -123,6 +125,7 @@ func (v *Values) broker() (*Broker, error) {
 		StrayRetention:            v.millis("log.stray.retention.ms"),
 		StrayFreeBytesMin:         v.int64("log.stray.free.bytes.min"),
 		DirectoryFailureTimeout:   v.millis("log.dir.failure.timeout.ms"),
+		ProducerExpiration:        v.millis("producer.id.expiration.ms"),
 		RequestBytesMax:           v.int32("socket.request.max.bytes"),
 		ConnectionIdleMax:         v.millis("connections.max.idle.ms"),
 		Groups:                    v.groups(),
@@ -139,10 +142,23 @@ func (v *Values) broker() (*Broker, error) {
 	if b.Limits, err = v.limits(b.Listeners); err != nil {
 		return nil, err
 	}
-	if b.HeartbeatInterval*2 > b.SessionTimeout {
-		return nil, v.problem("broker.heartbeat.interval.ms", "remove the key to use the default, one sixth of the session timeout", "must be at most half of broker.session.timeout.ms (%d)", b.SessionTimeout.Milliseconds())
+	if err := b.checkTimeouts(v); err != nil {
+		return nil, err
 	}
 	return b, nil
+}
+
+// checkTimeouts rejects timeouts that contradict each other.
+func (b *Broker) checkTimeouts(v *Values) error {
+	switch {
+	case b.ReplicaFetchWait > b.ReplicaLagMax && v.given("replica.fetch.wait.max.ms"):
+		return v.problem("replica.fetch.wait.max.ms", "lower it, or raise replica.lag.time.max.ms", "must be at most replica.lag.time.max.ms (%d)", b.ReplicaLagMax.Milliseconds())
+	case b.Groups.SessionMin > b.Groups.SessionMax:
+		return v.problem("group.min.session.timeout.ms", "lower it, or raise group.max.session.timeout.ms", "no consumer could join, because group.max.session.timeout.ms is %d", b.Groups.SessionMax.Milliseconds())
+	case b.HeartbeatInterval*2 > b.SessionTimeout:
+		return v.problem("broker.heartbeat.interval.ms", "remove the key to use the default, one sixth of the session timeout", "must be at most half of broker.session.timeout.ms (%d)", b.SessionTimeout.Milliseconds())
+	}
+	return nil
 }
 
 func (v *Values) groups() Groups {
@@ -153,7 +169,7 @@ func (v *Values) groups() Groups {
 		MembersMax:            v.int32("group.max.size"),
 		MetadataBytesMax:      v.int32("offset.metadata.max.bytes"),
 		CommitTimeout:         v.millis("offsets.commit.timeout.ms"),
-		OffsetRetention:       time.Duration(v.int64("offsets.retention.minutes")) * time.Minute,
+		OffsetRetention:       v.duration("offsets.retention.minutes", time.Minute),
 		RetentionCheck:        v.millis("offsets.retention.check.interval.ms"),
 		TopicPartitions:       v.int32("offsets.topic.num.partitions"),
 		TopicSegmentBytes:     v.int32("offsets.topic.segment.bytes"),

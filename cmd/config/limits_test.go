@@ -37,3 +37,21 @@ func TestLimitsThatCannotWorkAreRefused(t *testing.T) {
 		refused(t, err, ExitUsage, s.Key, s.Value)
 	}
 }
+
+func TestTimeoutsThatContradictEachOtherAreRefused(t *testing.T) {
+	for _, s := range []Setting{flagged("replica.fetch.wait.max.ms", "30001"), flagged("group.min.session.timeout.ms", "1800001")} {
+		_, err := LoadBroker(brokerFlags(s))
+		refused(t, err, ExitUsage, s.Key, s.Value)
+	}
+}
+
+// The largest value is how Kafka's users keep committed offsets forever.
+func TestLongRetentionsDoNotOverflow(t *testing.T) {
+	b, err := LoadBroker(brokerFlags(flagged("offsets.retention.minutes", "2147483647"), flagged("producer.id.expiration.ms", "2147483647")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if b.Groups.OffsetRetention < 100*365*24*time.Hour || b.ProducerExpiration != 2147483647*time.Millisecond {
+		t.Errorf("offsets are kept for %s, and producer ids for %s", b.Groups.OffsetRetention, b.ProducerExpiration)
+	}
+}

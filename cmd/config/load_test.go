@@ -118,14 +118,14 @@ func TestUnknownVariableOfOursIsRefusedAndOfOthersListed(t *testing.T) {
 		t.Errorf("fix: %q", fix)
 	}
 	v, err := Load(RoleBroker, Input{Env: []string{
-		"KAFKA_BROKERS=a:1", "KAFKA_NUM_IO_THREADS=8", "KAFKA_SSL_PROVIDER=/k", "KAFKA_HEAP_OPTS=-Xmx1g",
+		"KAFKA_BROKERS=a:1", "KAFKA_NUM_IO_THREADS=8", "KAFKA_SSL_PROTOCOL=TLS", "KAFKA_HEAP_OPTS=-Xmx1g",
 		"SKIFF_DATA=/d", "SKIFF_PORT=tcp://10.0.0.1:9092", "SKIFF_PORT_9092_TCP_ADDR=10.0.0.1", "KAFKA_SERVICE_HOST=10.0.0.1",
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []string{
-		"these settings have no effect on this process: KAFKA_NUM_IO_THREADS, KAFKA_SSL_PROVIDER",
+		"these settings have no effect on this process: KAFKA_NUM_IO_THREADS, KAFKA_SSL_PROTOCOL",
 		"these environment variables match no config key: KAFKA_BROKERS",
 	}
 	if !slices.Equal(v.Warnings(), want) {

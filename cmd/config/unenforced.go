@@ -9,7 +9,8 @@ import (
 // unenforced is the key that lets a process start although it cannot enforce some security settings.
 const unenforced = "unenforced.security"
 
-// protection is a Kafka security setting that Skiff cannot enforce. Ignoring it would admit clients that Kafka rejects.
+// protection is a Kafka setting that Skiff cannot enforce. Ignoring it would admit clients that Kafka rejects, or
+// remove records that Kafka keeps.
 type protection struct {
 	// key also matches with the prefix listener.name.NAME.
 	key string
@@ -36,6 +37,11 @@ var protections = []protection{
 	}},
 	{key: "create.topic.policy.class.name", lacks: "the class is not loaded", instead: "set create.topic.policy.max.partitions and the other keys of create.topic.policy"},
 	{key: "alter.config.policy.class.name", lacks: "the class is not loaded, and clients may alter all configs"},
+	{key: "client.quota.callback.class", lacks: "the class is not loaded, so its quotas do not apply", instead: "use `skiff quota set`"},
+	{key: "security.providers", lacks: "the classes are not loaded, and Go's cryptography is used"},
+	{key: "ssl.provider", without: []string{"SunJSSE"}, lacks: "the provider is not loaded, and Go's TLS is used"},
+	{key: "max.decompressed.message.bytes", without: []string{"2147483647", "2147483639"}, lacks: "only the broker's memory limits how far a record batch may expand"},
+	{key: "log.cleaner.enable", without: []string{"true"}, lacks: "compaction runs, and removes old values", instead: "set cleanup.policy or log.cleaner.min.compaction.lag.ms"},
 }
 
 // asksFor returns the protection that a setting enables, if any.

@@ -13,6 +13,11 @@ func TestProtectionThatIsAskedForIsNotIgnored(t *testing.T) {
 		"sasl.server.callback.handler.class":      "com.example.Ldap",
 		"create.topic.policy.class.name":          "com.example.Policy",
 		"alter.config.policy.class.name":          "com.example.Policy",
+		"client.quota.callback.class":             "com.example.Quotas",
+		"security.providers":                      "com.example.Fips",
+		"ssl.provider":                            "BCJSSE",
+		"max.decompressed.message.bytes":          "1000000",
+		"log.cleaner.enable":                      "false",
 	} {
 		t.Run(key, func(t *testing.T) {
 			path := write(t, "server.properties", key+"="+value+"\n")

@@ -11,7 +11,7 @@ import (
 // unusedPrefixes are the groups of Kafka keys that Skiff ignores entirely.
 var unusedPrefixes = []string{
 	"config.providers.", "confluent.", "group.consumer.", "group.coordinator.", "group.share.", "group.streams.", "internal.", "listener.name.", "metrics.", "password.encoder.",
-	"principal.builder.", "producer.id.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
+	"principal.builder.", "remote.", "share.", "telemetry.", "transaction.", "zookeeper.",
 	"sasl.kerberos.", "sasl.login.", "sasl.oauthbearer.assertion.", "sasl.oauthbearer.client.", "sasl.oauthbearer.jwt.",
 }
 
@@ -49,7 +49,7 @@ var unusedKeys = []string{
 	"metadata.max.retention.bytes", "metadata.max.retention.ms", "metric.reporters", "num.io.threads", "num.network.threads",
 	"num.recovery.threads.per.data.dir", "num.replica.alter.log.dirs.threads", "num.replica.fetchers",
 	"offsets.commit.required.acks", "offsets.load.buffer.size", "offsets.topic.compression.codec", "port",
-	"producer.purgatory.purge.interval.requests", "queued.max.requests",
+	"producer.id.expiration.check.interval.ms", "producer.purgatory.purge.interval.requests", "queued.max.requests",
 	"quota.consumer.default", "quota.producer.default",
 	"replica.fetch.backoff.ms", "replica.fetch.max.bytes", "replica.fetch.min.bytes", "replica.fetch.response.max.bytes",
 	"replica.high.watermark.checkpoint.interval.ms", "replica.selector.class", "replica.socket.receive.buffer.bytes",

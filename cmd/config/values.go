@@ -47,10 +47,11 @@ func (v *Values) amount(key string) int64 {
 
 func (v *Values) int32(key string) int32 { return int32(v.int64(key)) }
 
-// millis reads a key in milliseconds. It caps large values and preserves negative ones.
-func (v *Values) millis(key string) time.Duration {
-	const most = int64(1<<63-1) / int64(time.Millisecond)
-	return time.Duration(min(v.int64(key), most)) * time.Millisecond
+func (v *Values) millis(key string) time.Duration { return v.duration(key, time.Millisecond) }
+
+// duration reads a key in the given unit. It caps large values and preserves negative ones.
+func (v *Values) duration(key string, unit time.Duration) time.Duration {
+	return time.Duration(min(v.int64(key), maxInt64/int64(unit))) * unit
 }
 
 // problem returns a usage error that includes the key's value and source.

@@ -16,7 +16,7 @@ import (
 
 const (
 	// defaultResponseBytesMax is larger than the largest record batch that a topic can allow.
-	defaultResponseBytesMax = 128 << 20
+	defaultResponseBytesMax = 320 << 20
 	// defaultTimeout is the default of Options.Timeout.
 	defaultTimeout = 30 * time.Second
 )
@@ -36,7 +36,7 @@ type Options struct {
 	Security
 	// BrokerID is the broker that Dial expects, if the certificate of the server names one.
 	BrokerID int32
-	// ResponseBytesMax is the largest response that is read; 0 means 128 MiB.
+	// ResponseBytesMax is the largest response that is read; 0 means 320 MiB.
 	ResponseBytesMax int
 	// Timeout limits each request, in addition to its context; 0 means 30 s.
 	Timeout time.Duration

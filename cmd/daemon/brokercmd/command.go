@@ -77,6 +77,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	if err != nil {
 		logger.Warn("cannot determine the available memory; running without a limit", "error", err)
 	}
+	lowered, err := checkMemory(cfg, memoryLimit)
+	if err != nil {
+		return err
+	}
+	daemon.LogWarnings(ctx, logger, lowered)
 	settings := brokerConfig(cfg, memoryLimit, logger)
 	stores, err := secureListeners(cfg, &settings, logger)
 	if err != nil {
@@ -134,7 +139,7 @@ func brokerConfig(cfg *config.Broker, memoryLimit int64, logger hclog.Logger) br
 		ControlledShutdown: cfg.ControlledShutdown, ControlledShutdownTimeout: cfg.ControlledShutdownTimeout,
 		LagMax: cfg.ReplicaLagMax, FetchWaitMax: cfg.ReplicaFetchWait, RetentionInterval: cfg.RetentionCheck,
 		CleanInterval: cfg.CleanInterval, CleanMemory: cfg.CleanMemory, CleanBytesPerSecond: cfg.CleanBytesPerSecond,
-		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg),
+		StrayAge: cfg.StrayRetention, StrayFreeBytesMin: freeBytesMin(cfg), ProducerExpiration: cfg.ProducerExpiration,
 		Topics: topicDefaults(cfg), AutoCreateTopics: cfg.AutoCreateTopics, AutoCreated: kafka.TopicDefaults(cfg.Topic), Access: cfg.Access,
 		Groups: groupLimits(cfg.Groups), CommitTimeout: cfg.Groups.CommitTimeout,
 		OffsetsTopic: kafka.OffsetsTopic{

@@ -2,7 +2,9 @@ package brokercmd
 
 import (
 	"cmp"
+	"fmt"
 
+	"github.com/skiffmq/skiff/brokerd"
 	"github.com/skiffmq/skiff/brokerd/kafka"
 	"github.com/skiffmq/skiff/cmd/config"
 )
@@ -22,3 +24,31 @@ func serverLimits(cfg *config.Broker) kafka.Limits {
 	}
 	return out
 }
+
+// checkMemory compares the limits that the operator has set with the broker's memory budgets. A raised request size that
+// cannot hold is refused, because clients would fail. The other limits only make the broker slower, and get a warning.
+//
+// Kafka's sample file sets socket.request.max.bytes to its default. That must not stop a broker with little memory.
+func checkMemory(cfg *config.Broker, memoryLimit int64) (warnings []string, err error) {
+	budgets := brokerd.BudgetsFor(memoryLimit)
+	if asked := int64(cfg.RequestBytesMax); asked > max(budgets.Requests, kafkaRequestBytes) {
+		return nil, config.Usage("lower socket.request.max.bytes, or remove it; a request may use an eighth of the broker's memory, and at most 256 MiB",
+			"configuration: socket.request.max.bytes = %d, but this broker can hold requests of at most %d bytes", asked, budgets.Requests)
+	}
+	for _, l := range []struct {
+		key          string
+		asked, bound int64
+	}{
+		{"socket.request.max.bytes", int64(cfg.RequestBytesMax), budgets.Requests},
+		{"queued.max.request.bytes", cfg.Limits.QueuedRequestBytes, budgets.Requests},
+		{"log.cleaner.dedupe.buffer.size", cfg.CleanMemory, budgets.Cleaner},
+	} {
+		if l.asked > l.bound && cfg.Values.Source(l.key).Kind != config.SourceDefault {
+			warnings = append(warnings, fmt.Sprintf("%s = %d counts as %d, because of the broker's memory budget", l.key, l.asked, l.bound))
+		}
+	}
+	return warnings, nil
+}
+
+// kafkaRequestBytes is Kafka's default of socket.request.max.bytes.
+const kafkaRequestBytes = 100 << 20

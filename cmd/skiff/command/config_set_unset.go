@@ -10,6 +10,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
 	"github.com/skiffmq/skiff/quorum/client"
@@ -109,10 +110,25 @@ func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mut
 		}
 		for _, r := range resp.GetResources() {
 			out.items = append(out.items, target.item(r.GetError()))
+			if r.GetError() == nil {
+				out.notes = append(out.notes, target.warnings(changes)...)
+			}
 		}
 		out.dryRun = resp.GetRehearsal()
 		return out, err
 	}}
+}
+
+// warnings names the changes that are accepted but have no effect.
+func (t configTarget) warnings(changes []*controllerv1.ConfigChange) []string {
+	configs := map[string]*string{}
+	for _, c := range changes {
+		configs[c.GetKey()] = c.Value
+	}
+	if t.kind == metadatav1.ConfigResourceType_CONFIG_RESOURCE_TYPE_TOPIC {
+		return configWarnings(topicconfig.Lookup, configs, 0)
+	}
+	return configWarnings(topicconfig.LookupServer, configs, 0)
 }
 
 // item converts the controller's result for the resource, and adds a next step to errors.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/fsm/topicconfig"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/controller"
@@ -59,6 +60,11 @@ func (f *finder) topicCreate() *cobra.Command {
 					}
 					created = append(created, createdTopic{Name: a.Topic, ID: topicID(a.ID), Partitions: a.NumPartitions, Replicas: a.ReplicationFactor})
 					table.Add(a.Topic, topicID(a.ID), a.NumPartitions, a.ReplicationFactor)
+				}
+				if len(created) > 0 {
+					for _, line := range configWarnings(topicconfig.Lookup, configs, int(created[0].Replicas)) {
+						fmt.Fprintln(output.Escape(cmd.ErrOrStderr()), line)
+					}
 				}
 				return failed.report(cmd.OutOrStdout(), f.format, created, table)
 			})

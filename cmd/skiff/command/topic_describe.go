@@ -116,6 +116,8 @@ func (d describedTopic) addTo(table *output.Rows) {
 		config := key + "=" + d.Configs[key]
 		if k, ok := topicconfig.Lookup(key); ok && k.NoEffect != "" {
 			config += " (no effect)"
+		} else if ok && len(d.Partitions) > 0 && whyIneffective(k, d.Configs[key], len(d.Partitions[0].Replicas)) != "" {
+			config += " (capped at the replication factor)"
 		}
 		configs = append(configs, config)
 	}
