@@ -201,6 +201,9 @@ func (b *Broker) openMetadata() error {
 	if b.past == nil {
 		b.past = previousMetadata(b.cfg.MetadataDir)
 	}
+	if b.past != nil {
+		b.applyDenials(b.past)
+	}
 	b.metadata.Subscribe(b.metadataChanged)
 	return nil
 }

@@ -101,6 +101,8 @@ type Config struct {
 
 	// ControllerTLS secures the connections to the quorum. It is nil for plaintext.
 	ControllerTLS *tlsfiles.Store
+	// AdminTLS is the store of the admin port, or nil. The broker only passes the denied certificates to it.
+	AdminTLS *tlsfiles.Store
 	// Listen and Dial override the network. The default is TCP.
 	Listen func(address string) (net.Listener, error)
 	Dial   func(ctx context.Context, address string) (net.Conn, error)

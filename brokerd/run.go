@@ -134,6 +134,9 @@ func (b *Broker) reportProgress(err error) error {
 // metadataChanged is called for each new image. Images are ignored until they contain the registration of this process,
 // because acting on stale metadata could delete data (I22).
 func (b *Broker) metadataChanged(d *fsm.Delta, img *fsm.Image) {
+	if d.Snapshot || len(d.Security.Denials) > 0 {
+		b.applyDenials(img)
+	}
 	if b.authorizer != nil {
 		b.authorizer.Apply(d, img) // first, because the other steps can wait for the disk
 	}

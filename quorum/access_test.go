@@ -164,8 +164,11 @@ func TestOnlyABrokerCanNameAnotherUser(t *testing.T) {
 		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
 		q.allow("alice", authorizer.Describe, authorizer.Cluster())
 		admin, alice := q.connect(q.as(pki.Client("admin"))), q.connect(q.as(pki.Client("alice")))
-		const forBob = `context {request_id: "0123456789abcdef" cause {principal: "User:bob" client_address: "bobs-host:1"}}`
-		_, err := q.call(q.connect(q.as(pki.Broker(1))), "CreateDelegationToken", forBob)
+		broker := q.connect(q.as(pki.Broker(1)))
+		epoch, err := q.register(broker, 1)
+		q.want(err, "")
+		forBob := `context {request_id: "0123456789abcdef" cause {principal: "User:bob" client_address: "bobs-host:1"} ` + forwardedBy(1, epoch) + "}"
+		_, err = q.call(broker, "CreateDelegationToken", forBob)
 		q.want(err, "")
 		_, err = q.call(alice, "CreateDelegationToken", forBob) // a retry would return the HMAC of bob's token
 		q.want(err, "User:CN=alice did not request")

@@ -15,6 +15,8 @@ import (
 
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/recovery"
+	"github.com/skiffmq/skiff/quorum/rpc"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // Limits of the brokers' reports (I20).
@@ -35,20 +37,32 @@ type brokerPositions struct {
 type reportedPosition struct {
 	*quorumv1.BrokerPosition
 	received time.Time
+	// sender is zero without TLS.
+	sender principal.Peer
 }
 
 // record stores a report. At the limit it evicts the oldest one.
-func (b *brokerPositions) record(p *quorumv1.BrokerPosition) {
+func (b *brokerPositions) record(p *quorumv1.BrokerPosition, sender principal.Peer) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.latest == nil {
 		b.latest = map[int32]reportedPosition{}
 	}
-	b.latest[p.GetBrokerId()] = reportedPosition{p, time.Now()}
+	b.latest[p.GetBrokerId()] = reportedPosition{p, time.Now(), sender}
 	if len(b.latest) > positionsMax {
 		oldest := slices.MinFunc(slices.Collect(maps.Values(b.latest)), func(x, y reportedPosition) int { return x.received.Compare(y.received) })
 		delete(b.latest, oldest.GetBrokerId())
 	}
+}
+
+// dropDenied drops the reports of denied certificates, so that a false one cannot mislead a later recovery.
+func (b *brokerPositions) dropDenied(list principal.DenyList) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.latest, func(_ int32, r reportedPosition) bool {
+		_, denied := list.Covers(r.sender)
+		return denied
+	})
 }
 
 // newerThan returns copies of the reports up to the given age, ordered by broker id.
@@ -76,7 +90,8 @@ func (s *recoveryService) ReportPosition(ctx context.Context, req *quorumv1.Repo
 	if _, err := recovery.FromBroker(p); err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid position: %v", err)
 	}
-	s.node.positions.record(p)
+	sender, _ := rpc.PeerOf(ctx)
+	s.node.positions.record(p, sender)
 	resp := &quorumv1.ReportPositionResponse{Upload: s.node.relays.isWaiting(p.GetBrokerId())}
 	if m := s.node.member.Load(); m != nil {
 		m.brokerReported.set()

@@ -65,7 +65,7 @@ func (m *member) changeQuorum(ctx context.Context, req *quorumv1.ChangeQuorumReq
 func (m *member) voterChange(ctx context.Context, req *quorumv1.ChangeQuorumRequest) (change controller.VoterChange, err error) {
 	change = controller.VoterChange{
 		Target: fsm.QuorumVoter{ID: req.GetNodeId()}, Replace: req.GetChange() == quorumv1.QuorumChange_QUORUM_CHANGE_REPLACE,
-		AcceptNoMargin: req.GetAcceptNoMargin(), DryRun: req.GetDryRun(),
+		AcceptNoMargin: req.GetAcceptNoMargin(), DryRun: req.GetDryRun(), ForwardedBy: req.GetForwardedBy(),
 	}
 	if raw := req.GetDirectoryId(); len(raw) > 0 {
 		if change.OnlyDirectory, err = fsm.UUIDFromBytes(raw); err != nil || change.OnlyDirectory.IsZero() {

@@ -107,6 +107,8 @@ type Config struct {
 	Dial transport.DialFunc
 	// TLS secures the quorum port and the connections to other quorum nodes. If it is nil, every caller may do everything.
 	TLS *tlsfiles.Store
+	// AdminTLS is the store of the admin port, or nil. The node only passes the denied certificates to it.
+	AdminTLS *tlsfiles.Store
 	// Access says whether ACLs apply to callers that are neither nodes nor super users.
 	Access access.Settings
 	// Logger may be nil.

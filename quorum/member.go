@@ -150,6 +150,10 @@ func (m *member) newMachine() *stateMachine {
 		lineage:   m.plan.LineageID(),
 		published: m.feed.Publish,
 		observed: func(r fsm.Result, e *metadatav1.Envelope) {
+			if r.Delta != nil && len(r.Delta.Security.Denials) > 0 { // before the controller responds
+				m.node.applyDenials(r.Image)
+				m.snaps.denials.set()
+			}
 			m.loop.Observe(r, e)
 			if r.Delta != nil && len(r.Delta.Features) > 0 {
 				m.featuresChanged.set()
@@ -159,6 +163,7 @@ func (m *member) newMachine() *stateMachine {
 			if !m.placeholder.Load() { // the history would begin with the empty image
 				m.feed.Reset(img)
 			}
+			m.node.applyDenials(img)
 			m.loop.Restored()
 			m.featuresChanged.set()
 		},
@@ -205,6 +210,8 @@ func (m *member) env() *controller.Env {
 		Rand:     rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		Limits:   limits,
 		Defaults: m.cfg.Defaults,
+
+		Certificates: m.node.certificates(),
 	}
 }
 

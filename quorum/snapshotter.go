@@ -15,6 +15,9 @@ import (
 // snapshotRetry is the minimum time between attempts. Without it, every append would retry a failing snapshot.
 const snapshotRetry = 10 * time.Second
 
+// denialsChanged is the one trigger that does not fire again by itself after a failed snapshot.
+const denialsChanged = "denied certificates changed"
+
 // snapshotter takes a snapshot when the log has grown by enough bytes, or when the interval has passed and the metadata
 // has changed. Raft's own trigger counts entries, which range from a few bytes to 1 MiB.
 type snapshotter struct {
@@ -26,10 +29,13 @@ type snapshotter struct {
 	due    signal
 	// behind is set when a follower needs a newer snapshot. See transport.Network.OnStuck.
 	behind signal
+	// denials is set when the denied certificates have changed. A node that restarts has only its snapshot until it hears
+	// from a leader, and without a majority it never does.
+	denials signal
 }
 
 func newSnapshotter(m *member, last raft.SnapshotMeta) *snapshotter {
-	s := &snapshotter{m: m, due: make(signal, 1), behind: make(signal, 1)}
+	s := &snapshotter{m: m, due: make(signal, 1), behind: make(signal, 1), denials: make(signal, 1)}
 	s.index.Store(last.Index)
 	return s
 }
@@ -61,6 +67,8 @@ func (s *snapshotter) run() {
 			reason = "bytes"
 		case <-s.behind:
 			reason = "follower needs a newer snapshot"
+		case <-s.denials:
+			reason = denialsChanged
 		case <-age.C:
 			age.Reset(s.interval())
 			if s.m.machine.image.Load().NextOffset() == s.offset {
@@ -99,6 +107,9 @@ func (s *snapshotter) snapshotAndLog(reason string) {
 	s.m.metrics.snapshotTaken(time.Since(start), err)
 	if err != nil {
 		s.m.logger.Error("snapshot failed", "trigger", reason, "error", err)
+		if reason == denialsChanged {
+			s.denials.set()
+		}
 		return
 	}
 	s.offset = offset

@@ -19,6 +19,9 @@ func (n *Node) describeTLS(out *quorumv1.StatusResponse) {
 		Required: !n.cfg.TLS.Optional(), PlaintextPeers: int32(plaintext), UnverifiedPeers: int32(unverified),
 		SignedBy: status.SignedBy, ReloadError: status.ReloadError,
 	}
+	if own := n.cfg.TLS.Certificate(); own != nil {
+		out.Tls.Certificate = own.Raw
+	}
 	for _, ca := range status.TrustedCAs {
 		out.Tls.TrustedCas = append(out.Tls.TrustedCas, ca.Fingerprint)
 	}

@@ -123,15 +123,24 @@ func TestABrokerCutFromTheControllerComesBack(t *testing.T) {
 	})
 }
 
-// When a running broker is unregistered, its heartbeats are rejected. It must register again with the same incarnation
-// id.
+// A broker that is cut off looks as if it had stopped. When it returns, its heartbeats are rejected, and it registers
+// again with the same incarnation id.
 func TestAnUnregisteredBrokerRegistersAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokerdtest.New(t, 1, 3, nil)
 		c.CreateTopic("t", 1, 3, nil)
 		b := c.Brokers[2]
 		epoch := b.Status().BrokerEpoch
-		unregister(t, c, b.ID)
+		unregister := func() error {
+			_, err := c.Controller().UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID})
+			return err
+		}
+		if err := unregister(); err == nil || !strings.Contains(err.Error(), "broker 3 is running") {
+			t.Fatalf("unregistering a running broker: %v", err)
+		}
+		c.Isolate(b)
+		c.Await("the broker is unregistered", func() bool { return unregister() == nil })
+		c.Heal(b)
 		c.Await("a new registration", func() bool { s := b.Status(); return s.BrokerEpoch > epoch && s.Ready })
 		c.AwaitISR("t", 0, 1, 2, 3)
 		want := produce(t, c.Client(), "t", 0, 3)
@@ -161,13 +170,6 @@ func TestADeletedTopicIsPutAwayAndItsNameIsFree(t *testing.T) {
 		want := produce(t, c.Client(), "t", 100, 3)
 		same(t, want, consume(t, c, "t", 3))
 	})
-}
-
-func unregister(t *testing.T, c *brokerdtest.Cluster, id int32) {
-	t.Helper()
-	if _, err := c.Controller().UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: id}); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func list(t *testing.T, b *brokerdtest.Broker, dir string) []string {

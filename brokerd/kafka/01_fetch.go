@@ -266,6 +266,8 @@ func (s *Server) checkFollower(c *call, req *kmsg.FetchRequest) *kerr.Error {
 		return kerr.ClusterAuthorizationFailed
 	case brokerEpoch < 0:
 		return kerr.InvalidRequest
+	case c.conn.tls != nil && c.hasClusterAction(): // a follower whose certificate has no node name
+		c.conn.tls.KeepAfterExpiry()
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func (s *Server) addRaftVoter(ctx context.Context, c *call, req *kmsg.AddRaftVot
 }
 
 func (s *Server) voters(c *call, kind string) quorumapi.Voters {
-	return quorumapi.Voters{Quorum: s.config.Controller, ClusterID: s.config.Image().ClusterID(), Cause: c.requestContext(kind, 0).GetCause()}
+	rc := c.requestContext(kind, 0)
+	return quorumapi.Voters{Quorum: s.config.Controller, ClusterID: s.config.Image().ClusterID(), Cause: rc.GetCause(), ForwardedBy: rc.GetForwardedBy()}
 }
 
 func denyAddRaftVoter(_ *kmsg.AddRaftVoterRequest, resp *kmsg.AddRaftVoterResponse) {

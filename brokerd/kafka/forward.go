@@ -31,7 +31,7 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 		TimeoutMs: timeout.Milliseconds(),
 	}
 	if c.appliedOffset >= 0 {
-		rc.ForwardedBy = &controllerv1.ForwardingBroker{BrokerId: c.server.config.NodeID, MetadataOffset: c.appliedOffset}
+		rc.ForwardedBy = &controllerv1.ForwardingBroker{BrokerId: c.server.config.NodeID, MetadataOffset: c.appliedOffset, BrokerEpoch: new(c.server.config.BrokerEpoch())}
 	}
 	if len(topics) > 0 {
 		rc.KnownTopics = knownTopics(c.server.config.Image(), topics)

@@ -101,10 +101,10 @@ func (c *call) authorizeConfigs(op authorizer.Operation, kind kmsg.ConfigResourc
 	return denial.Code, notAuthorized
 }
 
-// hasClusterAction reports whether the client may act as a broker. A broker's certificate replaces the ACL, so that
-// replication works before the first ACL exists.
+// hasClusterAction reports whether the client may act as a broker. The certificate of a registered broker replaces the ACL,
+// so that replication works before the first ACL exists.
 func (c *call) hasClusterAction() bool {
-	return c.conn.isBroker || c.rights.Has(authorizer.ClusterAction, authorizer.Cluster())
+	return c.isRegisteredBroker() || c.rights.Has(authorizer.ClusterAction, authorizer.Cluster())
 }
 
 // clusterOperations returns the authorized operations on the cluster (KIP-430). Listing them needs Describe.

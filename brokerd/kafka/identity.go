@@ -117,8 +117,19 @@ func (c *conn) authenticated(user string, byToken bool) {
 		cluster := c.security.TLS.NodePolicy().Cluster
 		c.isBroker = slices.ContainsFunc(c.tls.Peer.Nodes, func(n principal.Node) bool { return n.Cluster == cluster && n.Role == principal.Broker })
 	}
+	if c.isBroker {
+		c.tls.KeepAfterExpiry()
+	}
 	c.security.succeeded.Add(1)
 	c.server.logger.Debug("client authenticated", "client", c.peer(), "listener", c.listener, "principal", user)
+}
+
+// isRegisteredBroker reports whether the client's certificate names a broker that is registered now.
+func (c *call) isRegisteredBroker() bool {
+	return c.conn.isBroker && slices.ContainsFunc(c.conn.tls.Peer.Nodes, func(n principal.Node) bool {
+		_, registered := c.server.config.Image().Broker(n.ID)
+		return n.Role == principal.Broker && registered
+	})
 }
 
 // certifiedAsBroker reports whether the client's certificate lets it fetch for a broker, and logs a denial.

@@ -85,7 +85,7 @@ func Serve(listener net.Listener, admin Admin) *Server {
 	}
 	if store := admin.Access.TLS; store != nil {
 		listener = tls.NewListener(tlsfiles.LimitReads(listener), store.ServerConfig("http/1.1"))
-		s.http.SetKeepAlivesEnabled(false)           // so that a withdrawn CA takes effect with the next request
+		s.http.SetKeepAlivesEnabled(false)           // so that a withdrawn CA or an expiry takes effect with the next request
 		s.http.ErrorLog = log.New(io.Discard, "", 0) // package http would log every failed handshake, without a limit
 	}
 	go func() { s.served <- s.http.Serve(listener) }()

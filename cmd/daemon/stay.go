@@ -38,7 +38,7 @@ func (s Stay) After(ctx context.Context, err error) error {
 }
 
 func (s Stay) serve(ctx context.Context, refusal *config.ExitError) error {
-	access, err := OpenAdminAccess(s.Node.AdminAccess, s.Logger)
+	access, err := OpenAdminAccess(s.Node, s.Logger)
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,8 @@ type Voters struct {
 	ClusterID string
 	// Cause names the client in the history.
 	Cause *metadatav1.Cause
+	// ForwardedBy is nil unless the request has the rights of a broker.
+	ForwardedBy *controllerv1.ForwardingBroker
 }
 
 // Add adds an empty quorum node as a voter, like `skiff quorum add`.
@@ -44,7 +46,7 @@ func (v Voters) Add(ctx context.Context, req *kmsg.AddRaftVoterRequest) error {
 	}
 	return v.change(ctx, req.ClusterID, timeout, &quorumv1.ChangeQuorumRequest{
 		Change: quorumv1.QuorumChange_QUORUM_CHANGE_ADD, NodeId: req.VoterID, DirectoryId: req.VoterDirectoryID[:],
-		Address: net.JoinHostPort(listener.Host, strconv.Itoa(int(listener.Port))), Cause: v.Cause,
+		Address: net.JoinHostPort(listener.Host, strconv.Itoa(int(listener.Port))), Cause: v.Cause, ForwardedBy: v.ForwardedBy,
 	})
 }
 
@@ -53,7 +55,7 @@ func (v Voters) Add(ctx context.Context, req *kmsg.AddRaftVoterRequest) error {
 func (v Voters) Remove(ctx context.Context, req *kmsg.RemoveRaftVoterRequest) error {
 	return v.change(ctx, req.ClusterID, changeTimeoutDefault, &quorumv1.ChangeQuorumRequest{
 		Change: quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE, NodeId: req.VoterID, DirectoryId: req.VoterDirectoryID[:],
-		AcceptNoMargin: true, Cause: v.Cause,
+		AcceptNoMargin: true, Cause: v.Cause, ForwardedBy: v.ForwardedBy,
 	})
 }
 

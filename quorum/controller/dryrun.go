@@ -229,7 +229,7 @@ func (e *Env) irreversible(before, after *fsm.Image, delta *fsm.Delta, records [
 	}
 	for _, b := range delta.Brokers {
 		if b.New == nil {
-			lines = append(lines, fmt.Sprintf("broker %d is unregistered but stays in %d replica lists; if it is still running, it registers again",
+			lines = append(lines, fmt.Sprintf("broker %d is unregistered but stays in %d replica lists",
 				b.ID, after.NumReplicasOf(b.ID)))
 			lines = append(lines, soleCopies(before, b.ID)...)
 		}

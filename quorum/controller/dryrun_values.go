@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -17,7 +18,7 @@ const maxDryRunValues = 1_000
 // notSet is shown for a value that is absent from the metadata.
 const notSet = "not set"
 
-// compareValues adds each changed config, quota, feature and hold to the dry run, with its old and new value.
+// compareValues adds each changed config, quota, feature, hold and denial to the dry run, with its old and new value.
 func (e *Env) compareValues(r *controllerv1.Rehearsal, before, after *fsm.Image) {
 	seen := map[string]bool{}
 	for _, record := range r.GetRecords() {
@@ -50,7 +51,18 @@ func (e *Env) valueOf(r *metadatav1.Record) (name string, value func(*fsm.Image)
 	if b := r.GetBrokerRegistrationChange(); b != nil && b.Hold != nil {
 		return fmt.Sprintf("hold of broker %d", b.GetBrokerId()), func(img *fsm.Image) string { return holdValue(img, b.GetBrokerId()) }
 	}
+	if name := cmp.Or(r.GetDeniedCertificate().GetName(), r.GetRemoveDeniedCertificate().GetName()); name != "" {
+		return "certificates of " + name, func(img *fsm.Image) string { return denialValue(img, name) }
+	}
 	return "", nil
+}
+
+func denialValue(img *fsm.Image, name string) string {
+	d, denied := img.Denial(name)
+	if !denied {
+		return "allowed"
+	}
+	return "denied" + strings.TrimPrefix(d.String(), name)
 }
 
 // configText formats a resource's config. For a topic without its own value, it shows the inherited one.

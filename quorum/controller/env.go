@@ -20,12 +20,22 @@ type Env struct {
 	Limits Limits
 	// Defaults are the controller's static configuration.
 	Defaults Defaults
+	// Certificates says how nodes authenticate on the quorum port.
+	Certificates Certificates
 	// Cause identifies the requester and is stored in every batch. It is nil for the controller's own tasks.
 	Cause *metadatav1.Cause
 	// RequestID is the same for all retries of a request. It is stored in every batch.
 	RequestID fsm.UUID
 	// SoftState is read-only for a decision; see [Decision].Update.
 	SoftState
+}
+
+// Certificates describes the TLS of the quorum port. The zero value is a plaintext port.
+type Certificates struct {
+	// Used is true if the port has TLS.
+	Used bool
+	// BrokerName returns the node name in a broker's certificate. It is nil if the certificates have no node names.
+	BrokerName func(id int32) string
 }
 
 // SoftState is what the active controller keeps in memory only. It starts empty with every claim. Losing it delays

@@ -31,12 +31,8 @@ func RefuseLate[Req, Resp any](decide func(*fsm.Image, *Env, Req) Decision[Resp]
 // For example, a request has metadata offset 400, and its broker was fenced at 410. The request is refused even if the
 // broker has been unfenced since. A pause that is too short for a fencing is caught only by the topic ids.
 func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Refusal {
-	if by := rc.GetForwardedBy(); by != nil {
-		b, ok := img.Broker(by.GetBrokerId())
-		if !ok || by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)) {
-			return refusal(controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE,
-				"the request may be outdated, because broker %d was fenced after receiving it; nothing was changed, send it again", by.GetBrokerId())
-		}
+	if refused := e.checkForwarder(img, rc.GetForwardedBy()); refused != nil {
+		return refused
 	}
 	for _, known := range rc.GetKnownTopics() {
 		if topic, ok := img.TopicByName(known.GetName()); ok && !bytes.Equal(topic.ID().Bytes(), known.GetTopicId()) {
@@ -44,6 +40,23 @@ func (e *Env) checkNotLate(img *fsm.Image, rc *controllerv1.RequestContext) *Ref
 				"topic %.60q was deleted and recreated after the request was sent; nothing was changed, send it again to apply it to the new topic",
 				known.GetName())
 		}
+	}
+	return nil
+}
+
+// checkForwarder refuses a request unless its broker is registered, has the current epoch, and was not fenced after it
+// received the request. by is nil for a request that no broker has forwarded.
+func (e *Env) checkForwarder(img *fsm.Image, by *controllerv1.ForwardingBroker) *Refusal {
+	if by == nil {
+		return nil
+	}
+	b, ok := img.Broker(by.GetBrokerId())
+	switch {
+	case !ok:
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED, "broker %d is not registered, so it may not send this request", by.GetBrokerId())
+	case by.BrokerEpoch != nil && by.GetBrokerEpoch() != b.Epoch, by.GetMetadataOffset() < max(b.Epoch, e.Liveness.lastFencing(b.ID)):
+		return refusal(controllerv1.ErrorCode_ERROR_CODE_REQUEST_LATE,
+			"the request may be outdated, because broker %d was fenced after receiving it; nothing was changed, send it again", b.ID)
 	}
 	return nil
 }

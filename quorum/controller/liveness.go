@@ -216,6 +216,13 @@ func (l *Liveness) Alive(id int32, brokerEpoch int64, now time.Time) bool {
 	return ok && c.brokerEpoch == brokerEpoch && now.Sub(c.last) <= l.sessionTimeout
 }
 
+// isRunning reports whether a broker is unfenced, or sends heartbeats while it starts or an operator has fenced it.
+func (l *Liveness) isRunning(b *fsm.Broker, now time.Time) bool {
+	c := l.brokers[b.ID]
+	beating := l.Alive(b.ID, b.Epoch, now) && !c.granted && !c.closed && c.metadataOffset != unknownOffset
+	return !b.Fenced || beating && (b.HeldFenced() || l.lastFencing(b.ID) < b.Epoch)
+}
+
 // Overdue returns how long ago a broker's session expired. It is negative for a valid session.
 func (l *Liveness) Overdue(b *fsm.Broker, now time.Time) time.Duration {
 	last := l.since

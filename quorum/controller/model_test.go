@@ -302,7 +302,14 @@ func (h *history) forget(t *rapid.T) {
 	if !ok {
 		return
 	}
-	commit(h.world, UnregisterBroker(h.img, h.env, &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID}), nil)
+	d := UnregisterBroker(h.img, h.env, &controllerv1.UnregisterBrokerRequest{BrokerId: b.ID})
+	if d.Refused != nil {
+		return
+	}
+	if h.model.brokers[b.ID].up {
+		t.Fatalf("broker %d was unregistered while it is running", b.ID)
+	}
+	commit(h.world, d, nil)
 	delete(h.model.brokers, b.ID)
 	h.model.leave(b.ID)
 }

@@ -186,27 +186,3 @@ func startReason(was *fsm.Broker, known bool, req *controllerv1.RegisterRequest)
 	}
 	return reason("broker_registered", "broker %d restarted without a clean stop", was.ID)
 }
-
-// UnregisterBroker implements Kafka's UnregisterBroker. The id stays in the replica lists until a reassignment removes
-// it. If the process is still running, its next heartbeat fails with STALE_BROKER_EPOCH and it registers again.
-func UnregisterBroker(img *fsm.Image, env *Env, req *controllerv1.UnregisterBrokerRequest) Decision[*controllerv1.UnregisterBrokerResponse] {
-	if refused := refuseUnconfirmed(img); refused != nil {
-		return Decision[*controllerv1.UnregisterBrokerResponse]{Refused: refused}
-	}
-	id := req.GetBrokerId()
-	b, ok := img.Broker(id)
-	if !ok {
-		return refuse[*controllerv1.UnregisterBrokerResponse](
-			controllerv1.ErrorCode_ERROR_CODE_BROKER_ID_NOT_REGISTERED, "broker %d is not registered", id)
-	}
-	records := append(slices.Collect(env.leave(img, []int32{id}, &logLoss{broker: id, kind: lostEverything})), &metadatav1.Record{
-		Kind: &metadatav1.Record_UnregisterBroker{
-			UnregisterBroker: &metadatav1.UnregisterBroker{BrokerId: id, BrokerEpoch: b.Epoch},
-		},
-	})
-	return Decision[*controllerv1.UnregisterBrokerResponse]{
-		Batches: env.batches(img, reason("broker_unregistered", "broker %d was unregistered by request", id), records),
-		Reply:   &controllerv1.UnregisterBrokerResponse{},
-		Update:  func(s *SoftState) { s.Liveness.Forget(id) },
-	}
-}

@@ -124,7 +124,7 @@ func (e *Env) checkRecordsKept(img *fsm.Image, req *controllerv1.RegisterRequest
 	}
 	return refusal(controllerv1.ErrorCode_ERROR_CODE_INVALID_REGISTRATION,
 		"broker %d started without its previous log directories, which hold the only complete copy of %d partitions, including %s. "+
-			"To keep the records, start it with these directories. To give them up, run `skiff broker unregister %d` and start it again%s",
+			"To keep the records, start it with these directories. To give them up, run `skiff broker unregister %d --keep-certificate` and start it again%s",
 		was.ID, n, first, was.ID, others)
 }
 

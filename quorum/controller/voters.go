@@ -21,6 +21,8 @@ type VoterChange struct {
 	// AcceptNoMargin is described at [membership.State.CheckRemoval].
 	AcceptNoMargin bool
 	DryRun         bool
+	// ForwardedBy is nil unless a broker has sent the request.
+	ForwardedBy *controllerv1.ForwardingBroker
 	// Observed is Raft's configuration and the health of its members, without targets. The targets come from the tip, so
 	// that two concurrent removals see each other.
 	Observed membership.State
@@ -38,6 +40,9 @@ type VoterChangeResult struct {
 //
 // It is allowed before a restore is confirmed, because a quorum that was recovered on one node needs more voters soon.
 func ChangeVoter(img *fsm.Image, env *Env, req VoterChange) Decision[VoterChangeResult] {
+	if refused := env.checkForwarder(img, req.ForwardedBy); refused != nil {
+		return Decision[VoterChangeResult]{Refused: refused}
+	}
 	before := req.Observed.WithTargets(img)
 	result := VoterChangeResult{Changed: req.differs(img, before), State: before.WithTarget(req.member())}
 	if !result.Changed {

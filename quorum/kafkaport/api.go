@@ -74,11 +74,11 @@ func (s *Server) authorizeDescribe(ctx context.Context, from net.Addr) error {
 
 // changeVoters runs change if the caller may change the quorum, and returns the result as a Kafka error.
 func (s *Server) changeVoters(ctx context.Context, from net.Addr, change func(quorumapi.Voters) error) (code int16, message *string) {
-	// With TLS, Authorize writes the principal of the certificate into the cause.
+	// With TLS, Authorize writes the principal of the certificate into the cause, and a broker's id into forwarded_by.
 	checked := &quorumv1.ChangeQuorumRequest{Cause: &metadatav1.Cause{ClientAddress: from.String()}}
 	err := s.Authorize(ctx, from, quorumv1.QuorumService_ChangeQuorum_FullMethodName, checked)
 	if err == nil {
-		err = change(quorumapi.Voters{Quorum: s.Quorum, ClusterID: s.Image().ClusterID(), Cause: checked.GetCause()})
+		err = change(quorumapi.Voters{Quorum: s.Quorum, ClusterID: s.Image().ClusterID(), Cause: checked.GetCause(), ForwardedBy: checked.GetForwardedBy()})
 	}
 	return s.kafkaError(err)
 }

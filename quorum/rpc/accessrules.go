@@ -22,6 +22,9 @@ type accessRule struct {
 	acl func(c *call, request any) bool
 }
 
+// forwarded reports whether the rule is for requests that brokers send on behalf of their clients.
+func (r accessRule) forwarded() bool { return r.sender == nil && slices.Equal(r.roles, brokers) }
+
 var (
 	brokers     = []principal.Role{principal.Broker}
 	controllers = []principal.Role{principal.Controller}

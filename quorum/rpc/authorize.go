@@ -33,6 +33,7 @@ type connection interface {
 	ReportUnverified(problem error)
 	CallStarted(ctx context.Context)
 	Called()
+	ActsAsNode()
 }
 
 func connectionOf(ctx context.Context) (connection, bool) {
@@ -42,6 +43,14 @@ func connectionOf(ctx context.Context) (connection, bool) {
 	}
 	conn, ok := p.Addr.(connection)
 	return conn, ok
+}
+
+// PeerOf returns the holder of the caller's certificate, and false if there is no verified one.
+func PeerOf(ctx context.Context) (principal.Peer, bool) {
+	if conn, ok := connectionOf(ctx); ok {
+		return conn.Peer()
+	}
+	return principal.Peer{}, false
 }
 
 // countCall runs when the headers of a call arrive. An interceptor would see a unary call only after its whole request.
@@ -189,6 +198,9 @@ func (a Authorizer) authorize(ctx context.Context, method string, message any) e
 	if c.event.Reason != access.ReasonAllowACL {
 		conn.Called()
 	}
+	if c.isNode(accessRules[method], message) {
+		conn.ActsAsNode()
+	}
 	c.attribute(message, conn.String())
 	return nil
 }
@@ -203,6 +215,8 @@ type call struct {
 	policy principal.NodePolicy
 	image  *fsm.Image // nil before init; no ACL allows anything then
 	rights access.Rights
+	// forwards is set if a broker has sent the message for one of its clients.
+	forwards bool
 	// event becomes the line in the audit log.
 	event access.Event
 }
@@ -231,7 +245,10 @@ func (c *call) check(rule accessRule, message any) (problem error) {
 		}
 	}
 	for _, role := range rule.roles {
-		if problem = c.actsAs(role, id); problem == nil {
+		if problem = c.actsAs(role, id); problem == nil && rule.forwarded() {
+			problem = c.checkForwarder(message)
+		}
+		if problem == nil {
 			c.event.Reason = access.ReasonNode
 			return nil
 		}
@@ -278,12 +295,12 @@ func (c *call) attribute(message any, address string) {
 	if !ok {
 		return
 	}
-	cause := causeIn(request.ProtoReflect())
+	cause := causeIn(request)
 	if cause == nil {
 		return
 	}
 	login, byTool := strings.CutPrefix(cause.GetPrincipal(), "Operator:")
-	if !byTool && cause.GetPrincipal() != "" && c.actsAs(principal.Broker, principal.AnyID) == nil {
+	if !byTool && cause.GetPrincipal() != "" && c.forwards {
 		return
 	}
 	if byTool && loginName.MatchString(login) {
@@ -294,12 +311,15 @@ func (c *call) attribute(message any, address string) {
 
 // causeIn returns the field cause or context.cause of a request, and creates it if it is unset. It returns nil if the
 // type has no such field.
-func causeIn(message protoreflect.Message) *metadatav1.Cause {
-	for _, name := range []protoreflect.Name{"context", "cause"} {
-		if field := message.Descriptor().Fields().ByName(name); field != nil && field.Message() != nil {
-			message = message.Mutable(field).Message()
-		}
-	}
-	cause, _ := message.Interface().(*metadatav1.Cause)
+func causeIn(request proto.Message) *metadatav1.Cause {
+	cause, _ := childOf(childOf(request.ProtoReflect(), "context"), "cause").Interface().(*metadatav1.Cause)
 	return cause
+}
+
+// childOf returns a field of a message, and creates it if it is unset. Without such a field it returns the message.
+func childOf(message protoreflect.Message, name protoreflect.Name) protoreflect.Message {
+	if field := message.Descriptor().Fields().ByName(name); field != nil && field.Message() != nil {
+		return message.Mutable(field).Message()
+	}
+	return message
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/skiffmq/skiff/quorum/controller"
 )
 
-// securityService implements SecurityService of security.proto: ACLs, SCRAM credentials and delegation tokens.
+// securityService implements SecurityService of security.proto: ACLs, SCRAM credentials, delegation tokens and denied
+// certificates.
 type securityService struct {
 	controllerv1.UnimplementedSecurityServiceServer
 	Deps

@@ -14,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/quorum/active"
 	"github.com/skiffmq/skiff/quorum/feed"
 	"github.com/skiffmq/skiff/quorum/history"
+	"github.com/skiffmq/skiff/security/principal"
 )
 
 // Limits of the gRPC server (I20).
@@ -72,6 +73,8 @@ type Deps struct {
 	// HasDiverged reports whether a follower has applied other entries than this node. It is called when the node has
 	// reached the follower's offset. It may be nil.
 	HasDiverged func(context.Context, *controllerv1.FollowRequest) bool
+	// CheckLockout returns an error if a denial covers a running member of the quorum. It may be nil.
+	CheckLockout func(context.Context, principal.DenyList) error
 	// TokenSecret is delegation.token.secret.key.
 	TokenSecret fsm.Secret
 	// Logger may be nil.

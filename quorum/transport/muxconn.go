@@ -124,3 +124,10 @@ func (a callerAddr) Peer() (principal.Peer, bool) {
 
 // ReportUnverified records that controller.tls=required would have rejected a call.
 func (a callerAddr) ReportUnverified(problem error) { a.conn.reportUnverified(problem) }
+
+// ActsAsNode keeps the connection open after its certificate has expired.
+func (a callerAddr) ActsAsNode() {
+	if secure := a.conn.secure.Load(); secure != nil {
+		secure.KeepAfterExpiry()
+	}
+}

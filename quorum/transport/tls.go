@@ -148,6 +148,7 @@ func authenticateDialer(conn net.Conn, from PeerID) error {
 	}
 	err := m.tls.NodePolicy().Check(peer, principal.Controller, from.NodeID, false)
 	if err == nil {
+		caller.ActsAsNode()
 		return nil
 	}
 	address, _ := netip.ParseAddrPort(caller.String()) // zero on a test network

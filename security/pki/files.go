@@ -142,3 +142,12 @@ func encodeCertificates(certs ...*x509.Certificate) (text []byte) {
 	}
 	return text
 }
+
+// ReadCertificate returns the first certificate in a PEM file.
+func ReadCertificate(path string) (*x509.Certificate, error) {
+	certificates, err := readCertificates(path)
+	if err != nil {
+		return nil, err
+	}
+	return certificates[0], nil
+}

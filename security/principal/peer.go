@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Peer is the authenticated other end of a connection.
@@ -11,20 +12,26 @@ type Peer struct {
 	Principal Principal
 	// Nodes are the node names in its certificate. Use [NodePolicy] to check them, because they may be of another cluster.
 	Nodes []Node
+	// Subject is the certificate's distinguished name, before the mapping rules.
+	Subject string
+	// Key is the [KeyFingerprint] of the certificate, and NotBefore the time at which it became valid.
+	Key       string
+	NotBefore time.Time
 }
 
 // FromCertificate returns the holder of a certificate that the caller has verified. It fails if no rule matches the
 // subject, or if a node name is malformed.
 func FromCertificate(certificate *x509.Certificate, rules Rules) (Peer, error) {
-	name, err := DistinguishedName(certificate.RawSubject)
+	subject, err := DistinguishedName(certificate.RawSubject)
 	if err != nil {
 		return Peer{}, err
 	}
-	if name, err = rules.Apply(name); err != nil {
+	name, err := rules.Apply(subject)
+	if err != nil {
 		return Peer{}, err
 	}
 	nodes, err := NodesOf(certificate)
-	return Peer{Principal: User(name), Nodes: nodes}, err
+	return Peer{Principal: User(name), Nodes: nodes, Subject: subject, Key: KeyFingerprint(certificate), NotBefore: certificate.NotBefore}, err
 }
 
 // AnyID stands for any node of a role in the methods of [NodePolicy].

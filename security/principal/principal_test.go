@@ -76,7 +76,7 @@ func TestWhoMayActAsANode(t *testing.T) {
 	usual := NodePolicy{Cluster: "prod", SuperUsers: []string{"User:root"}}
 	strict, unnamed := usual, usual
 	strict.RequireName, unnamed.Cluster = true, ""
-	peer := func(user string, nodes ...Node) Peer { return Peer{User(user), nodes} }
+	peer := func(user string, nodes ...Node) Peer { return Peer{Principal: User(user), Nodes: nodes} }
 	for name, c := range map[string]struct {
 		policy NodePolicy
 		peer   Peer

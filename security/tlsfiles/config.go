@@ -32,7 +32,7 @@ type Config struct {
 	SkipHostCheck bool
 	// Rules map the subject of a client's certificate to its user name.
 	Rules principal.Rules
-	// Denied lists the peers that [Store.Accept] and [Store.Connect] refuse.
+	// Denied lists the peers that [Store.Accept] and [Store.Connect] refuse, besides those of [Set.Deny].
 	Denied principal.DenyList
 	// AllowDNChanges lets a reload change the subject. AllowSANChanges lets it drop alternative names.
 	AllowDNChanges, AllowSANChanges bool

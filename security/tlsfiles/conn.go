@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/skiffmq/skiff/security/principal"
@@ -32,16 +33,34 @@ type Conn struct {
 	store *Store
 	chain []*x509.Certificate // of the peer; nil unless it was verified
 	usage x509.ExtKeyUsage
+	// own is the certificate with which this process has dialed. It is nil for an accepted connection.
+	own *x509.Certificate
+	// expiry is set before the connection is registered in its store. It may be nil.
+	expiry *time.Timer
+	node   atomic.Bool // see KeepAfterExpiry
 }
 
 // Close closes the connection.
 func (c *Conn) Close() error {
-	c.store.mu.Lock()
-	delete(c.store.conns, c)
-	c.store.mu.Unlock()
+	c.unregister()
+	if c.expiry != nil {
+		c.expiry.Stop()
+	}
 	timer := time.AfterFunc(closeTimeout, func() { _ = c.NetConn().Close() })
 	defer timer.Stop()
 	return c.Conn.Close()
+}
+
+// abort closes the socket without the closing alert, so it does not block. The owner sees the error of its next read.
+func (c *Conn) abort() {
+	c.unregister()
+	_ = c.NetConn().Close()
+}
+
+func (c *Conn) unregister() {
+	c.store.mu.Lock()
+	defer c.store.mu.Unlock()
+	delete(c.store.conns, c)
 }
 
 func (s *Store) baseConfig(protocols []string) *tls.Config {
@@ -56,7 +75,7 @@ func (s *Store) baseConfig(protocols []string) *tls.Config {
 }
 
 // ServerConfig returns a configuration that follows reloads, for a server that does its own handshakes. protocols are
-// ALPN names. Prefer [Store.Accept], which also notices when the CA of an open connection is withdrawn.
+// ALPN names. Prefer [Store.Accept], which also refuses denied certificates, and watches the open connection.
 func (s *Store) ServerConfig(protocols ...string) *tls.Config {
 	config := s.baseConfig(protocols)
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -137,15 +156,12 @@ func (s *Store) Connect(ctx context.Context, raw net.Conn, address string, proto
 		return nil, err
 	}
 	current, config := s.current.Load(), s.ClientConfig(host, protocols...)
-	c := &Conn{store: s, usage: x509.ExtKeyUsageServerAuth}
+	c := &Conn{store: s, usage: x509.ExtKeyUsageServerAuth, own: current.pair.Leaf}
 	config.VerifyConnection = c.identify(func(chain []*x509.Certificate) (principal.Peer, error) {
 		if err := s.verifyServer(chain, host); err != nil {
 			return principal.Peer{}, err
 		}
-		if peer, err := principal.FromCertificate(chain[0], s.config.Rules); err == nil {
-			return peer, nil
-		}
-		return principal.FromCertificate(chain[0], principal.Rules{}) // as in Kafka, the rules need not cover servers
+		return s.Holder(chain[0])
 	})
 	c.Conn = tls.Client(raw, config)
 	if err := c.handshake(ctx, current); err != nil {
@@ -159,7 +175,7 @@ func (c *Conn) identify(check func([]*x509.Certificate) (principal.Peer, error))
 	return func(state tls.ConnectionState) error {
 		peer, err := check(state.PeerCertificates)
 		if err == nil && len(state.PeerCertificates) > 0 {
-			err = c.store.config.Denied.Check(peer)
+			err = c.store.CheckDenied(peer)
 		}
 		switch {
 		case err == nil:
@@ -180,17 +196,19 @@ func (c *Conn) handshake(ctx context.Context, before *credentials) error {
 	if err := c.HandshakeContext(ctx); err != nil || len(c.chain) == 0 {
 		return err
 	}
+	c.watchExpiry()
 	c.store.mu.Lock()
 	c.store.conns[c] = struct{}{}
 	c.store.mu.Unlock()
-	// A reload during the handshake has not seen this connection.
-	if now := c.store.current.Load(); now != before {
-		if _, err := now.verify(c.chain, c.usage); err != nil {
-			_ = c.Close()
-			return err
-		}
+	// A denial or a reload during the handshake has not seen this connection.
+	err := c.store.CheckDenied(c.Peer)
+	if now := c.store.current.Load(); err == nil && now != before {
+		_, err = now.verify(c.chain, c.usage)
 	}
-	return nil
+	if err != nil {
+		_ = c.Close()
+	}
+	return err
 }
 
 // ErrCertificateRefused is wrapped by [Explain] if the peer did not accept this process's certificate.

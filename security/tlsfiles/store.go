@@ -29,6 +29,8 @@ type Store struct {
 	config  Config
 	logger  hclog.Logger
 	current atomic.Pointer[credentials]
+	// denied is nil before the first [Set.Deny].
+	denied atomic.Pointer[principal.DenyList]
 	// limited is for events that a peer can trigger.
 	limited loglimit.Logger
 
@@ -112,6 +114,7 @@ func (s *Store) Watch(ctx context.Context, signals <-chan os.Signal) {
 		case <-signals:
 		}
 		s.recordReload(s.Reload())
+		s.closeOutdated()
 	}
 }
 
@@ -158,11 +161,14 @@ func (s *Store) Reload() error {
 	return nil
 }
 
-func (s *Store) closeUnverified(current *credentials) (closed int) {
+func (s *Store) openConns() []*Conn {
 	s.mu.Lock()
-	conns := slices.Collect(maps.Keys(s.conns))
-	s.mu.Unlock()
-	for _, c := range conns {
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+func (s *Store) closeUnverified(current *credentials) (closed int) {
+	for _, c := range s.openConns() {
 		if _, err := current.verify(c.chain, c.usage); err != nil {
 			_ = c.Close() // the owner sees the error of its next read
 			closed++

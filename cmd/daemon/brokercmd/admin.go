@@ -15,6 +15,7 @@ func admin(broker *brokerd.Broker, stores tlsfiles.Set, access daemon.AdminAcces
 	registry := daemon.NewRegistry()
 	registry.MustRegister(brokerd.NewCollector(broker), stores)
 	status := func() brokerd.Status { return checkCertificates(broker.Status(), stores.Status(), time.Now()) }
+	access.Image = broker.Image
 	return daemon.Admin{
 		Ready:    func() (bool, string) { s := status(); return s.Ready, s.NotReady },
 		InSync:   func() (bool, string) { s := broker.Status(); return s.OutOfSync == "", s.OutOfSync },

@@ -87,11 +87,11 @@ func run(ctx context.Context, cfg *config.Broker, logger hclog.Logger) error {
 	if err != nil {
 		return err
 	}
-	access, err := daemon.OpenAdminAccess(cfg.AdminAccess, logger)
+	access, err := daemon.OpenAdminAccess(cfg.Node, logger)
 	if err != nil {
 		return err
 	}
-	stores = append(stores, tlsfiles.NewSet(access.TLS)...)
+	stores, settings.AdminTLS = append(stores, tlsfiles.NewSet(access.TLS)...), access.TLS
 	defer daemon.WatchTLS(stores)()
 	admins, err := daemon.Listen(cfg.AdminListeners)
 	if err != nil {

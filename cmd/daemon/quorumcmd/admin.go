@@ -13,6 +13,7 @@ import (
 
 // admin connects the admin server to the node.
 func admin(node *quorum.Node, registry *prometheus.Registry, access daemon.AdminAccess) daemon.Admin {
+	access.Image = node.Image
 	return daemon.Admin{
 		Ready:  func() (bool, string) { s := node.Status(); return s.Ready, s.NotReady },
 		Checks: func() []daemon.Check { return checks(node.Status()) },

@@ -82,7 +82,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 	if err != nil {
 		return err
 	}
-	access, err := daemon.OpenAdminAccess(cfg.AdminAccess, logger)
+	access, err := daemon.OpenAdminAccess(cfg.Node, logger)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func run(ctx context.Context, cfg *config.Quorum, logger hclog.Logger) error {
 		return err
 	}
 	settings := nodeConfig(cfg, logger, registry)
-	settings.TLS = store
+	settings.TLS, settings.AdminTLS = store, access.TLS
 	node, err := quorum.Open(settings, listener)
 	if err != nil {
 		for _, l := range admins {

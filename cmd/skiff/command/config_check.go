@@ -70,6 +70,6 @@ func checkCertificates(node config.Node, role principal.Role, listeners []config
 			return err
 		}
 	}
-	_, err := daemon.OpenAdminAccess(node.AdminAccess, nil)
+	_, err := daemon.OpenAdminAccess(node, nil)
 	return err
 }

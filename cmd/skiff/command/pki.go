@@ -21,11 +21,11 @@ type pkiFlags struct {
 }
 
 func pkiCommand() *cobra.Command {
-	cmd := parentCommand("pki", "Create and renew the certificates of a cluster")
+	cmd := parentCommand("pki", "Create, renew and deny the certificates of a cluster")
 	p := &pkiFlags{format: output.Table}
 	cmd.PersistentFlags().StringVar((*string)(&p.dir), "out", "pki", "`DIRECTORY` of the CA and the certificates")
 	cmd.PersistentFlags().VarP(&p.format, "output", "o", "output format")
-	cmd.AddCommand(p.create(), p.renew(), p.show(), p.newCA())
+	cmd.AddCommand(p.create(), p.renew(), p.show(), p.newCA(), pkiDeny(), pkiAllow(), pkiDenied())
 	return cmd
 }
 

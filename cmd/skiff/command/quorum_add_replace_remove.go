@@ -58,11 +58,15 @@ The removal is refused if the remaining voters would have no healthy majority.`,
 func (f *finder) voterCommand(req *quorumv1.ChangeQuorumRequest, cmd *cobra.Command) *cobra.Command {
 	cmd.Args, cmd.Long = oneArg, cmd.Long+changeHelp
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show the steps and the resulting voters, and change nothing")
+	keepCertificate := false
+	if req.GetChange() != quorumv1.QuorumChange_QUORUM_CHANGE_ADD {
+		cmd.Flags().BoolVar(&keepCertificate, "keep-certificate", false, "do not deny the old node's certificate after the change")
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !parseVoterArg(args[0], req) {
 			return config.Usage("write skiff quorum "+cmd.Use, "invalid node %q", args[0])
 		}
-		return f.changeVoter(cmd, req)
+		return f.changeVoter(cmd, req, keepCertificate)
 	}
 	return cmd
 }
@@ -82,7 +86,7 @@ func parseVoterArg(arg string, req *quorumv1.ChangeQuorumRequest) bool {
 	return req.GetChange() != quorumv1.QuorumChange_QUORUM_CHANGE_REMOVE
 }
 
-func (f *finder) changeVoter(cmd *cobra.Command, req *quorumv1.ChangeQuorumRequest) error {
+func (f *finder) changeVoter(cmd *cobra.Command, req *quorumv1.ChangeQuorumRequest, keepCertificate bool) error {
 	ctx, cancel := f.withChangeTimeout(cmd)
 	defer cancel()
 	c, _, err := f.quorum(ctx)
@@ -98,6 +102,9 @@ func (f *finder) changeVoter(cmd *cobra.Command, req *quorumv1.ChangeQuorumReque
 		if err := change.await(ctx); err != nil {
 			return err
 		}
+	}
+	if !keepCertificate {
+		change.denyOldCertificate(ctx)
 	}
 	return change.print(cmd.OutOrStdout())
 }

@@ -267,6 +267,7 @@ func (a *applying) execute(ctx context.Context, changes ...*quorumChange) error 
 			return err
 		}
 		fmt.Fprintln(a.f.stderr, c.summary())
+		c.adviseDenial(c.findOldCertificate(ctx)) // a deployment may bring the node back with the same certificate
 	}
 	return nil
 }

@@ -35,7 +35,9 @@ request that created it.
 Run it when you secure a cluster that was open. Until then, anyone could create ACLs, credentials
 and tokens, and these now grant access. The principals shown for that time were not authenticated.
 
-Also run it after a restore, which brings back entries that were removed after the snapshot.`,
+Also run it after a restore, which brings back entries that were removed after the snapshot.
+
+It also lists the denied certificates, and warns of removed nodes whose certificates still work.`,
 		Example: "  skiff security review\n  skiff security review --before 2026-01-31T15:04:05Z --reset",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if reset && before == "" {
@@ -46,7 +48,7 @@ Also run it after a restore, which brings back entries that were removed after t
 				return err
 			}
 			if !reset {
-				return f.printGrants(cmd, found)
+				return firstError(f.printGrants(cmd, found), f.warnOfRemovedNodes(cmd, found.image))
 			}
 			if !yes {
 				if err := confirm(cmd, fmt.Sprintf("remove %d ACLs, %d credentials and %d tokens?", len(found.acls), len(found.credentials), len(found.tokens))); err != nil {
@@ -67,6 +69,8 @@ type grants struct {
 	acls        []fsm.ACL
 	credentials []fsm.ScramCredential
 	tokens      []*fsm.Token
+	// image is the current metadata. Its denied certificates are listed, but never reset.
+	image *fsm.Image
 }
 
 // findGrants returns the current grants that existed at an earlier moment, or all if the moment is empty. It compares
@@ -82,6 +86,7 @@ func (f *finder) findGrants(cmd *cobra.Command, before moment) (g grants, err er
 	if err != nil {
 		return g, err
 	}
+	g.image = now
 	for a := range now.ACLs() {
 		if _, ok := then.ACL(a.ID); ok {
 			g.acls = append(g.acls, a)
@@ -135,6 +140,9 @@ func (f *finder) printGrants(cmd *cobra.Command, g grants) error {
 	}
 	for _, a := range g.acls {
 		add("acl", a.ID.String(), a)
+	}
+	for d := range g.image.Denials() {
+		add("denial", d.Name, d)
 	}
 	return output.Print(cmd.OutOrStdout(), f.format, list, table)
 }

@@ -67,7 +67,7 @@ func (e *Explanation) soleCopies(f Facts, id int32) {
 		return
 	}
 	e.because("broker %d has the only complete copy of %d partitions, including %s, so it cannot start with an empty disk", id, n, first)
-	e.needs("start it with its log directories; if they are lost, accept the loss with `skiff broker unregister %d` and start it empty", id)
+	e.needs("start it with its log directories; if they are lost, accept the loss with `skiff broker unregister %d --keep-certificate` and start it empty", id)
 }
 
 // heldFenced explains a broker that an operator has fenced.

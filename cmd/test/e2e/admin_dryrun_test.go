@@ -107,7 +107,7 @@ func planIsApplied(t *testing.T, a *administration) {
 		{"config", "set", "topic", "planned", "retention.ms=1000", "--dry-run"}, {"config", "set", "topic", "planned", "retention.ms=1000"},
 		{"config", "unset", "topic", "planned", "retention.ms"}, {"topic", "alter", "planned", "--partitions", "9", "--dry-run"},
 		{"topic", "alter", "planned", "--partitions", "9", "--config", "segment.bytes=2000000"},
-		{"feature", "upgrade", "eligible.leader.replicas.version=1", "--dry-run"}, {"broker", "unregister", "4", "--dry-run"},
+		{"feature", "upgrade", "eligible.leader.replicas.version=1", "--dry-run"},
 	} {
 		if out, err := a.Skiff(args...); err != nil {
 			t.Errorf("skiff %v: %v\n%s", args, err, out)

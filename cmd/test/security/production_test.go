@@ -14,7 +14,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/localcluster"
 	"github.com/skiffmq/skiff/cmd/test/harness"
 	"github.com/skiffmq/skiff/security/pki"
-	"github.com/skiffmq/skiff/security/pki/pkitest"
 )
 
 // productionSetup runs the section "A production setup" of docs/security.md. It replaces only addresses and paths.
@@ -22,7 +21,8 @@ type productionSetup struct {
 	t         *testing.T
 	dir       string
 	starter   *localcluster.Starter
-	addresses map[string]string // from the document's host:port to the test's
+	addresses map[string]string      // from the document's host:port to the test's
+	processes map[string]*os.Process // by holder
 }
 
 func productionBlocks(t *testing.T) (blocks []string) {
@@ -83,14 +83,18 @@ func (p *productionSetup) start(holder pki.Holder, n int, properties, line strin
 	if err := p.starter.Start(cmd); err != nil {
 		p.t.Fatal(err)
 	}
+	p.processes[holder.Name] = cmd.Process
 	p.t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills the process
 }
 
-func TestProductionSetup(t *testing.T) {
-	t.Parallel()
+const asAlice = " --command-config alice.properties --bootstrap-server b1.example:9092"
+
+// startProduction follows the section, and returns when all nodes are ready.
+func startProduction(t *testing.T) *productionSetup {
+	t.Helper()
 	blocks := productionBlocks(t)
 	create, quorum, broker, start, initialise, client := blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
-	p := &productionSetup{t: t, dir: harness.NewDir(t), starter: localcluster.NewStarter(), addresses: map[string]string{}}
+	p := &productionSetup{t: t, dir: harness.NewDir(t), starter: localcluster.NewStarter(), addresses: map[string]string{}, processes: map[string]*os.Process{}}
 	t.Cleanup(p.starter.Close)
 	if err := p.shell(create); err != nil {
 		t.Fatal(err)
@@ -100,7 +104,6 @@ func TestProductionSetup(t *testing.T) {
 		p.start(pki.Broker(int32(n)), n, broker, strings.Replace(start, "quorumd", "brokerd", 1))
 	}
 	saveLines(t, filepath.Join(p.dir, "alice.properties"), client)
-	const asAlice = " --command-config alice.properties --bootstrap-server b1.example:9092"
 	scripts := []string{
 		initialise,
 		"skiff health --command-config pki/admin/client.properties --controllers c1.example:9093 --admin https://b1.example:9645,https://b2.example:9645,https://b3.example:9645",
@@ -111,18 +114,20 @@ func TestProductionSetup(t *testing.T) {
 	for _, script := range scripts {
 		harness.Eventually(t, patience, "the commands succeed", func() error { return p.shell(script) })
 	}
+	return p
+}
+
+func TestProductionSetup(t *testing.T) {
+	t.Parallel()
+	p := startProduction(t)
 	if err := p.shell("skiff topic create payroll" + asAlice); err == nil || !strings.Contains(err.Error(), "TOPIC_AUTHORIZATION_FAILED") {
 		t.Errorf("creating a topic without an ACL: %v", err)
 	}
 
 	certificates := pki.Directory(filepath.Join(p.dir, "pki"))
-	ca, err := certificates.Authority()
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	if got := saramaApp(ctx, t, appLogin{server: p.addresses["b1.example:9092"], tls: pkitest.From(t, ca).ClientConfig(nil), scram: true}, "orders"); got != appValue {
+	if got := saramaApp(ctx, t, appLogin{server: p.addresses["b1.example:9092"], tls: p.ca().ClientConfig(nil), scram: true}, "orders"); got != appValue {
 		t.Errorf("read %q, want %q", got, appValue)
 	}
 	for _, admin := range []string{"c1.example:9644", "b1.example:9645"} {

@@ -55,6 +55,11 @@ func (ca *CA) Issue(h pki.Holder, changes ...func(*x509.Certificate)) *pki.KeyPa
 // Expired makes a certificate expire a minute ago.
 func Expired(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }
 
+// ExpiresIn makes a certificate expire soon.
+func ExpiresIn(d time.Duration) func(*x509.Certificate) {
+	return func(c *x509.Certificate) { c.NotAfter = time.Now().Add(d) }
+}
+
 // ServerOnly makes a certificate invalid for client authentication.
 func ServerOnly(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }
 

@@ -1,0 +1,60 @@
+package quorum
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/quorum/controller"
+	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// applyDenials makes the node's ports refuse the certificates that an image denies. It does not block. The denials stay
+// in force while a recovery has stopped the member.
+func (n *Node) applyDenials(img *fsm.Image) {
+	list := access.DenyList(img)
+	tlsfiles.NewSet(n.cfg.TLS, n.cfg.AdminTLS).Deny(list)
+	n.positions.dropDenied(list)
+}
+
+// certificates describes the quorum port's TLS for the controller.
+func (n *Node) certificates() controller.Certificates {
+	c := controller.Certificates{Used: n.cfg.TLS != nil}
+	if !c.Used {
+		return c
+	}
+	if cluster := n.cfg.TLS.NodePolicy().Cluster; cluster != "" {
+		c.BrokerName = func(id int32) string {
+			return principal.Node{Cluster: cluster, Role: principal.Broker, ID: id}.String()
+		}
+	}
+	return c
+}
+
+// checkLockout implements [rpc.Deps.CheckLockout]. A member that does not respond may be denied, for example because its
+// machine was stolen.
+func (m *member) checkLockout(ctx context.Context, list principal.DenyList) error {
+	if m.cfg.TLS == nil {
+		return nil
+	}
+	var addresses []string
+	for _, peer := range m.otherServers() {
+		addresses = append(addresses, m.publicAddress(peer))
+	}
+	running, _ := m.node.fetchStatuses(ctx, addresses)
+	for _, node := range append(running, peerStatus{status: m.node.statusProto()}) {
+		certificate, err := x509.ParseCertificate(node.status.GetTls().GetCertificate())
+		if err != nil {
+			continue // a node without TLS, or an older build
+		}
+		holder, err := m.cfg.TLS.Holder(certificate)
+		if name, denied := list.Covers(holder); err == nil && denied {
+			return fmt.Errorf("%s covers the certificate of quorum node %d, which is running; first give the node a new certificate, stop it, or run `skiff quorum remove %[2]d`",
+				name, node.status.GetNodeId())
+		}
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package quorum_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/skiffmq/skiff/fsm"
+	"github.com/skiffmq/skiff/fsm/authorizer"
+	"github.com/skiffmq/skiff/kafka/wire"
+	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
+	metadatav1 "github.com/skiffmq/skiff/proto/metadata/v1"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/client"
+	"github.com/skiffmq/skiff/security/access"
+	"github.com/skiffmq/skiff/security/pki"
+	"github.com/skiffmq/skiff/security/pki/pkitest"
+	"github.com/skiffmq/skiff/security/principal"
+	"github.com/skiffmq/skiff/security/tlsfiles"
+)
+
+// register registers a broker that sends no heartbeats, and returns its epoch.
+func (q *tlsQuorum) register(conn *grpc.ClientConn, id int32) (int64, error) {
+	resp, err := controllerv1.NewBrokerServiceClient(conn).Register(q.t.Context(), &controllerv1.RegisterRequest{
+		BrokerId: id, IncarnationId: fsm.RandomUUID(rand.Reader).Bytes(), PreviousBrokerEpoch: -1, Directories: [][]byte{fsm.UUID{9, byte(id)}.Bytes()},
+		Listeners: []*metadatav1.Listener{{Name: "SSL", Host: fmt.Sprint("b", id), Port: 9092}}, Features: fsm.FeaturesProto(fsm.Supported()),
+	})
+	return resp.GetBrokerEpoch(), err
+}
+
+func forwardedBy(id int32, epoch int64) string {
+	return fmt.Sprintf("forwarded_by {broker_id: %d broker_epoch: %d metadata_offset: 1000}", id, epoch)
+}
+
+func (q *tlsQuorum) deny(as *tlsfiles.Store, name string) error {
+	c, err := client.New(client.Config{Controllers: []string{q.Nodes[0].Addr}, Dial: q.Net.Host("caller").Dial, TLS: as})
+	q.want(err, "")
+	defer c.Close()
+	_, err = c.DenyCertificate(q.t.Context(), &controllerv1.DenyCertificateRequest{Denial: &metadatav1.DeniedCertificate{Name: name}})
+	return err
+}
+
+func TestOnlyARegisteredBrokerWithItsEpochForwards(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		one, two := q.connect(q.as(pki.Broker(1))), q.connect(q.as(pki.Broker(2)))
+		epoch, err := q.register(one, 1)
+		q.want(err, "")
+		for _, c := range []struct {
+			from     *grpc.ClientConn
+			by, want string
+		}{
+			{one, forwardedBy(1, epoch), ""},
+			{one, "", ""}, // the tool in a container
+			{one, forwardedBy(1, epoch-1), "may be outdated"},
+			{one, "forwarded_by {broker_id: 1 metadata_offset: 1000}", "no valid id and epoch"},
+			{two, "", "broker 2 is not registered"},
+			{two, forwardedBy(2, epoch), "broker 2 is not registered"},
+			{two, forwardedBy(1, epoch), "may not act as broker 1"},
+			{two, forwardedBy(-1, epoch), "no valid id and epoch"},
+		} {
+			_, err := q.call(c.from, "ListScramCredentials", "context {"+c.by+"}")
+			q.want(err, c.want)
+			_, err = q.call(c.from, "ChangeQuorum", "change: QUORUM_CHANGE_REMOVE node_id: 109 "+c.by)
+			q.want(err, c.want)
+		}
+		conn, err := q.dialTLS(q.ca.Issue(pki.Broker(2)))
+		q.want(err, "")
+		q.want(kafkaClient{t, wire.NewConn(conn, wire.Options{Timeout: time.Minute})}.remove(q.Nodes[0]), "CLUSTER_AUTHORIZATION_FAILED")
+	})
+}
+
+// Brokers of the previous level send no epoch, and do not name themselves in ChangeQuorum.
+func TestOlderBrokersStillForward(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{}, func(o *bootstrap.Options) { o.Level = fsm.Level2 })
+		broker := q.connect(q.as(pki.Broker(1)))
+		for _, want := range []string{"broker 1 is not registered", ""} {
+			_, err := q.call(broker, "ListScramCredentials", "context {forwarded_by {broker_id: 1 metadata_offset: 1000}}")
+			q.want(err, want)
+			_, err = q.call(broker, "ChangeQuorum", "change: QUORUM_CHANGE_REMOVE node_id: 109")
+			q.want(err, want)
+			_, err = q.register(broker, 1)
+			q.want(err, "")
+		}
+		resp, err := controllerv1.NewAdminServiceClient(q.connect(q.as(pki.Client("admin")))).UnregisterBroker(t.Context(), &controllerv1.UnregisterBrokerRequest{BrokerId: 1})
+		q.want(err, "")
+		q.want(fmt.Errorf("%s", resp.GetWarning()), "skiff.version=3`; then run `skiff pki deny skiff://test/broker/1`")
+	})
+}
+
+func TestUnregisteringABrokerEndsItsCertificate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{})
+		admin, broker := q.connect(q.as(pki.Client("admin"))), q.connect(q.as(pki.Broker(4)))
+		_, err := q.register(broker, 4)
+		q.want(err, "")
+		_, err = q.call(admin, "UnregisterBroker", "broker_id: 4 keep_certificate: true")
+		q.want(err, "")
+		_, err = q.register(broker, 4)
+		q.want(err, "")
+		img := q.Active().Image()
+		_, err = quorumv1.NewRecoveryServiceClient(broker).ReportPosition(t.Context(), &quorumv1.ReportPositionRequest{Position: &quorumv1.BrokerPosition{
+			BrokerId: 4, ClusterId: img.ClusterID(), Lineage: img.Lineage().ID.Proto(), Applied: &quorumv1.Position{NextMetadataOffset: img.NextOffset(), ControllerEpoch: img.ControllerEpoch()},
+		}})
+		q.want(err, "")
+		stream, err := controllerv1.NewMetadataServiceClient(broker).Follow(t.Context(), &controllerv1.FollowRequest{})
+		q.want(err, "")
+		_, err = stream.Recv()
+		q.want(err, "")
+
+		_, err = q.call(admin, "UnregisterBroker", "broker_id: 4")
+		q.want(err, "")
+		q.Await("the open connection to close", func() bool { return broker.GetState() != connectivity.Ready })
+		_, err = q.register(q.connect(q.as(pki.Broker(4))), 4)
+		q.want(err, "refused our certificate")
+		inspected, err := quorumv1.NewRecoveryServiceClient(admin).Inspect(t.Context(), &quorumv1.InspectRequest{})
+		if err != nil || len(inspected.GetBrokers()) > 0 {
+			t.Errorf("a recovery would still use the reports %v (%v)", inspected.GetBrokers(), err)
+		}
+	})
+}
+
+// Without a majority, a node that restarts never applies the end of its log.
+func TestADenialSurvivesARestartWithoutAMajority(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 3, "required", access.Settings{})
+		q.want(q.deny(q.as(pki.Client("admin")), "skiff://test/broker/7"), "")
+		time.Sleep(15 * time.Second)
+		for _, n := range q.Nodes {
+			q.Crash(n)
+		}
+		q.Start(q.Nodes[0])
+		_, err := q.status(q.connect(q.as(pki.Broker(7))))
+		q.want(err, "refused our certificate")
+		_, err = q.status(q.connect(q.as(pki.Broker(8))))
+		q.want(err, "")
+	})
+}
+
+func TestADenialCannotLockOutTheCallerOrARunningVoter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 3, "required", access.Settings{})
+		admin := q.as(pki.Client("admin"))
+		for name, want := range map[string]string{
+			"User:CN=admin": "the certificate of this request",
+			principal.KeyFingerprint(admin.Certificate()): "the certificate of this request",
+			"skiff://test/controller/101":                 "quorum node 101, which is running",
+			"User:CN=controller-102":                      "quorum node 102, which is running",
+			"skiff://test/controller/103":                 "quorum node 103, which is running",
+			"controller-103":                              "is not skiff://CLUSTER/ROLE/ID",
+		} {
+			q.want(q.deny(admin, name), want)
+		}
+		q.Crash(q.Nodes[2])
+		q.Await("an active controller", func() bool { return q.Active() != nil })
+		q.want(q.deny(admin, "skiff://test/controller/103"), "")
+		denied := q.Active().Image().NextOffset()
+		q.Start(q.Nodes[2])
+		time.Sleep(time.Minute)
+		if got := q.Nodes[2].Image().NextOffset(); got >= denied {
+			t.Errorf("Raft has sent the denied node the metadata up to offset %d", got)
+		}
+	})
+}
+
+func TestOnlyANodesConnectionOutlivesItsCertificate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		q := newTLSQuorum(t, 1, "required", access.Settings{Enabled: true})
+		q.allow("broker-2", authorizer.ClusterAction, authorizer.Cluster())
+		soon := pkitest.ExpiresIn(time.Minute)
+		admin, named, unnamed := q.connect(q.as(pki.Client("admin"), soon)), q.connect(q.as(pki.Broker(1), soon)), q.connect(q.as(pki.Broker(2), soon, pkitest.NoNodeName))
+		_, err := q.register(unnamed, 2)
+		q.want(err, "")
+		for _, wantForAdmin := range []string{"", "refused our certificate"} {
+			_, err = q.status(admin)
+			q.want(err, wantForAdmin)
+			for _, node := range []*grpc.ClientConn{named, unnamed} {
+				_, err = q.status(node)
+				q.want(err, "")
+			}
+			time.Sleep(2 * time.Minute)
+		}
+	})
+}
