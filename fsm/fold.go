@@ -158,8 +158,7 @@ func (f *fold) record(r *metadatav1.Record) error {
 		return f.recoveryElected(k.RecoveryElected)
 	case *metadatav1.Record_RequestAnswered:
 		return f.requestAnswered(k.RequestAnswered)
-	case *metadatav1.Record_LineageStarted:
-		// Only init and restore start a lineage, and they do so before its log exists.
+	case *metadatav1.Record_LineageStarted: // only init and restore start a lineage, before its log exists
 		return violation(0, "lineage", "LineageStarted is not allowed in an entry")
 	default:
 		return violation(0, "record", "unknown record kind")
