@@ -11,8 +11,13 @@ import (
 
 // The workloads in this file measure what a durable topic costs (docs/performance.md).
 
-// oneRecordBatchBytes is a batch size that holds one record of 1 KiB, and not two.
-const oneRecordBatchBytes = 1500
+const (
+	// oneRecordBatchBytes is a batch size that holds one record of 1 KiB, and not two.
+	oneRecordBatchBytes = 1500
+	// oneRecordBatchesMax fills the five requests that a producer has in flight. With the client's default buffer, a run
+	// would go on for a minute after its end.
+	oneRecordBatchesMax = 5 * manyPartitions
+)
 
 // withBatches returns w with another value of -batch.
 func withBatches(bytes int, w workload) workload {

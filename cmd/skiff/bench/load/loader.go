@@ -72,7 +72,7 @@ var workloads = map[string]workload{
 
 	"batches-16k":   withBatches(16<<10, produce),
 	"batches-256k":  withBatches(256<<10, produce),
-	"partitions-1k": withBatches(oneRecordBatchBytes, partitions(1<<10)),
+	"partitions-1k": withBatches(oneRecordBatchBytes, partitions(1<<10, kgo.MaxBufferedRecords(oneRecordBatchesMax))),
 	"producers-1":   waitingProducers(1),
 	"producers-48":  waitingProducers(48),
 	"beside":        beside,

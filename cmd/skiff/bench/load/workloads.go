@@ -57,13 +57,13 @@ func produce(ctx context.Context, l *loader) (func(context.Context) (totals, err
 
 // partitions returns a workload that sends records of the given size to many partitions in turn, so that every batch is
 // small.
-func partitions(recordBytes int) workload {
+func partitions(recordBytes int, opts ...kgo.Opt) workload {
 	return func(ctx context.Context, l *loader) (func(context.Context) (totals, error), error) {
 		topic := l.prefix + "-many"
 		if err := l.ensureTopic(ctx, topic, manyPartitions); err != nil {
 			return nil, err
 		}
-		client, err := l.producer(topic, l.linger, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		client, err := l.producer(topic, l.linger, append([]kgo.Opt{kgo.RecordPartitioner(kgo.RoundRobinPartitioner())}, opts...)...)
 		if err != nil {
 			return nil, err
 		}
