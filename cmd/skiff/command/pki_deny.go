@@ -27,7 +27,7 @@ type denyFlags struct {
 func pkiDeny() *cobra.Command {
 	var flags denyFlags
 	cmd := &cobra.Command{
-		Use: "deny NAME | --cert FILE", Short: "Make all nodes refuse a certificate",
+		Use: "deny NAME | --cert FILE", Short: "Make all nodes refuse a certificate", Args: cobra.MaximumNArgs(1),
 		Long: `Make all nodes refuse a certificate on all ports, and close its open connections.
 
 NAME is a node name (skiff://prod/broker/4) or a principal (User:CN=alice), and covers every
