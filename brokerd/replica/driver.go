@@ -116,6 +116,12 @@ func (d *PartitionDriver) ApplyFetchResult(leaderEpoch int32, res FetchResult) (
 	return !t.none() && t.belowHigh(), err
 }
 
+// DeleteRecords advances the log start offset of a leader. It does not wait for the followers.
+func (d *PartitionDriver) DeleteRecords(offset int64) error {
+	_, err := d.p.deleteRecords(offset)
+	return err
+}
+
 // Inventory describes the log of a leaderless partition to the controller.
 func (d *PartitionDriver) Inventory() *controllerv1.ReplicaInventory { return d.p.electionInventory() }
 

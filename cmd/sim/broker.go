@@ -66,14 +66,28 @@ type broker struct {
 
 // disk is the directory of one replica, with the checker's copy of its records.
 type disk struct {
-	fs     *partlogtest.CrashFS
+	fs *partlogtest.CrashFS
+	// shadow is indexed by offset. The records below start are zero.
 	shadow []record
+	start  int64
 	// high is the checkpointed high watermark.
 	high int64
-	// short is set if a power failure lost records that are still in shadow.
-	short bool
+	// short is set if a power failure lost records that are still in shadow. survivors is the log end offset then.
+	short     bool
+	survivors int64
 	// stray is set if the replica is no longer assigned to the broker.
 	stray bool
+}
+
+// records returns the records that are on the disk. d may be nil.
+func (d *disk) records() []record {
+	switch {
+	case d == nil:
+		return nil
+	case d.short:
+		return d.shadow[:d.survivors]
+	}
+	return d.shadow
 }
 
 // record is one record of a partition's log.

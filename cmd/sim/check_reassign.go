@@ -75,9 +75,10 @@ func minus(list, gone []int32) []int32 {
 func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.PartitionChange, b *metadatav1.Batch) {
 	was := *t
 	joined := t.change(p)
-	if t.recovering && !was.recovering {
+	if t.recovering && (!was.recovering || t.leader >= 0 && !was.counts(t.leader)) {
 		c.electedUncleanly(id, &was, t)
 	}
+	c.keepsCopies(id, &was, t)
 	c.changedISR(id, t, joined)
 	c.placesServed(id, &was, t, b)
 	c.moves(id, &was, t, b.GetCause().GetRequestKind() == movesKind)
@@ -86,14 +87,18 @@ func (c *checker) change(id fsm.PartitionID, t *partitionModel, p *metadatav1.Pa
 }
 
 // electedUncleanly checks that an unclean election was allowed, and stops checking the partition for lost records. It
-// is allowed if the topic config enables it, or if no replica is known to have all records (KIP-966).
+// is allowed if the topic config enables it, or if no replica is known to have all records (KIP-966). With
+// flush.messages=1 the second case must lose nothing (I24).
 func (c *checker) electedUncleanly(id fsm.PartitionID, was, t *partitionModel) {
 	lastKnown := c.settings.elr && len(was.isr) == 0 && len(was.elr) <= 1 && slices.Equal(t.replicas, []int32{t.leader})
 	longest := c.settings.elr && len(was.isr)+len(was.elr) == 0 && c.hasLongestLog(id, was, t.leader)
 	if !lastKnown && !longest && !c.settings.now.unclean(c.topicNames[id.Topic]) {
 		c.s.fail(17, "%s: broker %d was elected uncleanly, which is not allowed: %s", c.name(id), t.leader, was)
 	}
-	c.giveUp(t)
+	c.s.stats.recoveries++
+	if !c.s.opt.Durable || c.settings.now.unclean(c.topicNames[id.Topic]) {
+		c.giveUp(t)
+	}
 }
 
 // moves checks a change during a reassignment. The reassignment must finish with its target replicas, exactly when they

@@ -14,6 +14,7 @@ type partitionModel struct {
 	leader, leaderEpoch, partitionEpoch int32
 	recovering, gone                    bool
 	placement
+	copies
 	// isrAt and factorAt hold the ISR and the replica count of each partition epoch. leaderAt holds the leader of each
 	// leader epoch.
 	isrAt    map[int32][]int32
@@ -33,6 +34,7 @@ func newPartitionModel(p *metadatav1.Partition) *partitionModel {
 		replicas: p.GetReplicas(), isr: p.GetIsr(), leader: p.GetLeader(), placement: placement{dirs: uuids(p.GetDirectories())},
 		isrAt: map[int32][]int32{0: p.GetIsr()}, factorAt: map[int32]int{0: len(p.GetReplicas())}, leaderAt: map[int32]int32{0: p.GetLeader()},
 		offsets: map[uint64]int64{}, damaged: map[int32]bool{},
+		copies: copies{acked: map[at]bool{}, reports: map[int32]inventoryKey{}},
 	}
 }
 
@@ -70,9 +72,9 @@ func (t *partitionModel) counts(broker int32) bool {
 	return slices.Contains(t.isr, broker) || slices.Contains(t.elr, broker)
 }
 
-// safe reports whether a log has the acknowledged record at offset.
+// safe reports whether a log has the acknowledged record at offset, unless that was deleted.
 func (t *partitionModel) safe(shadow []record, offset int64) bool {
-	return offset < int64(len(shadow)) && shadow[offset].value == t.promised[offset]
+	return offset < t.deleted || offset < int64(len(shadow)) && shadow[offset].value == t.promised[offset]
 }
 
 // shadow returns the records of a partition on a broker's disk.
@@ -86,7 +88,7 @@ func (c *checker) shadow(broker int32, id fsm.PartitionID) []record {
 // changedISR checks that new ISR members and a new leader have all acknowledged records (I17).
 func (c *checker) changedISR(id fsm.PartitionID, t *partitionModel, joined []int32) {
 	for _, broker := range joined { // it may have lost power since the proposal
-		if d := c.s.brokerByID(broker).disk(id); d != nil && d.short {
+		if d := c.s.brokerByID(broker).disk(id); d != nil && d.short && !c.s.opt.Durable {
 			t.damaged[broker] = true
 		}
 	}
@@ -123,8 +125,10 @@ func (c *checker) excuse(t *partitionModel) {
 
 // giveUp stops checking a partition for lost records.
 func (c *checker) giveUp(t *partitionModel) {
-	t.excused = true
-	c.s.stats.excused++
+	if !t.excused {
+		t.excused = true
+		c.s.stats.excused++
+	}
 }
 
 func (c *checker) excused(id fsm.PartitionID) bool {
@@ -135,7 +139,7 @@ func (c *checker) excused(id fsm.PartitionID) bool {
 // powerLost finds out which records of a log survived a power failure.
 func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 	t := c.parts[id]
-	if t == nil || d.stray {
+	if t == nil {
 		return
 	}
 	log, err := b.open(id, d)
@@ -145,10 +149,14 @@ func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 	}
 	end := log.EndOffset()
 	d.fs = d.fs.Kill()
-	d.short = end < int64(len(d.shadow))
-	if d.short && t.counts(b.id) {
+	d.short, d.survivors = end < int64(len(d.shadow)), end
+	switch {
+	case !d.short || d.stray || !t.counts(b.id):
+	case !c.s.opt.Durable:
 		t.damaged[b.id] = true
 		c.excuse(t)
+	case !t.excused && !t.holdsAll(d.records()):
+		c.s.fail(24, "%s lost acknowledged records of %s in a power cut, although flush.messages=1; its log ends at %d", b.name, c.name(id), end)
 	}
 }
 
@@ -156,9 +164,9 @@ func (c *checker) powerLost(b *broker, id fsm.PartitionID, d *disk) {
 func (c *checker) opened(h *hosted) {
 	d, t := h.disk, c.parts[h.id]
 	end := h.log.EndOffset()
+	lost := int64(len(d.records())) - end
 	d.short = false
-	lost := int64(len(d.shadow)) - end
-	if lost > 0 && t != nil && !t.damaged[h.b.id] && !t.excused && t.counts(h.b.id) {
+	if lost > 0 && t != nil {
 		c.s.fail(17, "%s lost %d records in a restart without a power cut", h, lost)
 		return
 	}
@@ -167,10 +175,10 @@ func (c *checker) opened(h *hosted) {
 		return
 	}
 	before := d.shadow
-	d.shadow = nil
+	d.shadow, d.start = nil, 0
 	c.catchUp(h)
 	for i, r := range d.shadow {
-		if before[i] != r {
+		if before[i] != r && before[i].value != 0 && r.value != 0 {
 			c.s.fail(17, "%s had %v at %d before the restart and has %v", h, before[i], i, r)
 			return
 		}
@@ -180,11 +188,13 @@ func (c *checker) opened(h *hosted) {
 // catchUp updates the checker's copy of a log after an append or a truncation.
 func (c *checker) catchUp(h *hosted) {
 	d := h.disk
-	end := h.log.EndOffset()
-	if end < int64(len(d.shadow)) {
+	start, end := h.log.StartOffset(), h.log.EndOffset()
+	if start < d.start { // the log was restarted at a lower offset
+		c.cut(h, start)
+	} else if end < int64(len(d.shadow)) {
 		c.cut(h, end)
-		d.shadow = d.shadow[:end:end]
 	}
+	c.moveStart(h, start)
 	for int64(len(d.shadow)) < end {
 		info, err := h.log.Read(int64(len(d.shadow)), fetchBytes, end, true)
 		if err != nil {
@@ -209,14 +219,30 @@ func (c *checker) catchUp(h *hosted) {
 	}
 }
 
-// cut checks that a truncation removes no acknowledged record from an ISR member (I17).
+// moveStart checks that a log has dropped only records that DeleteRecords has named (I24).
+func (c *checker) moveStart(h *hosted, start int64) {
+	d := h.disk
+	if t := c.parts[h.id]; t != nil && start > t.deleted {
+		c.s.fail(24, "%s starts at %d, but only the records below %d were deleted", h, start, t.deleted)
+	}
+	for int64(len(d.shadow)) < start {
+		d.shadow = append(d.shadow, record{})
+	}
+	clear(d.shadow[min(d.start, start):start])
+	d.start = start
+}
+
+// cut checks that a truncation removes no acknowledged record from an ISR member (I17), and no last copy (I24).
 func (c *checker) cut(h *hosted, to int64) {
 	c.s.stats.truncations++
+	before := h.disk.shadow
+	h.disk.shadow = slices.Clone(before[:to])
+	c.removed(h, before, to)
 	t := c.parts[h.id]
 	if t == nil || t.excused || t.damaged[h.b.id] || !t.counts(h.b.id) {
 		return
 	}
-	for offset := to; offset < int64(len(t.promised)); offset++ {
+	for offset := max(to, t.deleted); offset < int64(len(t.promised)); offset++ {
 		if t.promised[offset] != 0 {
 			c.s.fail(17, "%s is in the ISR, but truncated the record at offset %d", h, offset)
 			return
@@ -225,9 +251,9 @@ func (c *checker) cut(h *hosted, to int64) {
 }
 
 // cutBelowHigh is called when a follower truncates below its high watermark. That is valid only after an unclean
-// election.
-func (c *checker) cutBelowHigh(h *hosted) {
-	if t := c.parts[h.id]; t != nil && !t.excused && !t.damaged[h.b.id] {
+// election, or if the records were deleted.
+func (c *checker) cutBelowHigh(h *hosted, high int64) {
+	if t := c.parts[h.id]; t != nil && !t.excused && !t.damaged[h.b.id] && high > t.deleted {
 		c.s.fail(17, "%s was truncated below its high watermark", h)
 	}
 }
@@ -300,6 +326,7 @@ func (c *checker) acknowledged(h *hosted, w *write) {
 		c.s.fail(13, "%s acknowledges with ISR %v; min.insync.replicas is %d", h, st.ISR, want)
 		return
 	}
+	c.noteAcked(h, t, w)
 	for i, value := range w.values {
 		c.promise(h.id, t, w.appended.BaseOffset+int64(i), value)
 	}
@@ -332,7 +359,7 @@ func (c *checker) promise(id fsm.PartitionID, t *partitionModel, offset int64, v
 		c.s.fail(17, "%s: the record at offset %d changed from %d to %d", c.name(id), offset, was, value)
 		return
 	}
-	if was, twice := t.offsets[value]; twice {
+	if was, twice := t.offsets[value]; twice && was >= t.deleted { // a log without the first copy cannot detect the retry
 		c.s.fail(17, "%s: record %d is duplicated at offsets %d and %d", c.name(id), value, was, offset)
 		return
 	}

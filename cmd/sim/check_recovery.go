@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/brokerd/lifecycle"
@@ -51,19 +50,17 @@ func (s *Sim) audit() {
 	}
 	for _, id := range sortedKeys(s.check.parts) {
 		t := s.check.parts[id]
-		if t.excused {
-			continue
-		}
+		s.check.auditCopies(id, t)
 		first := s.check.shadow(t.replicas[0], id)
 		for _, broker := range t.replicas {
 			shadow := s.check.shadow(broker, id)
-			if !slices.Equal(shadow, first) {
+			if len(shadow) != len(first) || !contains(shadow, first) {
 				s.fail(17, "in the end the logs of %s on brokers %d and %d differ: %d and %d records", s.check.name(id), t.replicas[0], broker, len(first), len(shadow))
 				return
 			}
 		}
 		for offset, value := range t.promised {
-			if value != 0 && !t.safe(first, int64(offset)) {
+			if value != 0 && !t.excused && !t.safe(first, int64(offset)) {
 				s.fail(17, "in the end %s does not have record %d at %d", s.check.name(id), value, offset)
 				return
 			}

@@ -15,6 +15,8 @@ import (
 const (
 	produceTimeout = 10 * time.Second
 	valueBytes     = 8
+	// producerIDStep exceeds the number of processes, so that producer ids stay unique.
+	producerIDStep = 1000
 )
 
 // producer writes numbered records to one topic, with acks=all and one request in flight. It is idempotent, and retries
@@ -111,8 +113,12 @@ func (p *producer) next(id fsm.PartitionID) *sending {
 func (p *producer) answered(b *sending, base int64, err error) {
 	s := p.s
 	if err != nil {
-		if errors.Is(err, partlog.ErrOutOfOrderSequence) && !s.check.excused(b.id) {
-			s.fail(17, "%s cannot continue with %s: %v", p.name, s.check.name(b.id), err)
+		if errors.Is(err, partlog.ErrOutOfOrderSequence) {
+			if !s.check.excused(b.id) {
+				s.fail(17, "%s cannot continue with %s: %v", p.name, s.check.name(b.id), err)
+			}
+			p.pid, p.batch = p.pid+producerIDStep, nil // continue as a new producer
+			clear(p.sequence)
 		}
 		return
 	}
@@ -247,6 +253,7 @@ func (b *broker) consume(id fsm.PartitionID, offset int64) ([]at, int64, error) 
 	if h == nil {
 		return nil, 0, replica.ErrUnknownPartition
 	}
+	offset = max(offset, h.log.StartOffset())
 	res, _ := h.solo.Read(replica.FetchPartition{ID: id, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1, MaxBytes: 4096}, replica.ConsumerReplicaID, -1, true)
 	if res.Err != nil {
 		return nil, 0, res.Err

@@ -43,6 +43,10 @@ func (s *Sim) inject(f fault) {
 		n = l
 	}
 	s.stats.faults++
+	if s.opt.Outages && rnd.IntN(2) == 0 {
+		s.injectOutage(rnd, lasts)
+		return
+	}
 	switch rnd.IntN(7) {
 	case 0, 1, 2:
 		s.injectIntoQuorum(rnd, n, lasts)
@@ -110,11 +114,7 @@ func (s *Sim) injectIntoBrokers(rnd *rand.Rand, b, other *broker, lasts time.Dur
 		s.net.cutWay(&b.proc, &other.proc, 1)
 		s.later(lasts, func() { s.net.cutWay(&b.proc, &other.proc, -1) })
 	case 10:
-		if b.up && !b.frozen {
-			b.shutDown()
-			s.later(lasts, b.revive)
-			s.later(lasts+25*time.Second, b.revive) // if it had not stopped by then
-		}
+		s.stopAndRestart(b, lasts)
 	case 11:
 		if rnd.IntN(4) == 0 {
 			s.deleteTopic(fmt.Sprintf("data%d", 1+rnd.IntN(s.opt.DataTopics)))
@@ -158,6 +158,15 @@ func (s *Sim) killAndRestart(b *broker, power bool, lasts time.Duration) {
 		b.previousEpoch = -1
 		b.die(power)
 		s.later(lasts, b.revive)
+	}
+}
+
+// stopAndRestart starts a controlled shutdown, and restarts the broker later.
+func (s *Sim) stopAndRestart(b *broker, lasts time.Duration) {
+	if b.up && !b.frozen {
+		b.shutDown()
+		s.later(lasts, b.revive)
+		s.later(lasts+25*time.Second, b.revive) // if it had not stopped by then
 	}
 }
 

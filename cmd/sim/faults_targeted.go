@@ -20,11 +20,15 @@ type targetedFault func(rnd *rand.Rand, lasts time.Duration) bool
 // injectTargeted picks a targeted fault and polls until its condition holds. Random timing would rarely hit these states.
 func (s *Sim) injectTargeted(rnd *rand.Rand, lasts time.Duration) {
 	moments := []targetedFault{s.whileCatchingUp, s.whileJoining, s.whileReplicating, s.whileDeciding, s.whileProposing, s.whileDeposed, s.whileDeposed}
-	strike := moments[rnd.IntN(len(moments))]
+	s.strike(moments[rnd.IntN(len(moments))], rnd, lasts)
+}
+
+// strike polls until the condition of a targeted fault holds.
+func (s *Sim) strike(f targetedFault, rnd *rand.Rand, lasts time.Duration) {
 	until := s.agenda.now + int64(targetTimeout)
 	var look func()
 	look = func() {
-		if !s.healed && s.agenda.now < until && !strike(rnd, lasts) {
+		if !s.healed && s.agenda.now < until && !f(rnd, lasts) {
 			s.later(targetInterval, look)
 		}
 	}

@@ -171,9 +171,10 @@ func (f *fetcher) answered(turn uint64, items []fetchItem, results []replica.Fet
 		if h == nil || f.set[item.id] != item.a {
 			continue
 		}
+		high := h.solo.State().High
 		cut, err := h.solo.ApplyFetchResult(item.a.leaderEpoch, results[i])
 		if cut {
-			b.s.check.cutBelowHigh(h)
+			b.s.check.cutBelowHigh(h, high)
 		}
 		if err != nil {
 			item.a.notBefore = b.s.agenda.now + int64(partitionBackoff)

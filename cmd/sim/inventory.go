@@ -16,13 +16,14 @@ func (b *broker) reportLogs() {
 	if !b.applying || b.img.NumLeaderless() == 0 {
 		return
 	}
+	var ids []fsm.PartitionID
 	var logs []*controllerv1.ReplicaInventory
 	state := fmt.Sprint(b.life.Epoch, b.img.ClaimOffset())
 	for id := range b.img.Leaderless() {
 		if h := b.replicas[id]; h != nil {
 			p, _ := b.img.Partition(id)
 			state += fmt.Sprint(id, p.LeaderEpoch)
-			logs = append(logs, h.solo.Inventory())
+			ids, logs = append(ids, id), append(logs, b.s.plant.inventory(h, p))
 		}
 	}
 	if len(logs) == 0 || state == b.reported {
@@ -34,7 +35,15 @@ func (b *broker) reportLogs() {
 		return
 	}
 	report.Seal()
-	ask(b, controller.ReportInventory, report, "ReportInventory", func(_ *controllerv1.ReportInventoryResponse, err error) {
+	epoch := b.life.Epoch
+	decide := func(img *fsm.Image, env *controller.Env, r *controller.InventoryReport) controller.Decision[*controllerv1.ReportInventoryResponse] {
+		d := controller.ReportInventory(img, env, r)
+		if d.Refused == nil {
+			b.s.check.noteReport(img, b.id, epoch, ids)
+		}
+		return d
+	}
+	ask(b, decide, report, "ReportInventory", func(_ *controllerv1.ReportInventoryResponse, err error) {
 		if err == nil {
 			b.reported = state
 		}
@@ -52,6 +61,6 @@ func (c *checker) hasLongestLog(id fsm.PartitionID, was *partitionModel, leader 
 	elected := c.shadow(leader, id)
 	return !slices.ContainsFunc(was.lastKnown, func(other int32) bool {
 		log := c.shadow(other, id)
-		return slices.Contains(was.replicas, other) && cmp.Or(cmp.Compare(lastEpoch(log), lastEpoch(elected)), len(log)-len(elected)) > 0
+		return slices.Contains(was.replicas, other) && !contains(elected, log) && cmp.Or(cmp.Compare(lastEpoch(log), lastEpoch(elected)), len(log)-len(elected)) > 0
 	})
 }

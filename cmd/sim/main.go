@@ -65,6 +65,7 @@ type flags struct {
 	duration                time.Duration
 	plant, without          string
 	verbose, trace, noSmall bool
+	outages                 bool
 }
 
 func (f *flags) parse() {
@@ -75,7 +76,8 @@ func (f *flags) parse() {
 	flag.IntVar(&f.steps, "steps", 0, "number of events before all faults are healed; 0 means 90 s of virtual time")
 	flag.DurationVar(&f.duration, "duration", 0, "virtual time before all faults are healed")
 	flag.StringVar(&f.plant, "plant", "", "deliberate bug to enable, to test the checkers")
-	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories")
+	flag.StringVar(&f.without, "without", "", "comma-separated list of things to disable: fault numbers, moves, configs, directories, deletes")
+	flag.BoolVar(&f.outages, "outages", false, "inject mostly power failures, and leave out the clients that create topics")
 	flag.BoolVar(&f.verbose, "v", false, "print a summary of each run")
 	flag.BoolVar(&f.trace, "trace", false, "print every event")
 	flag.BoolVar(&f.noSmall, "no-shrink", false, "do not shrink a failing run")
@@ -84,6 +86,9 @@ func (f *flags) parse() {
 
 func (f *flags) options(seed uint64) Options {
 	o := DefaultOptions(seed)
+	if f.outages {
+		o = o.withOutages()
+	}
 	o.Steps, o.Plant = f.steps, Plant(f.plant)
 	if f.duration > 0 {
 		o.Duration = f.duration
@@ -109,7 +114,7 @@ func (f *flags) one(seed uint64) bool {
 	f.say("%s\nseed %d breaks %s", strings.Join(s.Trace(), "\n"), seed, v)
 	if !f.noSmall {
 		small, last := Shrink(o, v)
-		f.say("smaller: sim -seed %d -steps %d -without '%s' -plant '%s'\n%s", seed, small.Steps, formatWithout(small.Without), small.Plant, last)
+		f.say("smaller: sim -seed %d -outages=%t -steps %d -without '%s' -plant '%s'\n%s", seed, f.outages, small.Steps, formatWithout(small.Without), small.Plant, last)
 	}
 	return false
 }
@@ -117,6 +122,6 @@ func (f *flags) one(seed uint64) bool {
 // Summary returns the statistics of a run in one line.
 func (s *Sim) Summary() string {
 	st := s.stats
-	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
-		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
+	return fmt.Sprintf("%d steps, %d entries, %d faults, %d directories lost, %d twins, %d/%d records acknowledged, %d read, admin %v, operators %v, %d truncations, %d excused, %d deletions, %d wiped, %d unclean elections, %d records given up, %d in stray/, dropped %v, fenced %v, %d probes, checked %d (%d undecided), trace %x",
+		s.step, st.entries, st.faults, st.directories, st.twins, st.acked, st.produced, st.consumed, st.adminOps, st.petitions, st.truncations, st.excused, st.deletions, st.wiped, st.recoveries, st.givenUp, st.strayed, st.dropped, st.fencings, st.probes, st.historiesChecked, st.undecided, s.trace.hash.Sum64())
 }

@@ -63,9 +63,15 @@ const (
 	LoseAnother Plant = "healthy-directory-lost"
 	// MisplaceReplicas reports the wrong directory for a replica.
 	MisplaceReplicas Plant = "replica-misplaced"
+	// IgnoreLongerLogs reports the logs of out-of-sync replicas as empty, so unclean recovery passes them over.
+	IgnoreLongerLogs Plant = "longer-log-ignored"
+	// DropTails makes a follower save the records that it cuts off somewhere else than on its disk.
+	DropTails Plant = "tail-not-kept"
+	// SkipFlush makes brokers ignore flush.messages=1.
+	SkipFlush Plant = "flush-ignored"
 )
 
-// Plants lists the faults.
+// Plants lists the faults that the default options can reveal. The last three above need power failures.
 var Plants = []Plant{
 	SkipClaim, SkipFirst, SkipLineage, SkipEpoch, StaleClaim, HighTooEarly, WidenAlone, ShrinkAlone, AnswerEarly, AckEarly,
 	ForgetEpochs, Unclean, NeverExpire, EndMovesEarly, ForgetMoves, KeepRemoved, TuneWrong, SkipConfigs, IgnoreMinISR, StaleRefusals,
@@ -185,6 +191,23 @@ func (p Plant) forget(f *replica.FetchPartition) {
 	if p == ForgetEpochs {
 		f.LastFetchedEpoch = -1
 	}
+}
+
+// inventory returns what a broker reports about the log of a leaderless partition.
+func (p Plant) inventory(h *hosted, part fsm.Partition) *controllerv1.ReplicaInventory {
+	r := h.solo.Inventory()
+	if p == IgnoreLongerLogs && !slices.Contains(slices.Concat(part.ELR, part.LastKnownELR), h.b.id) {
+		r.LastLeaderEpoch, r.LogStartOffset, r.LogEndOffset, r.EarlierEpochs = -1, 0, 0, nil
+	}
+	return r
+}
+
+// tailDisk returns the disk on which a replica keeps the records that it cuts off.
+func (p Plant) tailDisk(d *disk) *disk {
+	if p == DropTails {
+		return newDisk()
+	}
+	return d
 }
 
 // unclean returns the value of unclean.leader.election.enable.

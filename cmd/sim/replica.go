@@ -165,11 +165,12 @@ func (b *broker) hold(c fsm.LocalPartition) *hosted {
 	h.solo = replica.NewPartitionDriver(id, c.Name, log, d.high, func() replica.DriverEnv {
 		return replica.DriverEnv{Now: b.s.agenda.time(), LagMax: b.s.opt.Lag, Image: b.img}
 	})
-	if err := errors.Join(d.fs.MkdirAll(tailsDir), d.fs.SyncDir("/")); err != nil {
+	tails := b.s.plant.tailDisk(d).fs
+	if err := errors.Join(tails.MkdirAll(tailsDir), tails.SyncDir("/")); err != nil {
 		b.s.fail(17, "%s cannot create %s: %v", b.name, tailsDir, err)
 		return nil
 	}
-	h.solo.KeepTailsIn(d.fs, tailsDir)
+	h.solo.KeepTailsIn(tails, tailsDir)
 	b.replicas[id] = h
 	b.s.check.opened(h)
 	return h
@@ -202,10 +203,12 @@ func (b *broker) shrinkAll() {
 	}
 }
 
-// checkpoint notes the high watermarks on disk.
+// checkpoint notes the high watermarks on disk, and maintains the logs.
 func (b *broker) checkpoint() {
-	for _, h := range b.replicas {
+	for _, id := range sortedKeys(b.replicas) {
+		h := b.replicas[id]
 		h.disk.high = h.solo.State().High
+		h.maintain()
 	}
 }
 

@@ -12,10 +12,11 @@ const (
 	withoutMoves       = -1
 	withoutConfigs     = -2
 	withoutDirectories = -3
+	withoutDeletes     = -4
 )
 
 // activityNames maps these keys to their names in the -without flag.
-var activityNames = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories"}
+var activityNames = map[int]string{withoutMoves: "moves", withoutConfigs: "configs", withoutDirectories: "directories", withoutDeletes: "deletes"}
 
 // leaveOut disables the activities that Without names.
 func (o *Options) leaveOut() {
@@ -24,6 +25,9 @@ func (o *Options) leaveOut() {
 	}
 	if o.Without[withoutConfigs] {
 		o.Configs = 0
+	}
+	if o.Without[withoutDeletes] {
+		o.Deletes = 0
 	}
 	if o.Without[withoutDirectories] {
 		o.Directories = 1

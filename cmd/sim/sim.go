@@ -37,6 +37,10 @@ type Options struct {
 	Admins int
 	// Moves and Configs are the mean pauses between reassignments and between config changes; 0 disables them.
 	Moves, Configs time.Duration
+	// Deletes is the mean pause between DeleteRecords requests for a topic; 0 disables them.
+	Deletes time.Duration
+	// Outages makes half of all faults power failures of several brokers, or wiped followers.
+	Outages bool
 	// Unclean allows unclean elections in topics with producers. After one, the partition is not checked for lost
 	// records.
 	Unclean bool
@@ -95,6 +99,17 @@ func DefaultOptions(seed uint64) Options {
 	}
 	o.Directories = 1 + rnd.IntN(3)
 	o.ELR = rnd.IntN(4) > 0
+	if rnd.IntN(2) == 0 {
+		o.Deletes = time.Duration(2+rnd.IntN(10)) * time.Second
+	}
+	o.Outages, o.Durable = rnd.IntN(4) == 0, rnd.IntN(3) == 0
+	return o
+}
+
+// withOutages returns the options of a run that spends its time on I24. It has no clients that create topics.
+func (o Options) withOutages() Options {
+	o.Outages, o.Unclean, o.FaultMean, o.Duration = true, false, 3*time.Second, 90*time.Second
+	o.Controllers, o.Admins, o.Depth, o.Disk, o.Think = 3, 0, 1, 3*time.Millisecond, 200*time.Millisecond
 	return o
 }
 
@@ -142,8 +157,11 @@ type Stats struct {
 	produced, acked, consumed            int
 	historiesChecked, undecided, excused int
 	truncations, probes                  int
-	fencings                             map[string]int
-	adminOps                             map[result]int
+	deletions, wiped, recoveries         int
+	// givenUp counts the acknowledged records that were lost, and strayed the last copies that were moved to stray/.
+	givenUp, strayed int
+	fencings         map[string]int
+	adminOps         map[result]int
 	// petitions counts the operators' requests, by whether they got a response.
 	petitions map[bool]int
 	dropped   map[string]int
@@ -163,7 +181,7 @@ func New(opt Options) *Sim {
 		s.limits.MaxRecordsPerBatch = opt.BatchRecords
 	}
 	s.defaults.Topics = topicconfig.Static{"min.insync.replicas": "2", "unclean.leader.election.enable": s.plant.unclean()}
-	if opt.Durable {
+	if opt.Durable && s.plant != SkipFlush {
 		s.defaults.Topics["log.flush.interval.messages"] = "1"
 	}
 	s.defaults.ReplicationFactor = int32(min(3, opt.Brokers))
@@ -249,6 +267,9 @@ func (s *Sim) populateTopic(topic string, make func(string) proc) {
 	c := &consumer{proc: make("consumer of " + topic), s: s, topic: topic, offset: map[fsm.PartitionID]int64{}}
 	c.start()
 	c.loop()
+	if s.opt.Deletes > 0 {
+		s.deleteRecords(&c.proc, topic)
+	}
 }
 
 // Run injects faults until Duration or Steps, ends them, waits for recovery and checks the final state. It returns the
