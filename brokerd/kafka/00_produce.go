@@ -79,7 +79,7 @@ func (s *Server) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest)
 			p.records = nil
 		}
 	}
-	c.frame.release()                                  // the records are in the log; free them before any wait
+	c.frame.releaseBytes()                             // the records are in the log; free them before any wait
 	acks, timeoutMillis := req.Acks, req.TimeoutMillis // complete must not keep req and its records alive
 	if acks == replica.AcksNone {
 		return nil, firstFailure(partitions)

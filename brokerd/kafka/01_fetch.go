@@ -88,6 +88,8 @@ func (s *Server) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) (km
 		return resp, nil
 	}
 	ask.Buffers = c.conn.fetchBuffers(ask.ReplicaID != replica.ConsumerReplicaID)
+	ctx, cancel := yieldMemory(ctx, c.frame)
+	defer cancel()
 	if session := c.conn.session; session != nil {
 		s.fetchInSession(ctx, session, ask, resp)
 		return resp, nil
@@ -139,7 +141,7 @@ type fetchSlot struct {
 
 // prepareFetchResponse adds an entry to resp for each partition of req, and returns the pairs.
 func prepareFetchResponse(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) []fetchSlot {
-	// Topics without partitions would hold memory outside any budget while the fetch waits.
+	// Topics without partitions would only hold memory while the fetch waits.
 	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return len(t.Partitions) == 0 })
 	var slots []fetchSlot
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))

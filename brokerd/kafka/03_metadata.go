@@ -37,6 +37,9 @@ var metadataAPI = api{
 }
 
 func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) (kmsg.Response, error) {
+	if err := c.chargeItems(ctx, describedItems(s.config.Image(), c, req)); err != nil {
+		return nil, err
+	}
 	resp, unknown := s.describeMetadata(c, req)
 	if len(unknown) == 0 {
 		return resp, nil
@@ -56,6 +59,25 @@ func (s *Server) metadata(ctx context.Context, c *call, req *kmsg.MetadataReques
 		}
 	}
 	return resp, nil
+}
+
+// describedItems returns at most how many topics and partitions the response has, beyond the topics that req lists. It
+// leaves out hidden topics, so that the wait for memory does not reveal which of them exist.
+func describedItems(img *fsm.Image, c *call, req *kmsg.MetadataRequest) int {
+	if wantsAllTopics(req) {
+		return img.NumTopics() + img.NumPartitions()
+	}
+	n := 0
+	for _, asked := range req.Topics {
+		t, ok := img.Topic(asked.TopicID)
+		if !ok && asked.Topic != nil {
+			t, ok = img.TopicByName(*asked.Topic)
+		}
+		if ok && c.rights.Visible(authorizer.Describe, authorizer.Topic(t.Name())) {
+			n += int(t.NumPartitions())
+		}
+	}
+	return min(n, img.NumPartitions())
 }
 
 // metadataCreateWait is how long a Metadata request waits for the topics that it creates. It is short because later
@@ -143,7 +165,7 @@ func (d *topicDescriber) named(asked []kmsg.MetadataRequestTopic) (topics []kmsg
 	seen := make(map[key]bool, len(asked))
 	for _, a := range asked {
 		k := key{id: a.TopicID}
-		if a.Topic != nil {
+		if a.Topic != nil && k.id.IsZero() { // one id under many names would repeat its partitions
 			k.name = *a.Topic
 		}
 		if seen[k] {

@@ -28,6 +28,11 @@ const severalGroupsVersion = 8
 
 // offsetFetch queries the coordinator for one group at a time. It converts older requests to the format of version 8.
 func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
+	if wantsAllOffsets(req) {
+		if err := c.chargeListing(ctx); err != nil {
+			return nil, err
+		}
+	}
 	resp := newResponse[*kmsg.OffsetFetchResponse](req)
 	if req.Version >= severalGroupsVersion {
 		resp.Groups = []kmsg.OffsetFetchResponseGroup{}
@@ -62,6 +67,14 @@ func (s *Server) offsetFetch(ctx context.Context, c *call, req *kmsg.OffsetFetch
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp, nil
+}
+
+// wantsAllOffsets reports whether the request has a null list of topics for a group.
+func wantsAllOffsets(req *kmsg.OffsetFetchRequest) bool {
+	if req.Version < severalGroupsVersion {
+		return req.Topics == nil
+	}
+	return slices.ContainsFunc(req.Groups, func(g kmsg.OffsetFetchRequestGroup) bool { return g.Topics == nil })
 }
 
 func (s *Server) fetchOffsets(ctx context.Context, c *call, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {

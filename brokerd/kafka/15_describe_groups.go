@@ -15,6 +15,7 @@ var describeGroupsAPI = api{
 	key:        15,
 	advertised: versions(0, 6),
 	served:     versions(0, 6),
+	listing:    true,
 	guard:      guard{groups: authorizer.Describe},
 	handle:     handled((*Server).describeGroups),
 }

@@ -14,6 +14,7 @@ var listGroupsAPI = api{
 	key:        16,
 	advertised: versions(0, 5),
 	served:     versions(0, 5),
+	listing:    true,
 	guard:      guardInHandler("Describe on the cluster, or on each listed group"),
 	handle:     handled((*Server).listGroups),
 }

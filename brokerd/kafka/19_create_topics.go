@@ -54,7 +54,9 @@ func (s *Server) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopi
 	for _, t := range once {
 		ask.Topics = append(ask.Topics, creatable(t))
 	}
-	created, err := s.config.Controller.CreateTopics(ctx, ask)
+	created, err := forwardMutation(ctx, ask.GetContext(), func() (*controllerv1.CreateTopicsResponse, error) {
+		return s.config.Controller.CreateTopics(ctx, ask)
+	})
 	if err != nil {
 		code := s.code(err)
 		for _, t := range once {

@@ -66,7 +66,9 @@ func (s *Server) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopi
 		ask.Topics = append(ask.Topics, topic)
 	}
 	ask.Context = c.quotaContext("DeleteTopics", timeout, strictDeleteTopics, names...)
-	deleted, err := s.config.Controller.DeleteTopics(ctx, ask)
+	deleted, err := forwardMutation(ctx, ask.GetContext(), func() (*controllerv1.DeleteTopicsResponse, error) {
+		return s.config.Controller.DeleteTopics(ctx, ask)
+	})
 	if err != nil {
 		code := s.code(err)
 		for _, d := range once {

@@ -16,6 +16,7 @@ var describeACLsAPI = api{
 	key:        29,
 	advertised: versions(1, 3),
 	served:     versions(1, 3),
+	listing:    true,
 	guard:      guardCluster(authorizer.Describe, denyDescribeACLs),
 	handle:     handled((*Server).describeACLs),
 }

@@ -29,8 +29,11 @@ var describeConfigsAPI = api{
 	handle:     handled((*Server).describeConfigs),
 }
 
-func (s *Server) describeConfigs(_ context.Context, c *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
+func (s *Server) describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequest) (kmsg.Response, error) {
 	img := s.config.Image()
+	if err := c.chargeItems(ctx, describedConfigs(img, c, req)); err != nil {
+		return nil, err
+	}
 	resp := newResponse[*kmsg.DescribeConfigsResponse](req)
 	d := &configDescriber{
 		img: img, static: s.config.Static, self: s.config.NodeID,
@@ -54,6 +57,17 @@ func (s *Server) describeConfigs(_ context.Context, c *call, req *kmsg.DescribeC
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp, nil
+}
+
+// describedConfigs returns at most how many configs of topics the response has.
+func describedConfigs(img *fsm.Image, c *call, req *kmsg.DescribeConfigsRequest) int {
+	topics := 0
+	for _, r := range req.Resources {
+		if _, ok := img.TopicByName(r.ResourceName); ok && c.rights.Visible(authorizer.DescribeConfigs, authorizer.Topic(r.ResourceName)) {
+			topics++
+		}
+	}
+	return min(topics, img.NumTopics()+repeatsMax) * len(topicconfig.Keys())
 }
 
 // configDescriber describes configs for one request.

@@ -18,6 +18,7 @@ var describeLogDirsAPI = api{
 	key:        35,
 	advertised: versions(1, 4),
 	served:     versions(1, 4),
+	listing:    true,
 	guard:      guardCluster(authorizer.Describe, denyDescribeLogDirs),
 	handle:     handled((*Server).describeLogDirs),
 }

@@ -51,7 +51,9 @@ func (s *Server) createPartitions(ctx context.Context, c *call, req *kmsg.Create
 		ask.Topics = append(ask.Topics, toPartitionsTopic(t))
 	}
 	ask.Context = c.quotaContext("CreatePartitions", timeout, strictCreatePartitions, names...)
-	created, err := s.config.Controller.CreatePartitions(ctx, ask)
+	created, err := forwardMutation(ctx, ask.GetContext(), func() (*controllerv1.CreatePartitionsResponse, error) {
+		return s.config.Controller.CreatePartitions(ctx, ask)
+	})
 	if err != nil {
 		code := s.code(err)
 		for _, t := range req.Topics {

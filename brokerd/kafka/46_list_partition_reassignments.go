@@ -15,6 +15,7 @@ var listReassignmentsAPI = api{
 	key:        46,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	listing:    true,
 	guard:      guardCluster(authorizer.Describe, denyListReassignments),
 	handle:     handled((*Server).listReassignments),
 }

@@ -17,6 +17,7 @@ var describeClientQuotasAPI = api{
 	key:        48,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	listing:    true,
 	guard:      guardCluster(authorizer.DescribeConfigs, denyDescribeClientQuotas),
 	handle:     handled((*Server).describeClientQuotas),
 }

@@ -18,6 +18,7 @@ var describeScramsAPI = api{
 	key:        50,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	listing:    true,
 	guard:      guardCluster(authorizer.Describe, denyDescribeScrams),
 	handle:     handled((*Server).describeScrams),
 }

@@ -17,6 +17,7 @@ var describeProducersAPI = api{
 	key:        61,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	listing:    true,
 	guard:      guard{topics: authorizer.Read},
 	handle:     handled((*Server).describeProducers),
 }

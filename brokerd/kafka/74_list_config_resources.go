@@ -17,6 +17,7 @@ var listConfigResourcesAPI = api{
 	key:        74,
 	advertised: versions(0, 1),
 	served:     versions(0, 1),
+	listing:    true,
 	guard:      guardCluster(authorizer.DescribeConfigs, denyListConfigResources),
 	handle:     handled((*Server).listConfigResources),
 }

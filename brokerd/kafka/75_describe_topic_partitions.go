@@ -21,6 +21,7 @@ var describeTopicPartitionsAPI = api{
 	key:        75,
 	advertised: versions(0, 0),
 	served:     versions(0, 0),
+	listing:    true,
 	guard:      guard{topics: authorizer.Describe},
 	handle:     handled((*Server).describeTopicPartitions),
 }

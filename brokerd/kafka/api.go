@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,6 +34,8 @@ type api struct {
 	waits bool
 	// serial is set if a client needs no ACL to make the controller work; see awaitSerialTurn.
 	serial bool
+	// listing is set if the size of the response depends on the cluster and not on the request; see chargeListing.
+	listing bool
 	// guard is the right that a client needs. Every API must have one.
 	guard guard
 	// handle serves a request, which has the kmsg type for key.
@@ -43,6 +46,16 @@ type api struct {
 type servedAPI struct {
 	*api
 	counters *apiCounters
+	// layouts is indexed by version. Each layout is derived when it is first used.
+	layouts []func() *layout
+}
+
+func newServedAPI(a *api, counters *apiCounters) servedAPI {
+	served := servedAPI{api: a, counters: counters}
+	for version := range a.served.Max + 1 {
+		served.layouts = append(served.layouts, sync.OnceValue(func() *layout { return new(layoutOf(a.key, version)) }))
+	}
+	return served
 }
 
 // handler serves one request. A nil response sends nothing, and an error closes the connection. ctx is canceled when
@@ -63,6 +76,8 @@ type call struct {
 	appliedOffset int64
 	// frame holds the raw request. A handler should release it before a long wait.
 	frame *frame
+	// items is the number of list items in the request.
+	items int
 	// conn is the connection on which the request arrived.
 	conn *conn
 }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/skiffmq/skiff/fsm/invariants"
 )
@@ -13,7 +14,7 @@ import (
 //
 // A frame acquires memory as its bytes arrive, so announcing a large frame reserves nothing. With a plain semaphore,
 // half-read frames could then use up the budget and deadlock. To guarantee progress, the oldest waiter becomes exempt
-// from the limit until it is released. The budget is thus exceeded by at most one frame.
+// from the limit until it is released. The budget is thus exceeded by at most one request.
 type budget struct {
 	total int64
 	// share is the limit for one address.
@@ -34,7 +35,7 @@ type budget struct {
 	exemptBytes int64
 }
 
-// lease is the part of a budget that one frame holds. It is not safe for concurrent use.
+// lease is the part of a budget that one request or response holds. It is not safe for concurrent use.
 type lease struct {
 	budget *budget
 	origin netip.Prefix
@@ -66,6 +67,11 @@ func (l *lease) grow(ctx context.Context, n int64) error {
 	if l.growNow(n) {
 		return nil
 	}
+	return l.await(ctx)
+}
+
+// await blocks until the bytes for which growNow has queued the lease are available, or ctx is done.
+func (l *lease) await(ctx context.Context) error {
 	select {
 	case <-l.granted:
 		return nil
@@ -105,6 +111,21 @@ func (b *budget) waitCount() (total uint64, waiting bool) {
 	return b.waits, len(b.waiting) > 0
 }
 
+// awaitContention returns true as soon as a lease has to wait, or false when done is closed. It checks at the given interval.
+func (b *budget) awaitContention(interval time.Duration, done <-chan struct{}) bool {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	before, waiting := b.waitCount()
+	for total := before; total == before && !waiting; total, waiting = b.waitCount() {
+		select {
+		case <-tick.C:
+		case <-done:
+			return false
+		}
+	}
+	return true
+}
+
 // stopWaiting removes the lease from the queue.
 func (l *lease) stopWaiting() {
 	b := l.budget
@@ -121,7 +142,10 @@ func (l *lease) isExempt() bool {
 }
 
 // release frees all bytes of the lease and wakes the waiters that now fit.
-func (l *lease) release() {
+func (l *lease) release() { l.shrinkTo(0) }
+
+// shrinkTo frees all but n of the lease's bytes. The lease stays exempt only if they do not fit into the budget.
+func (l *lease) shrinkTo(n int64) {
 	b := l.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -136,6 +160,9 @@ func (l *lease) release() {
 	l.held = 0
 	if b.exempt == l {
 		b.exempt, b.exemptBytes = nil, 0
+	}
+	if l.wanted = n; n > 0 {
+		b.admit(l) // succeeds, because the lease has just freed the bytes or the exemption
 	}
 	b.waiting = slices.DeleteFunc(b.waiting, func(next *lease) bool {
 		if !b.admit(next) {

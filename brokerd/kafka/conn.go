@@ -3,6 +3,7 @@ package kafka
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -131,21 +132,26 @@ func (c *conn) serve(ctx context.Context) (err error) {
 
 // serveOne handles one request and returns the throttle time of its response.
 func (c *conn) serveOne(ctx context.Context, req request) (time.Duration, error) {
-	defer req.frame.release()
+	pipelined := false
+	defer func() {
+		if !pipelined {
+			req.frame.release()
+		}
+	}()
 	if !req.isProduce() { // pending responses read c.records
 		defer c.records.Release()
 	}
 	begun := time.Now()
-	c.beginUsage(req)
 	resp, err := c.handle(ctx, req)
+	pause := c.endUsage(resp)
 	if err != nil {
 		return 0, err
 	}
 	c.trusted = true
-	pause := c.endUsage(resp)
 	if complete := c.complete; complete != nil {
-		c.complete = nil
+		c.complete, pipelined = nil, true
 		c.respondLater(func() error {
+			defer req.frame.release()
 			complete(ctx)
 			req.api.counters.observe(time.Since(begun))
 			return c.respond(req, resp)
@@ -168,7 +174,7 @@ func (c *conn) respond(req request, resp kmsg.Response) error {
 		c.resetOnClose(false)
 	}
 	// Do not use resp after the write. It is several times larger than its encoding, and a slow client would keep it alive.
-	return c.write(resp, req.header.CorrelationID)
+	return c.write(req, resp)
 }
 
 // read reads the next request. It checks the key, version and size before it reads the body.
@@ -182,18 +188,41 @@ func (c *conn) read(ctx context.Context) (request, error) {
 	if err := c.admit(req, size); err != nil {
 		return request{}, err
 	}
-	if req.isProduce() { // wait before the frame takes memory
+	if req.header, size, err = c.readHeader(size); err != nil {
+		return request{}, err
+	}
+	// Wait for earlier responses and for the quotas before the frame takes memory.
+	if req.isProduce() {
 		c.pipeline.drainTo(pipelineDepth - 1)
 	} else {
 		c.pipeline.drainTo(0)
 	}
-	if req.frame, err = c.readFrame(ctx, req.api, size); err != nil {
+	if err := c.beginUsage(req, size); err != nil {
 		return request{}, err
 	}
-	if req.header, req.frame.body, err = wire.ParseRequestHeader(req.frame.bytes); err != nil {
-		req.frame.release()
+	if req.frame, err = c.readFrame(ctx, req, size); err != nil {
+		c.cancelUsage()
 	}
 	return req, err
+}
+
+// readHeader reads a frame of size bytes up to the end of its client id. It also returns how many bytes remain.
+func (c *conn) readHeader(size int) (_ wire.RequestHeader, remaining int, _ error) {
+	const fixed = wire.RequestPrefixBytes + 2
+	start, err := c.br.Peek(min(size, fixed))
+	if err != nil {
+		return wire.RequestHeader{}, 0, readError(err)
+	}
+	n := len(start)
+	if n == fixed {
+		n = min(size, fixed+max(0, int(int16(binary.BigEndian.Uint16(start[wire.RequestPrefixBytes:])))))
+	}
+	encoded := make([]byte, n)
+	if _, err := io.ReadFull(c.br, encoded); err != nil {
+		return wire.RequestHeader{}, 0, readError(err)
+	}
+	header, _, err := wire.ParseRequestHeader(encoded)
+	return header, size - n, err
 }
 
 // readPrefix waits for a frame and reads its size and the fixed part of its header.
@@ -294,19 +323,12 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 	if isUnknownApiVersions(req.header) {
 		return c.server.apiVersionsFallback(), nil
 	}
-	received := time.Now()
-	body := kmsg.RequestForKey(req.header.Key)
-	body.SetVersion(req.header.Version)
-	if err := c.server.decode(ctx, body, req.frame.body); err != nil {
+	body, items, err := c.decode(ctx, req)
+	if err != nil {
 		return nil, err
 	}
-	if err := c.checkLoginItems(body); err != nil {
-		return nil, err
-	}
-	dropUnknownTags(body)
-	c.usage.work = time.Since(received)
 	if req.api.detached {
-		req.frame.release()
+		req.frame.releaseBytes()
 	}
 	ctx, done := c.watch(ctx)
 	defer done()
@@ -322,11 +344,13 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		c.appliedOffset = c.server.applied()
 	}
 	c.checkReachable(body)
-	endTurn, err := c.server.awaitTurn(ctx, req, body)
-	if err != nil {
-		return nil, err
+	if req.api.serial {
+		endTurn, err := c.server.awaitSerialTurn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer endTurn()
 	}
-	defer endTurn()
 	begun := time.Now()
 	defer func() {
 		took := time.Since(begun)
@@ -336,7 +360,7 @@ func (c *conn) handle(ctx context.Context, req request) (kmsg.Response, error) {
 		c.usage.addHandlerTime(req.api.api, took)
 	}()
 	return req.api.serve(ctx, c.server, &call{
-		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, conn: c,
+		header: req.header, listener: c.listener, peer: c.peer(), server: c.server, appliedOffset: c.appliedOffset, frame: req.frame, items: items, conn: c,
 	}, body)
 }
 

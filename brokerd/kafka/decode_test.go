@@ -7,9 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/skiffmq/skiff/brokerd/recordbatch"
-	"github.com/skiffmq/skiff/kafka/wire"
 )
 
 func TestRequestsWithTooManyItemsAreRejected(t *testing.T) {
@@ -28,26 +25,6 @@ func TestRequestsWithTooManyItemsAreRejected(t *testing.T) {
 			t.Errorf("%s: the request was served", name)
 		}
 	}
-}
-
-// The scanner must consume exactly what kmsg encodes, in every version.
-func TestScanProduceAgreesWithTheCodec(t *testing.T) {
-	eachVersion(t, produceAPI.served, func(t *testing.T, version int16) {
-		req := produceTo("foo", 0, 1, batchOf(t, recordbatch.BuildOptions{}, "a"))
-		req.Version, req.TransactionID = version, kmsg.StringPtr("id")
-		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1})
-		req.Topics[0].UnknownTags.Set(9, []byte("tag"))
-		req.Topics = slices.Repeat(req.Topics, 2)
-		_, body, err := wire.ParseRequestHeader(wire.FormatRequest(req, "client", 1)[4:])
-		if err != nil {
-			t.Fatal(err)
-		}
-		for n := range len(body) + 1 {
-			if err := scanProduce(req, body[:n]); (err == nil) != (n == len(body)) {
-				t.Fatalf("%d of %d bytes: %v", n, len(body), err)
-			}
-		}
-	})
 }
 
 func TestDuplicatesDoNotMultiplyAResponse(t *testing.T) {
@@ -75,5 +52,12 @@ func TestALongGroupIDIsNotCopiedForThousandsOfOffsets(t *testing.T) {
 	resp := ask[*kmsg.OffsetCommitResponse](t, newTestServer(t, nil), req, 2)
 	if code := resp.Topics[0].Partitions[0].ErrorCode; code != kerr.InvalidCommitOffsetSize.Code {
 		t.Errorf("error code %d", code)
+	}
+}
+
+func TestOneTopicIDUnderManyNamesIsDescribedOnce(t *testing.T) {
+	req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: uuid(7), Topic: new("a")}, {TopicID: uuid(7), Topic: new("b")}}}
+	if got := ask[*kmsg.MetadataResponse](t, newTestServer(t, nil), req, 12).Topics; len(got) != 1 {
+		t.Errorf("%d entries, want 1", len(got))
 	}
 }

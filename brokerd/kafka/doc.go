@@ -21,8 +21,8 @@
 // # Untrusted input
 //
 // The server checks a frame's size, key and version before it reads the body, and grows the buffer only as bytes
-// arrive. [Limits] and decode.go hold the bounds. An invalid request closes its own connection, and each kind of
-// failure is logged at most once per second.
+// arrive. It counts a request's items and waits for their memory before it decodes them. [Limits] and decode.go hold the
+// bounds. An invalid request closes its own connection, and each kind of failure is logged at most once per second.
 //
 // On a listener with TLS or SASL, a connection authenticates before any other request is read; see identity.go.
 package kafka

@@ -23,10 +23,8 @@ const (
 // requestContext builds the context of a forwarded request. It identifies the client, and includes this broker's
 // metadata offset and its ids for the given topics, so that the controller can reject a request that arrives late.
 func (c *call) requestContext(kind string, timeout time.Duration, topics ...string) *controllerv1.RequestContext {
-	id := make([]byte, 16)
-	_, _ = rand.Read(id) // never returns an error
 	rc := &controllerv1.RequestContext{
-		RequestId: id,
+		RequestId: newRequestID(),
 		Cause:     &metadatav1.Cause{Principal: c.conn.principal, ClientAddress: c.peer, RequestKind: kind},
 		TimeoutMs: timeout.Milliseconds(),
 	}
@@ -37,6 +35,12 @@ func (c *call) requestContext(kind string, timeout time.Duration, topics ...stri
 		rc.KnownTopics = knownTopics(c.server.config.Image(), topics)
 	}
 	return rc
+}
+
+func newRequestID() []byte {
+	id := make([]byte, 16)
+	_, _ = rand.Read(id) // never returns an error
+	return id
 }
 
 // awaitSerialTurn lets one delegation token request run at a time. The caller must call done after the handler.

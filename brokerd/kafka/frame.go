@@ -2,8 +2,8 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/skiffmq/skiff/kafka/wire"
@@ -25,13 +25,17 @@ const (
 	slackMin, slackMax = 100 * time.Millisecond, time.Second
 )
 
-// frame holds the raw bytes of one request. The connection's goroutine owns it.
+// frame holds the bytes of one request that follow the client id, and accounts for the request's memory. The connection's
+// goroutine owns it, or the goroutine of a pipelined response.
 type frame struct {
 	bytes []byte
-	// body is the part that follows the header.
-	body []byte
-	// lease is nil as long as the frame is small.
+	// budget is the request's lane, and origin its client's key in it.
+	budget *budget
+	origin netip.Prefix
+	// lease is nil as long as the request is small.
 	lease *lease
+	// decoded is the memory of the decoded request and its response. charged is the part of it that lease holds.
+	decoded, charged int64
 	// slack is how much longer the client may stall while others wait for the budget; see readPaced.
 	slack time.Duration
 	// buffers is the pool that the bytes return to. It is nil if the handler may retain parts of them.
@@ -48,23 +52,37 @@ func (e *slowFrameError) Error() string {
 	return fmt.Sprintf("request stalled after %d of %d bytes; the minimum speed is %d bytes per second", e.arrived, e.size, slowestBytesPerSecond)
 }
 
-// release frees the buffer and its budget. Pooled bytes must not be used afterwards. It is safe to call twice.
-func (f *frame) release() {
+func (f *frame) openLease() *lease {
+	if f.lease == nil {
+		f.lease = f.budget.open(f.origin)
+	}
+	return f.lease
+}
+
+// releaseBytes frees the buffer and its part of the lease. Pooled bytes must not be used afterwards.
+func (f *frame) releaseBytes() {
 	if f.buffers != nil && f.bytes != nil {
 		f.buffers.put(f.bytes)
 	}
-	f.bytes, f.body = nil, nil
+	f.bytes = nil
 	if f.lease != nil {
-		f.lease.release()
+		f.lease.shrinkTo(f.charged)
+	}
+	if f.charged == 0 {
 		f.lease = nil
 	}
 }
 
-// readFrame reads a frame of size bytes. The buffer grows as data arrives, so announcing a large frame costs little
-// memory.
-func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame, err error) {
-	f := &frame{slack: slackMax}
-	if api.api != nil && api.carriesRecords {
+// release frees all memory of the request. It is safe to call twice.
+func (f *frame) release() {
+	f.decoded, f.charged = 0, 0
+	f.releaseBytes()
+}
+
+// readFrame reads size bytes. The buffer grows as data arrives, so announcing a large frame costs little memory.
+func (c *conn) readFrame(ctx context.Context, req request, size int) (_ *frame, err error) {
+	f := &frame{budget: c.laneOf(req), origin: c.origin, slack: slackMax}
+	if req.api.carriesRecords {
 		f.buffers = &c.server.buffers
 	}
 	defer func() {
@@ -75,7 +93,7 @@ func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame
 	var deadline time.Time // set once this frame is exempt from the budget, because others then wait for it
 	for len(f.bytes) < size {
 		if len(f.bytes) == cap(f.bytes) {
-			if err := c.extend(ctx, f, api, size); err != nil {
+			if err := c.extend(ctx, f, size); err != nil {
 				return nil, err
 			}
 			if f.lease != nil && deadline.IsZero() && f.lease.isExempt() {
@@ -90,7 +108,7 @@ func (c *conn) readFrame(ctx context.Context, api servedAPI, size int) (_ *frame
 }
 
 // extend grows a frame's buffer. Large frames first wait for the budget.
-func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) error {
+func (c *conn) extend(ctx context.Context, f *frame, size int) error {
 	growth := frameGrowth
 	if len(f.bytes) >= 1<<20 {
 		growth = largeFrameGrowth
@@ -101,11 +119,10 @@ func (c *conn) extend(ctx context.Context, f *frame, api servedAPI, size int) er
 	}
 	if size > freeFrameBytes && n > firstFrameBytes {
 		held := 0
-		if f.lease == nil {
-			f.lease = c.server.budgetOf(api).open(c.origin)
-		} else {
+		if f.lease != nil {
 			held = cap(f.bytes)
 		}
+		f.openLease()
 		if err := c.acquireBudget(ctx, f, int64(n-held), size); err != nil {
 			return err
 		}
@@ -130,20 +147,10 @@ func (c *conn) acquireBudget(ctx context.Context, f *frame, n int64, size int) e
 	if err != nil {
 		return err
 	}
-	within := c.server.limits.TransferTimeout
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
 	begun := time.Now()
-	err = f.lease.grow(ctx, n)
+	err = c.awaitMemory(ctx, f, n)
 	f.slack = max(f.slack-time.Since(begun), slackMin)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("no memory for a request of %d bytes within %s: too many large requests are in flight", size, within)
-	default:
-		return errGone
-	}
+	return err
 }
 
 // readPiece reads the next part of a frame. Each part has its own timeout, which enforces a minimum speed throughout.

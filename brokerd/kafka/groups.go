@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"net"
-	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -37,7 +36,7 @@ func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group stri
 	if len(group) > groupIDBytesMax || group == "" && requiresGroupID(req) {
 		return state.Refuse(req, kerr.InvalidGroupID)
 	}
-	if keysTooLarge(group, req) {
+	if keysTooLarge(group, req, c.items) {
 		return state.Refuse(req, kerr.InvalidCommitOffsetSize)
 	}
 	host, _, err := net.SplitHostPort(c.peer)
@@ -60,10 +59,10 @@ func (s *Server) authorizedGroupRequest(ctx context.Context, c *call, group stri
 const offsetKeyBytesMax = 32 << 20
 
 // keysTooLarge reports whether a request would exceed offsetKeyBytesMax. Every offset record repeats the group id.
-func keysTooLarge(group string, req kmsg.Request) bool {
+func keysTooLarge(group string, req kmsg.Request, items int) bool {
 	switch req.(type) {
 	case *kmsg.OffsetCommitRequest, *kmsg.OffsetDeleteRequest:
-		return len(group) > offsetKeyBytesMax/requestItemsMax && countItems(reflect.ValueOf(req)) > offsetKeyBytesMax/len(group)
+		return int64(len(group))*int64(items) > offsetKeyBytesMax
 	default:
 		return false
 	}

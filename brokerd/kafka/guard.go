@@ -64,6 +64,11 @@ func (a *api) serve(ctx context.Context, s *Server, c *call, req kmsg.Request) (
 	if a.guard.cluster != 0 && !c.rights.Authorize(a.guard.cluster, authorizer.Cluster()) {
 		return a.guard.deny(req), nil
 	}
+	if a.listing {
+		if err := c.chargeListing(ctx); err != nil {
+			return nil, err
+		}
+	}
 	return a.handle(ctx, s, c, req)
 }
 

@@ -32,8 +32,8 @@ type Limits struct {
 	SmallRequestBytesMax int
 	// FirstRequestBytesMax caps the first request of a connection, unless it is a Produce or Fetch. Default 64 KiB.
 	FirstRequestBytesMax int
-	// InFlightBytesMax bounds the memory of all large requests (queued.max.request.bytes). Connections stop reading
-	// while it is exhausted. Default 256 MiB.
+	// InFlightBytesMax bounds the memory of all large requests, encoded and decoded (queued.max.request.bytes).
+	// Connections stop reading while it is exhausted. Default 256 MiB.
 	InFlightBytesMax int64
 	// AnswerBytesMax bounds the memory of all records that were fetched but not yet sent. Default 256 MiB.
 	AnswerBytesMax int64
@@ -63,6 +63,15 @@ func (l Limits) connectionsFrom(address netip.Addr) int {
 	return l.ConnectionsPerAddressMax
 }
 
+// smallRequestBytesMax is the default of Limits.SmallRequestBytesMax.
+const smallRequestBytesMax = 4 << 20
+
+// itemsMax returns how many list items a request may have. It shrinks with SmallRequestBytesMax, so that one request
+// takes at most a tenth of the broker's memory.
+func (l Limits) itemsMax() int {
+	return int(requestItemsMax * int64(min(l.SmallRequestBytesMax, smallRequestBytesMax)) / smallRequestBytesMax)
+}
+
 // slowestBytesPerSecond is the minimum transfer speed for large frames.
 const slowestBytesPerSecond = 64 << 10
 
@@ -72,7 +81,7 @@ func (l Limits) withDefaults() Limits {
 	setDefault(&l.QuotaWindow, time.Second)
 	setDefault(&l.QuotaBurst, 10*time.Second)
 	setDefault(&l.RequestBytesMax, 100<<20)
-	setDefault(&l.SmallRequestBytesMax, 4<<20)
+	setDefault(&l.SmallRequestBytesMax, smallRequestBytesMax)
 	setDefault(&l.FirstRequestBytesMax, 64<<10)
 	setDefault(&l.InFlightBytesMax, 256<<20)
 	setDefault(&l.AnswerBytesMax, 256<<20)

@@ -10,7 +10,7 @@ const (
 	// pipelineDepth bounds the pending responses of a connection (I20). An idempotent producer has at most five requests
 	// in flight.
 	pipelineDepth = 5
-	// pipelinePartitionsMax is the largest request that is pipelined, because no budget counts a pending response.
+	// pipelinePartitionsMax is the largest request that is pipelined, so that one connection cannot fill the budget.
 	pipelinePartitionsMax = 4096
 )
 

@@ -11,35 +11,89 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 )
 
-// byteThrottleMax bounds the throttle time of the byte rates. It must be far longer than a quota window. Otherwise a user
-// with a hundred connections could send a hundred large requests in each window.
-const byteThrottleMax = 10 * time.Minute
+const (
+	// byteThrottleMax bounds the throttle time of the byte rates. It must be far longer than a quota window. Otherwise a
+	// user could send a large request in each window.
+	byteThrottleMax = 10 * time.Minute
+	// timeDebtMax is the same bound for request_percentage. It is shorter, because a stalled disk counts as work too.
+	timeDebtMax = time.Minute
+	// quotaWaitMax bounds the wait of a request for its quota. It is below the request timeout of clients, 30 s. Otherwise
+	// the queue would fill with requests that their clients have given up and sent again.
+	quotaWaitMax = 20 * time.Second
+)
 
 // quotaUsage is what the current request of a connection counts against its client's quotas.
 type quotaUsage struct {
 	// byteRate is the producer or consumer quota, and timeShare is request_percentage. Each is zero if the client has none.
 	byteRate, timeShare fsm.Quota
-	bytes               int
+	// reservedBytes and reservedTime were recorded before the request was read.
+	reservedBytes, reservedTime float64
 	// work is the time spent on the request, without its waits.
 	work time.Duration
 }
 
-// beginUsage looks up the quotas for a request. Brokers have none, and neither has a client that is still logging in.
-func (c *conn) beginUsage(req request) {
+// beginUsage looks up the quotas for a request of size bytes, and waits until they allow it (ADR 0090). Brokers have none,
+// and neither has a client that is still logging in.
+//
+// The pause after a response is not enough, because a client can continue on another connection.
+func (c *conn) beginUsage(req request, size int) error {
 	c.usage = quotaUsage{}
-	key := kmsg.Key(req.header.Key)
-	if c.isBroker || !c.server.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || key == kmsg.ApiVersions && (!c.trusted || c.authenticationTimer != nil) {
-		return
+	s, u, key := c.server, &c.usage, kmsg.Key(req.header.Key)
+	if c.isBroker || !s.isOpen() || key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate || key == kmsg.ApiVersions && (!c.trusted || c.authenticationTimer != nil) {
+		return nil
 	}
-	img, clientID := c.server.config.Image(), req.header.ClientID
+	img, clientID := s.config.Image(), req.header.ClientID
 	_, user, _ := strings.Cut(c.principal, ":")
-	c.usage.timeShare = img.ClientQuota(user, clientID, fsm.RequestPercentage)
+	u.timeShare = img.ClientQuota(user, clientID, fsm.RequestPercentage)
 	if key == kmsg.Produce {
-		c.usage.byteRate, c.usage.bytes = img.ClientQuota(user, clientID, fsm.ProducerByteRate), len(req.frame.bytes)
+		u.byteRate = img.ClientQuota(user, clientID, fsm.ProducerByteRate)
 	}
 	if key == kmsg.Fetch {
-		c.usage.byteRate = img.ClientQuota(user, clientID, fsm.ConsumerByteRate)
+		u.byteRate = img.ClientQuota(user, clientID, fsm.ConsumerByteRate)
 	}
+	if u.timeShare.Value == 0 && u.byteRate.Key != fsm.ProducerByteRate || c.isFollower(req.header) {
+		return nil
+	}
+	return c.awaitQuotas(key, size)
+}
+
+// awaitQuotas reserves a request's bytes and its expected time, and waits for its turn. If the turn is more than
+// quotaWaitMax away, it waits that long and returns an error. The client then connects again and retries.
+func (c *conn) awaitQuotas(key kmsg.Key, size int) error {
+	s, u := c.server, &c.usage
+	var forTime, forBytes time.Duration
+	u.reservedTime, forTime = s.quotas.reserve(u.timeShare, s.quotas.expected(u.timeShare), timeDebtMax)
+	if key == kmsg.Heartbeat { // a longer wait could remove the member from its group
+		forTime = min(forTime, s.limits.QuotaWindow)
+	}
+	if key == kmsg.Produce {
+		u.reservedBytes, forBytes = s.quotas.reserve(u.byteRate, float64(size), byteThrottleMax)
+	}
+	quota, wait := u.byteRate, max(forBytes, forTime)
+	if forTime > forBytes {
+		quota = u.timeShare
+	}
+	if wait == 0 {
+		return nil
+	}
+	s.countThrottle(quota, min(wait, quotaWaitMax))
+	if wait <= quotaWaitMax {
+		s.pause(wait)
+		return nil
+	}
+	c.cancelUsage()
+	s.throttleLog.Warn("connection closed: its request would wait too long for the quota", "quota", quota.Key, "limit", quota.Value,
+		"entity", fmt.Sprintf("%.200s", quota.Entity), "wait", wait, "fix", "raise the quota, or use fewer connections or smaller requests")
+	s.pause(quotaWaitMax)
+	return errGone
+}
+
+// cancelUsage returns the reservations of a request that is not handled.
+func (c *conn) cancelUsage() {
+	u := c.usage
+	c.server.quotas.record(u.byteRate, -u.reservedBytes, byteThrottleMax)
+	c.server.quotas.record(u.timeShare, -u.reservedTime, timeDebtMax)
+	c.usage = quotaUsage{}
 }
 
 // addHandlerTime counts the time in a handler, unless the API spends it waiting for other goroutines or nodes.
@@ -56,7 +110,7 @@ func (u *quotaUsage) excludeWait(begun time.Time) { u.work -= time.Since(begun) 
 // response. That happens only if it ignores the throttle time, or shares the quota with other connections.
 func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 	if req.ReplicaID != replica.ConsumerReplicaID {
-		c.usage = quotaUsage{} // a client quota must not slow down replication
+		c.cancelUsage() // a client quota must not slow down replication
 		return true
 	}
 	if c.usage.timeShare.Value > 0 {
@@ -66,24 +120,36 @@ func (c *conn) limitFetch(req *replica.FetchRequest) bool {
 	if quota.Value == 0 {
 		return true
 	}
-	req.MaxBytes = int(min(float64(req.MaxBytes), quota.Value*buckets.burst.Seconds()))
+	req.MaxBytes = int(min(float64(req.MaxBytes), buckets.available(quota)))
 	req.MinBytes = min(req.MinBytes, req.MaxBytes)
 	return buckets.record(quota, 0, byteThrottleMax) == 0
 }
 
+// recordFetched records the records of a response against the consumer's quota, and returns the throttle time. It empties
+// the response if other connections have used up the quota meanwhile, for example because all waited for the same record.
+func (c *conn) recordFetched(resp *kmsg.FetchResponse) time.Duration {
+	wait, recorded := c.server.quotas.recordWithinBurst(c.usage.byteRate, float64(recordBytes(resp)), byteThrottleMax)
+	if !recorded {
+		resp.Topics = []kmsg.FetchResponseTopic{}
+	}
+	if len(resp.Topics) == 0 {
+		return max(wait, time.Millisecond) // clients accept an empty response only with a throttle time
+	}
+	return wait
+}
+
 // endUsage records the usage of a request. It returns the time for which the connection must pause, and writes it into
-// resp. resp is nil for a Produce with acks=0, which is throttled too.
+// resp. resp is nil for a failed request, and for a Produce with acks=0, which is throttled too.
 func (c *conn) endUsage(resp kmsg.Response) time.Duration {
 	s, u := c.server, &c.usage
+	var forBytes time.Duration
 	if fetched, ok := resp.(*kmsg.FetchResponse); ok && u.byteRate.Value > 0 {
-		u.bytes = recordBytes(fetched)
-	}
-	forBytes := s.quotas.record(u.byteRate, float64(u.bytes), byteThrottleMax)
-	if u.byteRate.Key == fsm.ConsumerByteRate && len(resp.(*kmsg.FetchResponse).Topics) == 0 {
-		forBytes = max(forBytes, time.Millisecond) // clients accept an empty response only with a throttle time
+		forBytes = c.recordFetched(fetched)
+	} else {
+		forBytes = s.quotas.record(u.byteRate, 0, byteThrottleMax)
 	}
 	// One window at most, as in Kafka. A longer pause could delay a heartbeat until the member is removed from its group.
-	forTime := min(s.quotas.record(u.timeShare, 100*max(u.work, 0).Seconds(), s.quotas.burst), s.limits.QuotaWindow)
+	forTime := min(s.quotas.complete(u.timeShare, u.reservedTime, 100*max(u.work, 0).Seconds(), timeDebtMax), s.limits.QuotaWindow)
 	pause := max(forBytes, forTime)
 	if other := throttleTime(resp); other >= pause {
 		return other // set by the controller, for controller_mutation_rate

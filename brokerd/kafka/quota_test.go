@@ -62,6 +62,119 @@ func TestProducerQuotaHoldsForAnyNumberOfConnections(t *testing.T) {
 	}
 }
 
+// reconnecting runs clients that open a new connection for each request, for 30 s. Every second one does not read the response.
+func reconnecting(ts *testServer, clients int, req kmsg.Request, received func(kmsg.Response)) {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	raw := wire.FormatRequest(req, "c", 1)
+	produce, _ := req.(*kmsg.ProduceRequest)
+	var running sync.WaitGroup
+	for i := range clients {
+		running.Go(func() {
+			for ctx.Err() == nil {
+				c := ts.pipe("PLAINTEXT")
+				stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+				if _, err := c.Write(raw); err == nil && i%2 == 0 && (produce == nil || produce.Acks != 0) {
+					resp := req.ResponseKind()
+					if frame, err := wire.ReadFrame(c, 1<<30); err == nil && wire.ParseResponse(frame, resp, 1) == nil {
+						received(resp)
+					}
+				}
+				stop()
+				_ = c.Close()
+				time.Sleep(250 * time.Millisecond)
+			}
+		})
+	}
+	running.Wait()
+}
+
+func TestReconnectingClientsStayWithinTheirQuota(t *testing.T) {
+	// Each case returns the request, and adds what the broker has done to used. The quota is 100,000 per second.
+	for name, start := range map[string]func(*testing.T, *testServer, *atomic.Int64) kmsg.Request{
+		"produce": func(t *testing.T, ts *testServer, used *atomic.Int64) kmsg.Request {
+			ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 100_000)
+			ts.replicas.appending = func() { used.Add(500_000) }
+			return produceKB(t, 500, 1)
+		},
+		"produce nearly a burst with acks=0": func(t *testing.T, ts *testServer, used *atomic.Int64) kmsg.Request {
+			ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 100_000)
+			ts.replicas.appending = func() { used.Add(950_000) }
+			return produceKB(t, 950, 0)
+		},
+		"fetch": func(t *testing.T, ts *testServer, _ *atomic.Int64) kmsg.Request {
+			ts.setQuota(t, eachClientID, fsm.ConsumerByteRate, 100_000)
+			ts.replicas.fetch = func(_ context.Context, req replica.FetchRequest) []replica.FetchResult {
+				time.Sleep(time.Second) // all connections wait for the same records
+				return []replica.FetchResult{{Records: make([]byte, min(req.MaxBytes, 500_000))}}
+			}
+			req := fetchOf("foo", 7, 0, 0)
+			req.Version = 12
+			return req
+		},
+		"request time": func(t *testing.T, ts *testServer, used *atomic.Int64) kmsg.Request {
+			ts.setQuota(t, eachClientID, fsm.RequestPercentage, 10)
+			ts.replicas.appending = func() {
+				used.Add(50_000)
+				time.Sleep(50 * time.Millisecond)
+			}
+			return produceKB(t, 1, 1)
+		},
+	} {
+		for _, clients := range []int{1, 40} {
+			synctest.Test(t, func(t *testing.T) {
+				ts := newTestServer(t, nil)
+				var used atomic.Int64
+				reconnecting(ts, clients, start(t, ts, &used), func(resp kmsg.Response) {
+					if fetched, ok := resp.(*kmsg.FetchResponse); ok {
+						used.Add(int64(recordBytes(fetched)))
+					}
+				})
+				if times := float64(used.Load()) / 3_000_000; times > 1.5 || times == 0 || times < 0.9 && clients == 1 {
+					t.Errorf("%s: %d clients got %.2f times the quota", name, clients, times)
+				}
+			})
+		}
+	}
+}
+
+func TestARequestThatWaitsForItsQuotaHoldsNoMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		ts.setQuota(t, eachClientID, fsm.ProducerByteRate, 10_000)
+		ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 150, 1), 9)
+		begun, results := time.Now(), make(chan error)
+		for range 2 {
+			go func() {
+				_, err := ts.conn(t).Request(t.Context(), produceKB(t, 150, 1))
+				results <- err
+			}()
+		}
+		if synctest.Wait(); ts.Stats().InFlightBytes != 0 {
+			t.Errorf("waiting requests hold %d bytes", ts.Stats().InFlightBytes)
+		}
+		if err := <-results; err != nil || time.Since(begun).Truncate(time.Second) != 15*time.Second {
+			t.Errorf("the next request got %v after %s, want success after 15 s", err, time.Since(begun))
+		}
+		if err := <-results; err == nil || time.Since(begun) != quotaWaitMax {
+			t.Errorf("a request whose turn is 30 s away got %v after %s, want a closed connection after %s", err, time.Since(begun), quotaWaitMax)
+		}
+	})
+}
+
+func TestAHeartbeatWaitsForOneQuotaWindowAtMost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ts := newTestServer(t, nil)
+		ts.setQuota(t, eachClientID, fsm.RequestPercentage, 10)
+		ts.replicas.appending = func() { time.Sleep(5 * time.Second) }
+		ask[*kmsg.ProduceResponse](t, ts, produceKB(t, 1, 1), 9)
+		begun := time.Now()
+		if ask[*kmsg.HeartbeatResponse](t, ts, &kmsg.HeartbeatRequest{Group: "g"}, 4); time.Since(begun) != time.Second {
+			t.Errorf("the heartbeat took %s, want 1 s", time.Since(begun))
+		}
+	})
+}
+
 func repeatUntilError(transfer func([]byte) (int, error), buf []byte) {
 	for err := error(nil); err == nil; {
 		_, err = transfer(buf)

@@ -14,12 +14,16 @@ const (
 	quotaBucketsMax = 10_000
 	// evictionSamples is the number of buckets that are compared to choose one for eviction.
 	evictionSamples = 16
+	// ceilingBursts is the ceiling of a bucket, in bursts. Between the two, a client sees throttle times and its requests
+	// do not wait. With the default burst, 30 s allow at most 1.45 times the quota.
+	ceilingBursts = 4.0 / 3
 )
 
 // quotaBuckets tracks the usage of quotas with one token bucket each. It is safe for concurrent use.
 //
-// Usage is recorded after the work is done, so it can exceed the burst. With 1 MB/s and a burst of 10 s, a client that
-// sends 13 MB at once must wait for 3 s. Kafka's windowed average gives the same result (ADR 0073).
+// Usage above the burst becomes a throttle time. With 1 MB/s and a burst of 10 s, a client that sends 13 MB at once must
+// pause for 3 s. Kafka's windowed average gives the same result (ADR 0073). Usage above the ceiling has to wait before it
+// happens; see reserve.
 type quotaBuckets struct {
 	// burst is how much unused quota a client can save up.
 	burst time.Duration
@@ -27,42 +31,111 @@ type quotaBuckets struct {
 
 	// mu guards buckets. The key is a hash, because a client id can be 32 KiB long.
 	mu      sync.Mutex
-	buckets map[uint64]quotaBucket
+	buckets map[uint64]*quotaBucket
 }
 
 // quotaBucket holds the usage at a point in time. The usage decreases at the quota's rate.
 type quotaBucket struct {
 	used, rate float64
 	at         time.Time
+	// last is the usage of the latest request that was passed to complete.
+	last float64
 }
 
 func newQuotaBuckets(burst time.Duration) *quotaBuckets {
-	return &quotaBuckets{burst: burst, seed: maphash.MakeSeed(), buckets: map[uint64]quotaBucket{}}
+	return &quotaBuckets{burst: burst, seed: maphash.MakeSeed(), buckets: map[uint64]*quotaBucket{}}
 }
 
 // usedAt returns the usage that is left at the time now.
-func (b quotaBucket) usedAt(now time.Time) float64 {
+func (b *quotaBucket) usedAt(now time.Time) float64 {
 	return max(0, b.used-b.rate*now.Sub(b.at).Seconds())
 }
 
-// record adds amount to the usage of q, and returns the time until the usage is within the burst again. It forgets usage
-// that would make this time longer than waitMax. An amount of 0 only reads, and a negative one undoes an earlier call.
-func (t *quotaBuckets) record(q fsm.Quota, amount float64, waitMax time.Duration) time.Duration {
+// update calls change with the bucket of q, whose usage is current. It does nothing if q is zero.
+func (t *quotaBuckets) update(q fsm.Quota, change func(*quotaBucket)) {
 	if q.Value == 0 {
-		return 0
+		return
 	}
 	key := maphash.Comparable(t.seed, fsm.Quota{Entity: q.Entity, Key: q.Key}) // a changed value keeps its bucket
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
-	b, known := t.buckets[key]
-	if !known && len(t.buckets) >= quotaBucketsMax {
-		t.evict(now)
+	b := t.buckets[key]
+	if b == nil {
+		if len(t.buckets) >= quotaBucketsMax {
+			t.evict(now)
+		}
+		b = &quotaBucket{}
+		t.buckets[key] = b
 	}
-	used := min(b.usedAt(now)+amount, q.Value*(t.burst+waitMax).Seconds())
-	t.buckets[key] = quotaBucket{used: used, rate: q.Value, at: now}
-	wait := time.Duration(math.Round(used/q.Value*float64(time.Second))) - t.burst
-	return max(0, wait+time.Millisecond-1).Truncate(time.Millisecond) // round up: the protocol has only milliseconds
+	b.used, b.rate, b.at = b.usedAt(now), q.Value, now
+	change(b)
+}
+
+// until returns the time until the usage has fallen to level. It rounds up, because the protocol has only milliseconds.
+func (b *quotaBucket) until(level float64) time.Duration {
+	wait := time.Duration(math.Round(min(max(0, b.used-level)/b.rate, math.MaxInt32) * float64(time.Second)))
+	return (wait + time.Millisecond - 1).Truncate(time.Millisecond)
+}
+
+// add adds amount to b, and returns the time until the usage is within the burst again. It forgets usage that would make
+// this time longer than waitMax.
+func (t *quotaBuckets) add(b *quotaBucket, amount float64, waitMax time.Duration) time.Duration {
+	b.used = min(max(0, b.used+amount), b.rate*(t.burst+waitMax).Seconds())
+	return b.until(b.rate * t.burst.Seconds())
+}
+
+func (t *quotaBuckets) ceiling(b *quotaBucket) float64 {
+	return b.rate * t.burst.Seconds() * ceilingBursts
+}
+
+// record adds amount to the usage of q, and returns the throttle time. An amount of 0 only reads, and a negative one
+// undoes an earlier call.
+func (t *quotaBuckets) record(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration) {
+	t.update(q, func(b *quotaBucket) { wait = t.add(b, amount, waitMax) })
+	return wait
+}
+
+// recordWithinBurst is like record, but records nothing if the usage is above the burst already.
+func (t *quotaBuckets) recordWithinBurst(q fsm.Quota, amount float64, waitMax time.Duration) (wait time.Duration, recorded bool) {
+	t.update(q, func(b *quotaBucket) {
+		wait = t.add(b, 0, waitMax)
+		if recorded = wait == 0 || amount == 0; recorded {
+			wait = t.add(b, amount, waitMax)
+		}
+	})
+	return wait, recorded
+}
+
+// reserve records amount before the work, and returns the time until it fits below the ceiling. An amount above the
+// ceiling waits until the bucket is empty. Each call sees the earlier reservations, so callers proceed in order.
+// Nothing is reserved if the wait is longer than quotaWaitMax.
+func (t *quotaBuckets) reserve(q fsm.Quota, amount float64, waitMax time.Duration) (reserved float64, wait time.Duration) {
+	t.update(q, func(b *quotaBucket) {
+		if wait = b.until(max(0, t.ceiling(b)-amount)); wait <= quotaWaitMax {
+			reserved = amount
+			t.add(b, amount, waitMax)
+		}
+	})
+	return reserved, wait
+}
+
+// available returns how much of q one request may use now: at most the burst, and nothing above the ceiling.
+func (t *quotaBuckets) available(q fsm.Quota) (amount float64) {
+	t.update(q, func(b *quotaBucket) { amount = min(b.rate*t.burst.Seconds(), max(0, t.ceiling(b)-b.used)) })
+	return amount
+}
+
+// expected returns the amount to reserve for a request whose usage is unknown: that of the previous one.
+func (t *quotaBuckets) expected(q fsm.Quota) (amount float64) {
+	t.update(q, func(b *quotaBucket) { amount = min(b.last, b.rate*t.burst.Seconds()) })
+	return amount
+}
+
+// complete replaces a reserved amount with the actual one, and returns the throttle time.
+func (t *quotaBuckets) complete(q fsm.Quota, reserved, actual float64, waitMax time.Duration) (wait time.Duration) {
+	t.update(q, func(b *quotaBucket) { b.last, wait = actual, t.add(b, actual-reserved, waitMax) })
+	return wait
 }
 
 // evict removes the least used of a few random buckets. A flood of new client ids therefore does not reset the usage

@@ -12,22 +12,31 @@ import (
 	"github.com/skiffmq/skiff/kafka/wire"
 )
 
-// write sends a response.
-func (c *conn) write(resp kmsg.Response, correlationID int32) error {
+// write sends the response to req. Once it is encoded, it counts in unsentResponses and no longer in the request's budget,
+// so a client that reads slowly delays no other request.
+func (c *conn) write(req request, resp kmsg.Response) error {
 	buf := c.server.buffers.get(wire.ResponseSizeHint(resp))
 	defer c.server.buffers.put(buf)
-	parts, size := wire.EncodeResponse(buf, resp, correlationID)
+	parts, size := wire.EncodeResponse(buf, resp, req.header.CorrelationID)
 	if unbudgeted := max(cap(buf), size-c.records.used); unbudgeted > freeResponseBytes {
-		defer c.server.unsent.remove(c)
-		for _, oldest := range c.server.unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
+		unsent := &c.server.unsent
+		if req.frame.budget == c.server.lanes.replication {
+			unsent = &c.server.unsentToFollowers
+		}
+		defer unsent.remove(c)
+		for _, oldest := range unsent.add(c, int64(unbudgeted), c.server.limits.AnswerBytesMax/unsentPart) {
 			c.server.limited.Warn("connection closed: memory is low, and the client has not read a large response", "address", oldest.peer())
 			_ = oldest.nc.Close() // its blocked write returns the error
 		}
 	}
+	req.frame.release()
+	if req.isProduce() { // the requests behind it in the pipeline still hold their memory
+		defer c.closeWhenContended(req.frame.budget, slackMax)()
+	}
 	if err := c.nc.SetWriteDeadline(time.Now().Add(c.server.limits.transferTime(size))); err != nil {
 		return errGone
 	}
-	if c.tls != nil && resp.Key() == kmsg.Produce.Int16() {
+	if c.tls != nil && req.isProduce() {
 		// The next request is read meanwhile, and a TLS read can write a key update. send would lose that record.
 		_, err := parts.WriteTo(c.tls)
 		return writeError(err)
@@ -55,27 +64,25 @@ func writeError(err error) error {
 // Java consumer, for example, may not read its socket while the application processes records.
 func (c *conn) writePiece(piece net.Buffers) error {
 	if c.records.leased > 0 {
-		shared, written := c.records.budget, make(chan struct{})
-		defer close(written)
-		defer time.AfterFunc(paceWindow, func() { c.closeWhenContended(shared, written) }).Stop()
+		defer c.closeWhenContended(c.records.budget, paceWindow)()
 	}
 	return c.send(piece)
 }
 
-// closeWhenContended closes the connection as soon as another fetch has to wait for b, unless written is closed first.
-func (c *conn) closeWhenContended(b *budget, written <-chan struct{}) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	before, waiting := b.waitCount()
-	for total := before; total == before && !waiting; total, waiting = b.waitCount() {
-		select {
-		case <-tick.C:
-		case <-written:
-			return
+// closeWhenContended closes the connection if a write takes longer than patience, and another request then has to wait
+// for b. The caller must call written after the write.
+func (c *conn) closeWhenContended(b *budget, patience time.Duration) (written func()) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(patience, func() {
+		if b.awaitContention(time.Second, done) {
+			c.server.limited.Warn("connection closed: memory is low, and the client reads its responses too slowly", "address", c.peer())
+			_ = c.nc.Close() // the blocked write returns the error
 		}
+	})
+	return func() {
+		timer.Stop()
+		close(done)
 	}
-	c.server.limited.Warn("connection closed: memory is low, and the client reads its fetch response too slowly", "address", c.peer())
-	_ = c.nc.Close() // the blocked write returns the error
 }
 
 // splitBuffers returns the first n bytes of parts and the remainder. It modifies parts.

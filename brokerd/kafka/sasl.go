@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -78,11 +77,11 @@ func (c *conn) admitSASL(header wire.RequestHeader, size int) error {
 // loginItemsMax bounds the tagged fields of a request before the login. Kafka defines none for these requests.
 const loginItemsMax = 64
 
-// checkLoginItems rejects a request that an unauthenticated client has padded with tagged fields. 64 KiB of them decode
-// into a megabyte, so the client may not repeat that on the same connection.
-func (c *conn) checkLoginItems(req kmsg.Request) error {
-	if c.usesSASL() && c.sasl.login.Load() == nil && countItems(reflect.ValueOf(req)) > loginItemsMax {
-		return &authenticationError{"SASL", fmt.Errorf("a request before the login has more than %d tagged fields, or an oversized string", loginItemsMax)}
+// checkLoginItems rejects a request that an unauthenticated client has padded with tagged fields. They would take the
+// memory that authenticated clients need.
+func (c *conn) checkLoginItems(items int) error {
+	if c.usesSASL() && c.sasl.login.Load() == nil && items > loginItemsMax {
+		return &authenticationError{"SASL", fmt.Errorf("a request before the login has more than %d tagged fields", loginItemsMax)}
 	}
 	return nil
 }

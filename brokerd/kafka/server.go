@@ -39,11 +39,11 @@ type Server struct {
 	apis     []api
 	byKey    map[int16]servedAPI
 	counters counters
-	// dataBudget and adminBudget bound the memory of requests; see budgetOf.
-	dataBudget, adminBudget *budget
+	// lanes bounds the memory of requests.
+	lanes lanes
 	// consumerRecords and followerRecords limit the records in Fetch responses; see fetchMemory.
 	consumerRecords, followerRecords *budget
-	unsent                           unsentResponses
+	unsent, unsentToFollowers        unsentResponses
 	buffers                          buffers
 	autoCreate                       *autoCreator
 	producerIDs                      *producerIDs
@@ -63,10 +63,6 @@ type Server struct {
 	// audit logs denials by certificate, which also occur without an authorizer.
 	audit *access.Audit
 
-	// decoding is a semaphore for decoding large requests; see decode.
-	decoding chan struct{}
-	// expanding is a semaphore for handling requests with many items; see awaitTurn.
-	expanding chan struct{}
 	// serial is a semaphore for the APIs with api.serial.
 	serial chan struct{}
 	// opened is closed by Open.
@@ -106,8 +102,6 @@ func New(config Config) (*Server, error) {
 		conns:      map[*conn]struct{}{},
 		byAddress:  map[netip.Addr]int{},
 		byListener: map[string]int{},
-		decoding:   make(chan struct{}, 1),
-		expanding:  make(chan struct{}, 1),
 		serial:     make(chan struct{}, 1),
 		opened:     make(chan struct{}),
 	}
@@ -117,10 +111,9 @@ func New(config Config) (*Server, error) {
 		if s.apis[i].guard.isZero() {
 			return nil, fmt.Errorf("kafka: API %d has no guard", s.apis[i].key)
 		}
-		s.byKey[s.apis[i].key] = servedAPI{&s.apis[i], &s.counters.apis[i]}
+		s.byKey[s.apis[i].key] = newServedAPI(&s.apis[i], &s.counters.apis[i])
 	}
-	s.adminBudget = newBudget(s.limits.InFlightBytesMax / adminBudgetDivisor)
-	s.dataBudget = newBudget(s.limits.InFlightBytesMax - s.limits.InFlightBytesMax/adminBudgetDivisor)
+	s.lanes = newLanes(s.limits.InFlightBytesMax)
 	s.followerRecords = newBudget(s.limits.AnswerBytesMax / followerPart)
 	s.consumerRecords = newBudget(s.limits.AnswerBytesMax - s.limits.AnswerBytesMax/followerPart)
 	s.quotas, s.throttleLog = newQuotaBuckets(s.limits.QuotaBurst), loglimit.New(config.Logger, time.Minute)
@@ -193,18 +186,6 @@ func (s *Server) stopAccepting() {
 		_ = l.Close() // only needed to unblock Accept
 	}
 	s.eachConn(func(c *conn) { _ = c.nc.SetReadDeadline(time.Unix(1, 0)) })
-}
-
-// adminBudgetDivisor sets the fraction (1/n) of InFlightBytesMax for requests other than Produce and Fetch.
-const adminBudgetDivisor = 4
-
-// budgetOf returns the budget for an API's requests. Produce and Fetch release their frames before they wait. Admin
-// requests can hold theirs for minutes while there is no controller, so they get a separate budget.
-func (s *Server) budgetOf(api servedAPI) *budget {
-	if api.api != nil && (api.carriesRecords || api.detached) {
-		return s.dataBudget
-	}
-	return s.adminBudget
 }
 
 // eachConn calls f for each connection, without holding s.mu.

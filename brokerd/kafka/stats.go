@@ -93,7 +93,7 @@ func (s *Server) Stats() Stats {
 		Traffic:            s.counters.traffic.sum(),
 		Authentication:     s.authenticationStats(),
 		Panics:             s.panics.Count(),
-		InFlightBytes:      s.dataBudget.inUse() + s.adminBudget.inUse(),
+		InFlightBytes:      s.lanes.inUse(),
 	}
 	for i := range s.apis {
 		stats.APIs = append(stats.APIs, s.counters.apis[i].stats(kmsg.NameForKey(s.apis[i].key)))

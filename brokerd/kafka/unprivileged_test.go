@@ -20,7 +20,7 @@ import (
 func TestTaggedFieldsBeforeTheLoginAreBounded(t *testing.T) {
 	saslTest(t, 0, func(t *testing.T, ts *testServer) {
 		ts.Open()
-		for count, accepted := range map[uint32]bool{3: true, manyItems + 1: false} {
+		for count, accepted := range map[uint32]bool{3: true, loginItemsMax + 1: false} {
 			var tags kmsg.Tags
 			for tag := range count {
 				tags.Set(tag, nil)

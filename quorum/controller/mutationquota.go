@@ -77,8 +77,8 @@ func (q *MutationQuotas) store(c fsm.QuotaEntity, b mutationBucket) {
 type mutationMeter struct {
 	client fsm.QuotaEntity
 	bucket mutationBucket
-	// rate is 0 if the client has no quota. Lenient requests are throttled but never refused, because their API version
-	// has no error code for it.
+	// rate is 0 if the client has no quota. A lenient request is accepted or refused as a whole, because its API version
+	// has no error code for this. The broker repeats it.
 	rate    float64
 	lenient bool
 	used    bool
@@ -109,13 +109,13 @@ func (e *Env) meter(img *fsm.Image, rc *controllerv1.RequestContext) *mutationMe
 	return m
 }
 
-// charge deducts n partitions. It refuses only if the credits are already negative and the request is not lenient. For
-// example, with 5 credits a topic of 8 partitions is accepted, and the next topic is refused.
+// charge deducts n partitions. It refuses only if the credits are already negative. For example, with 5 credits a topic
+// of 8 partitions is accepted, and the next topic is refused, unless it belongs to the same lenient request.
 func (m *mutationMeter) charge(n int) *controllerv1.Error {
 	if m.rate == 0 {
 		return nil
 	}
-	if m.bucket.credits < 0 && !m.lenient {
+	if m.bucket.credits < 0 && !(m.lenient && m.used) {
 		m.wait = m.untilPaid()
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_THROTTLING_QUOTA_EXCEEDED,
 			"the controller_mutation_rate quota of %v partitions per second is exceeded; retry this topic after %d ms", m.rate, m.wait.Milliseconds())

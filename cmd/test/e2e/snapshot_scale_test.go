@@ -135,17 +135,17 @@ func (q *quorumd) awaitReady() {
 	})
 }
 
-// resident returns the node's peak resident memory in bytes.
-func (q *quorumd) resident() int64 {
-	q.t.Helper()
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", q.Process.Pid))
+// peakResident returns the peak resident memory of a process in bytes.
+func peakResident(t testing.TB, pid int) int64 {
+	t.Helper()
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		q.t.Fatal(err)
+		t.Fatal(err)
 	}
 	_, rest, _ := strings.Cut(string(data), "VmHWM:")
 	kib, err := strconv.ParseInt(strings.Fields(rest)[0], 10, 64)
 	if err != nil {
-		q.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return kib << 10
 }
@@ -170,7 +170,7 @@ func measure(t *testing.T, node *quorumd, args ...string) {
 	lines := strings.Count(stderr.String(), "\n")
 	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	t.Logf("%-8s %6.1f s (%4.1f s of CPU), %4d MB resident, %2d lines of progress; the node has had at most %4d MB",
-		args[1], took.Seconds(), cpu.Seconds(), resident/1e6, lines, node.resident()/1e6)
+		args[1], took.Seconds(), cpu.Seconds(), resident/1e6, lines, peakResident(t, node.Process.Pid)/1e6)
 	if took > scaleTime || resident > scaleBytes {
 		t.Errorf("%s took %s and %d bytes", args[1], took, resident)
 	}
