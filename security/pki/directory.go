@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -51,7 +52,8 @@ type CreateOptions struct {
 	// Cluster is the cluster's name. It may be empty if the CA exists.
 	Cluster string
 	Holders []Holder
-	// NodeDir is the directory in which nodes find their files. If it is empty, they use them where they are created.
+	// NodeDir is the directory in which nodes find their files. If it is empty, the value of an earlier call applies.
+	// Without one, nodes use the files where they are created.
 	NodeDir string
 }
 
@@ -71,8 +73,12 @@ func (d Directory) Create(o CreateOptions, now time.Time) (created []string, err
 	if o.Cluster != "" && o.Cluster != ca.Cluster {
 		return nil, fmt.Errorf("%s contains the CA of cluster %q, not of %q", d, ca.Cluster, o.Cluster)
 	}
+	nodeDir, err := d.rememberNodeDir(o.NodeDir)
+	if err != nil {
+		return nil, err
+	}
 	for _, h := range missing {
-		if err := d.writeConfigs(h, o.NodeDir); err != nil {
+		if err := d.writeConfigs(h, nodeDir); err != nil {
 			return created, err
 		}
 		if err := d.issue(ca, trusted, h, now); err != nil {
@@ -81,6 +87,18 @@ func (d Directory) Create(o CreateOptions, now time.Time) (created []string, err
 		created = append(created, h.Name)
 	}
 	return created, nil
+}
+
+// rememberNodeDir stores dir and returns it. If dir is empty, it returns the stored value, if there is one.
+func (d Directory) rememberNodeDir(dir string) (string, error) {
+	if dir != "" {
+		return dir, d.write("", file{NodeDirFile, []byte(dir + "\n")})
+	}
+	stored, err := os.ReadFile(d.Path("", NodeDirFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	return strings.TrimSpace(string(stored)), err
 }
 
 // missing validates the holders, and returns those that have no certificate yet.

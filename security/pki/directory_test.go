@@ -112,3 +112,16 @@ func TestNewCAWithdrawsOldCertificatesInTheLastStep(t *testing.T) {
 		t.Errorf("old and new certificate accepted: %v during the change, %v after it", during, after)
 	}
 }
+
+func TestLaterNodesGetTheSameNodeDirectory(t *testing.T) {
+	d := Directory(t.TempDir())
+	must(d.Create(CreateOptions{Cluster: "prod", Holders: []Holder{Broker(1, "b1")}, NodeDir: "/etc/skiff"}, start))
+	must(d.Create(CreateOptions{Holders: []Holder{Broker(4, "b4")}}, start))
+	text := string(must(os.ReadFile(d.Path("broker-4", NodeConfigFile))))
+	if !strings.Contains(text, "tls.cert.file=/etc/skiff/tls.crt") || !strings.Contains(text, "first --config") {
+		t.Errorf("got\n%s", text)
+	}
+	if entries := must(d.List(start)); slices.ContainsFunc(entries, func(e Entry) bool { return e.Problem != "" }) {
+		t.Errorf("got %+v", entries)
+	}
+}

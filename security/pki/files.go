@@ -21,12 +21,13 @@ const (
 	NodeConfigFile   = "security.properties"
 	ClientConfigFile = "client.properties"
 	KcatConfigFile   = "kcat.conf"
+	NodeDirFile      = "node-dir" // the last CreateOptions.NodeDir
 )
 
 // Admin is the client that the generated configuration makes a super user. It creates the first users and ACLs.
 const Admin = "admin"
 
-const nodeConfig = `# Pass this file to the node as a second --config.
+const nodeConfig = `# Pass this file to the node as its first --config, so that the node's own file can override it.
 tls.cert.file=%[1]s/tls.crt
 tls.key.file=%[1]s/tls.key
 tls.ca.file=%[1]s/ca.crt

@@ -50,7 +50,7 @@ run the command again: it never changes an existing certificate.`,
 	f.StringSliceVar(&brokers, "brokers", nil, "brokers, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&combined, "combined", nil, "containers that have both roles, as `ID@HOST+HOST,...`")
 	f.StringSliceVar(&clients, "clients", nil, "`NAMES` of clients; the principal of alice is User:CN=alice")
-	f.StringVar(&o.NodeDir, "node-dir", "", "`DIRECTORY` where each node will have its files; used in security.properties (default: where they are created)")
+	f.StringVar(&o.NodeDir, "node-dir", "", "`DIRECTORY` where each node will have its files; used in security.properties (default: the last value given, or where they are created)")
 	return cmd
 }
 
