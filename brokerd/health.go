@@ -58,6 +58,7 @@ func (b *Broker) health(img *fsm.Image) *quorumv1.BrokerHealth {
 		Directories:    b.directoryHealth(),
 		FetchFailures:  b.fetchFailures(img),
 		Certificates:   b.listenerCertificates(),
+		HasAuthorizer:  b.authorizer != nil,
 		FailedReplicas: b.failedReplicas(img),
 		MetadataError:  healthText(cmp.Or(b.metadata.Frozen(), b.metadata.Alarm())),
 	}

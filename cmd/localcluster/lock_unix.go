@@ -41,6 +41,16 @@ func acquireLock(path string) (*lock, error) {
 	return &lock{file: f}, nil
 }
 
+// IsStopped reports whether `skiff up` has run the cluster in data, and does not run it now.
+func IsStopped(data string) bool {
+	f, err := os.Open(layout{dir: data}.lock())
+	if err != nil {
+		return false
+	}
+	defer f.Close() // also releases the lock
+	return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB) == nil
+}
+
 // release unlocks the file but does not remove it. Otherwise two processes could lock different files with the same
 // name.
 func (l *lock) release() error { return disk.Unlock(l.file) }

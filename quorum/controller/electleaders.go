@@ -121,7 +121,7 @@ func (e *Env) electOne(v *view, kind election, tp *controllerv1.TopicPartition) 
 			"the preferred leader %d is drained; run `skiff broker resume %d` first", was.Replicas[0], was.Replicas[0]), nil
 	case rec == nil && kind == electPreferred:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_PREFERRED_LEADER_NOT_AVAILABLE,
-			"the preferred leader %d is down or not in the ISR %v", was.Replicas[0], was.ISR), nil
+			"the preferred leader %d is down or not in the ISR", was.Replicas[0]), nil
 	case rec == nil:
 		return itemError(controllerv1.ErrorCode_ERROR_CODE_ELIGIBLE_LEADERS_NOT_AVAILABLE, "none of the replicas %v is up", was.Replicas), nil
 	}

@@ -30,6 +30,7 @@ ACL of a user, pass --principal.`,
 		},
 	}
 	flags.add(cmd)
+	cmd.Flags().Bool("force", false, "accepted for scripts that use kafka-acls.sh; this command never prompts")
 	return dryRunFlag(cmd, &dryRun)
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/skiffmq/skiff/cmd/config"
@@ -22,6 +23,9 @@ func (f *finder) checkUnset(cmd *cobra.Command, target configTarget, keys []stri
 	unknown := slices.DeleteFunc(slices.Clone(keys), target.lookup)
 	if len(unknown) == 0 {
 		return nil
+	}
+	if f.onlyBrokers() { // only the quorum lists stored keys that this version does not know
+		return target.unknownKey(unknown[0])
 	}
 	img, err := f.image(cmd)
 	if err != nil {
@@ -116,6 +120,24 @@ func alterConfigs(target configTarget, changes []*controllerv1.ConfigChange) mut
 		}
 		out.dryRun = resp.GetRehearsal()
 		return out, err
+	}, sendViaBroker: func(ctx context.Context, b viaBroker, validateOnly bool) (out outcome, _ error) {
+		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceType(target.kind), ResourceName: target.name}
+		for _, c := range changes {
+			op := kmsg.IncrementalAlterConfigOpSet
+			if c.GetOperation() == controllerv1.ConfigOperation_CONFIG_OPERATION_DELETE {
+				op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.GetKey(), Op: op, Value: c.Value})
+		}
+		req := &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+		resp, err := req.RequestWith(ctx, b.cl)
+		if err != nil {
+			return out, err
+		}
+		for _, r := range resp.Resources {
+			out.items = append(out.items, target.item(itemError(r.ErrorCode, r.ErrorMessage)))
+		}
+		return out, nil
 	}}
 }
 

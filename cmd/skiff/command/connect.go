@@ -105,6 +105,15 @@ func (f *finder) find() (addresses, error) {
 	return addresses{}, err
 }
 
+// checkRunning fails for a local cluster that is stopped. Another cluster may be using its ports.
+func (f *finder) checkRunning() error {
+	if found, err := f.find(); err != nil || !found.local || !localcluster.IsStopped(f.data) {
+		return nil // the caller reports the error of find
+	}
+	return config.Failed(fmt.Sprintf("start it with `skiff up --data %s`, or name another cluster with --data or SKIFF_DATA", f.data),
+		"the cluster in %s is not running", f.data)
+}
+
 // knownControllers returns the quorum's addresses, or nil if no cluster can be found.
 func (f *finder) knownControllers() []string {
 	found, err := f.find()
@@ -139,6 +148,9 @@ func (f *finder) withTimeout(cmd *cobra.Command) (context.Context, context.Cance
 
 // quorum returns a quorum client and its bootstrap addresses. It fails if the addresses lead to different clusters.
 func (f *finder) quorum(ctx context.Context) (*client.Client, []string, error) {
+	if err := f.checkRunning(); err != nil {
+		return nil, nil, err
+	}
 	c, controllers, err := f.anyQuorum()
 	if err != nil {
 		return nil, nil, err
@@ -169,6 +181,9 @@ func (f *finder) anyQuorum() (*client.Client, []string, error) {
 // brokers returns the bootstrap servers. If none were specified, it gets the live brokers from the quorum, and picks
 // the listener that has the protocol of the credentials.
 func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]string, error) {
+	if err := f.checkRunning(); err != nil {
+		return nil, err
+	}
 	found, err := f.find()
 	if err != nil {
 		return nil, err

@@ -125,7 +125,8 @@ func dryRunStateOf(s *controllerv1.RehearsedState) *dryRunState {
 	}
 }
 
-// table puts the most important rows first: errors, irreversible effects, changes, safety margins, and raw records.
+// table puts the most important rows first: errors, irreversible effects, changes and safety margins. Only the JSON
+// output has the records, because they name topics by id.
 func (v dryRunView) table() output.Rows {
 	t := output.Rows{Head: []string{"what", "which", "before", "after"}}
 	for _, i := range v.Items {
@@ -135,6 +136,11 @@ func (v dryRunView) table() output.Rows {
 	}
 	for _, text := range v.Irreversible {
 		t.Add("cannot be undone", text)
+	}
+	for _, i := range v.Items {
+		if i.Done && len(v.Values)+len(v.Partitions) == 0 { // otherwise those rows name the items
+			t.Add("accepted", i.Item)
+		}
 	}
 	for _, value := range v.Values {
 		t.Add("value", value.Name, value.Before, value.After)
@@ -155,9 +161,6 @@ func (v dryRunView) table() output.Rows {
 		t.Add("ISR members to spare", "smallest of the changed partitions", v.Before.margin(), v.After.margin())
 	}
 	t.Add("quorum nodes to spare", "", v.Before.QuorumMargin, v.After.QuorumMargin)
-	for _, r := range v.Records {
-		t.Add("record", r.Text)
-	}
 	return t
 }
 

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -106,7 +105,9 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		value.Elections = append(value.Elections, election)
 		election.addTo(&table)
 	}
+	var refused failedItems
 	for _, r := range resp.GetRefused() {
+		refused.add(partitionText(r.GetTopic(), r.GetPartitionId()), r.GetError().GetMessage())
 		value.Refused = append(value.Refused, partitionText(r.GetTopic(), r.GetPartitionId())+": "+r.GetError().GetMessage())
 	}
 	if dryRun {
@@ -116,7 +117,7 @@ func (f *finder) electAwaiting(cmd *cobra.Command, names []string, now, dryRun b
 		return err
 	}
 	if len(value.Refused) > 0 {
-		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), strings.Join(value.Refused, "; "))
+		return config.Failed("`skiff quorum awaiting` shows the missing brokers", "the election failed for %d partitions: %s", len(value.Refused), refused.text())
 	}
 	return nil
 }

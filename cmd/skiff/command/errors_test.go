@@ -37,3 +37,17 @@ func TestRefusalsNameTheNextStep(t *testing.T) {
 		t.Errorf("a quota that is set: %+v", done)
 	}
 }
+
+func TestFailedItemsAreGroupedByCause(t *testing.T) {
+	var out outcome
+	for i := range 23 {
+		out.items = append(out.items, itemOutcome{Item: partitionText("a", int32(i)), Error: "broker 1 is down"})
+	}
+	for _, cause := range "uvwxyz" {
+		out.items = append(out.items, itemOutcome{Item: "b", Error: string(cause)})
+	}
+	const want = "elect: a-0, a-1, a-2 and 20 more: broker 1 is down; b: u; b: v; b: w; b: x; 2 more failed for other reasons"
+	if got := out.failed("elect").Error(); !strings.HasPrefix(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

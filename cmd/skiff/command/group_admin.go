@@ -39,6 +39,9 @@ func (f *finder) withGroupAdmin(cmd *cobra.Command, do func(context.Context, *gr
 func (a *groupAdmin) DescribeGroups(ctx context.Context, names ...string) (kadm.DescribedGroups, error) {
 	described := kadm.DescribedGroups{}
 	there, err := a.hasOffsetsTopic(ctx)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) { // the rights on the group are enough, as for Kafka's tool
+		there, err = true, nil
+	}
 	if there && err == nil {
 		err = a.retryDial(ctx, func() error {
 			described, err = a.Client.DescribeGroups(ctx, names...)

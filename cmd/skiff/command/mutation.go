@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
@@ -19,6 +19,9 @@ type mutation struct {
 	// verb names the operation in errors, for example "add partitions".
 	verb string
 	send func(ctx context.Context, c *client.Client, dryRun bool) (outcome, error)
+	// sendViaBroker, if not nil, replaces send when only brokers were specified. The user then needs only the rights that
+	// Kafka's tools need. It can validate, but --dry-run needs the details that only the quorum returns.
+	sendViaBroker func(ctx context.Context, b viaBroker, validateOnly bool) (outcome, error)
 }
 
 // outcome is the result of a mutation or of its dry run.
@@ -44,16 +47,12 @@ func item(name string, err *controllerv1.Error) itemOutcome {
 
 // mutate sends a mutation, or its dry run, and prints the result.
 func (f *finder) mutate(cmd *cobra.Command, dryRun bool, what mutation) error {
-	ctx, cancel := f.withTimeout(cmd)
-	defer cancel()
-	c, _, err := f.quorum(ctx)
+	if dryRun {
+		what.sendViaBroker = nil
+	}
+	out, err := f.send(cmd, what, dryRun)
 	if err != nil {
 		return err
-	}
-	defer c.Close()
-	out, err := what.send(ctx, c, dryRun)
-	if err != nil {
-		return quorumError(what.verb, err)
 	}
 	return f.printOutcome(cmd, dryRun, what.verb, out)
 }
@@ -83,7 +82,7 @@ func (f *finder) printOutcome(cmd *cobra.Command, dryRun bool, verb string, out 
 
 // validate does a dry run, and returns an error if the controller would reject the mutation.
 func (f *finder) validate(cmd *cobra.Command, what mutation) error {
-	out, err := f.dryRun(cmd, what)
+	out, err := f.send(cmd, what, true)
 	if err != nil {
 		return err
 	}
@@ -93,7 +92,7 @@ func (f *finder) validate(cmd *cobra.Command, what mutation) error {
 // warnIrreversible prints the irreversible effects of a mutation before it is sent. It ignores a failed dry run,
 // because the real request will report the error.
 func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
-	out, err := f.dryRun(cmd, what)
+	out, err := f.send(cmd, what, true)
 	if err != nil {
 		return
 	}
@@ -102,16 +101,23 @@ func (f *finder) warnIrreversible(cmd *cobra.Command, what mutation) {
 	}
 }
 
-// dryRun returns the result that a mutation would have.
-func (f *finder) dryRun(cmd *cobra.Command, what mutation) (outcome, error) {
+// send returns the result of a mutation or of its dry run.
+func (f *finder) send(cmd *cobra.Command, what mutation, dryRun bool) (out outcome, err error) {
 	ctx, cancel := f.withTimeout(cmd)
 	defer cancel()
+	if what.sendViaBroker != nil && f.onlyBrokers() {
+		err = f.withKafkaClient(ctx, func(cl *kgo.Client) (err error) {
+			out, err = what.sendViaBroker(ctx, viaBroker{cl}, dryRun)
+			return err
+		})
+		return out, err
+	}
 	c, _, err := f.quorum(ctx)
 	if err != nil {
 		return outcome{}, err
 	}
 	defer c.Close()
-	out, err := what.send(ctx, c, true)
+	out, err = what.send(ctx, c, dryRun)
 	if err != nil {
 		return outcome{}, quorumError(what.verb, err)
 	}
@@ -120,16 +126,16 @@ func (f *finder) dryRun(cmd *cobra.Command, what mutation) (outcome, error) {
 
 // failed returns an error that lists the rejected items, or nil.
 func (out outcome) failed(verb string) error {
-	var refused []string
+	var refused failedItems
 	fix := ""
 	for _, i := range out.items {
 		if !i.Done {
-			refused = append(refused, i.Item+": "+i.Error)
+			refused.add(i.Item, i.Error)
 			fix = cmp.Or(fix, i.fix)
 		}
 	}
-	if len(refused) == 0 {
+	if refused.isEmpty() {
 		return nil
 	}
-	return config.Failed(fix, "%s: %s", verb, strings.Join(refused, "; "))
+	return config.Failed(fix, "%s: %s", verb, refused.text())
 }

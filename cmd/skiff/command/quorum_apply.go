@@ -163,6 +163,9 @@ func (a *applying) initialise(ctx context.Context) error {
 	for _, w := range result.Warnings {
 		fmt.Fprintln(a.f.stderr, "warning:", w)
 	}
+	if err == nil && !a.dryRun {
+		a.f.awaitController(ctx, a.voters)
+	}
 	return err
 }
 

@@ -71,10 +71,15 @@ func (q *quorumChange) send(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, q.f.timeout)
 	defer cancel()
 	q.req.Cause = requestContext("ChangeQuorum").GetCause()
-	if q.resp, err = q.client.ChangeQuorum(ctx, q.req); err != nil {
-		return q.exitError(err)
+	if q.resp, err = q.client.ChangeQuorum(ctx, q.req); err == nil {
+		return nil
 	}
-	return nil
+	exit := q.exitError(err)
+	// As in Kafka, the controller refuses a node that it cannot reach with the code of a timeout.
+	if client.CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_REQUEST_TIMED_OUT && ctx.Err() == nil {
+		exit.Code = config.ExitRefused
+	}
+	return exit
 }
 
 // await waits until the change is done, and prints its progress.
@@ -138,7 +143,7 @@ func (q *quorumChange) verb() string {
 	return strings.ToLower(strings.TrimPrefix(q.req.GetChange().String(), "QUORUM_CHANGE_"))
 }
 
-func (q *quorumChange) exitError(err error) error {
+func (q *quorumChange) exitError(err error) *config.ExitError {
 	exit := &config.ExitError{Code: config.ExitFailed, Cause: err.Error(), Fix: "`skiff quorum status` shows the voters and any change in progress", Err: err}
 	var refused *client.Error
 	if errors.As(err, &refused) {

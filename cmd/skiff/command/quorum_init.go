@@ -13,6 +13,7 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
 	"github.com/skiffmq/skiff/quorum/bootstrap"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // initResult is what init prints.
@@ -30,7 +31,7 @@ func (f *finder) quorumInit() *cobra.Command {
 		Use:   "init --voters ID@HOST:PORT,...",
 		Short: "Create a new cluster from running, empty quorum nodes",
 		Long: `Create a new cluster from quorum nodes that are running with empty data directories. Run it once,
-from any machine that can reach all of them.
+from any machine that can reach all of them. It returns when a controller is active.
 
 The command is safe to repeat: it resumes an interrupted attempt, and never changes an existing
 quorum. It refuses if brokers or quorum nodes of an existing cluster are connecting to these nodes;
@@ -56,6 +57,7 @@ for 3 seconds.`,
 			if result.AlreadyInitialised {
 				fmt.Fprintln(cmd.ErrOrStderr(), "already initialised, nothing changed")
 			}
+			f.awaitController(ctx, list)
 			value := initResult{ClusterID: result.ClusterID, PlanID: result.PlanID.String(), Lineage: result.Lineage.String(), Changed: !result.AlreadyInitialised}
 			table := output.Rows{Head: []string{"cluster id", "changed"}}
 			table.Add(value.ClusterID, value.Changed)
@@ -67,6 +69,47 @@ for 3 seconds.`,
 	cmd.Flags().Int32Var(&opts.Level, "level", 0, "start at this `LEVEL` of skiff.version, so that older brokers can join (default: the highest that all voters support)")
 	cmd.Flags().BoolVar(&opts.NewCluster, "new-cluster", false, "initialise the nodes even if nodes of an earlier cluster are connecting to them")
 	return cmd
+}
+
+// awaitController waits until a new quorum has an active controller and all its nodes are ready, so that the next command
+// finds a healthy quorum. The init itself is done, so a timeout is only a warning.
+func (f *finder) awaitController(ctx context.Context, voters []bootstrap.Voter) {
+	var addresses []string
+	for _, v := range voters {
+		addresses = append(addresses, v.Address)
+	}
+	c, err := f.dialQuorum(addresses)
+	if err == nil {
+		defer c.Close()
+		for err = checkServing(ctx, c, addresses); err != nil && awaitNextPoll(ctx); {
+			err = checkServing(ctx, c, addresses)
+		}
+	}
+	if err != nil {
+		fmt.Fprintf(f.stderr, "warning: the quorum is initialised, but not ready yet (%s); run `skiff doctor`\n", client.Reason(err))
+	}
+}
+
+func checkServing(ctx context.Context, c *client.Client, addresses []string) error {
+	active, err := c.ActiveStatus(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range active.GetMembership().GetMembers() {
+		if !m.GetHealthy() {
+			return fmt.Errorf("node %d is not healthy", m.GetNodeId())
+		}
+	}
+	for _, address := range addresses {
+		status, err := c.QuorumStatus(ctx, address)
+		if err != nil {
+			return err
+		}
+		if !status.GetReady() {
+			return fmt.Errorf("node %d: %s", status.GetNodeId(), status.GetNotReadyReason())
+		}
+	}
+	return nil
 }
 
 // parseVoters parses a comma-separated list of ID@HOST:PORT.

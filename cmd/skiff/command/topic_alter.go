@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skiffmq/skiff/cmd/config"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
@@ -77,5 +78,16 @@ func addPartitions(topic string, count int32) mutation {
 			err = withFix(quorumError("add partitions", err), "add the partitions in several smaller steps")
 		}
 		return out, err
+	}, sendViaBroker: func(ctx context.Context, b viaBroker, validateOnly bool) (out outcome, _ error) {
+		req := kmsg.NewPtrCreatePartitionsRequest()
+		req.ValidateOnly, req.Topics = validateOnly, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}
+		resp, err := req.RequestWith(ctx, b.cl)
+		if err != nil {
+			return out, err
+		}
+		for _, t := range resp.Topics {
+			out.items = append(out.items, item("topic "+t.Topic, itemError(t.ErrorCode, t.ErrorMessage)))
+		}
+		return out, nil
 	}}
 }

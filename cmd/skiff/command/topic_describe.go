@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -139,7 +140,8 @@ func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
 		t, ok := img.TopicByName(name)
 		if !ok {
 			missing := missingAsOf(img, name)
-			failed.texts, failed.fix = append(failed.texts, missing.Cause), missing.Fix
+			failed.fix = missing.Fix
+			failed.add(name, errors.New(missing.Cause), "")
 			continue
 		}
 		d := describedAsOf(img, t)

@@ -72,7 +72,7 @@ func aclsAreKept(t *testing.T, a *administration) {
 	if out := a.must(t, append(create, "--dry-run")...); strings.Contains(a.must(t, "acl", "list"), "orders") {
 		t.Errorf("the dry run printed\n%s", out)
 	}
-	if out := a.must(t, create...); !strings.Contains(out, "enforced only by nodes that set authorizer.class.name") {
+	if out := a.must(t, create...); !strings.Contains(out, "set authorizer.class.name") {
 		t.Errorf("no warning that this is not enforced:\n%s", out)
 	}
 	const read = "allow User:ann from * to read topic literal orders"

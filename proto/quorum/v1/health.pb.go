@@ -406,7 +406,9 @@ type BrokerHealth struct {
 	// metadata_error says why the broker has stopped applying or trusting the metadata. It is normally empty.
 	MetadataError string `protobuf:"bytes,10,opt,name=metadata_error,json=metadataError,proto3" json:"metadata_error,omitempty"`
 	// exit_error is set in the last report of a process that exits because of an error.
-	ExitError     string `protobuf:"bytes,11,opt,name=exit_error,json=exitError,proto3" json:"exit_error,omitempty"`
+	ExitError string `protobuf:"bytes,11,opt,name=exit_error,json=exitError,proto3" json:"exit_error,omitempty"`
+	// has_authorizer is true if the broker sets authorizer.class.name.
+	HasAuthorizer bool `protobuf:"varint,20,opt,name=has_authorizer,json=hasAuthorizer,proto3" json:"has_authorizer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +518,13 @@ func (x *BrokerHealth) GetExitError() string {
 		return x.ExitError
 	}
 	return ""
+}
+
+func (x *BrokerHealth) GetHasAuthorizer() bool {
+	if x != nil {
+		return x.HasAuthorizer
+	}
+	return false
 }
 
 // DirectoryHealth describes one log directory.
@@ -1144,7 +1153,7 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\fHealthReport\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x05R\bbrokerId\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12/\n" +
-	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xa5\x04\n" +
+	"\x06health\x18\x03 \x01(\v2\x17.quorum.v1.BrokerHealthR\x06health\"\xcc\x04\n" +
 	"\fBrokerHealth\x12!\n" +
 	"\fbroker_epoch\x18\x01 \x01(\x03R\vbrokerEpoch\x12<\n" +
 	"\vdirectories\x18\x02 \x03(\v2\x1a.quorum.v1.DirectoryHealthR\vdirectories\x12>\n" +
@@ -1158,7 +1167,8 @@ const file_quorum_v1_health_proto_rawDesc = "" +
 	"\x0emetadata_error\x18\n" +
 	" \x01(\tR\rmetadataError\x12\x1d\n" +
 	"\n" +
-	"exit_error\x18\v \x01(\tR\texitError\"\xb1\x02\n" +
+	"exit_error\x18\v \x01(\tR\texitError\x12%\n" +
+	"\x0ehas_authorizer\x18\x14 \x01(\bR\rhasAuthorizer\"\xb1\x02\n" +
 	"\x0fDirectoryHealth\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12!\n" +
 	"\fdirectory_id\x18\x02 \x01(\fR\vdirectoryId\x12/\n" +
