@@ -113,7 +113,10 @@ func (c *conn) extend(ctx context.Context, f *frame, size int) error {
 	if len(f.bytes) >= 1<<20 {
 		growth = largeFrameGrowth
 	}
-	n := min(size, max(firstFrameBytes, growth*len(f.bytes)))
+	n := max(firstFrameBytes, growth*len(f.bytes))
+	if n >= size || n > freeFrameBytes && 2*n > size { // another step would briefly hold the frame nearly twice
+		n = size
+	}
 	if f.buffers != nil {
 		n = f.buffers.capacity(n)
 	}
