@@ -36,6 +36,11 @@ func CodeOf(err error) controllerv1.ErrorCode {
 	return controllerv1.ErrorCode_ERROR_CODE_UNSPECIFIED
 }
 
+// IsDenial reports whether a node has denied the caller the right to make a request.
+func IsDenial(err error) bool {
+	return CodeOf(err) == controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED
+}
+
 // ErrClosed is returned when the client was closed.
 var ErrClosed = errors.New("the client is closed")
 

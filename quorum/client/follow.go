@@ -40,6 +40,8 @@ type FollowConfig struct {
 	Entry func(*controllerv1.EntryApplied) error
 	// Beat receives every keepalive, also from a source that is behind the caller. It may be nil.
 	Beat func(*controllerv1.Beat)
+	// StopOnDenial makes Follow return a denial. A broker retries instead, because an operator may grant the right.
+	StopOnDenial bool
 }
 
 // Follow streams the metadata to the callbacks until ctx is done, and returns the context's error. It returns an *Error
@@ -133,6 +135,9 @@ func (f *followState) onStreamEnd(addr string, err error) error {
 	var e *Error
 	if !errors.As(err, &e) {
 		return nil
+	}
+	if f.cfg.StopOnDenial && IsDenial(e) {
+		return e
 	}
 	if e.ActiveController != "" {
 		f.client.addAddress(e.ActiveController)

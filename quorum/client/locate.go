@@ -16,7 +16,7 @@ const probeTimeout = time.Second
 
 // search polls all known addresses until it finds the active controller. Concurrent calls share one search.
 type search struct {
-	// done is closed when the search ends. err is then set if all nodes belong to another cluster or deny access.
+	// done is closed when the search ends. err is then the result of finalRejection.
 	done chan struct{}
 	err  error
 	// waiters is guarded by Client.mu. The search is cancelled when it drops to 0.
@@ -35,7 +35,7 @@ func (s *search) hint(addr string) {
 }
 
 // locate returns the active controller's address, searching for it if necessary. It fails with the error of ctx, with
-// ErrClosed, or with an *Error if every known node belongs to another cluster or denies access.
+// ErrClosed, or with an *Error if every known node belongs to another cluster, or most deny access.
 func (c *Client) locate(ctx context.Context) (string, error) {
 	for {
 		addr, s := c.joinSearch()
@@ -104,15 +104,15 @@ func (c *Client) search(ctx context.Context, s *search) {
 	}
 	began, report := time.Now(), time.NewTimer(reportAfter)
 	defer report.Stop()
-	active, rejecting := "", map[string]bool{}
-	for active == "" && len(rejecting) < len(wakes) && ctx.Err() == nil {
+	active, rejecting := "", map[string]*Error{}
+	for active == "" && s.err == nil && ctx.Err() == nil {
 		select {
 		case f := <-found:
 			active = f.active
 			delete(rejecting, f.addr)
 			if f.rejection != nil {
-				rejecting[f.addr] = true
-				s.err = f.rejection
+				rejecting[f.addr] = f.rejection
+				s.err = finalRejection(rejecting, f.rejection, len(wakes))
 			}
 		case addr := <-s.hints:
 			if len(wakes) < 2*maxAddresses {
@@ -129,11 +129,23 @@ func (c *Client) search(ctx context.Context, s *search) {
 	if active != "" {
 		c.active = active
 	}
-	if len(rejecting) < len(wakes) {
-		s.err = nil
-	}
 	c.searching = nil
 	close(s.done)
+}
+
+// finalRejection returns latest if it ends the search: all nodes reject the caller, or most of them deny it access. The
+// denial must not wait for a node that is down.
+func finalRejection(rejecting map[string]*Error, latest *Error, nodes int) error {
+	denials := 0
+	for _, e := range rejecting {
+		if IsDenial(e) {
+			denials++
+		}
+	}
+	if len(rejecting) == nodes || IsDenial(latest) && 2*denials > nodes {
+		return latest
+	}
+	return nil
 }
 
 // probeResult is a node's response to probe. active is its address if it is the active controller.

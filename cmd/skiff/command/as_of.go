@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -75,6 +76,19 @@ const maxClockSkew = time.Minute
 
 // imageAsOf returns the metadata at an earlier offset or time.
 func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, error) {
+	return f.readAsOf(ctx, moment, (*client.Client).ImageAsOf)
+}
+
+// publicAsOf is like [client.Client.ImageAsOf], but asks for [fsm.Image.Public] unless the node is too old for that.
+func publicAsOf(c *client.Client, ctx context.Context, address string, at *quorumv1.AsOf) (*fsm.Image, error) { //nolint:revive // the signature of a method expression
+	img, err := c.PublicImage(ctx, address, at)
+	if errors.Is(err, client.ErrOlderNode) {
+		return c.ImageAsOf(ctx, address, at)
+	}
+	return img, err
+}
+
+func (f *finder) readAsOf(ctx context.Context, moment string, read func(*client.Client, context.Context, string, *quorumv1.AsOf) (*fsm.Image, error)) (*fsm.Image, error) {
 	now := time.Now()
 	at, err := parseMoment(moment, now)
 	if err != nil {
@@ -85,7 +99,7 @@ func (f *finder) imageAsOf(ctx context.Context, moment string) (*fsm.Image, erro
 	}
 	var img *fsm.Image
 	err = f.tryNodes(ctx, "metadata as of "+moment, func(c *client.Client, address string) error {
-		img, err = c.ImageAsOf(ctx, address, at)
+		img, err = read(c, ctx, address, at)
 		return err
 	})
 	return img, withFix(err, "`skiff history` shows the available offsets and times")

@@ -46,7 +46,7 @@ func (f *finder) brokerDescribe() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			img, err := f.image(cmd)
+			img, err := f.publicImage(cmd)
 			if err != nil {
 				return err
 			}

@@ -12,7 +12,7 @@ func (f *finder) brokerList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the registered brokers", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			img, err := f.image(cmd)
+			img, err := f.publicImage(cmd)
 			if err != nil {
 				return err
 			}

@@ -199,7 +199,7 @@ func (f *finder) brokers(ctx context.Context, credentials *config.Client) ([]str
 		return nil, err
 	}
 	defer c.Close()
-	img, err := f.currentImage(ctx, c, controllers)
+	img, err := f.currentPublicImage(ctx, c, controllers)
 	if err != nil {
 		return nil, err
 	}

@@ -2,12 +2,9 @@ package command
 
 import (
 	"context"
-	"crypto/tls"
-	"errors"
 	"net"
 	"os"
 	"slices"
-	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,7 +12,6 @@ import (
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/daemon"
 	"github.com/skiffmq/skiff/cmd/localcluster"
-	"github.com/skiffmq/skiff/fsm"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/security/tlsfiles"
 )
@@ -119,31 +115,4 @@ func (f *finder) dialServers(credentials *config.Client, servers []string, overr
 		return nil, config.Usage("write --bootstrap-server host:port", "bootstrap server: %v", err)
 	}
 	return cl, nil
-}
-
-// probeBroker opens and closes one connection to a broker, preferably to a listener with the protocol of the
-// credentials. With TLS it verifies the broker's certificate, and returns when that expires.
-func (f *finder) probeBroker(ctx context.Context, credentials *config.Client, b *fsm.Broker) (expires time.Time, err error) {
-	if len(b.Listeners) == 0 {
-		return expires, errors.New("it has no listener")
-	}
-	ctx, cancel := context.WithTimeout(ctx, hungAfter)
-	defer cancel()
-	var conn net.Conn
-	i := slices.IndexFunc(b.Listeners, func(l fsm.Listener) bool { return l.SecurityProtocol == credentials.ProtocolID() })
-	if address := b.Listeners[max(i, 0)].Address(); i >= 0 && credentials.BrokerTLS != nil {
-		conn, err = credentials.BrokerTLS.Dial(ctx, address)
-	} else if f.dial != nil {
-		conn, err = f.dial(ctx, address)
-	} else {
-		conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
-	}
-	if err != nil {
-		return expires, err
-	}
-	defer conn.Close()
-	if secure, ok := conn.(*tls.Conn); ok {
-		expires = secure.ConnectionState().PeerCertificates[0].NotAfter
-	}
-	return expires, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skiffmq/skiff/cmd/config"
 	"github.com/skiffmq/skiff/cmd/skiff/output"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // problemKind classifies a problem. Scripts can rely on the values; docs/operations.md lists them.
@@ -27,6 +28,9 @@ const (
 	problemAddress      problemKind = "address"
 	problemNodeDown     problemKind = "node_down"
 	problemNotReady     problemKind = "not_ready"
+	problemLink         problemKind = "link"
+	problemReplication  problemKind = "replication"
+	problemReassignment problemKind = "reassignment"
 	problemClock        problemKind = "clock"
 )
 
@@ -35,7 +39,8 @@ const (
 // there is a majority (ADR 0058).
 var causesFirst = []problemKind{
 	problemTwoQuorums, problemRolledBack, problemCertificate, problemRefused, problemWrongCluster, problemNoMajority,
-	problemVersion, problemDisk, problemLostDisk, problemAddress, problemNodeDown, problemNotReady, problemClock,
+	problemVersion, problemDisk, problemLostDisk, problemAddress, problemNodeDown, problemNotReady, problemLink,
+	problemReplication, problemReassignment, problemClock,
 }
 
 // problem is one thing that an operator must repair.
@@ -43,6 +48,16 @@ type problem struct {
 	Kind  problemKind `json:"kind"`
 	Cause string      `json:"cause"`
 	Fix   string      `json:"fix"`
+	// Brokers are those that have the problem. For a link they are the follower, the leader and any further followers.
+	Brokers []int32 `json:"brokers,omitempty"`
+}
+
+// of sets the brokers of p, which may be nil.
+func (p *problem) of(brokers ...int32) *problem {
+	if p != nil {
+		p.Brokers = brokers
+	}
+	return p
 }
 
 func newProblem(kind problemKind, fix, format string, args ...any) *problem {
@@ -77,6 +92,8 @@ func doctorCommand() *cobra.Command {
 		Long: `Query every quorum node and broker. Print the cause to repair first, and a safe next step.
 The command changes nothing, and works without an active controller.
 
+It needs Describe on the cluster. With --bootstrap-server, this machine must be able to reach every broker.
+
 Exits with 0 if the cluster is healthy, and with 10 otherwise.`,
 		Example: "  skiff doctor --controllers c1:9093,c2:9093,c3:9093\n  skiff doctor -o json",
 	}
@@ -108,7 +125,9 @@ func (f *finder) examine(ctx context.Context) (*doctorReport, error) {
 	r := &doctorReport{Problems: append([]*problem{}, status.problems()...), State: []string{status.summary()}, Notes: status.notes()}
 	if known := status.reference(); known == nil || !known.Active {
 		f.examineWithoutController(ctx, c, status, r)
-	} else if brokers, err := f.fetchBrokers(ctx, known, status.local); err != nil {
+	} else if brokers, err := f.fetchBrokers(ctx, status); client.IsDenial(err) {
+		r.Problems = append(r.Problems, newProblem(problemCertificate, credentialsFix(err.Error()), "cannot check the brokers: %s", client.Reason(err)))
+	} else if err != nil {
 		r.Problems = append(r.Problems, newProblem(problemNotReady, "repeat the command with a longer --timeout", "cannot check the brokers: %v", err))
 	} else {
 		brokers.addTo(r)

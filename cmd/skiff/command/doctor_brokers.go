@@ -2,159 +2,58 @@ package command
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
-	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
-	"github.com/skiffmq/skiff/quorum/client"
 )
 
-// heartbeatWait is how long doctor waits for a broker's next heartbeat. It exceeds the longest interval that the default
-// session timeout allows.
-const heartbeatWait = 5 * time.Second
+// metadataLagMax is how long a broker may have outdated metadata. It normally applies a change within milliseconds.
+const metadataLagMax = 8 * time.Second
 
 // awaitedFix is the way out for partitions that wait for a dead broker after a restore or a recovery.
 const awaitedFix = "partitions have no leader until it returns; if it is gone for good, check `skiff quorum awaiting`, then run `skiff elect --awaiting`"
 
-// brokerSurvey holds what doctor has found out about the brokers.
-type brokerSurvey struct {
-	image   *fsm.Image
-	brokers []*probedBroker
-	// waiting is the result of waitingPartition.
-	waiting *problem
-}
-
-// probedBroker is a registered broker with the result of one connection to it.
-type probedBroker struct {
-	*fsm.Broker
-	// dialError is nil if the port accepted the connection, including the TLS handshake if there was one.
-	dialError error
-	// expires is the end of the validity of the listener's certificate. It is zero without TLS.
-	expires time.Time
-	// refusal says why the controller last refused to register a fenced broker. It may be empty.
-	refusal string
-	// clockAhead is how far its clock is at least ahead of the active controller's, or behind if it is negative.
-	clockAhead time.Duration
-	// heardMs is the time of its last heartbeat before the connection attempt, or -1 if this controller has had none.
-	heardMs int64
-	// silent is true if doctor has waited for its next heartbeat in vain.
-	silent bool
-	// localFix is its entry in localFixes.nodes.
-	localFix string
-}
-
-// fetchBrokers reads the metadata from a quorum node, and connects to every registered broker. Only the active
-// controller has their clocks and refusals.
-func (f *finder) fetchBrokers(ctx context.Context, node *nodeStatus, local localFixes) (*brokerSurvey, error) {
-	credentials, err := f.credentials()
-	if err != nil {
-		return nil, err
-	}
-	c, err := f.dialQuorum([]string{node.Address})
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	img, err := followUntil(ctx, c, node.MetadataOffset+1)
-	if img == nil || img.AppliedOffset() < node.MetadataOffset {
-		return nil, fmt.Errorf("read the metadata: %w", cmp.Or(err, context.DeadlineExceeded))
-	}
-	status, err := c.QuorumObservers(ctx, node.Address)
-	if err != nil {
-		return nil, err
-	}
-	deadline := time.Now().Add(heartbeatWait)
-	observers := map[int32]*quorumv1.Observer{}
-	for _, o := range status.GetObservers() {
-		observers[o.GetBrokerId()] = o
-	}
-	s := &brokerSurvey{image: img}
-	var probes sync.WaitGroup
-	for b := range img.Brokers() {
-		o := observers[b.ID]
-		p := &probedBroker{Broker: b, clockAhead: time.Duration(o.GetClockAheadMs()) * time.Millisecond, heardMs: o.GetHeardMs(), localFix: local.nodes[b.ID]}
-		s.brokers = append(s.brokers, p)
-		probes.Go(func() { p.expires, p.dialError = f.probeBroker(ctx, credentials, b) })
-		if b.Fenced && node.Active {
-			probes.Go(func() {
-				if resp, err := c.Diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &b.ID}); err == nil { // older builds lack the call
-					p.refusal = resp.GetRefusedRegistration()
-				}
-			})
-		}
-	}
-	probes.Wait()
-	if !node.Active {
-		return s, nil
-	}
-	s.waiting = waitingPartition(ctx, c, img)
-	return s, s.findSilent(ctx, c, node.Address, deadline)
-}
-
-// findSilent finds the brokers that have failed, but are not fenced yet. A failed connection does not prove that,
-// because administrators often cannot reach the clients' network. So it waits until deadline for their next heartbeat.
-func (s *brokerSurvey) findSilent(ctx context.Context, c *client.Client, controller string, deadline time.Time) error {
-	suspects := map[int32]*probedBroker{}
-	for _, b := range s.brokers {
-		if !b.Fenced && b.localFix == "" && (b.dialError != nil || b.heardMs < 0) {
-			suspects[b.ID] = b
-		}
-	}
-	for expired := false; len(suspects) > 0 && !expired; {
-		if !awaitNextPoll(ctx) {
-			return fmt.Errorf("wait for their heartbeats: %w", ctx.Err())
-		}
-		expired = time.Now().After(deadline)
-		status, err := c.QuorumObservers(ctx, controller)
-		if err != nil {
-			return err
-		}
-		if !status.GetActive() {
-			return errors.New("the active controller has changed")
-		}
-		for _, o := range status.GetObservers() {
-			if b, ok := suspects[o.GetBrokerId()]; ok && o.GetHeardMs() != b.heardMs {
-				delete(suspects, b.ID)
-			}
-		}
-	}
-	for _, b := range suspects {
-		b.silent = true
-	}
-	return nil
-}
-
-// addTo appends the state of the brokers and partitions to a report.
+// addTo appends the state of the brokers and partitions to a report. The problems come in three groups: faults of
+// brokers and links, their effects on partitions, and what does not affect clients yet.
 func (s *brokerSurvey) addTo(r *doctorReport) {
-	var problems []*problem
+	causes, partitions := s.causes(), s.countPartitions()
+	var later []*problem
 	active := 0
 	for _, b := range s.brokers {
-		p := b.problem(s.image)
-		if p != nil && p.Kind == problemNodeDown && b.isAwaited(s.image) {
-			p.Fix += "; " + awaitedFix
+		if !blames(causes, b.ID) {
+			r.Notes = append(r.Notes, b.notes(s.now)...)
 		}
-		if problems = append(problems, p); p == nil {
-			r.Notes = append(r.Notes, b.notes()...)
-		}
+		later = append(later, b.nearlyFull(), b.clockSkew())
 		if b.Active() && !b.silent && b.localFix == "" {
 			active++
 		}
 	}
-	if problems = byCause(append(problems, s.waiting)); len(problems) == 0 {
-		problems = byCause([]*problem{s.leaderless()})
-	}
+	effects, notes := s.replication(partitions, causes)
+	r.Problems = slices.Concat(r.Problems, causes, byCause(append(effects, cmp.Or(s.waiting, s.leaderless()))), byCause(later))
+	r.Notes = slices.Concat(r.Notes, notes, s.durabilityNotes())
+	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader, %d are below min.insync.replicas, %d are under-replicated",
+		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions(), partitions.underMinISR.count, partitions.underReplicated))
+}
+
+// causes returns at most one fault of each broker, and those of the links between the other brokers.
+func (s *brokerSurvey) causes() []*problem {
+	var list []*problem
 	for _, b := range s.brokers {
-		problems = append(problems, b.clockSkew())
+		p := cmp.Or(b.expiredCertificate(s.now), b.problem(s.image), s.listenerProblem(b))
+		if p != nil && p.Kind == problemNodeDown && b.isAwaited(s.image) {
+			p.Fix += "; " + awaitedFix
+		}
+		list = append(list, p.of(b.ID))
 	}
-	r.Problems = append(r.Problems, byCause(problems)...)
-	r.State = append(r.State, fmt.Sprintf("%d of %d brokers are active; %d of %d partitions have no leader",
-		active, len(s.brokers), s.image.NumLeaderless(), s.image.NumPartitions()))
+	list = byCause(list)
+	return byCause(append(list, s.links(list)...))
+}
+
+// blames reports whether one of the problems is about the broker.
+func blames(problems []*problem, broker int32) bool {
+	return slices.ContainsFunc(problems, func(p *problem) bool { return slices.Contains(p.Brokers, broker) })
 }
 
 // leaderless names one partition without a leader, or returns nil.
@@ -184,44 +83,68 @@ func (b *probedBroker) startFix() string {
 	return cmp.Or(b.localFix, "start it, and read its log if it exits")
 }
 
+// problem returns the most basic fault of the broker itself, or nil.
 func (b *probedBroker) problem(img *fsm.Image) *problem {
-	if p := b.certificateProblem(); p != nil {
+	if p := b.certificateProblem(); p != nil || b.HeldFenced() {
 		return p
 	}
+	if b.Fenced && b.refusal != "" {
+		return newProblem(problemRefused, "correct that and start it again; "+b.explainHint(), "the controller refuses to register %s: %s", b.name(), b.refusal)
+	}
+	if p := cmp.Or(b.brokenDirectory(), b.livenessProblem()); p != nil {
+		return p
+	}
+	return cmp.Or(b.fullDirectory(), b.offlineReplicas(img), b.metadataProblem())
+}
+
+func (b *probedBroker) explainHint() string {
+	return fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
+}
+
+// livenessProblem explains why the active controller gets no heartbeats, or returns nil.
+func (b *probedBroker) livenessProblem() *problem {
 	const reachFix = "read its log, and check that it can reach the quorum; if all quorum nodes have moved, restart it with their new addresses"
-	explain := fmt.Sprintf("`skiff explain broker %d` has the details", b.ID)
 	switch {
-	case b.HeldFenced():
-		return nil
-	case b.Fenced && b.refusal != "":
-		return newProblem(problemRefused, "correct that and start it again; "+explain, "the controller refuses to register %s: %s", b.name(), b.refusal)
+	case b.health.GetExitError() != "":
+		return newProblem(problemNodeDown, "correct that, then "+b.startFix(), "%s has exited: %s", b.name(), b.health.GetExitError())
+	case (b.Fenced || b.silent) && b.localFix == "" && b.isCutFromController():
+		return newProblem(problemLink, reachFix, "%s runs, but cannot reach node %d, the active controller; %s", b.name(), b.controller, b.otherNodes())
 	case b.Fenced && b.dialError != nil:
-		return newProblem(problemNodeDown, b.startFix()+"; "+explain, "%s is fenced and does not answer: %v", b.name(), b.dialError)
+		return newProblem(problemNodeDown, b.startFix()+"; "+b.explainHint(), "%s is fenced and does not answer: %v", b.name(), b.dialError)
 	case b.localFix != "":
 		return newProblem(problemNodeDown, b.localFix, "%s does not answer", b.name())
 	case b.silent && b.dialError != nil:
 		return newProblem(problemNodeDown, b.startFix(), "%s has sent no heartbeat for %s and does not answer: %v", b.name(), heartbeatWait, b.dialError)
 	case b.silent:
-		return newProblem(problemNotReady, reachFix, "%s has sent no heartbeat to the active controller, although its port is open", b.name())
+		return newProblem(problemNotReady, reachFix, "%s has sent no heartbeat to node %d, the active controller, although its port is open", b.name(), b.controller)
 	case b.Fenced:
-		return newProblem(problemNotReady, reachFix+"; "+explain,
-			"%s is fenced although its port is open: it is starting, hung or cut off from the quorum", b.name())
-	}
-	offline := 0
-	for id := range img.PartitionsOf(b.ID) {
-		if p, ok := img.Partition(id); ok && !b.Online(p.DirectoryOf(b.ID)) {
-			offline++
-		}
-	}
-	if offline > 0 {
-		return newProblem(problemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
-			"%s has %d replicas in a failed log directory", b.name(), offline)
+		return newProblem(problemNotReady, reachFix+"; "+b.explainHint(),
+			"%s is fenced although its port is open: it is starting, hung or cut off from node %d, the active controller", b.name(), b.controller)
 	}
 	return nil
 }
 
-func (b *probedBroker) certificateProblem() *problem {
-	return certificateProblem("this command", b.name(), client.DialFailureOf(b.dialError), fmt.Sprint(b.dialError))
+// isCutFromController reports whether the broker runs, but its reports no longer reach the active controller.
+func (b *probedBroker) isCutFromController() bool {
+	return b.health != nil && b.dialError == nil && !slices.Contains(b.reaches, b.controller)
+}
+
+func (b *probedBroker) otherNodes() string {
+	if len(b.reaches) == 0 {
+		return "it reaches no other quorum node either"
+	}
+	return "it reaches the quorum nodes " + ids(b.reaches)
+}
+
+// metadataProblem finds a broker that sends heartbeats, but does not learn of new topics and leaders.
+func (b *probedBroker) metadataProblem() *problem {
+	if cause := b.current().GetMetadataError(); cause != "" {
+		return newProblem(problemNotReady, "read its log; if its build is older than the cluster's level, upgrade it", "%s cannot use the metadata: %s", b.name(), cause)
+	}
+	if b.metadataLag > metadataLagMax {
+		return newProblem(problemNotReady, "check the disk of its metadata log, and read its log", "%s has had outdated metadata for %s", b.name(), seconds(b.metadataLag))
+	}
+	return nil
 }
 
 // clockSkew returns a problem if a running broker has a wrong clock. Retention and the checks of timestamps depend on it.
@@ -237,15 +160,27 @@ func (b *probedBroker) clockSkew() *problem {
 		"the clock of %s is %s %s the clock of the active controller", b.name(), b.clockAhead.Abs().Round(100*time.Millisecond), direction)
 }
 
-// notes describes a broker without a problem. A failed connection is only a note while the broker sends heartbeats.
-func (b *probedBroker) notes() []string {
-	switch {
-	case b.HeldFenced() || b.Drained():
+// notes describes a broker without a problem.
+func (b *probedBroker) notes(now time.Time) []string {
+	if b.HeldFenced() || b.Drained() {
 		return []string{fmt.Sprintf("an operator has %s %s; `skiff broker resume %d` ends that", brokerHold(b.Broker), b.name(), b.ID)}
-	case b.dialError != nil:
-		return []string{fmt.Sprintf("%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError)}
-	case !b.expires.IsZero():
-		return expiryNote(b.name(), b.expires, time.Now())
 	}
-	return nil
+	var notes []string
+	if b.dialError != nil {
+		notes = append(notes, fmt.Sprintf("%s is not fenced, but this machine cannot reach it: %v", b.name(), b.dialError))
+	}
+	if listener, expires := b.firstExpiry(); listener != "" {
+		notes = append(notes, expiryNote(b.name(), expires, now)...)
+	}
+	for _, c := range b.current().GetCertificates() {
+		if c.GetReloadError() != "" {
+			return append(notes, fmt.Sprintf("%s cannot load its new certificate files, and would not start again: %s", b.name(), c.GetReloadError()))
+		}
+	}
+	return notes
 }
+
+// seconds rounds a duration for a message.
+func seconds(d time.Duration) time.Duration { return d.Round(time.Second) }
+
+func milliseconds(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

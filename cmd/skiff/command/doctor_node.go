@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/skiffmq/skiff/fsm"
-	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
 	"github.com/skiffmq/skiff/quorum/client"
 	"github.com/skiffmq/skiff/quorum/transport"
@@ -30,8 +29,8 @@ func (n nodeStatus) rejection() *problem {
 		return nil
 	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_REQUIRED:
 		return newProblem(problemCertificate, needsCertificateFix, "%s rejects this command: %s", n.name(), n.Trouble)
-	case client.CodeOf(n.result.err) == controllerv1.ErrorCode_ERROR_CODE_CLUSTER_AUTHORIZATION_FAILED:
-		return newProblem(problemCertificate, needsSuperUserFix, "%s rejects this command: %s", n.name(), n.Trouble)
+	case client.IsDenial(n.result.err):
+		return newProblem(problemCertificate, cmp.Or(credentialsFix(n.Trouble), needsSuperUserFix), "%s rejects this command: %s", n.name(), n.Trouble)
 	case failure == quorumv1.DialFailure_DIAL_FAILURE_TLS_UNSUPPORTED:
 		return newProblem(problemCertificate,
 			fmt.Sprintf("restart %s with its certificate and controller.tls=required; if the quorum has no TLS, add controller.tls=off to the file of --command-config", n.name()),

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,23 +38,33 @@ func (f *finder) examineWithoutController(ctx context.Context, c *client.Client,
 		r.State = append(r.State, "the brokers' ports were not checked, because no node has returned their addresses")
 		return
 	}
-	brokers, err := f.fetchBrokers(ctx, known, status.local)
+	brokers, err := f.fetchBrokers(ctx, status)
 	if err != nil {
 		r.State = append(r.State, fmt.Sprintf("the brokers' ports were not checked: %v", err))
 		return
 	}
 	open := 0
 	for _, b := range brokers.brokers {
-		switch p := b.certificateProblem(); {
-		case b.dialError == nil:
+		if b.dialError == nil {
 			open++
-		case p != nil:
-			r.Problems = append(r.Problems, p)
-		case !slices.Contains(waiting, b.ID): // without a controller it is never fenced
-			r.Problems = append(r.Problems, newProblem(problemNodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError))
 		}
 	}
+	r.Problems = append(r.Problems, brokers.causesWithoutController(waiting)...)
 	r.State = append(r.State, fmt.Sprintf("%d of %d brokers accept connections; the list is from node %d and may be outdated", open, len(brokers.brokers), known.ID))
+}
+
+// causesWithoutController is like causes. No broker is fenced now, so one that neither responds nor reports is down.
+func (s *brokerSurvey) causesWithoutController(waiting []int32) []*problem {
+	var list []*problem
+	for _, b := range s.brokers {
+		p := cmp.Or(b.expiredCertificate(s.now), b.certificateProblem(), b.brokenDirectory())
+		if p == nil && b.dialError != nil && !slices.Contains(waiting, b.ID) && b.current() == nil {
+			p = newProblem(problemNodeDown, b.startFix(), "%s does not answer: %v", b.name(), b.dialError)
+		}
+		list = append(list, cmp.Or(p, b.fullDirectory(), s.listenerProblem(b)).of(b.ID))
+	}
+	list = byCause(list)
+	return byCause(append(list, s.links(list)...))
 }
 
 // waitingBrokers returns the sorted ids of the brokers that have recently reported their position to a reachable node.

@@ -121,6 +121,7 @@ func withFix(err error, fix string) error {
 const (
 	needsCertificateFix = "pass --command-config FILE, or set SKIFF_COMMAND_CONFIG; the file needs a client certificate, like pki/admin/client.properties"
 	needsSuperUserFix   = "pass --command-config with the certificate of a super user, such as pki/admin/client.properties"
+	needsACLFix         = "a super user can grant that right with `skiff acl add`; or " + needsSuperUserFix
 )
 
 // credentialsFix returns the next step if a quorum node has rejected the tool's credentials, or "". It matches text,
@@ -129,6 +130,8 @@ func credentialsFix(failure string) string {
 	switch {
 	case strings.Contains(failure, "the quorum port requires TLS"):
 		return needsCertificateFix
+	case strings.Contains(failure, " may not call ") && strings.Contains(failure, "no ACL allows"):
+		return needsACLFix
 	case strings.Contains(failure, " may not call "):
 		return needsSuperUserFix
 	}

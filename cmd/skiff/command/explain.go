@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -13,6 +14,7 @@ import (
 	"github.com/skiffmq/skiff/fsm"
 	controllerv1 "github.com/skiffmq/skiff/proto/controller/v1"
 	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+	"github.com/skiffmq/skiff/quorum/client"
 )
 
 // storyEvents is the number of recent history events that an explanation considers.
@@ -62,7 +64,7 @@ type newTopicSize struct {
 }
 
 func (f *finder) explain(ctx context.Context, args []string, wanted newTopicSize) ([]explain.Explanation, error) {
-	img, err := f.imageIn(ctx)
+	img, err := f.publicImageIn(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -72,6 +74,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted newTopicSize
 			return nil, err
 		}
 		facts := explain.Facts{Image: img, Live: f.diagnose(ctx, &controllerv1.DiagnoseRequest{BrokerId: &id})}
+		facts.Faults = f.faults(ctx, img)
 		if facts.Fencings, err = f.fencings(ctx, img, []int32{id}); err != nil {
 			return nil, err
 		}
@@ -97,7 +100,7 @@ func (f *finder) explain(ctx context.Context, args []string, wanted newTopicSize
 
 // explainTopic explains one partition, or all of them if partition is nil.
 func (f *finder) explainTopic(ctx context.Context, img *fsm.Image, t *fsm.Topic, partition *int32) ([]explain.Explanation, error) {
-	facts := explain.Facts{Image: img}
+	facts := explain.Facts{Image: img, Faults: f.faults(ctx, img)}
 	if img.NumLeaderless() > 0 {
 		facts.Live = f.diagnose(ctx, &controllerv1.DiagnoseRequest{Topic: t.Name()})
 	}
@@ -226,4 +229,47 @@ func (f *finder) diagnose(ctx context.Context, req *controllerv1.DiagnoseRequest
 		return nil
 	}
 	return resp
+}
+
+// faults returns what doctor finds wrong with brokers and links. Like diagnose, it returns nil if it cannot know.
+func (f *finder) faults(ctx context.Context, img *fsm.Image) []explain.Fault {
+	if f.asOf != "" {
+		return nil
+	}
+	c, controllers, err := f.quorum(ctx)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, f.timeout/3)
+	defer cancel()
+	status := inspectQuorum(ctx, c, controllers, f.timeout/20)
+	if known := status.reference(); known == nil || !known.Active {
+		return nil
+	}
+	s, err := f.surveyBrokers(ctx, c, status, img)
+	if err != nil {
+		fmt.Fprintln(f.stderr, "warning: cannot check the brokers:", client.Reason(err))
+		return nil
+	}
+	return s.faults()
+}
+
+// faults converts the causes for package explain.
+func (s *brokerSurvey) faults() (list []explain.Fault) {
+	for _, p := range s.causes() {
+		fault := explain.Fault{Cause: p.Cause, Fix: p.Fix, Broker: p.Brokers[0], Leader: fsm.NoLeader}
+		if len(p.Brokers) == 1 {
+			// The history explains a fenced broker, but has nothing on disks, certificates and links.
+			if b := s.broker(fault.Broker); !b.Fenced || b.health.GetExitError() != "" || !slices.Contains([]problemKind{problemNodeDown, problemNotReady, problemRefused}, p.Kind) {
+				list = append(list, fault)
+			}
+			continue
+		}
+		for _, follower := range slices.Delete(slices.Clone(p.Brokers), 1, 2) {
+			fault.Broker, fault.Leader = follower, p.Brokers[1]
+			list = append(list, fault)
+		}
+	}
+	return list
 }

@@ -20,7 +20,7 @@ func (f *finder) featureList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List features with their current and supported levels", Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			img, err := f.image(cmd)
+			img, err := f.publicImage(cmd)
 			if err != nil {
 				return err
 			}

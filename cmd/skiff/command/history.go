@@ -135,7 +135,7 @@ func (f *finder) findPartition(ctx context.Context, req *quorumv1.HistoryRequest
 	if _, _, may := cutPartition(req.GetTopic()); !may || req.PartitionId != nil {
 		return nil
 	}
-	img, err := f.imageIn(ctx)
+	img, err := f.publicImageIn(ctx)
 	if err == nil {
 		req.Topic, req.PartitionId = partitionOf(req.GetTopic(), topicIn(img))
 	}
@@ -338,6 +338,9 @@ func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.
 	}
 	defer c.Close()
 	status := fetchQuorumStatus(ctx, c, controllers)
+	if i := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return client.IsDenial(n.result.err) }); i >= 0 && status.reference() == nil {
+		return quorumError(what, status.Nodes[i].result.err)
+	}
 	var faults error
 	for _, wantActive := range []bool{true, false} {
 		for _, n := range status.Nodes {
@@ -347,6 +350,9 @@ func (f *finder) tryNodes(ctx context.Context, what string, send func(c *client.
 			err := send(c, n.Address)
 			if err == nil {
 				return nil
+			}
+			if client.IsDenial(err) {
+				return quorumError(what, err)
 			}
 			faults = errors.Join(faults, err)
 		}

@@ -37,6 +37,40 @@ func (f *finder) withCatchUpTimeout(ctx context.Context) (context.Context, conte
 
 // currentImage returns metadata that is at least as new as the active controller's, or prints a warning.
 func (f *finder) currentImage(ctx context.Context, c *client.Client, controllers []string) (*fsm.Image, error) {
+	return f.readImage(ctx, c, controllers, func(target int64) (*fsm.Image, error) { return followUntil(ctx, c, target) })
+}
+
+// currentPublicImage is like currentImage, but returns [fsm.Image.Public]. That needs only Describe on the cluster.
+func (f *finder) currentPublicImage(ctx context.Context, c *client.Client, controllers []string) (*fsm.Image, error) {
+	return f.readImage(ctx, c, controllers, func(target int64) (*fsm.Image, error) {
+		if active := c.ActiveController(); active != "" {
+			if img, err := readPublic(ctx, c, active, target); img != nil || client.IsDenial(err) {
+				return img, err
+			}
+		}
+		for {
+			if known := inspectQuorum(ctx, c, controllers, f.timeout/5).reference(); known != nil {
+				return readPublic(ctx, c, known.Address, target)
+			}
+			if !awaitNextPoll(ctx) {
+				return nil, ctx.Err()
+			}
+		}
+	})
+}
+
+// readPublic returns the public metadata of one node. An older node has only the complete metadata, for super users;
+// target is then passed to followUntil.
+func readPublic(ctx context.Context, c *client.Client, address string, target int64) (*fsm.Image, error) {
+	img, err := c.PublicImage(ctx, address, nil)
+	if errors.Is(err, client.ErrOlderNode) {
+		return followUntil(ctx, c, target)
+	}
+	return img, err
+}
+
+// readImage calls read with the active controller's next metadata offset, or with -1 if there is no such controller.
+func (f *finder) readImage(ctx context.Context, c *client.Client, controllers []string, read func(target int64) (*fsm.Image, error)) (*fsm.Image, error) {
 	statusCtx, cancel := f.withCatchUpTimeout(ctx)
 	defer cancel()
 	target := int64(-1) // without a controller, accept what the source has
@@ -44,8 +78,13 @@ func (f *finder) currentImage(ctx context.Context, c *client.Client, controllers
 	if unknown == nil {
 		target = status.GetNextMetadataOffset()
 	}
-	img, err := followUntil(ctx, c, target)
+	if client.IsDenial(unknown) {
+		return nil, quorumError("read the metadata", unknown)
+	}
+	img, err := read(target)
 	switch {
+	case client.IsDenial(err):
+		return nil, quorumError("read the metadata", err)
 	case img == nil && unknown != nil:
 		return nil, quorumError("read the metadata", unknown)
 	case img == nil:
@@ -70,7 +109,7 @@ func followUntil(ctx context.Context, c *client.Client, target int64) (*fsm.Imag
 		}
 	}
 	err := c.Follow(ctx, client.FollowConfig{
-		Name: "skiff",
+		Name: "skiff", StopOnDenial: true,
 		Position: func() (fsm.LineageID, int64) {
 			img = nil // a new stream starts with a new snapshot
 			return fsm.LineageID{}, 0
@@ -181,7 +220,7 @@ func (f *finder) awaitBrokers(ctx context.Context, cl *kgo.Client) error {
 	defer ticker.Stop()
 	for {
 		now, err := f.fetchOffsets(ctx, c, cl)
-		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) || client.IsDenial(err) {
 			return nil // a user without Describe on the cluster reads like any Kafka client
 		}
 		if err != nil {
@@ -228,4 +267,23 @@ func (f *finder) imageIn(ctx context.Context) (*fsm.Image, error) {
 	}
 	defer c.Close()
 	return f.currentImage(ctx, c, controllers)
+}
+
+// publicImage is like image, for commands that show no credentials, tokens or quotas.
+func (f *finder) publicImage(cmd *cobra.Command) (*fsm.Image, error) {
+	ctx, cancel := f.withTimeout(cmd)
+	defer cancel()
+	return f.publicImageIn(ctx)
+}
+
+func (f *finder) publicImageIn(ctx context.Context) (*fsm.Image, error) {
+	if f.asOf != "" {
+		return f.readAsOf(ctx, f.asOf, publicAsOf)
+	}
+	c, controllers, err := f.quorum(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return f.currentPublicImage(ctx, c, controllers)
 }

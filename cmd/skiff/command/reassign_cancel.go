@@ -35,7 +35,7 @@ min.insync.replicas of them. Reassign the partition to its original replicas ins
 				moves = append(moves, &controllerv1.Reassignment{Topic: topic, PartitionId: partition})
 			}
 			if all {
-				img, err := f.image(cmd)
+				img, err := f.publicImage(cmd)
 				if err != nil {
 					return err
 				}

@@ -28,7 +28,7 @@ func (f *finder) reassignList() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := f.withTimeout(cmd)
 			defer cancel()
-			img, err := f.imageIn(ctx)
+			img, err := f.publicImageIn(ctx)
 			if err != nil {
 				return err
 			}

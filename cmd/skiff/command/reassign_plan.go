@@ -32,7 +32,7 @@ replicas of a partition are placed in different racks where possible.
 This command changes nothing. Save the plan with -o json, and pass it to "skiff reassign apply".`,
 		Example: "  skiff reassign plan\n  skiff reassign plan --topic orders --replication-factor 3\n  skiff reassign plan --exclude-broker 3 -o json > plan.json && skiff reassign apply plan.json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			img, err := f.image(cmd)
+			img, err := f.publicImage(cmd)
 			if err != nil {
 				return err
 			}

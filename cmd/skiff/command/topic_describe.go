@@ -129,7 +129,7 @@ func (d describedTopic) addTo(table *output.Rows) {
 
 // describeAsOf describes topics at the time of --as-of.
 func (f *finder) describeAsOf(cmd *cobra.Command, names []string) error {
-	img, err := f.image(cmd)
+	img, err := f.publicImage(cmd)
 	if err != nil {
 		return err
 	}

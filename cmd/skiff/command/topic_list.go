@@ -66,7 +66,7 @@ func summarise(t kadm.TopicDetail) topicSummary {
 
 // listAsOf lists the topics at the time of --as-of, from the quorum's history.
 func (f *finder) listAsOf(cmd *cobra.Command) error {
-	img, err := f.image(cmd)
+	img, err := f.publicImage(cmd)
 	if err != nil {
 		return err
 	}

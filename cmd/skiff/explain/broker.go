@@ -19,6 +19,7 @@ func Broker(f Facts, id int32) Explanation {
 	e := Explanation{Subject: fmt.Sprintf("broker %d", id), Healthy: true, Because: []string{}, Needs: []string{}}
 	e.Story = story(f.Fencings, "broker", fmt.Sprint(id))
 	e.refusedRegistration(f)
+	e.faults(f, func(fault Fault) bool { return fault.Broker == id || fault.Leader == id })
 	b, ok := f.Image.Broker(id)
 	if !ok {
 		e.State = "not registered"

@@ -4,6 +4,7 @@ package explain
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skiffmq/skiff/fsm"
@@ -47,6 +48,25 @@ type Facts struct {
 	// Live is what the active controller holds in memory about the subject. It is nil for a moment in the past, or if no
 	// controller is active.
 	Live *controllerv1.DiagnoseResponse
+	// Faults is empty whenever Live would be nil.
+	Faults []Fault
+}
+
+// Fault is a cause that `skiff doctor` reports, and that the metadata does not show.
+type Fault struct {
+	Cause, Fix string
+	// Broker has the fault. If it is in the link to another broker, that is Leader; otherwise Leader is -1.
+	Broker, Leader int32
+}
+
+// faults adds the faults that match, each cause once.
+func (e *Explanation) faults(f Facts, match func(Fault) bool) {
+	for _, fault := range f.Faults {
+		if match(fault) && !slices.Contains(e.Because, fault.Cause) {
+			e.because("%s", fault.Cause)
+			e.needs("%s", fault.Fix)
+		}
+	}
 }
 
 // formatEvent describes one change of an event in one line.

@@ -16,6 +16,7 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 	subject := fmt.Sprintf("%s-%d", topic.Name(), number)
 	e := Explanation{Subject: subject, Healthy: true, Because: []string{}, Needs: []string{}, Story: story(f.Events, "partition", subject)}
 	e.State = fmt.Sprintf("leader %s (leader epoch %d), ISR %v of replicas %v", formatLeader(p.Leader), p.LeaderEpoch, p.ISR, p.Replicas)
+	e.faults(f, func(fault Fault) bool { return fault.affects(p) })
 	switch {
 	case p.AwaitingInventory:
 		e.awaiting(f, p)
@@ -36,6 +37,16 @@ func Partition(f Facts, topic *fsm.Topic, number int32, p fsm.Partition) Explana
 		e.Because = append(e.Because, "every replica is in the ISR, and the preferred leader leads")
 	}
 	return e
+}
+
+// affects reports whether the fault is in a broker of the partition, or in a link to its leader.
+func (f Fault) affects(p fsm.Partition) bool {
+	return slices.Contains(p.Replicas, f.Broker) && (f.Leader == noLeader || f.Leader == p.Leader)
+}
+
+// blocked reports whether a fault keeps a replica from copying.
+func blocked(f Facts, p fsm.Partition, replica int32) bool {
+	return slices.ContainsFunc(f.Faults, func(fault Fault) bool { return fault.affects(p) && fault.Broker == replica })
 }
 
 func formatLeader(id int32) string {
@@ -96,6 +107,10 @@ func (e *Explanation) underReplicated(f Facts, p fsm.Partition) {
 		}
 		if why := whyUnavailable(f, id); why != "" {
 			e.because("replica %d is not in the ISR: %s", id, why)
+			continue
+		}
+		if blocked(f, p, id) {
+			e.because("replica %d is not in the ISR because of that; it rejoins automatically after the repair", id)
 			continue
 		}
 		e.because("replica %d is not in the ISR: its broker is alive, but it has not caught up with the leader", id)

@@ -19,6 +19,8 @@ func Waits(f Facts, p fsm.Partition) []string {
 	for _, id := range awaited(p) {
 		if why := whyUnavailable(f, id); why != "" {
 			waits = append(waits, fmt.Sprintf("replica %d: %s", id, why))
+		} else if blocked(f, p, id) {
+			waits = append(waits, fmt.Sprintf("replica %d: it cannot copy from leader %s", id, formatLeader(p.Leader)))
 		} else {
 			waits = append(waits, fmt.Sprintf("replica %d: its broker is alive and copies from leader %s", id, formatLeader(p.Leader)))
 		}

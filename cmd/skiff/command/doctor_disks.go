@@ -1,0 +1,110 @@
+package command
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/skiffmq/skiff/fsm"
+	quorumv1 "github.com/skiffmq/skiff/proto/quorum/v1"
+)
+
+// nearlyFullShare is the share of a disk that should stay free: 1/16.
+const nearlyFullShare = 16
+
+// brokenDirectory returns a problem for a directory that has failed or hangs. It also uses the last report of a broker
+// that has stopped, because starting it again does not repair the disk.
+func (b *probedBroker) brokenDirectory() *problem {
+	when := ""
+	if b.current() == nil || b.health.GetExitError() != "" {
+		when = fmt.Sprintf("; that was its last report, %s ago", seconds(b.healthAge))
+	}
+	for _, d := range b.health.GetDirectories() {
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
+			return newProblem(problemDisk, "check the device and its mount; repair or replace it, then restart the broker",
+				"log directory %s of %s has failed: %s%s", d.GetPath(), b.name(), d.GetError(), when)
+		}
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_HUNG {
+			return newProblem(problemDisk, fmt.Sprintf("check the device; `skiff broker fence %d` lets the other replicas go on without it", b.ID),
+				"log directory %s of %s hangs: %s%s", d.GetPath(), b.name(), d.GetError(), when)
+		}
+	}
+	return nil
+}
+
+// offlineReplicas finds replicas that cannot serve. For an older broker, only the metadata shows a failed directory.
+func (b *probedBroker) offlineReplicas(img *fsm.Image) *problem {
+	offline := 0
+	for id := range img.PartitionsOf(b.ID) {
+		if p, ok := img.Partition(id); ok && !b.Online(p.DirectoryOf(b.ID)) {
+			offline++
+		}
+	}
+	if offline > 0 {
+		return newProblem(problemDisk, "its log names the directory; free space or replace the disk, then restart the broker",
+			"%s has %d replicas in a failed log directory", b.name(), offline)
+	}
+	if failed := b.current().GetFailedReplicas(); len(failed) > 0 {
+		name := fmt.Sprintf("%s-%d", failed[0].GetTopic(), failed[0].GetPartitionId())
+		return newProblem(problemDisk, "correct that; its log names any further replicas, and `skiff explain "+name+"` shows the other copies",
+			"%s cannot use its replica of %s: %s", b.name(), name, failed[0].GetError())
+	}
+	return nil
+}
+
+func (b *probedBroker) fullDirectory() *problem {
+	for _, d := range b.current().GetDirectories() {
+		if d.GetState() == quorumv1.DirectoryState_DIRECTORY_STATE_FULL {
+			return newProblem(problemDisk, freeSpaceFix(d)+"; writes resume without a restart",
+				"log directory %s of %s is full, so its partitions refuse writes: %s", d.GetPath(), b.name(), diskUsage(d))
+		}
+	}
+	return nil
+}
+
+// nearlyFull returns a problem for a directory that will soon reach its reserve. It also uses the last report of a broker
+// that has stopped.
+func (b *probedBroker) nearlyFull() *problem {
+	if b.fullDirectory() != nil && !b.Fenced {
+		return nil
+	}
+	for _, d := range b.health.GetDirectories() {
+		if d.GetFreeBytes() < max(d.GetTotalBytes()/nearlyFullShare, d.GetReserveBytes()*3/2) && d.GetState() != quorumv1.DirectoryState_DIRECTORY_STATE_FAILED {
+			return newProblem(problemDisk, freeSpaceFix(d), "log directory %s of %s is nearly full: %s", d.GetPath(), b.name(), diskUsage(d)).of(b.ID)
+		}
+	}
+	return nil
+}
+
+func diskUsage(d *quorumv1.DirectoryHealth) string {
+	text := fmt.Sprintf("%s of %s are free, and %s are reserved", byteSize(d.GetFreeBytes()), byteSize(d.GetTotalBytes()), byteSize(d.GetReserveBytes()))
+	var topics []string
+	for _, t := range d.GetLargestTopics() {
+		topics = append(topics, fmt.Sprintf("%s (%s)", t.GetTopic(), byteSize(t.GetSizeBytes())))
+	}
+	if len(topics) == 0 {
+		return text
+	}
+	return text + "; the largest topics are " + strings.Join(topics, ", ")
+}
+
+// freeSpaceFix never names an internal topic, because deleting its records would lose committed offsets.
+func freeSpaceFix(d *quorumv1.DirectoryHealth) string {
+	topic := "NAME"
+	for _, t := range d.GetLargestTopics() {
+		if !strings.HasPrefix(t.GetTopic(), "__") {
+			topic = t.GetTopic()
+			break
+		}
+	}
+	return fmt.Sprintf("enlarge the disk, or delete old records with `skiff config set topic %s retention.ms=N`; on its machine, `skiff broker purge --data-dir %s` removes deleted topics",
+		topic, d.GetPath())
+}
+
+// byteSize formats a size with a binary unit, such as "1.5 GiB".
+func byteSize(bytes int64) string {
+	size, unit := float64(max(bytes, 0))/1024, 0
+	for ; size >= 1024 && unit < 3; unit++ {
+		size /= 1024
+	}
+	return fmt.Sprintf("%.1f %ciB", size, "KMGT"[unit])
+}

@@ -1,0 +1,91 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skiffmq/skiff/quorum/client"
+)
+
+// certificateProblem returns a problem if this command rejects the certificate of the listener that it would use.
+func (b *probedBroker) certificateProblem() *problem {
+	if len(b.probes) > 0 && !slices.ContainsFunc(b.probes, func(p listenerProbe) bool { return p.own }) {
+		return nil // the credentials are for no listener of this broker
+	}
+	return certificateProblem("this command", b.name(), client.DialFailureOf(b.dialError), fmt.Sprint(b.dialError))
+}
+
+// firstExpiry returns the listener whose certificate expires first, or "".
+func (b *probedBroker) firstExpiry() (listener string, expires time.Time) {
+	add := func(name string, at time.Time) {
+		if at.UnixMilli() > 0 && (listener == "" || at.Before(expires)) {
+			listener, expires = name, at
+		}
+	}
+	for _, c := range b.current().GetCertificates() {
+		add(c.GetListener(), time.UnixMilli(c.GetExpiresMs()))
+	}
+	for _, p := range b.probes {
+		add(p.Name, p.expires)
+	}
+	return listener, expires
+}
+
+// expiredCertificate needs no connection. Open connections hide the expiry until a client or a follower reconnects.
+func (b *probedBroker) expiredCertificate(now time.Time) *problem {
+	listener, expires := b.firstExpiry()
+	if listener == "" || expires.After(now) {
+		return nil
+	}
+	return newProblem(problemCertificate, "check the clocks; then run `skiff pki renew` and install the new files for "+b.name(),
+		"the certificate of %s on listener %s expired at %s", b.name(), listener, expires.UTC().Format(time.RFC3339))
+}
+
+// listenerProblem returns a problem if clients cannot use a listener of a running broker.
+//
+// A failed probe alone does not prove that, because administrators often cannot reach the clients' network or do not
+// trust its CA. It counts if the same listener works on other brokers, or if the command was given its address.
+func (s *brokerSurvey) listenerProblem(b *probedBroker) *problem {
+	if !b.Active() {
+		return nil
+	}
+	for _, p := range b.probes {
+		if p.err == nil || !s.worksElsewhere(p.Name) && (p.rejectsClient() || !s.isClientListener(p.Name)) {
+			continue
+		}
+		return cmp.Or(certificateProblem("this command", b.name(), client.DialFailureOf(p.err), fmt.Sprintf("listener %s at %s: %v", p.Name, p.Address(), p.err)),
+			newProblem(problemAddress, fmt.Sprintf("check DNS and the firewall for %s, and advertised.listeners of %s", p.Address(), b.name()),
+				"%s runs, but clients on this machine cannot reach its listener %s at %s: %v", b.name(), p.Name, p.Address(), p.err))
+	}
+	return nil
+}
+
+// worksElsewhere reports whether this machine can use a listener on some brokers. A single broker on this machine does
+// not count: that connection passes no firewall.
+func (s *brokerSurvey) worksElsewhere(listener string) bool {
+	local := ""
+	for _, b := range s.brokers {
+		for _, p := range b.probes {
+			if p.Name != listener || p.err != nil {
+				continue
+			}
+			if !p.local || local != "" && local != p.Address() {
+				return true
+			}
+			local = p.Address()
+		}
+	}
+	return false
+}
+
+// isClientListener reports whether the command was given an address of a listener, or would use it after a bootstrap
+// through another address.
+func (s *brokerSurvey) isClientListener(listener string) bool {
+	return len(s.clientAddresses) > 0 && slices.ContainsFunc(s.brokers, func(b *probedBroker) bool {
+		return slices.ContainsFunc(b.probes, func(p listenerProbe) bool {
+			return p.Name == listener && (p.own || slices.Contains(s.clientAddresses, p.Address()))
+		})
+	})
+}
