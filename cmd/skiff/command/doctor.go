@@ -31,6 +31,7 @@ const (
 	problemLink         problemKind = "link"
 	problemReplication  problemKind = "replication"
 	problemReassignment problemKind = "reassignment"
+	problemGivenUp      problemKind = "given_up"
 	problemClock        problemKind = "clock"
 )
 
@@ -40,7 +41,7 @@ const (
 var causesFirst = []problemKind{
 	problemTwoQuorums, problemRolledBack, problemCertificate, problemRefused, problemWrongCluster, problemNoMajority,
 	problemVersion, problemDisk, problemLostDisk, problemAddress, problemNodeDown, problemNotReady, problemLink,
-	problemReplication, problemReassignment, problemClock,
+	problemReplication, problemReassignment, problemGivenUp, problemClock,
 }
 
 // problem is one thing that an operator must repair.

@@ -25,7 +25,7 @@ func (s *brokerSurvey) addTo(r *doctorReport) {
 		if !blames(causes, b.ID) {
 			r.Notes = append(r.Notes, b.notes(s.now)...)
 		}
-		later = append(later, b.nearlyFull(), b.clockSkew())
+		later = append(later, b.nearlyFull(), givenUpProblem(b.ID, b.health).of(b.ID), b.clockSkew())
 		if b.Active() && !b.silent && b.localFix == "" {
 			active++
 		}

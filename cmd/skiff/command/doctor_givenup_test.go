@@ -1,0 +1,31 @@
+package command
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/skiffmq/skiff/brokerd/brokerdtest"
+	"github.com/skiffmq/skiff/cmd/config"
+)
+
+func TestDoctorReportsRecordsThatWereGivenUpUntilThePurge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := brokerdtest.New(t, 1, 2, nil)
+		c.CreateTopic("orders", 1, 2, map[string]*string{"unclean.leader.election.enable": new("true")})
+		long, short := c.Brokers[0], c.Brokers[1]
+		produce(t, c, "orders", 0, []byte("kept"))
+		c.Crash(short)
+		c.AwaitISR("orders", 0, long.ID)
+		produce(t, c, "orders", 0, []byte("given up"))
+		c.Crash(long)
+		c.Start(short)
+		c.AwaitISR("orders", 0, short.ID)
+		c.Start(long)
+		c.AwaitISR("orders", 0, 1, 2)
+		checkDoctor(t, c, problemGivenUp, "skiff log dump "+long.Dir, "the election of orders-0", "gave up offsets 1 to 1", "broker 1 has kept them")
+		if code, list, stderr := purge(t, long.Dir, "--given-up", "--yes"); code != config.ExitOK || len(list) != 1 {
+			t.Fatalf("exit %d, %+v, %s", code, list, stderr)
+		}
+		checkDoctor(t, c, "", "")
+	})
+}
