@@ -72,7 +72,7 @@ var sentinelValues = map[string][]error{
 		partlog.ErrOffsetOutOfRange, partlog.ErrNonContiguous, partlog.ErrLeaderEpoch, partlog.ErrStorage, partlog.ErrNoSpace, partlog.ErrClosed,
 		partlog.ErrIdentity, partlog.ErrUnsupportedVersion,
 	},
-	"client": {client.ErrClosed, client.ErrChangeOverridden},
+	"client": {client.ErrClosed, client.ErrChangeOverridden, client.ErrOlderNode},
 	"recordbatch": {
 		recordbatch.ErrCorrupt, recordbatch.ErrInvalidRecord, recordbatch.ErrTooLarge, recordbatch.ErrUnsupportedMagic,
 		recordbatch.ErrUnsupportedCodec, recordbatch.ErrInvalidTimestamp, recordbatch.ErrExpansion,
